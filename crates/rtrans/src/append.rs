@@ -8,7 +8,7 @@ use crate::ids::{TransId, TypeNo};
 use crate::options::Level;
 use crate::sources::{SourceKey, SourceSpan};
 
-/// Records that are appended together: after a crash either all of them are there, or none.
+/// Records that are appended atomically: after a crash, the log has either all of them or none.
 ///
 /// ```
 /// use rtrans::{Batch, Level, Log, Options, TypeNo};
@@ -47,40 +47,42 @@ impl<'a> Batch<'a> {
         self
     }
 
-    /// Sets the level, instead of the one in the options.
+    /// Sets the durability level of this batch, overriding the one in the options.
     #[must_use]
     pub fn level(self, level: Level) -> Batch<'a> {
         Batch { level: Some(level), ..self }
     }
 
-    /// Appends only if this is the log's last record, even if a trim has removed it; `None`: only if the log has no
-    /// records.
+    /// Makes the append conditional: it succeeds only if `last` is the log's last record, even if that record was
+    /// trimmed. `None` requires a log without records.
     #[must_use]
     pub fn expect_last(self, last: Option<TransId>) -> Batch<'a> {
         Batch { expect_last: Some(last.map_or(0, TransId::get)), ..self }
     }
 
-    /// Appends only if no writer with a higher epoch has taken over, see [`Log::fence`](crate::Log::fence).
+    /// Sets the writer's epoch. The append is rejected if a higher epoch has fenced it, see
+    /// [`Log::fence`](crate::Log::fence).
     #[must_use]
     pub fn epoch(self, epoch: u64) -> Batch<'a> {
         Batch { epoch: Some(epoch), ..self }
     }
 
-    /// Stores a key with the batch, which [`Log::keyed_appends`](crate::Log::keyed_appends) returns, also after a restart.
+    /// Stores an idempotency key with the batch. [`Log::keyed_appends`](crate::Log::keyed_appends) returns the key,
+    /// even after a restart.
     ///
-    /// A program can look for the key before it repeats an append whose answer it missed. The log itself accepts the
-    /// same key again. Format 1 stores no keys.
+    /// A caller can look up the key before it retries an append whose response was lost. The log itself does not
+    /// deduplicate: it accepts the same key again. Format 1 stores no keys.
     #[must_use]
     pub fn key(self, key: AppendKey) -> Batch<'a> {
         Batch { key: Some(key), ..self }
     }
 
-    /// Stores that the batch advances a source by its records with these `numbers`, which count from 0.
-    /// [`Reader::sources`](crate::Reader::sources) returns that, also after a restart or a trim, and a rollback takes it
-    /// back with the records.
+    /// Records ingestion progress: the batch contains the source's records with these `numbers`, counted from 0.
+    /// [`Reader::sources`](crate::Reader::sources) returns the progress, even after a restart or a trim. A rollback
+    /// reverts it along with the records.
     ///
-    /// `indexes` says which records of the batch they are. They must have been pushed, and nothing is stored if there are
-    /// none. The log itself accepts the same numbers again. Format 1 stores no sources.
+    /// `indexes` locates those records in the batch. They must already have been pushed, and nothing is stored if there
+    /// are none. The log itself does not deduplicate: it accepts the same numbers again. Format 1 stores no sources.
     #[must_use]
     pub fn source(mut self, key: SourceKey, numbers: Range<u64>, indexes: Range<usize>) -> Batch<'a> {
         let first = TransId::after(TransId::new(indexes.start as u64));
@@ -94,18 +96,19 @@ impl<'a> Batch<'a> {
         self
     }
 
-    /// Sets the timeline of another log, from which the records are copied: they then have the same
+    /// Sets the timeline of the log that the records are replicated from, so that they have the same
     /// [`Place`](crate::Place) in both logs.
     #[must_use]
     pub fn timeline(self, timeline: u64) -> Batch<'a> {
         Batch { timeline: Some(timeline), ..self }
     }
 
-    /// Stores a position in another log together with the records.
+    /// Commits a position in another log atomically with the records.
     ///
-    /// Exactly-once processing needs this. A consumer appends its results to this log, and stores in the same step how
-    /// far it has read the other log. After a restart it asks [`Log::position`](crate::Log::position). A rollback of this
-    /// log does not change the position: set it again after one. Format 1 cannot store positions, and the append fails.
+    /// This enables exactly-once processing. A consumer appends its results to this log, and commits its position in
+    /// the input log in the same batch. After a restart it calls [`Log::position`](crate::Log::position). A rollback of
+    /// this log does not change the position, so set it again afterwards. Format 1 cannot store positions, and the
+    /// append fails.
     #[must_use]
     pub fn position(mut self, name: &str, id: TransId) -> Batch<'a> {
         self.positions.push((name.to_owned(), id));
@@ -116,19 +119,19 @@ impl<'a> Batch<'a> {
 /// The result of appending a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
-    /// The id of its first record; `None` when it had none.
+    /// The id of the batch's first record; `None` for an empty batch.
     pub first: Option<TransId>,
-    /// How many records it had. Their ids follow each other.
+    /// The number of records in the batch. Their ids are consecutive.
     pub count: u64,
-    /// What the records survive.
+    /// The durability level that the records have reached.
     pub reached: Level,
 }
 
 /// The result of appending a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ack {
-    /// Its id.
+    /// The id assigned to the record.
     pub id: TransId,
-    /// What the record survives: the level that was asked for, or a higher one.
+    /// The durability level that the record has reached: the requested level, or a higher one.
     pub reached: Level,
 }

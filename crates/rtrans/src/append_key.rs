@@ -2,12 +2,12 @@
 
 use crate::ids::TransId;
 
-/// Identifies an append, so that it is recognised when it is sent again.
+/// An idempotency key: identifies an append, so that a retry can be recognised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct AppendKey {
     /// The caller's key, or a digest of it.
     pub key: [u8; 16],
-    /// A digest of the appended records, which detects another append with the same key.
+    /// A digest of the appended records, to detect reuse of the key for different records.
     pub digest: u32,
 }
 
@@ -16,10 +16,10 @@ const SERIES_MARK: [u8; 2] = *b"sq";
 const SERIES_DIGEST: u32 = u32::from_le_bytes(*b"SEQ1");
 
 impl AppendKey {
-    /// Returns the key of one append in a series, such as a batch of a sender that numbers its batches.
+    /// Returns the key of one append in a series, such as a producer's batch with a sequence number.
     ///
-    /// The log remembers the last eight appends of each series. They have room of their own, so they push out no
-    /// other key, and a busy series pushes out no quiet one.
+    /// The log retains the last eight appends of each series. These have a separate capacity, so they evict no other
+    /// key, and a busy series does not evict a quiet one.
     pub fn in_series(series: u64, number: [u8; 6]) -> AppendKey {
         let mut key = [0; 16];
         let parts = series.to_le_bytes().into_iter().chain(number).chain(SERIES_MARK);
@@ -27,7 +27,7 @@ impl AppendKey {
         AppendKey { key, digest: SERIES_DIGEST }
     }
 
-    /// Returns what [`AppendKey::in_series`] was given. `None` for every other key.
+    /// Returns the arguments of [`AppendKey::in_series`], or `None` if the key is not part of a series.
     pub fn series(&self) -> Option<(u64, [u8; 6])> {
         let marked = self.key.strip_suffix(&SERIES_MARK).filter(|_| self.digest == SERIES_DIGEST)?;
         let (series, number) = marked.split_first_chunk()?;
@@ -35,13 +35,13 @@ impl AppendKey {
     }
 }
 
-/// An append that had a key.
+/// An append that had an idempotency key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyedAppend {
-    /// Its key.
+    /// The idempotency key.
     pub key: AppendKey,
-    /// The id of its first record.
+    /// The id of the append's first record.
     pub first: TransId,
-    /// How many records it had.
+    /// The number of records in the append.
     pub count: u32,
 }

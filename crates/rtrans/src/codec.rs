@@ -72,7 +72,7 @@ pub(crate) fn inflate(packed: &[u8], bytes_max: usize) -> Option<Vec<u8>> {
     (raw.len() <= bytes_max).then_some(raw)
 }
 
-/// How payloads are compressed.
+/// The compression codec for payloads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Codec {
     /// No compression.

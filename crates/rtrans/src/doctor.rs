@@ -1,5 +1,5 @@
-//! The doctor: measures how long a sync takes in a directory, and whether it makes anything durable. A disk
-//! with slow syncs may still lose data, and a disk whose syncs take no time certainly does.
+//! Disk diagnostics: measures fsync latency in a directory, and checks whether fsync makes data durable. A disk with
+//! slow fsyncs may still lose data, and a disk whose fsyncs take no time certainly does.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -32,36 +32,36 @@ const LARGE_EXTRA_MIN: Duration = Duration::from_micros(20);
 /// File systems that lose everything in a power cut, by their names in the kernel.
 const VOLATILE: [&str; 2] = ["tmpfs", "ramfs"];
 
-/// The measurements of a directory.
+/// The write latencies measured in a directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Report {
-    /// The directory.
+    /// The directory that was measured.
     pub path: PathBuf,
     /// The kernel's name of the file system, such as `ext4`; `other` for an unknown one.
     pub file_system: String,
-    /// A write to a part of a file that was written before, with its sync. This is what an append costs.
+    /// The latency of overwriting part of a file, including the fsync. This is the cost of an append.
     pub overwrite: Sample,
-    /// A write that makes a file longer, with its sync. This is what an append would cost in a growing file.
+    /// The latency of extending a file, including the fsync. This would be the cost of an append to a growing file.
     pub extend: Sample,
-    /// A write of 4 MiB, with its sync.
+    /// The latency of a 4 MiB write, including the fsync.
     pub large: Sample,
-    /// Reasons why the directory is a bad place for a log.
+    /// Reasons why the directory is unsuitable for a log.
     pub warnings: Vec<String>,
 }
 
-/// How long an operation took.
+/// The latency distribution of an operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sample {
     /// The median.
     pub p50: Duration,
     /// The 99th percentile.
     pub p99: Duration,
-    /// The shortest time, as on a disk that no other program uses.
+    /// The minimum, which approximates the latency on an otherwise idle disk.
     pub min: Duration,
 }
 
-/// Measures an existing directory. It writes a file there and removes it again, which takes about a second.
+/// Measures write latency in an existing directory, using a temporary file. Takes about a second.
 ///
 /// # Errors
 /// [`Error::Io`], [`Error::DiskFull`].

@@ -7,35 +7,35 @@ use std::{fmt, io};
 
 use crate::ids::TransId;
 
-/// Why a call failed. Cloning is cheap, because one failed sync is reported to many callers.
+/// Why a call failed. Cloning is cheap, because one failed fsync is reported to many callers.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The system refused an operation; the message names the operation and the path.
+    /// An I/O operation failed. The message names the operation and the path.
     #[error(transparent)]
     Io(Arc<io::Error>),
-    /// The file system is full. Reads, positions and trims still work, and appends work again once there is
-    /// room.
+    /// The file system is full. Reads, position commits and trims still work. Appends succeed again once disk space is
+    /// available.
     #[error("{0}: free some disk space and append again; reads still work")]
     DiskFull(#[source] Arc<io::Error>),
-    /// The process or the system has no file handles left. The same call works once some are free. An append
-    /// that failed in this way has left the log unchanged.
+    /// The process or the system is out of file descriptors. Retry once some are free. An append that fails with this
+    /// error leaves the log unchanged.
     #[error("{0}: no file handle left: close files or raise the limit (ulimit -n), and try again")]
     NoHandles(#[source] Arc<io::Error>),
-    /// A write or a sync failed earlier. Nothing more is acknowledged until the log is opened again, which
-    /// checks its tail.
+    /// An earlier write or fsync failed. Nothing more is acknowledged until the log is reopened, which verifies its
+    /// tail.
     #[error(
         "no more records are accepted, because a write failed ({0}): close the log, repair the disk, and open the log \
          again, which checks what really reached the disk"
     )]
     Poisoned(#[source] Arc<io::Error>),
-    /// Another process, or another handle in this process, writes the log or uses the consumer.
+    /// Another process, or another handle in this process, holds the lock on the log or the consumer.
     ///
-    /// A writer gets this too when it has lost its log to another one, or was handed over. That is final, and
-    /// [`Error::is_transient`] is false then.
+    /// A writer also gets this error after it has lost the log to another writer, or after a handover. That case is
+    /// permanent, and [`Error::is_transient`] returns false.
     #[error("{}", of_lock(*pid, path))]
     Locked {
-        /// The writer's process id, if it is known. A writer in another container has none here.
+        /// The writer's process id, if known. `None` for a writer in another container.
         pid: Option<u32>,
         /// The directory of the log, or the file of the consumer.
         path: PathBuf,
@@ -52,35 +52,35 @@ pub enum Error {
         /// The directory.
         path: PathBuf,
     },
-    /// A parameter is out of bounds, or differs from the one that the log was created with.
+    /// A parameter is out of range, or differs from the value that the log was created with.
     #[error("{name} is {given}, but {wanted}")]
     BadParameters {
         /// The name of the parameter, as in the metadata.
         name: &'static str,
         /// The value that was given.
         given: u64,
-        /// The value that is required, in words.
+        /// A description of the required value.
         wanted: String,
     },
-    /// This version does not know the log's format, or the log cannot be used in this way.
+    /// This version does not support the log's format, or the log does not support the operation.
     #[error("{what}: {instead}")]
     Unsupported {
-        /// What was requested.
+        /// The unsupported operation or format.
         what: &'static str,
-        /// What to do instead.
+        /// The suggested alternative.
         instead: &'static str,
     },
     /// Bytes on disk differ from what was written. All other records can still be read.
     #[error("corrupt: {0}")]
     Corrupt(Corruption),
-    /// The record was removed by a trim, and the log now begins later.
+    /// The record was removed by a trim (truncation of the start of the log).
     #[error("the record was trimmed: the log begins at {first}")]
     Trimmed {
         /// The first record that still exists.
         first: TransId,
     },
-    /// The log was rolled back while it was being followed. The ids after `after` now belong to other
-    /// records, or to none.
+    /// The log was rolled back while a reader was following it. The ids after `after` now belong to other records, or
+    /// to none.
     #[error("the log was rolled back{}", match after {
         Some(after) => format!(": the records after {after} were removed"),
         None => " to nothing".to_owned(),
@@ -89,24 +89,24 @@ pub enum Error {
         /// The last record that was kept, or `None` if all were removed.
         after: Option<TransId>,
     },
-    /// Records up to the mark are final and cannot be rolled back.
+    /// The rollback would remove finalized records.
     #[error("records up to {upto} are final and cannot be rolled back")]
     Finalized {
-        /// The last record that is final.
+        /// The last finalized record.
         upto: TransId,
     },
-    /// The record is larger than the log accepts.
+    /// The record exceeds the size limit.
     #[error("{bytes} bytes exceed the limit of {bytes_max} for one record or batch")]
     TooLarge {
-        /// Its size.
+        /// The size of the record, in bytes.
         bytes: u64,
-        /// The largest size that is accepted.
+        /// The size limit, in bytes.
         bytes_max: u64,
     },
-    /// Too many bytes are waiting to be written to disk, and the options say not to wait.
+    /// The write queue is full (backpressure), and the options say to fail instead of waiting.
     #[error("{in_flight_bytes_max} bytes are already waiting to be written: try again later")]
     Full {
-        /// The limit.
+        /// The limit on bytes in flight.
         in_flight_bytes_max: u64,
     },
     /// The log does not end with the record that the conditional append expected.
@@ -114,46 +114,46 @@ pub enum Error {
     Conflict {
         /// The record that the caller expected to be the last.
         expected: Option<TransId>,
-        /// The record that is the last.
+        /// The actual last record.
         found: Option<TransId>,
     },
-    /// A later writer has taken over, so this one must stop.
+    /// This writer is fenced: a writer with a higher epoch owns the log, so this one must stop.
     #[error("a writer of epoch {epoch} has taken over: this one must stop")]
     Fenced {
-        /// The epoch that the log has reached.
+        /// The log's current epoch.
         epoch: u64,
     },
-    /// The name of a consumer is not 1 to 64 of the characters `A-Z a-z 0-9 . _ -`.
+    /// A consumer name is invalid. It must have 1 to 64 characters from `A-Z a-z 0-9 . _ -`.
     #[error("{name:?} is not a valid consumer name: use 1 to 64 characters of A-Z a-z 0-9 . _ -")]
     BadName {
-        /// The name.
+        /// The rejected name.
         name: String,
     },
-    /// A position is after the last record.
+    /// A position is past the end of the log.
     #[error("{id} is after the last record, {}", or_none(*last))]
     BeyondEnd {
-        /// The position.
+        /// The requested position.
         id: TransId,
-        /// The last record.
+        /// The log's last record.
         last: Option<TransId>,
     },
-    /// A commit would move a consumer back. [`Consumer::reset`](crate::Consumer::reset) does that.
+    /// A commit would move a consumer's position backwards. Use [`Consumer::reset`](crate::Consumer::reset) to rewind.
     #[error("the consumer has committed {position} already, which is after {id}: reset it to move it back")]
     #[non_exhaustive]
     Backwards {
         /// The record that was to be committed.
         id: TransId,
-        /// The position of the consumer, which stays as it is.
+        /// The consumer's committed position, which is unchanged.
         position: TransId,
     },
-    /// The log was moved or removed while it was open, or another one has taken its place. A writer also gets
-    /// this if another program has cut, overwritten, moved or removed a file that new records need.
+    /// The log was moved, removed or replaced while it was open. A writer also gets this error if another program has
+    /// truncated, overwritten, moved or removed a file that new records need.
     #[error("{path} was moved, removed, replaced or truncated while the log was open: open the log again")]
     Replaced {
-        /// The directory in which the log was opened, or that file.
+        /// The directory in which the log was opened, or the affected file.
         path: PathBuf,
     },
-    /// The log follows the log of another machine, which has taken over, and accepts no appends. See
+    /// The log is a follower (replica) after a failover to another machine, and rejects appends. See
     /// [`Log::open_follower`](crate::Log::open_follower).
     #[error("{path} follows the log of another machine")]
     Follower {
@@ -165,14 +165,14 @@ pub enum Error {
     Closed,
 }
 
-/// Damage on disk: bytes that differ from what was written.
+/// Corruption on disk: bytes that differ from what was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Corruption {
     /// The file, relative to the log's directory.
     pub path: PathBuf,
     /// The offset in the file, in bytes, if it is known.
     pub offset: Option<u64>,
-    /// The first and the last record that cannot be read because of the damage; `None` if no record is lost.
+    /// The first and last record that the corruption makes unreadable; `None` if no record is lost.
     pub ids: Option<(TransId, TransId)>,
     /// What was found and what was expected.
     pub what: String,
@@ -304,7 +304,7 @@ impl Error {
         matches!(self, Error::DiskFull(_) | Error::NoHandles(_))
     }
 
-    /// Returns true if the same call may succeed later without any action on this log.
+    /// Returns true if a retry may succeed later, without any action on this log.
     pub fn is_transient(&self) -> bool {
         match self {
             Error::Locked { path, .. } => Lock::of(path) != Lock::Lost,

@@ -5,50 +5,50 @@ use std::fmt;
 use crate::error::Corruption;
 use crate::ids::TransId;
 
-/// The result of reading a whole log.
+/// The result of an integrity check of a whole log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Findings {
-    /// Everything that differs from what was written or is worth knowing, in the order in which it was found.
+    /// All inconsistencies and informational notes, in the order in which they were found.
     pub list: Vec<Finding>,
-    /// The first record and the last, or `None` if there are no records.
+    /// The ids of the first and last record, or `None` if there are no records.
     pub ids: Option<(TransId, TransId)>,
-    /// How many records were read and verified.
+    /// The number of records read and verified.
     pub records: u64,
-    /// How many data files were read.
+    /// The number of data files (segments) read.
     pub files: u64,
-    /// How many bytes they have.
+    /// The total size of the data files read, in bytes.
     pub bytes: u64,
 }
 
-/// One thing that differs from what was written, or is worth knowing.
+/// One inconsistency or informational note from an integrity check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Finding {
-    /// What it means for the log.
+    /// The severity of the finding.
     pub severity: Severity,
-    /// What it is about.
+    /// The part of the log that the finding concerns.
     pub kind: FindingKind,
-    /// Where it is, which records it concerns, and what was found.
+    /// The location, the affected records, and a description.
     pub at: Corruption,
     /// For damage to records: the first missing id, and the first id after it that exists. Both are equal if
     /// the damaged bytes contained no record.
     pub(crate) gap: Option<(u64, u64)>,
 }
 
-/// What a finding means for the log.
+/// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    /// Nothing is wrong: a crash or an earlier repair has left the log like this.
+    /// Informational: a harmless result of a crash or an earlier repair.
     Note,
-    /// Nothing is lost: the file can be rebuilt, or is corrected when a writer opens the log.
+    /// Repairable without data loss: the file can be rebuilt, or is corrected when a writer opens the log.
     Mendable,
-    /// Something can no longer be read.
+    /// Data loss: some data can no longer be read.
     Damage,
 }
 
 impl Severity {
-    /// Returns its name: `note`, `mendable` or `damage`.
+    /// Returns the name of the severity: `note`, `mendable` or `damage`.
     pub fn name(self) -> &'static str {
         match self {
             Severity::Note => "note",
@@ -58,26 +58,26 @@ impl Severity {
     }
 }
 
-/// What a finding is about.
+/// The part of the log that a finding concerns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FindingKind {
     /// Records that cannot be read.
     Records,
-    /// Records that an earlier repair has given up.
+    /// Records that an earlier repair has marked as lost.
     KnownGap,
-    /// An unfinished write at the end. Nothing in it had been acknowledged as durable.
+    /// A torn write at the end of the log. Nothing in it had been acknowledged as durable.
     TornTail,
-    /// A file that is used to find records, and can be rebuilt from them.
+    /// An index file, which can be rebuilt from the records.
     Index,
-    /// A consumer's position.
+    /// A consumer's committed position.
     Position,
-    /// The parameters.
+    /// The log's parameters.
     Metadata,
 }
 
 impl FindingKind {
-    /// Returns its name, such as `torn tail`.
+    /// Returns the name of the kind, such as `torn tail`.
     pub fn name(self) -> &'static str {
         match self {
             FindingKind::Records => "records",
@@ -99,15 +99,14 @@ impl fmt::Display for Finding {
 /// The progress of a check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CheckProgress {
-    /// Bytes of data files that were already read.
+    /// Bytes of data files read so far.
     pub bytes_done: u64,
-    /// Bytes of all data files.
+    /// The total size of all data files, in bytes.
     pub bytes_all: u64,
 }
 
 impl Findings {
-    /// Returns true if every record that was ever durable can be read, except those that a repair has given
-    /// up.
+    /// Returns true if every record that was ever durable can be read, except those that a repair has marked as lost.
     pub fn is_sound(&self) -> bool {
         self.worst() < Some(Severity::Damage)
     }

@@ -7,7 +7,7 @@ use std::str::FromStr;
 
 use crate::names::number_of;
 
-/// The id of a record: 1, 2, 3 and so on, without holes, in the order in which records were appended.
+/// The sequence number of a record, like an offset in Kafka: 1, 2, 3 and so on, contiguous and in append order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[doc(alias("offset", "LSN", "record id"))]
@@ -27,7 +27,7 @@ impl TransId {
         self.0.get()
     }
 
-    /// Returns the next id. The largest number returns itself, but no log gets that far.
+    /// Returns the next id. Saturates at the largest number, which no log reaches.
     #[must_use]
     pub fn next(self) -> TransId {
         TransId(self.0.saturating_add(1))
@@ -38,7 +38,7 @@ impl TransId {
         TransId::new(self.get().wrapping_sub(1))
     }
 
-    /// Returns the id after `last`, or the first id if there is no last one.
+    /// Returns the id after `last`, or the first id if `last` is `None`.
     pub fn after(last: Option<TransId>) -> TransId {
         last.map_or(TransId::FIRST, TransId::next)
     }
@@ -50,10 +50,10 @@ impl fmt::Display for TransId {
     }
 }
 
-/// Identifies one record, even if its id was used several times: after a rollback, and in copies of a log,
-/// other records get the same ids.
+/// A record's id together with its timeline. Identifies the record even if the id is reused: after a rollback, and in
+/// copies of a log, other records get the same ids.
 ///
-/// It is written as `10.1797897430123456`: the id, and the number of the record's timeline. See
+/// The text form is `10.1797897430123456`: the id, and the number of the record's timeline. See
 /// [`Reader::look`](crate::Reader::look).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Place {
@@ -82,7 +82,7 @@ impl fmt::Display for Place {
     }
 }
 
-/// The error for a text that is not a place.
+/// The error from parsing a string that is not a valid place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected a record id with its timeline, such as 10.1797897430123456")]
 pub struct NoPlace;

@@ -31,8 +31,8 @@
 //!
 //! # Many logs in one process
 //!
-//! An idle log has no thread, and a small log uses 256 KiB of disk space. [`Log::rest`] also closes the file descriptors
-//! of the log and of its open consumers. The next append or commit reopens them.
+//! An idle log has no thread, and a small log uses 256 KiB of disk space. [`Log::rest`] also closes the file
+//! descriptors of the log and of its open consumers. The next append or commit reopens them.
 //!
 //! # Features
 //!
@@ -41,8 +41,8 @@
 //! - `serde` serializes ids, records and reports.
 //!
 //! No future waits for an fsync on the thread that polls it, except with [`Threads::None`]. Records are read on that
-//! thread, usually from the page cache. [`Log::first_id`], [`Log::next_id`] and [`Log::last`] only read memory. Dropping
-//! the last clone of an open log blocks until its writes are synced, so await `Log::close_async` first.
+//! thread, usually from the page cache. [`Log::first_id`], [`Log::next_id`] and [`Log::last`] only read memory.
+//! Dropping the last clone of an open log blocks until its writes are synced, so await `Log::close_async` first.
 
 mod append;
 mod append_key;

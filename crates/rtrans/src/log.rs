@@ -42,12 +42,12 @@ use crate::unshare::unshare;
 
 /// A log that is open for writing.
 ///
-/// Clones are cheap and share the log, which is closed when the last of them is dropped. That drop waits for up to two
-/// syncs, so that the directory can be opened again right after it. A task awaits `close_async` first.
+/// Clones are cheap and share the log, which is closed when the last clone is dropped. That drop blocks for up to two
+/// fsyncs, so that the directory can be reopened immediately. In async code, await `close_async` first.
 ///
-/// A log ends when it is closed, or when it fails (see [`Log::failure`]). From then on, every call of its clones, its
-/// readers and its consumers that can return an error returns the reason, and the directory can be opened again. Calls
-/// that cannot, such as [`Log::last`], say what was true at the end.
+/// Once a log is closed or has failed (see [`Log::failure`]), every fallible call on its clones, readers and consumers
+/// returns the reason, and the directory can be reopened. Infallible calls, such as [`Log::last`], return the final
+/// state.
 ///
 /// ```
 /// use rtrans::{Log, Options, TransId, TypeNo};
@@ -78,27 +78,28 @@ pub(crate) struct Inner {
 }
 
 impl Log {
-    /// Opens the log in a directory for writing. It is created if it is missing, and recovered if it was not closed.
+    /// Opens the log in a directory for writing. Creates the log if it is missing, and runs crash recovery if it was
+    /// not closed cleanly.
     ///
     /// # Errors
-    /// [`Error::Locked`] while another process writes it, [`Error::BadParameters`] if it was created with other
-    /// parameters, [`Error::Corrupt`] if its parameters are damaged. Damaged records are no error: [`Log::recovery`]
-    /// lists them.
+    /// [`Error::Locked`] while another process writes the log, [`Error::BadParameters`] if the log was created with
+    /// other parameters, [`Error::Corrupt`] if its parameters are corrupt. Corrupt records do not cause an error:
+    /// [`Log::recovery`] lists them.
     pub fn open(dir: impl AsRef<Path>, options: Options) -> Result<Log, Error> {
         Log::open_dir(dir.as_ref(), options, false)
     }
 
-    /// Opens a log that is a copy of another one, in order to copy more records into it.
+    /// Opens a follower (a replica of another log), in order to replicate more records into it.
     ///
-    /// [`Log::open`] fails for such a log, so that no program appends records of its own.
+    /// [`Log::open`] fails for a follower, so that no program appends records of its own.
     ///
     /// # Errors
-    /// As of [`Log::open`].
+    /// Same as [`Log::open`].
     pub fn open_follower(dir: impl AsRef<Path>, options: Options) -> Result<Log, Error> {
         Log::open_dir(dir.as_ref(), options, true)
     }
 
-    /// Opens the log at the root of a disk, with times from a clock. Both may be simulated.
+    /// Opens the log at the root of `disk`, with timestamps from `clock`. Both may be simulated.
     pub fn open_on(disk: &Disk, clock: &Clock, options: Options) -> Result<Log, Error> {
         Log::open_as(disk, clock, options, false)
     }
@@ -142,28 +143,28 @@ impl Log {
         Ok(Log { inner: Arc::new(Inner { reader, commit, recovery, closed: Mutex::new(None) }) })
     }
 
-    /// Returns what was found and repaired when the log was opened.
+    /// Returns what crash recovery found and repaired when the log was opened.
     pub fn recovery(&self) -> &Recovery {
         &self.inner.recovery
     }
 
-    /// Appends a record at the level of the options. By default the record is durable when this returns.
+    /// Appends a record at the durability level set in the options. By default the record is durable when this returns.
     ///
-    /// Callers that append at the same time share a sync. The records are committed when that sync returns.
+    /// Concurrent appends share one fsync (group commit). The records are committed when that fsync returns.
     ///
     /// # Errors
-    /// [`Error::TooLarge`]. [`Error::DiskFull`] and [`Error::NoHandles`], after which the log is as before.
-    /// [`Error::Poisoned`] if a write or a sync has failed, now or earlier: the record may or may not be there after the
-    /// next start. [`Error::Full`] if the options refuse to wait for room. [`Error::Closed`] after the log was closed.
-    /// [`Error::Replaced`] and [`Error::Locked`] if this writer has lost the log.
+    /// [`Error::TooLarge`]. [`Error::DiskFull`] and [`Error::NoHandles`], which leave the log unchanged.
+    /// [`Error::Poisoned`] if a write or an fsync has failed, now or earlier: the record may or may not exist after a
+    /// restart. [`Error::Full`] if the write queue is full and the options say not to wait. [`Error::Closed`] after the
+    /// log was closed. [`Error::Replaced`] and [`Error::Locked`] if this writer no longer owns the log.
     pub fn append(&self, type_no: TypeNo, bytes: &[u8]) -> Result<TransId, Error> {
         self.append_at(self.inner.commit.options.level, type_no, bytes).map(|ack| ack.id)
     }
 
-    /// Appends a record at a level, and returns the level that it has reached.
+    /// Appends a record at the given durability level, and returns the level that the record has reached.
     ///
     /// # Errors
-    /// As of [`Log::append`].
+    /// Same as [`Log::append`].
     pub fn append_at(&self, level: Level, type_no: TypeNo, bytes: &[u8]) -> Result<Ack, Error> {
         let records = [Unframed::new(type_no.0, bytes)];
         let (queued, reached) = self.inner.commit.put_and_wait(self.entry(&records, &[], level)?)?;
@@ -171,43 +172,44 @@ impl Log {
         Ok(Ack { id, reached })
     }
 
-    /// Appends a record at the level of the options without waiting for it. Many of them become one write.
+    /// Appends a record at the durability level set in the options, without waiting for the write. Queued appends are
+    /// combined into one write.
     ///
-    /// It waits only for room in a full queue, and for a rollback or a fence that is under way. A task that must never
-    /// block uses `enqueue`, of the feature `async`.
+    /// This call blocks only while the write queue is full, or while a rollback or a fence is in progress. A task that
+    /// must never block uses `enqueue` (feature `async`).
     ///
     /// # Errors
-    /// As of [`Log::append`], here or from the ticket.
+    /// Same as [`Log::append`], from this call or from the ticket.
     pub fn append_async(&self, type_no: TypeNo, bytes: &[u8]) -> Result<Ticket, Error> {
         let (records, level) = ([Unframed::new(type_no.0, bytes)], self.inner.commit.options.level);
         let queued = self.inner.commit.put(self.entry(&records, &[], level)?)?;
         Ok(Ticket::new(queued, &self.inner.commit))
     }
 
-    /// Appends records in one step: all of them or none, also after a crash.
+    /// Appends a batch atomically: all records or none, even after a crash.
     ///
     /// Format 1 has no batches, so a crash may leave only the first records.
     ///
     /// # Errors
-    /// As of [`Log::append`], and [`Error::Conflict`] or [`Error::Fenced`] if a condition of the batch does not hold.
+    /// Same as [`Log::append`], and [`Error::Conflict`] or [`Error::Fenced`] if a condition of the batch does not hold.
     pub fn append_batch(&self, batch: &Batch<'_>) -> Result<Appended, Error> {
         let controls = self.controls_of(batch)?;
         let (queued, reached) = self.inner.commit.put_and_wait(self.entry_of(batch, &controls)?)?;
         Ok(queued.appended(reached))
     }
 
-    /// Appends records in one step without waiting for them, as [`Log::append_async`] does with one.
+    /// Appends a batch atomically without waiting for the write, as [`Log::append_async`] does for one record.
     ///
     /// # Errors
-    /// As of [`Log::append_batch`], here or from the ticket.
+    /// Same as [`Log::append_batch`], from this call or from the ticket.
     pub fn append_batch_async(&self, batch: &Batch<'_>) -> Result<Ticket, Error> {
         let controls = self.controls_of(batch)?;
         let queued = self.inner.commit.put(self.entry_of(batch, &controls)?)?;
         Ok(Ticket::new(queued, &self.inner.commit))
     }
 
-    /// Like [`Log::append_batch_async`], but waits for room without blocking its thread. If the future is dropped before
-    /// it is ready, nothing was appended.
+    /// Like [`Log::append_batch_async`], but waits for space in the write queue without blocking its thread. If the
+    /// future is dropped before it is ready, nothing was appended.
     ///
     /// ```
     /// # use rtrans::{Batch, Error, Log, TypeNo};
@@ -219,7 +221,7 @@ impl Log {
     /// ```
     ///
     /// # Errors
-    /// As of [`Log::append_batch`], here or from the ticket.
+    /// Same as [`Log::append_batch`], from this call or from the ticket.
     #[cfg(feature = "async")]
     pub async fn enqueue(&self, batch: &Batch<'_>) -> Result<Ticket, Error> {
         let (commit, controls) = (&self.inner.commit, self.controls_of(batch)?);
@@ -231,18 +233,18 @@ impl Log {
     /// Appends a record if `last` is the last record of the log, see [`Batch::expect_last`].
     ///
     /// # Errors
-    /// [`Error::Conflict`] if it is not, and as of [`Log::append`].
+    /// [`Error::Conflict`] if the log ends with another record, and the errors of [`Log::append`].
     pub fn append_if(&self, last: Option<TransId>, type_no: TypeNo, bytes: &[u8]) -> Result<TransId, Error> {
         let appended = self.append_batch(&Batch::new().push(type_no, bytes).expect_last(last))?;
         appended.first.ok_or(Error::Closed)
     }
 
-    /// Makes all records durable that were appended before, at any level. Returns the last one, even if a trim has
-    /// removed it.
+    /// Makes all earlier appends durable, whatever their durability level. Returns the id of the last record, even if
+    /// that record was trimmed.
     ///
     /// # Errors
-    /// As of [`Log::append`]. Also, once, the failure of an earlier append that no [`Ticket`] has returned: its records
-    /// are missing, and all others are durable.
+    /// Same as [`Log::append`]. Also returns, once, the error of an earlier append that no [`Ticket`] has reported: the
+    /// records of that append are missing, and all others are durable.
     pub fn sync(&self) -> Result<Option<TransId>, Error> {
         self.inner.commit.sync()
     }
@@ -250,7 +252,7 @@ impl Log {
     /// Like [`Log::sync`], but does not block its thread.
     ///
     /// # Errors
-    /// As of [`Log::sync`].
+    /// Same as [`Log::sync`].
     #[cfg(feature = "async")]
     pub async fn sync_async(&self) -> Result<Option<TransId>, Error> {
         let commit = &self.inner.commit;
@@ -262,143 +264,145 @@ impl Log {
         commit.after_sync(synced.await)
     }
 
-    /// Makes all records durable, and gives up the log's file handles and buffers, for programs that have many logs.
+    /// Suspends an idle log: makes all records durable, and releases the log's file descriptors and buffers. For
+    /// programs with many logs.
     ///
-    /// The log stays open. The next call that writes takes again what it needs, and fails with [`Error::NoHandles`] if
-    /// it cannot, which does no harm. Reads leave the log at rest, though those of format 1 keep their files open until
-    /// this is called again. Open consumers keep no handle, but their commits are writes, and so is the first read of
-    /// a new one.
+    /// The log stays open. The next write reacquires what it needs, or fails harmlessly with [`Error::NoHandles`].
+    /// Reads leave the log suspended, though reads in format 1 keep their files open until this is called again. Open
+    /// consumers hold no file descriptor, but their commits count as writes, and so does the first read of a new
+    /// consumer.
     ///
-    /// The log also stays locked, so a second writer is refused. One can get in only if the file `LOCK` is deleted
-    /// meanwhile. This writer then finds the other one's traces before it writes anything, and fails for good with
-    /// [`Error::Locked`] or [`Error::Replaced`].
+    /// The log also stays locked, so a second writer is rejected, unless the file `LOCK` is deleted meanwhile. In that
+    /// case this writer detects the other one before it writes anything, and fails permanently with [`Error::Locked`]
+    /// or [`Error::Replaced`].
     ///
-    /// On overlayfs, APFS and NFS, each lock keeps a handle. On FUSE and unknown file systems, the log keeps all handles.
+    /// On overlayfs, APFS and NFS, each lock keeps a file descriptor open. On FUSE and unknown file systems, the log
+    /// keeps all its file descriptors open.
     ///
     /// # Errors
-    /// As of [`Log::append`].
+    /// Same as [`Log::append`].
     pub fn rest(&self) -> Result<(), Error> {
         self.inner.commit.rest()
     }
 
-    /// Gives back the memory that is kept for the next appends. That can be some megabytes, which matters with many logs.
+    /// Frees the buffers kept for future appends. They can take several megabytes, which matters with many logs.
     pub fn free_buffers(&self) {
         self.inner.commit.free_buffers();
     }
 
-    /// Returns the reader, which can be cloned. It ends with the log: use [`Reader::open`] to read a log that is closed
-    /// or has failed.
+    /// Returns the log's reader, which can be cloned. The reader stops working when the log is closed or fails: use
+    /// [`Reader::open`] to read such a log.
     pub fn reader(&self) -> &Reader {
         &self.inner.reader
     }
 
-    /// As [`Reader::parameters`].
+    /// Same as [`Reader::parameters`].
     pub fn parameters(&self) -> Parameters {
         self.inner.reader.parameters()
     }
 
-    /// As [`Reader::first`].
+    /// Same as [`Reader::first`].
     pub fn first(&self) -> Option<TransId> {
         self.inner.reader.first()
     }
 
-    /// As [`Reader::last`].
+    /// Same as [`Reader::last`].
     pub fn last(&self) -> Option<TransId> {
         self.inner.reader.last()
     }
 
-    /// As [`Reader::first_id`].
+    /// Same as [`Reader::first_id`].
     pub fn first_id(&self) -> TransId {
         self.inner.reader.first_id()
     }
 
-    /// As [`Reader::next_id`].
+    /// Same as [`Reader::next_id`].
     pub fn next_id(&self) -> TransId {
         self.inner.reader.next_id()
     }
 
-    /// As [`Reader::read`].
+    /// Same as [`Reader::read`].
     pub fn read(&self, id: TransId) -> Result<Option<Record>, Error> {
         self.inner.reader.read(id)
     }
 
-    /// As [`Reader::scan`].
+    /// Same as [`Reader::scan`].
     pub fn scan(&self, range: impl RangeBounds<TransId>) -> Scan {
         self.inner.reader.scan(range)
     }
 
-    /// As [`Reader::batches`].
+    /// Same as [`Reader::batches`].
     pub fn batches(&self, range: impl RangeBounds<TransId>) -> Batches {
         self.inner.reader.batches(range)
     }
 
-    /// As [`Reader::scan_rev`].
+    /// Same as [`Reader::scan_rev`].
     pub fn scan_rev(&self, range: impl RangeBounds<TransId>) -> ScanRev {
         self.inner.reader.scan_rev(range)
     }
 
-    /// As [`Reader::tail`].
+    /// Same as [`Reader::tail`].
     pub fn tail(&self, count: u64) -> Scan {
         self.inner.reader.tail(count)
     }
 
-    /// As [`Reader::seek_time`].
+    /// Same as [`Reader::seek_time`].
     pub fn seek_time(&self, time: SystemTime) -> Result<Option<TransId>, Error> {
         self.inner.reader.seek_time(time)
     }
 
-    /// As [`Reader::follow`].
+    /// Same as [`Reader::follow`].
     pub fn follow(&self, from: TransId) -> Follow {
         self.inner.reader.follow(from)
     }
 
-    /// As [`Reader::consumers`].
+    /// Same as [`Reader::consumers`].
     pub fn consumers(&self) -> Result<Vec<ConsumerStatus>, Error> {
         self.inner.reader.consumers()
     }
 
-    /// Opens the consumer with this name. Its commits are part of the group commits.
+    /// Opens the consumer with this name. Its position commits are part of the log's group commits.
     ///
     /// # Errors
-    /// [`Error::Locked`] while the consumer is open elsewhere, in any process; [`Error::BadName`]; that of
+    /// [`Error::Locked`] while the consumer is open elsewhere, in any process; [`Error::BadName`]; the error from
     /// [`Log::failure`].
     pub fn consumer(&self, name: &str) -> Result<Consumer, Error> {
         self.inner.reader.consumer(name)
     }
 
-    /// Returns the position in another log that [`Batch::position`] stored under this name.
+    /// Returns the position in another log that [`Batch::position`] committed under this name.
     ///
     /// # Errors
-    /// [`Error::BadName`]; that of [`Log::failure`].
+    /// [`Error::BadName`]; the error from [`Log::failure`].
     pub fn position(&self, name: &str) -> Result<Option<TransId>, Error> {
         let name = ConsumerName::new(name)?;
         let position = self.inner.commit.ask(|store| store.state().elsewhere.get(&name).copied())?;
         Ok(position.and_then(|position| TransId::new(position.transid)))
     }
 
-    /// Turns a copy of another log into a log of its own, so that programs can append to it.
+    /// Promotes a follower to a leader, so that programs can append to it.
     ///
     /// # Errors
-    /// If that cannot be stored; that of [`Log::failure`].
+    /// If the promotion cannot be written to disk; the error from [`Log::failure`].
     pub fn take_back(&self) -> Result<(), Error> {
         self.inner.commit.expect_open()?;
         ownership::take_back(self.disk())
     }
 
-    /// Returns a new number for [`Batch::timeline`].
+    /// Returns a new timeline number for [`Batch::timeline`].
     ///
     /// # Errors
-    /// That of [`Log::failure`].
+    /// The error from [`Log::failure`].
     pub fn new_timeline(&self) -> Result<u64, Error> {
         let now = micros_of(self.inner.commit.clock.wall());
         self.inner.commit.ask(|store| store.state().timelines.next(now))
     }
 
-    /// Returns the last appends that had a key, in order: 1,024 of them, and the last eight of 4,096
-    /// [series](crate::AppendKey::in_series).
+    /// Returns the most recent appends with an idempotency key, in order: up to 1,024, plus the last eight of each of
+    /// up to 4,096 [series](crate::AppendKey::in_series).
     ///
     /// # Errors
-    /// That of [`Log::failure`].
+    /// The error from [`Log::failure`].
     pub fn keyed_appends(&self) -> Result<Vec<KeyedAppend>, Error> {
         self.inner.commit.ask(|store| store.state().keys.all())
     }
@@ -408,34 +412,36 @@ impl Log {
         self.inner.commit.metrics()
     }
 
-    /// Returns why the log has ended; `None` while it is open.
+    /// Returns why the log is no longer usable; `None` while it is open.
     ///
-    /// That is [`Error::Closed`], or a failure: [`Error::Poisoned`], [`Error::Replaced`] or [`Error::Locked`]. A log that
-    /// has failed has given up its directory and the names of its consumers, so it can be opened again without a close.
+    /// The error is [`Error::Closed`], or a failure: [`Error::Poisoned`], [`Error::Replaced`] or [`Error::Locked`]. A
+    /// failed log has released the locks on its directory and its consumer names, so it can be reopened without being
+    /// closed.
     pub fn failure(&self) -> Option<Error> {
         self.inner.commit.failure()
     }
 
-    /// Makes all records durable and closes the log. It is closed even if this returns an error.
+    /// Makes all records durable and closes the log. The log is closed even if this returns an error.
     ///
-    /// When this returns, the directory and the names of its consumers can be opened again, in any process. Clones of
-    /// the handle, readers, followers and consumers get [`Error::Closed`], even if there are records that they have not
-    /// read. Closing another clone does nothing, and returns the same result.
+    /// When this returns, any process can reopen the directory and the consumers. Clones of the handle, readers,
+    /// `Follow` iterators and consumers get [`Error::Closed`], even if they have unread records. Closing another clone
+    /// does nothing, and returns the same result.
     ///
     /// Dropping the last clone does the same, and waits as long, but reports no error.
     ///
     /// # Errors
-    /// That of [`Log::failure`] if the log has failed. As of [`Log::append`], for records that could not be written, now
-    /// or by a [`Ticket`] that has not returned its failure. A resting log is closed without a free file handle too.
+    /// The error from [`Log::failure`] if the log has failed. The errors of [`Log::append`] for records that could not
+    /// be written, now or earlier if their [`Ticket`] has not reported the failure. Closing a log suspended by
+    /// `Log::rest` needs no free file descriptor.
     pub fn close(self) -> Result<(), Error> {
         self.inner.close()
     }
 
-    /// Like [`Log::close`], but does not block its thread. The closing begins with this call, and continues even if the
-    /// future is dropped. The directory is free when the future is ready.
+    /// Like [`Log::close`], but does not block its thread. Closing starts with this call, and continues even if the
+    /// future is dropped. The directory is unlocked when the future is ready.
     ///
     /// # Errors
-    /// As of [`Log::close`].
+    /// Same as [`Log::close`].
     #[cfg(feature = "async")]
     pub fn close_async(self) -> impl Future<Output = Result<(), Error>> + Send + 'static {
         match self.inner.commit.options.threads {

@@ -8,42 +8,43 @@ use host::Scheduling;
 /// The number of counters into which times are sorted. The last but one ends at 4 seconds.
 const TIMES: usize = 24;
 
-/// The counters of a log since it was opened. All of them only grow.
+/// The counters of a log since it was opened. All counters are monotonic.
 ///
 /// Compare `wake_micros / wakes` with `sync_micros / syncs` to see whether durable appends wait for the disk or for a
-/// core. On an idle machine a caller runs again within some ten microseconds.
+/// CPU core. On an idle machine, a caller wakes within tens of microseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Metrics {
-    /// Records that were appended.
+    /// The number of records appended.
     pub records: u64,
-    /// Bytes of their payloads.
+    /// The total payload size of the appended records, in bytes.
     pub bytes: u64,
-    /// Calls that appended them.
+    /// The number of append calls.
     pub appends: u64,
-    /// Group commits that were synced.
+    /// The number of group commits that were fsynced.
     pub syncs: u64,
-    /// Callers that waited for a sync: `sync_waiters / syncs` is the mean number of callers in a group commit.
+    /// Callers that waited for an fsync: `sync_waiters / syncs` is the mean number of callers in a group commit.
     pub sync_waiters: u64,
-    /// The time of all syncs together, in microseconds.
+    /// The total fsync time, in microseconds.
     pub sync_micros: u64,
-    /// The longest sync, in microseconds.
+    /// The longest fsync, in microseconds.
     pub sync_micros_max: u64,
-    /// The time from the end of a sync until a waiting caller ran again, in microseconds, summed over all callers.
+    /// The total wake-up latency, in microseconds: the time from the end of an fsync until a waiting caller runs again,
+    /// summed over all callers.
     pub wake_micros: u64,
-    /// The longest of them, in microseconds.
+    /// The highest wake-up latency, in microseconds.
     pub wake_micros_max: u64,
-    /// The number of callers in that sum.
+    /// The number of wake-ups included in `wake_micros`.
     pub wakes: u64,
     /// Always 0: callers lead the group commits that they wait for.
     pub handed_over: u64,
-    /// Syncs by their time. Element 0 counts those below 1 microsecond, element `i` those from 2^(i-1) to below 2^i
-    /// microseconds, and the last element all longer ones.
+    /// A histogram of fsync latency. Bucket 0 counts fsyncs below 1 microsecond, bucket `i` those from 2^(i-1) to below
+    /// 2^i microseconds, and the last bucket all longer ones.
     pub syncs_by_time: [u64; TIMES],
-    /// Woken callers by the time until they ran again, sorted in the same way.
+    /// A histogram of wake-up latency, with the same buckets as `syncs_by_time`.
     pub wakes_by_time: [u64; TIMES],
-    /// How the system schedules the log's own thread; [`Scheduling::Inherited`] until it runs for the first time.
+    /// The scheduling policy of the log's background thread; [`Scheduling::Inherited`] until that thread first runs.
     #[cfg_attr(feature = "serde", serde(serialize_with = "name_of"))]
     pub scheduling: Scheduling,
 }

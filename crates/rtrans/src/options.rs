@@ -5,14 +5,14 @@ use host::Scheduling;
 use crate::error::Error;
 use crate::parameters::Parameters;
 
-/// How durable a record is when its append returns.
+/// The durability level: what a record survives once its append has returned.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Level {
-    /// The same as [`Level::Os`], for programs that ask for this level.
+    /// The same as [`Level::Os`], for programs that request this level.
     Memory,
-    /// It survives the end of the process, but perhaps not a power cut: the system has it.
+    /// Written to the operating system: the record survives a process crash, but may be lost in a power failure.
     Os,
-    /// It survives a power cut: it was synced.
+    /// Written and fsynced: the record survives a power failure.
     #[default]
     Disk,
 }
@@ -28,41 +28,41 @@ impl Level {
     }
 }
 
-/// Whether a log is created where there is none.
+/// Whether opening a log may create it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Create {
-    /// It is created when it is missing.
+    /// Open the log, and create it if it does not exist.
     #[default]
     IfMissing,
-    /// It has to be there.
+    /// Open an existing log, and fail if there is none.
     Never,
-    /// It must not be there.
+    /// Create a new log, and fail if one already exists.
     New,
 }
 
-/// What an append does while `in_flight_bytes_max` bytes are on their way to disk.
+/// The backpressure policy: what an append does while `in_flight_bytes_max` bytes are waiting to be written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum WhenFull {
-    /// It waits.
+    /// Wait until the write queue has space.
     #[default]
     Wait,
-    /// It fails with [`Error::Full`].
+    /// Reject the append with [`Error::Full`].
     Refuse,
 }
 
-/// Which threads prepare files, write the indexes of full ones, and commit the records of tickets.
+/// Which threads do background work: preparing data files, indexing full ones, and committing the records of tickets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Threads {
-    /// Two threads that belong to the log. Each is started when there is work for it, and ends after a tenth of a second
-    /// without any. Up to three more read files while the log is opened, one fewer than there are cores.
+    /// Two background threads that belong to the log. Each starts on demand, and exits after 100 ms without work. While
+    /// the log is being opened, up to three more threads read files, at most one fewer than there are cores.
     #[default]
     Own,
-    /// Those of the callers: nothing happens between two calls, so simulations can be repeated. A future does its work
-    /// when it is polled, and blocks meanwhile.
+    /// No background threads: the callers do all work. Nothing happens between calls, so simulations are deterministic.
+    /// A future does its work when it is polled, and blocks meanwhile.
     None,
 }
 
-/// How a log is opened.
+/// The options for opening a log.
 ///
 /// ```
 /// use rtrans::{Level, Options};
@@ -72,32 +72,32 @@ pub enum Threads {
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// The parameters. `None`: those that the log has; [`Parameters::format_2`] for a new one.
+    /// The log's fixed parameters. `None`: the existing log's parameters, or [`Parameters::format_2`] for a new log.
     pub parameters: Option<Parameters>,
     /// Whether to create the log.
     pub create: Create,
-    /// The level of appends that name none.
+    /// The default durability level of appends.
     pub level: Level,
-    /// The largest record, 1 byte to 1 GiB. Default 16 MiB.
+    /// The size limit of a record, 1 byte to 1 GiB. Default 16 MiB.
     pub record_bytes_max: u32,
-    /// How many bytes are gathered into one batch, 4 KiB to 16 MiB; a larger record or batch of yours is one by itself.
-    /// Default 256 KiB.
+    /// The size up to which appends are combined into one batch, 4 KiB to 16 MiB. A larger record or caller's batch
+    /// forms a batch by itself. Default 256 KiB.
     pub batch_bytes_max: u32,
-    /// How many bytes may be on their way to disk, at least twice `batch_bytes_max`. Default 64 MiB.
+    /// The limit on bytes waiting to be written, at least twice `batch_bytes_max`. Default 64 MiB.
     pub in_flight_bytes_max: usize,
-    /// What an append does when that many are.
+    /// What an append does when `in_flight_bytes_max` is reached.
     pub when_full: WhenFull,
-    /// Which threads do the log's own work.
+    /// Which threads do the log's background work.
     pub threads: Threads,
-    /// How the system schedules the log's own threads while all cores are busy. Default [`Scheduling::ShortSlice`], which
-    /// takes no time from other threads.
+    /// The scheduling policy of the log's background threads, which matters while all cores are busy. Default
+    /// [`Scheduling::ShortSlice`], which takes no CPU time from other threads.
     ///
-    /// The thread that commits the records of tickets gets this, or the next lower one that is permitted:
+    /// The thread that commits the records of tickets gets this policy, or the next lower one that is permitted:
     /// [`Metrics::scheduling`](crate::Metrics::scheduling) has the result. The thread that prepares files gets a short
-    /// slice at most, because it may work for long.
+    /// slice at most, because it may run for a long time.
     ///
-    /// The threads of callers stay as they are. On a busy machine, a thread that appends durably waits up to 12 ms for a
-    /// core after each sync. It avoids that by `Scheduling::ShortSlice.apply_here()`, or by tickets.
+    /// Callers' threads are not affected. On a busy machine, a thread that appends durably waits up to 12 ms for a core
+    /// after each fsync. To avoid that, call `Scheduling::ShortSlice.apply_here()`, or use tickets.
     pub scheduling: Scheduling,
 }
 

@@ -30,30 +30,31 @@ const FORMAT_2_FILE_BYTES_MIN: u64 = 4096;
 pub(crate) const SIZE_PER_INDEX_MAX: u32 = 4096;
 
 on_disk! {
-    /// The parameters of a log. They are given when it is created, and cannot be changed.
+    /// The parameters of a log, which are set at its creation and cannot be changed.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     #[cfg_attr(feature = "serde", derive(serde::Serialize))]
     pub struct Parameters {
-        /// 1 is the format of the original program; 2 is Loghold's own.
+        /// The on-disk format: 1 is the format of the original program; 2 is Loghold's own.
         pub format_version: u16 at 0,
-        /// Bytes of an index entry. Format 1: 36, or more for padding after each entry. Format 2: 4.
+        /// The size of an index entry, in bytes. Format 1: 36, or more for padding after each entry. Format 2: 4.
         pub size_per_index: u32 at 2,
-        /// Index entries in an index file, at least 1.
+        /// The number of entries per index file, at least 1.
         pub index_num_per_file: u32 at 6,
-        /// Index files in a directory, at least 1.
+        /// The number of index files per directory, at least 1.
         pub index_file_num_per_dir: u32 at 10,
-        /// Bytes of a data file. A larger record gets a file of its own.
+        /// The size of a data file (segment), in bytes. A larger record gets a file of its own.
         pub max_size_data_file: u64 at 14,
-        /// Bytes of a block. Format 1: each record begins at one. Format 2: each batch does; a multiple of 8.
+        /// The block size, in bytes. Format 1 aligns each record to a block. Format 2 aligns each batch, and requires a
+        /// multiple of 8.
         pub data_blk_size: u32 at 22,
-        /// 0 no compression, 1 zlib; format 2 also takes 2 LZ4 and 3 Zstandard.
+        /// The compression codec: 0 for none, 1 for zlib. Format 2 also accepts 2 for LZ4 and 3 for Zstandard.
         pub need_compress: u16 at 26,
     }
 }
 
 impl Parameters {
-    /// Returns the usual parameters of the original program: entries of 36 bytes, 1000 of them in a file, and
-    /// 64 files in a directory.
+    /// Returns the usual parameters of the original program: 36 bytes per index entry, 1000 entries per file, and 64
+    /// files per directory.
     pub fn format_1() -> Parameters {
         Parameters {
             format_version: 1,
@@ -66,8 +67,8 @@ impl Parameters {
         }
     }
 
-    /// Returns the default parameters of a new log: files of 16 MiB with at most 2^20 records, and 64 of them
-    /// in a directory.
+    /// Returns the default parameters of a new log: files of 16 MiB with at most 2^20 records, and 64 files per
+    /// directory.
     pub fn format_2() -> Parameters {
         Parameters {
             format_version: 2,
@@ -80,16 +81,16 @@ impl Parameters {
         }
     }
 
-    /// Returns the codec that `need_compress` names. An unknown number, which [`Parameters::validate`]
-    /// refuses, returns [`Codec::None`].
+    /// Returns the codec that `need_compress` names. An unknown number, which [`Parameters::validate`] rejects, returns
+    /// [`Codec::None`].
     pub fn codec(&self) -> Codec {
         Codec::from_number(self.need_compress).unwrap_or_default()
     }
 
-    /// Checks all bounds.
+    /// Checks that every parameter is in range.
     ///
     /// # Errors
-    /// [`Error::BadParameters`] names the first parameter that is out of bounds.
+    /// [`Error::BadParameters`] names the first parameter that is out of range.
     pub fn validate(&self) -> Result<(), Error> {
         let is_2 = match self.format_version {
             1 => false,

@@ -17,14 +17,14 @@ pub(crate) const RUN_BYTES: usize = 256 << 10;
 #[derive(Clone, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Record {
-    /// Its id.
+    /// The record's id.
     pub id: TransId,
-    /// Its type.
+    /// The record's user-defined type.
     pub type_no: TypeNo,
-    /// When it was appended, by the writer's clock, to the microsecond. `None` in format 1, which stores no
-    /// times.
+    /// The append timestamp, by the writer's clock, with microsecond precision. `None` in format 1, which stores no
+    /// timestamps.
     pub appended_at: Option<SystemTime>,
-    /// The bytes that were appended.
+    /// The payload.
     pub bytes: Vec<u8>,
 }
 
@@ -40,7 +40,7 @@ impl fmt::Debug for Record {
     }
 }
 
-/// Consecutive records in one buffer, all verified. Reading them needs no allocation for each record.
+/// Consecutive records in one buffer, all verified. Reading them does not allocate per record.
 ///
 /// ```
 /// # use rtrans::{Log, Options, TypeNo, TransId};
@@ -68,27 +68,27 @@ pub struct RecordBatch {
     pub(crate) start: usize,
 }
 
-/// What [`Reader::peek`](crate::Reader::peek) tells of a record.
+/// A record's metadata, from [`Reader::peek`](crate::Reader::peek).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Peeked {
-    /// The number of its bytes.
+    /// The payload length, in bytes.
     pub len: usize,
-    /// When it was appended. `None` in format 1.
+    /// The append timestamp. `None` in format 1.
     pub appended_at: Option<SystemTime>,
 }
 
 /// A record inside a [`RecordBatch`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordRef<'a> {
-    /// Its id.
+    /// The record's id.
     pub id: TransId,
-    /// Its type.
+    /// The record's user-defined type.
     pub type_no: TypeNo,
-    /// When it was appended, by the writer's clock, to the microsecond. `None` in format 1, which stores no
-    /// times.
+    /// The append timestamp, by the writer's clock, with microsecond precision. `None` in format 1, which stores no
+    /// timestamps.
     pub appended_at: Option<SystemTime>,
-    /// The bytes that were appended.
+    /// The payload.
     pub bytes: &'a [u8],
 }
 

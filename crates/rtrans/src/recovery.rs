@@ -6,32 +6,32 @@ use std::path::PathBuf;
 
 use crate::error::Corruption;
 
-/// What was found and repaired when a log was opened. It is empty after a clean close.
+/// What crash recovery found and repaired when a log was opened. Empty after a clean close.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Recovery {
-    /// An unfinished write at the end, which was cut off. Nothing in it had been acknowledged as durable.
+    /// A torn write at the end of the log, which was truncated. Nothing in it had been acknowledged as durable.
     pub torn: Option<Torn>,
-    /// Damage to records that had been durable. These records cannot be read; all others can.
+    /// Corruption in records that had been durable. These records cannot be read; all others can.
     pub damaged: Vec<Corruption>,
     /// Derived files that were missing or suspect, and are rebuilt.
     pub rebuilt: Vec<PathBuf>,
-    /// Consumers whose positions were after the last record, and were set back to it.
+    /// Consumers whose positions were past the end of the log, and were reset to the last record.
     pub clamped: Vec<Clamped>,
 }
 
-/// An unfinished write that was cut off.
+/// A torn (incomplete) write that recovery truncated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Torn {
     /// The file, relative to the log's directory.
     pub path: PathBuf,
     /// The new end of the log, in bytes.
     pub offset: u64,
-    /// How many bytes after the new end were not empty.
+    /// The number of non-empty bytes after the new end.
     pub bytes: u64,
 }
 
-/// A consumer's position that was after the last record.
+/// A consumer position that was past the end of the log, and that recovery moved back.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Clamped {
     /// The name of the consumer.

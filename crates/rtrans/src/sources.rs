@@ -14,47 +14,48 @@ const EVICTION_SLACK: usize = 1024;
 /// The limit on the spans that sources have besides their first one. Beyond it, the older half of them is merged.
 const EXTRA_SPANS_MAX: usize = 8192;
 
-/// Identifies a sequence of records, such as those of a file. The log gives the bytes no meaning.
+/// Identifies a *source*: a sequence of input records, such as those of a file. The bytes are opaque to the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SourceKey(pub [u8; 40]);
 
-/// Consecutive records of a source, and the ids between which they lie in the log.
+/// Consecutive records of a source, and the range of log ids that contains them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SourceSpan {
     /// The source.
     pub key: SourceKey,
-    /// How many records of the source precede these.
+    /// The offset of the span in the source: the number of source records before it.
     pub start: u64,
-    /// How many records they are.
+    /// The number of records in the span.
     pub count: u64,
-    /// None of them has a lower id.
+    /// The inclusive lower bound of the records' ids.
     pub first: TransId,
-    /// None of them has a higher id.
+    /// The inclusive upper bound of the records' ids.
     pub last: TransId,
     /// See [`SourceProgress::is_doubtful`].
     pub is_doubtful: bool,
 }
 
-/// How far a source was appended.
+/// The ingestion progress of a source.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SourceProgress {
-    /// The source's first records up to this number were each appended at least once.
+    /// The number of leading records of the source that were each appended at least once.
     pub records: u64,
-    /// Whether some of them may have been lost since. Appending the source from its start again clears this.
+    /// Whether some appended records may since have been lost. Appending the source again from its start clears this
+    /// flag.
     pub is_doubtful: bool,
 }
 
-/// What a program has stored about a source, such as the path and the hash of a file. The log gives it no meaning.
+/// Application metadata about a source, such as the path and hash of a file. Opaque to the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SourceLabel {
-    /// At most [`SourceLabel::BYTES_MAX`].
+    /// The label's contents, at most [`SourceLabel::BYTES_MAX`] bytes.
     pub bytes: Vec<u8>,
     /// The id of the log's next record when the label was stored.
     pub stored_at: u64,
 }
 
-/// The sources that a log remembers, at one moment. Cloning is cheap.
+/// A snapshot of the sources that a log tracks. Cloning is cheap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sources {
     /// The spans of each source, in order. No list is empty, and the spans of one list agree in `is_doubtful`.
@@ -71,8 +72,8 @@ impl SourceLabel {
 }
 
 impl SourceSpan {
-    /// Returns how many records of the source precede the one with this id. `None` if the id is outside of the span, or
-    /// if other records lie between those of the span.
+    /// Returns the offset in the source of the record with this id. `None` if the id is outside the span, or if the
+    /// span's records are interleaved with others.
     pub fn number_of(&self, id: TransId) -> Option<u64> {
         let is_known = self.is_exact() && (self.first..=self.last).contains(&id);
         is_known.then(|| self.start.saturating_add(id.get().saturating_sub(self.first.get())))
@@ -102,10 +103,11 @@ impl SourceSpan {
 }
 
 impl Sources {
-    /// How many sources a log remembers at least. Those whose last append or label is the oldest are evicted first.
+    /// The number of sources that a log is guaranteed to track. Those with the oldest last append or label are evicted
+    /// first.
     pub const REMEMBERED: usize = 20_000;
 
-    /// Returns the progress of a source. An unknown one has no records.
+    /// Returns the progress of a source. An unknown source has no records.
     pub fn progress(&self, key: &SourceKey) -> SourceProgress {
         self.spans.get(key).map(|spans| progress_of(spans)).unwrap_or_default()
     }
@@ -115,7 +117,7 @@ impl Sources {
         self.spans.iter().map(|(key, spans)| (*key, progress_of(spans)))
     }
 
-    /// Returns the spans of all sources. Those of one source are in order.
+    /// Returns the spans of all sources. The spans of each source are in order.
     pub fn spans(&self) -> impl Iterator<Item = SourceSpan> {
         self.spans.values().flatten().copied()
     }
@@ -143,7 +145,7 @@ impl Sources {
         by_age.into_iter().map(|(key, _)| key).collect()
     }
 
-    /// Returns whether more may have been appended than is remembered, as after an eviction.
+    /// Returns whether the tracked progress may omit some appends, for example after an eviction.
     pub fn is_incomplete(&self) -> bool {
         self.is_incomplete
     }

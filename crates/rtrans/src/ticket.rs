@@ -8,15 +8,15 @@ use crate::error::Error;
 use crate::group_commit::{Commit, Queued};
 use crate::ids::TransId;
 
-/// An append that was not waited for. The tickets of one producer are fulfilled in order.
+/// A handle to a pending append. The tickets of one producer complete in order.
 ///
-/// If the disk is full, the append fails, and the next one gets its id. A producer whose records must not skip one
-/// names the record before each by [`Batch::expect_last`](crate::Batch::expect_last).
+/// If the disk is full, the append fails, and the next append gets its id. A producer that must not skip a record
+/// passes the id of each record's predecessor to [`Batch::expect_last`](crate::Batch::expect_last).
 ///
-/// A failure that no ticket has returned is returned by the next [`Log::sync`](crate::Log::sync) or
+/// A failure that no ticket has reported is returned by the next [`Log::sync`](crate::Log::sync) or
 /// [`Log::close`](crate::Log::close).
 ///
-/// With the feature `async` a ticket is also a future, for any runtime. Dropping a ticket never waits.
+/// With the feature `async` a ticket is also a future, for any runtime. Dropping a ticket never blocks.
 ///
 /// ```
 /// use rtrans::{Log, Options, TypeNo};
@@ -46,15 +46,15 @@ impl Ticket {
         self.queued.first_id()
     }
 
-    /// Whether the append has ended.
+    /// Returns whether the append has completed or failed.
     pub fn is_done(&self) -> bool {
         self.queued.round.outcome.get().is_some()
     }
 
-    /// Waits until the append has ended.
+    /// Blocks until the append has completed or failed.
     ///
     /// # Errors
-    /// As of [`Log::append`](crate::Log::append): [`Error::DiskFull`], [`Error::Poisoned`].
+    /// Same as [`Log::append`](crate::Log::append): [`Error::DiskFull`], [`Error::Poisoned`].
     pub fn wait(&self) -> Result<Appended, Error> {
         Ok(self.queued.appended(self.commit.claim(&self.queued)?))
     }

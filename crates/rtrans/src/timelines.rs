@@ -29,16 +29,16 @@ pub(crate) struct Fork {
     pub(crate) is_rollback: bool,
 }
 
-/// What became of a record that was identified by its place.
+/// The result of a divergence check: how the log relates to a record identified by its place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Likeness {
-    /// The log still has it, and all records before it are the same.
+    /// The log has not diverged: it still has the record, and all earlier records are the same.
     Same,
-    /// The log is the same up to this record, and has other records after it. `None`: they have no record in
+    /// The log has diverged: it matches up to this record, and has other records after it. `None`: no record is in
     /// common.
     Until(Option<TransId>),
-    /// This log never had the record. It belongs to another log, or to a copy of this one that was appended
-    /// to separately.
+    /// This log never had the record. The record belongs to another log, or to a copy of this one that was appended to
+    /// separately.
     Other,
 }
 

@@ -19,16 +19,16 @@ const STAND_IN_BYTES: usize = SEGMENT_HEAD_BYTES + 16;
 /// A fetched file has this name until it is whole.
 pub(crate) const FETCHED: &str = "fetched";
 
-/// Knows the bytes of the absent files of one log.
+/// Remote storage for a log's *absent* data files: those that have only a stub on the local disk.
 pub trait AbsentFiles: fmt::Debug + Send + Sync {
-    /// Writes the bytes of the data file that begins with this head.
+    /// Writes the contents of the data file with this number and header (`head`) to `into`.
     ///
     /// # Errors
-    /// If they cannot be had now. The reader gets the error, and may try again.
+    /// If the file is currently unavailable. The reader gets the error, and may retry.
     fn fetch(&self, number: u64, head: &[u8], into: &mut dyn io::Write) -> io::Result<()>;
 }
 
-/// Returns the content of a file that stands in for a data file with this head and length.
+/// Returns the contents of a stub file (a *stand-in*) for the absent data file with this header and length.
 pub fn stand_in(head: &[u8], len: u64) -> Vec<u8> {
     [head, MARK, &len.to_le_bytes()].concat()
 }

@@ -27,22 +27,20 @@ const TRIES_MAX: u32 = 5;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BackedUp {
-    /// How many files were copied.
+    /// The number of files copied.
     pub files: u64,
-    /// How many bytes were copied.
+    /// The number of bytes copied.
     pub bytes: u64,
-    /// What was found when the copy was read back: damage that the log itself has. It also says which records
-    /// the copy contains.
+    /// The result of verifying the backup: which records it contains, and any corruption carried over from the log.
     pub findings: Findings,
 }
 
 impl Log {
-    /// Copies everything that was appended until now into an empty or missing directory. Appends continue
-    /// meanwhile.
+    /// Takes an online backup: copies everything appended so far into an empty or missing directory, while appends
+    /// continue.
     ///
-    /// The copy shows the log at one moment. It is synced and read back before it becomes a log: the
-    /// parameters are written last, and this is the commit point. After an error or a crash, the directory
-    /// contains no log.
+    /// The backup is a point-in-time snapshot. It is fsynced and verified before it becomes a log: the parameters are
+    /// written last, which is the commit point. After an error or a crash, the directory contains no log.
     ///
     /// ```
     /// use rtrans::{Log, Options, Reader, TypeNo};
@@ -58,7 +56,7 @@ impl Log {
     ///
     /// # Errors
     /// [`Error::Exists`] if the directory is not empty; [`Error::Unsupported`] if it is inside the log;
-    /// [`Error::DiskFull`]; and those of [`Log::append`].
+    /// [`Error::DiskFull`]; and the errors of [`Log::append`].
     pub fn backup(&self, to: impl AsRef<Path>) -> Result<BackedUp, Error> {
         self.inner.commit.flush(Level::Disk)?;
         copy_log(self.disk(), to.as_ref())

@@ -17,10 +17,10 @@ use crate::positions;
 use crate::read::read_only::{open_dir, read_parameters};
 use crate::{format1, format2};
 
-/// Reads the whole log in a directory. Each file is read from the device, and not from memory, where the
-/// system allows it.
+/// Checks the integrity of the whole log in a directory. Reads bypass the page cache where the operating system allows
+/// it.
 ///
-/// This also works while a writer is running. Its latest write may then look like a torn tail.
+/// The check also works while a writer is running. The latest write may then be reported as a torn tail.
 ///
 /// ```
 /// use rtrans::{Log, Options, TypeNo, check};
@@ -37,8 +37,8 @@ use crate::{format1, format2};
 /// ```
 ///
 /// # Errors
-/// [`Error::NotALog`]; [`Error::Io`] if a file cannot be read, which is worse than damage, because the disk
-/// itself fails.
+/// [`Error::NotALog`]; [`Error::Io`] if a file cannot be read, which is worse than corruption, because the disk itself
+/// is failing.
 pub fn check(dir: impl AsRef<Path>) -> Result<Findings, Error> {
     check_on(&open_dir(dir.as_ref())?)
 }
@@ -48,8 +48,8 @@ pub fn check_on(disk: &Disk) -> Result<Findings, Error> {
     check_watched(disk, &mut |_| Ok(()))
 }
 
-/// Like [`check_on`], and reports its progress after each file. If `watch` returns an error, the check ends
-/// and returns it.
+/// Like [`check_on`], and reports progress to `watch` after each file. If `watch` returns an error, the check stops and
+/// returns that error.
 pub fn check_watched(
     disk: &Disk,
     watch: &mut dyn FnMut(CheckProgress) -> Result<(), Error>,
@@ -121,11 +121,10 @@ fn audit_positions(disk: &Disk, audit: &mut Audit<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-/// The options of a scrub.
+/// The options of a scrub, an integrity check of an open log.
 #[derive(Clone, Debug, Default)]
 pub struct Scrub {
-    /// The average rate, in bytes per second. The scrub waits after each file to keep to it. `None`: as fast
-    /// as the disk allows.
+    /// The limit on the average read rate, in bytes per second, enforced by a pause after each file. `None`: unlimited.
     pub bytes_per_second_max: Option<u64>,
     /// Stops the scrub early.
     pub stop: ScrubStop,
@@ -144,7 +143,7 @@ struct Stop {
 }
 
 impl ScrubStop {
-    /// Ends the scrub with [`Error::Closed`] after the file that it is reading.
+    /// Stops the scrub with [`Error::Closed`] after the current file.
     pub fn stop(&self) {
         *self.inner.is_stopped.lock().unwrap_or_else(PoisonError::into_inner) = true;
         self.inner.stopped.notify_all();
@@ -160,10 +159,9 @@ impl ScrubStop {
 }
 
 impl Log {
-    /// Reads every record and index of the log from its files, and returns everything that is wrong. Appends
-    /// and reads continue meanwhile.
+    /// Verifies every record and index on disk, and returns all findings. Appends and reads continue meanwhile.
     ///
-    /// It runs in the caller's thread and may take days, so give it a thread of its own.
+    /// The scrub runs in the caller's thread and may take days, so give it a thread of its own.
     ///
     /// ```
     /// use rtrans::{Log, Options, Scrub, TypeNo};
@@ -177,7 +175,8 @@ impl Log {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Closed`] if it was stopped, that of [`Log::failure`], and those of [`check`](crate::check()).
+    /// [`Error::Closed`] if the scrub was stopped, the error from [`Log::failure`], and the errors of
+    /// [`check`](crate::check()).
     pub fn scrub(&self, scrub: &Scrub) -> Result<Findings, Error> {
         let clock = Clock::system();
         let began = clock.monotonic();

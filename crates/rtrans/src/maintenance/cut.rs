@@ -17,17 +17,17 @@ use crate::read::reader::Reader;
 use crate::store::{Segments, Store};
 use crate::tail_page::Tail;
 
-/// The durable bytes of a log at one moment.
+/// A snapshot manifest: describes the durable contents of a log's files at one point in time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Cut {
-    /// The id after its last record.
+    /// The id after the last record in the snapshot.
     pub next: TransId,
-    /// What [`Log::batches_written`] was at that moment.
+    /// The value of [`Log::batches_written`] when the snapshot was taken.
     pub batches: u64,
-    /// The content of the file `tail` for a copy.
+    /// The contents of the file `tail` for a copy of the log.
     pub tail: Vec<u8>,
-    /// Its data files, in order.
+    /// The data files (segments), in order.
     pub files: Vec<CutFile>,
 }
 
@@ -35,22 +35,23 @@ pub struct Cut {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CutFile {
-    /// Its number in the log.
+    /// The file's sequence number in the log.
     pub number: u64,
-    /// Its first bytes. No other file of any log begins with them.
+    /// The file's header, which is unique across all files of all logs.
     pub head: Vec<u8>,
-    /// Its path in the log's directory.
+    /// The file's path in the log's directory.
     pub path: PathBuf,
-    /// Where its durable bytes end, and its whole length. `None` if it is absent, or was not asked for.
+    /// The end offset of the durable bytes, and the file's total length. `None` if the file is absent, or its size was
+    /// not requested.
     pub written: Option<(u64, u64)>,
 }
 
 impl Log {
-    /// Makes everything durable that was written, and says which bytes that is. Files with a lower number than `from` are only
-    /// named, because measuring a file opens it. A resting log goes on resting.
+    /// Makes all writes durable, and returns a snapshot manifest. Files numbered below `from` are listed without sizes,
+    /// because measuring a file opens it. A log suspended by `Log::rest` stays suspended.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] in format 1, and those of [`Log::sync`].
+    /// [`Error::Unsupported`] in format 1, and the errors of [`Log::sync`].
     pub fn cut(&self, from: u64) -> Result<Cut, Error> {
         let (set, commit) = (files_of(self.reader())?, &self.inner.commit);
         let durable = |store: &Store| {
@@ -76,15 +77,15 @@ impl Log {
         Ok(Cut { next, batches: tail.durable_seq, tail: tail.encode().to_vec(), files })
     }
 
-    /// Returns a number that grows with each change of the data files. It waits for nothing.
+    /// Returns a counter that increases with each change to the data files. Never blocks.
     pub fn batches_written(&self) -> u64 {
         files_of(self.reader()).map_or(0, SegmentSet::batches_written)
     }
 
-    /// Hides the records from this one on from all readers of this log, until the next call. `None` hides none. Readers that
-    /// were opened by the directory are not concerned, and neither is format 1.
+    /// Sets a visibility limit, like a high watermark: hides the records from `first` on from this log's readers, until
+    /// the next call. `None` hides nothing. Has no effect on readers opened by directory, or in format 1.
     ///
-    /// The bound must not go back behind a record that was read.
+    /// The limit must not move back over a record that was already read.
     pub fn hide_from(&self, first: Option<TransId>) {
         if let Ok(set) = files_of(self.reader()) {
             set.hide_from(first.map_or(u64::MAX, TransId::get));
@@ -92,10 +93,11 @@ impl Log {
         }
     }
 
-    /// Lets the readers of this log fetch each file that has only a [stand-in](crate::stand_in). The first call counts.
+    /// Sets the storage from which this log's readers fetch each file that has only a local [stub](crate::stand_in).
+    /// Only the first call takes effect.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] in format 1; those of the disk.
+    /// [`Error::Unsupported`] in format 1; I/O errors.
     pub fn fetch_from(&self, source: Arc<dyn AbsentFiles>) -> Result<(), Error> {
         // A crash may have left this, and no trim would remove its records.
         if_there(self.disk().remove_file(Path::new(FETCHED)))?;
@@ -105,7 +107,7 @@ impl Log {
     /// Fetches all absent files now.
     ///
     /// # Errors
-    /// Those of [`AbsentFiles::fetch`] and of the disk.
+    /// The errors of [`AbsentFiles::fetch`], and I/O errors.
     pub fn fetch_all(&self) -> Result<(), Error> {
         let set = files_of(self.reader())?;
         set.line().iter().try_for_each(|slot| set.fetch(slot))
@@ -113,12 +115,12 @@ impl Log {
 }
 
 impl Reader {
-    /// Returns whether a record is in an absent file, so that reading it would wait for the file.
+    /// Returns whether a record is in an absent file, so that a read would block until the file is fetched.
     pub fn is_absent(&self, id: TransId) -> bool {
         files_of(self).is_ok_and(|set| set.is_absent(id.get()))
     }
 
-    /// Returns whether any of its files is absent.
+    /// Returns whether any data file of the log is absent, with only a stub on the local disk.
     pub fn has_absent_files(&self) -> bool {
         files_of(self).is_ok_and(|set| set.line().iter().any(|slot| set.lacks(slot)))
     }

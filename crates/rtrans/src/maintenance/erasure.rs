@@ -8,10 +8,10 @@ use crate::log::Log;
 use crate::store::Store;
 
 impl Log {
-    /// Lets this writer remove each file that a trim frees, and use none again. Call it before the first append.
+    /// Disables file recycling: this writer deletes each file that a trim frees. Call this before the first append.
     ///
     /// # Errors
-    /// Those of [`Log::failure`].
+    /// The error from [`Log::failure`].
     pub fn never_reuse_files(&self) -> Result<(), Error> {
         self.inner.commit.ask(|store| {
             if let Store::Format2(writer) = store {
@@ -20,30 +20,30 @@ impl Log {
         })
     }
 
-    /// Returns the first record after the file that has this one. If that file is being written, the log continues in a
-    /// new one. A trim before the result frees the file.
+    /// Returns the first id after the data file that contains record `id`. If that file is still being written, the log
+    /// rolls over to a new one. Trimming before the returned id frees the file.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] in format 1, and those of [`Log::append`].
+    /// [`Error::Unsupported`] in format 1, and the errors of [`Log::append`].
     pub fn end_file_of(&self, id: TransId) -> Result<TransId, Error> {
         let first = self.inner.commit.with_store(|store| writer_of(store)?.end_file_of(id.get()))?;
         Ok(TransId::new(first).unwrap_or(TransId::FIRST))
     }
 
-    /// Returns what [`Log::end_file_of`] would return now, and changes nothing.
+    /// Returns what [`Log::end_file_of`] would return now, without rolling over to a new file.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] in format 1, and that of [`Log::failure`].
+    /// [`Error::Unsupported`] in format 1, and the error from [`Log::failure`].
     pub fn file_end_of(&self, id: TransId) -> Result<TransId, Error> {
         let first = self.inner.commit.with_store(|store| Ok(writer_of(store)?.file_end_of(id.get())))?;
         Ok(TransId::new(first).unwrap_or(TransId::FIRST))
     }
 
-    /// Removes all files that trims have freed, also those that earlier writers have left. When this returns, they are
-    /// gone durably.
+    /// Deletes all files that trims have freed, including those left by earlier writers. The deletion is durable when
+    /// this returns.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] in format 1, and those of the disk.
+    /// [`Error::Unsupported`] in format 1, and I/O errors.
     pub fn remove_freed_files(&self) -> Result<(), Error> {
         self.inner.commit.with_store(|store| writer_of(store)?.remove_freed_files())
     }

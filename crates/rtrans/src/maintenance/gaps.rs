@@ -8,7 +8,7 @@ use crate::log::Log;
 use crate::store::Store;
 
 impl Log {
-    /// Lets a new log give this id to its first record, durably. The earlier ids count as trimmed.
+    /// Durably sets the id of the first record of a new log. Earlier ids count as trimmed.
     ///
     /// ```
     /// use rtrans::{Log, Options, TransId, TypeNo};
@@ -21,7 +21,7 @@ impl Log {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Unsupported`] in format 1, and if anything was written to the log; those of [`Log::append`].
+    /// [`Error::Unsupported`] in format 1, and if anything was written to the log; the errors of [`Log::append`].
     pub fn begin_at(&self, first: TransId) -> Result<(), Error> {
         self.expect_controls()?;
         self.inner.commit.without_appends(|store| match store {
@@ -30,11 +30,11 @@ impl Log {
         })
     }
 
-    /// Gives up damaged records as a [repair](crate::repair) does, durably, while the log stays open. They are among the
-    /// [gaps](crate::Reader::gaps) then.
+    /// Durably marks corrupt records as lost, as a [repair](crate::repair) does, while the log stays open. The records
+    /// are then listed in the [gaps](crate::Reader::gaps).
     ///
     /// # Errors
-    /// [`Error::Unsupported`] in format 1, and if the first or the last of them can be read; those of [`Log::append`].
+    /// [`Error::Unsupported`] in format 1, and if record `first` or `last` is readable; the errors of [`Log::append`].
     pub fn give_up(&self, first: TransId, last: TransId) -> Result<(), Error> {
         self.expect_controls()?;
         if ![first, last].into_iter().all(|id| matches!(self.read(id), Err(Error::Corrupt(_)))) {

@@ -21,32 +21,32 @@ const DAMAGED_MAX: usize = 1000;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Imported {
-    /// How many records were appended.
+    /// The number of records appended.
     pub records: u64,
-    /// How many records were already there, from an earlier import that was interrupted.
+    /// The number of records already present from an earlier, interrupted import.
     pub found: u64,
-    /// The ids of the first and the last of them in the new log. There are no gaps between them.
+    /// The ids of the first and last imported record in the new log. The range has no gaps.
     pub ids: Option<(TransId, TransId)>,
-    /// How many records of the old log could not be read, and are missing in the new one.
+    /// The number of unreadable records in the old log, which are missing from the new one.
     pub lost: u64,
-    /// Where and why they could not be read; at most a thousand places.
+    /// The location and cause of each read failure; at most 1,000 entries.
     pub damaged: Vec<Corruption>,
 }
 
-/// Appends all records of the log in a directory to another log, in their order and with their types. They
-/// are durable when this returns.
+/// Appends all records of the log in a directory to another log, preserving their order and types. The records are
+/// durable when this returns.
 ///
-/// The old log may have any format, including that of the original program in Ruby. The new log assigns the
-/// ids. They are the same as before if the new log was empty, and the old one began with 1 and is not
-/// damaged. Then each record also keeps its [`Place`](crate::Place), so that a store of its chunks can
-/// continue with the new log. The times are those of the import, and positions of consumers are not copied.
-/// Neither are records that are appended to the old log after the import began. After an error, the new log
-/// contains some of the first records, and [`resume_import`] continues after them.
+/// The old log may have any format, including that of the original program in Ruby. The new log assigns the ids. They
+/// are the same as before if the new log was empty, and the old one began with 1 and is not corrupt. Then each record
+/// also keeps its [`Place`](crate::Place), so that a store of its chunks can continue with the new log. Records get the
+/// timestamp of the import. Consumer positions are not copied. Neither are records that are appended to the old log
+/// after the import began. After an error, the new log contains some of the first records, and [`resume_import`]
+/// continues after them.
 ///
 /// # Errors
-/// [`Error::NotALog`] if there is no log; [`Error::TooLarge`] for a record that is larger than the new log
-/// accepts; and the errors of reading the old log and of appending to the new one. [`Error::Corrupt`] is not
-/// returned: damaged records are counted.
+/// [`Error::NotALog`] if there is no log; [`Error::TooLarge`] for a record that is larger than the new log accepts; and
+/// the errors of reading the old log and of appending to the new one. [`Error::Corrupt`] is not returned: corrupt
+/// records are counted.
 ///
 /// ```
 /// use rtrans::{Log, Options, Parameters, TypeNo, import};
@@ -73,16 +73,16 @@ pub fn import_from(from: &Reader, to: &Log) -> Result<Imported, Error> {
     resume_import(from, to, to.next_id().previous())
 }
 
-/// Continues an import that was interrupted. `after` is the last record that the new log had before the
-/// import, even if it was trimmed: the id before [`Log::next_id`].
+/// Resumes an interrupted import. `after` is the last record that the new log had before the import, even if it was
+/// trimmed: the id before [`Log::next_id`].
 ///
 /// A program that may be killed must save this id before the import, as `loghold log import` does. The
 /// records after it are compared byte by byte with the first records of the old log, and the missing ones are
 /// appended.
 ///
 /// # Errors
-/// [`Error::Unsupported`] if the new log has other records there than the old one, in which case nothing was
-/// appended; and those of [`import`].
+/// [`Error::Unsupported`] if the new log has records after `after` that differ from the old log's, in which case
+/// nothing was appended; and the errors of [`import`].
 pub fn resume_import(from: &Reader, to: &Log, after: Option<TransId>) -> Result<Imported, Error> {
     let mut imported = Imported::default();
     from.refresh()?;

@@ -25,11 +25,11 @@ use crate::tail_page::TAIL;
 use crate::timelines::Fork;
 
 impl Log {
-    /// Copies the log durably into the new directory `dir` of a disk. The data files before that of the record `first`
-    /// become [stand-ins](crate::stand_in). Nothing may change the log meanwhile.
+    /// Copies the log durably into the new directory `dir` of a disk. Data files before the one that contains record
+    /// `first` become [stubs](crate::stand_in). The log must not change during the copy.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] in format 1; those of the disks.
+    /// [`Error::Unsupported`] in format 1; I/O errors.
     pub fn copy_from(&self, first: TransId, to: &Disk, dir: &Path) -> Result<(), Error> {
         let set = files_of(self.reader())?;
         let line = set.line();
@@ -56,10 +56,10 @@ impl Log {
     }
 
     /// Rolls the log back, durably, so that its next record gets the id `next`. Unlike [`Log::truncate_after`], this
-    /// also takes back ids that are final or trimmed. Readers in other processes must then be opened again.
+    /// also rolls back finalized or trimmed ids. Readers in other processes must then be reopened.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] in format 1; those of [`Log::append`].
+    /// [`Error::Unsupported`] in format 1; the errors of [`Log::append`].
     pub fn rewind_to(&self, next: TransId) -> Result<(), Error> {
         self.inner.commit.without_appends(|store| {
             if next.get() >= store.next() {
@@ -70,21 +70,23 @@ impl Log {
         })
     }
 
-    /// Skips the ids before `next`, durably. They belong to `timeline`, and are a [gap](Reader::gaps). In a log without
-    /// records they count as trimmed instead. Each call begins a data file.
+    /// Durably skips the ids before `next`. The skipped ids belong to `timeline`, and form a [gap](Reader::gaps). In an
+    /// empty log they count as trimmed instead. Each call starts a new data file.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] in format 1; those of [`Log::append`].
+    /// [`Error::Unsupported`] in format 1; the errors of [`Log::append`].
     pub fn skip_to(&self, next: TransId, timeline: u64) -> Result<(), Error> {
         self.inner.commit.without_appends(|store| writer_of(store)?.skip_to(next.get(), timeline))
     }
 
-    /// Appends records of another log with their original time. They are durable after [`Log::sync`].
+    /// Appends records replicated from another log, with their original timestamp. The records are durable after
+    /// [`Log::sync`].
     ///
-    /// Of the batch's options, only its key, its sources and its timeline count. The key is stored even without records.
+    /// Of the batch's options, only its key, its sources and its timeline apply. The key is stored even without
+    /// records.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] in format 1; those of [`Log::append`].
+    /// [`Error::Unsupported`] in format 1; the errors of [`Log::append`].
     pub fn append_copy(&self, batch: &Batch<'_>, appended_at: SystemTime) -> Result<(), Error> {
         // Checks the size limits.
         self.entry_of(batch, &[])?;
@@ -116,11 +118,11 @@ impl Log {
 }
 
 impl Reader {
-    /// Like [`Log::keyed_appends`], and adds the older keys in the data files of the records `ids`. Each of those files
-    /// is read up to its first damage.
+    /// Like [`Log::keyed_appends`], but also returns the older keys in the data files that contain the records `ids`.
+    /// Each of those files is read up to its first corruption.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] in format 1; those of the disk.
+    /// [`Error::Unsupported`] in format 1; I/O errors.
     pub fn keyed_appends_with(&self, ids: Range<TransId>) -> Result<Vec<KeyedAppend>, Error> {
         let mut appends = self.state()?.keys.all();
         let ids = ids.start.max(self.first_id()).get()..ids.end.min(self.next_id()).get();

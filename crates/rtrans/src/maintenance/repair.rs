@@ -17,13 +17,13 @@ use crate::positions::{self, TRANSID};
 use crate::read::read_only::read_parameters;
 use crate::{format2, ownership};
 
-/// The steps of a repair, in their order.
+/// A repair plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Plan {
-    /// The steps.
+    /// The repair steps, in order.
     pub actions: Vec<Action>,
-    /// The findings that cannot be repaired here.
+    /// Unrepairable findings: those that this plan cannot fix.
     pub unmendable: Vec<Finding>,
 }
 
@@ -31,40 +31,39 @@ pub struct Plan {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Action {
-    /// Write the file `metadata` again, with the parameters that fit the data files.
+    /// Rewrite the file `metadata` with the parameters that match the data files.
     RestoreParameters(Parameters),
-    /// Rebuild a file that is used to find records, from the records.
+    /// Rebuild an index file from the records.
     RebuildIndex {
         /// The file, relative to the log's directory.
         path: PathBuf,
     },
-    /// Remove a consumer's file that contains no valid position. The position in the log counts then, or the
-    /// beginning if there is none.
+    /// Remove a consumer's file that contains no valid position. The consumer falls back to the position stored in the
+    /// log, or to the start of the log if there is none.
     ForgetPosition {
-        /// The consumer.
+        /// The consumer's name.
         consumer: String,
     },
-    /// Correct a consumer's position: set it back to the last record, or write it into both slots of its
-    /// file.
+    /// Repair a consumer's position: reset it to the last record, or write it into both slots of the consumer's file.
     MendPosition {
-        /// The consumer.
+        /// The consumer's name.
         consumer: String,
     },
-    /// Cut off an unfinished write at the end. Nothing in it had been acknowledged as durable.
+    /// Truncate a torn write at the end of the log. Nothing in it had been acknowledged as durable.
     CutTail {
         /// The file, relative to the log's directory.
         path: PathBuf,
         /// The new end of the log, in bytes.
         offset: Option<u64>,
     },
-    /// Note in the log that these records are lost, so that it opens without an error. They cannot be read in
-    /// any case. This only says that they will not be restored from a copy of the log.
+    /// Mark records as lost, so that the log opens without an error. The records are already unreadable: this step only
+    /// declares that they will not be restored from a copy of the log.
     GiveUp {
-        /// Where the records were, and which ones.
+        /// The location and ids of the lost records.
         at: Corruption,
-        /// The first lost record; the same as `upto` if the damaged bytes contained none.
+        /// The first lost record; the same as `upto` if the corrupt bytes contained none.
         first: u64,
-        /// The first record after them that exists.
+        /// The first existing record after the lost ones.
         upto: u64,
     },
 }
@@ -93,12 +92,12 @@ impl fmt::Display for Action {
 }
 
 impl Plan {
-    /// Returns true if the plan gives up records.
+    /// Returns true if the plan marks records as lost.
     pub fn gives_up(&self) -> bool {
         self.actions.iter().any(is_giving_up)
     }
 
-    /// Returns the plan without the steps that give up records.
+    /// Returns the plan without the steps that mark records as lost.
     #[must_use]
     pub fn without_giving_up(mut self) -> Plan {
         self.actions.retain(|action| !is_giving_up(action));
@@ -114,16 +113,16 @@ fn is_giving_up(action: &Action) -> bool {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Repaired {
-    /// The steps that were done.
+    /// The steps that were executed.
     pub actions: Vec<Action>,
     /// The result of a check after the repair.
     pub findings: Findings,
 }
 
-/// Returns what can be done about the findings of a check in a directory. This changes nothing.
+/// Returns a repair plan for the findings of a check in a directory. Changes nothing on disk.
 ///
 /// # Errors
-/// Those of reading the directory.
+/// I/O errors from reading the directory.
 pub fn plan_repair(dir: impl AsRef<Path>, findings: &Findings) -> Result<Plan, Error> {
     plan_on(&Disk::open(dir.as_ref())?, findings)
 }
@@ -179,7 +178,7 @@ fn order(action: &Action) -> u8 {
     }
 }
 
-/// Carries out a plan for the log in a directory, durably. No other process may write to the log meanwhile.
+/// Executes a repair plan for the log in a directory, durably. No other process may write to the log meanwhile.
 ///
 /// # Errors
 /// [`Error::Locked`]; [`Error::Unsupported`] if the log has changed since the plan was made.

@@ -9,27 +9,27 @@ use crate::ids::TransId;
 use crate::log::Log;
 use crate::store::Segments;
 
-/// Limits for what a log keeps. Every limit that is set applies. The oldest records are removed first, and
-/// their disk space is freed in whole files.
+/// A retention policy. Every limit that is set applies. The oldest records are removed first, and disk space is freed
+/// in whole files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retention {
-    /// Bytes of all data files. The last file is always kept. Format 2 only.
+    /// The limit on the total size of the data files, in bytes. The last file is always kept. Format 2 only.
     pub bytes_max: Option<u64>,
-    /// The age of records, by the writer's clock. Format 2 only.
+    /// The maximum age of a record, by the writer's clock. Format 2 only.
     pub age_max: Option<Duration>,
-    /// The number of records.
+    /// The maximum number of records.
     pub records_max: Option<u64>,
-    /// Whether records are kept that a consumer has not seen.
+    /// Whether records are kept until every consumer has processed them.
     pub consumers: Consumers,
 }
 
-/// Whether consumers protect records from removal.
+/// Whether lagging consumers hold back retention.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Consumers {
-    /// A record that a consumer has not seen is kept.
+    /// Keep a record until every consumer has processed it.
     #[default]
     Protect,
-    /// Such a record is removed as well, and the consumer gets an error.
+    /// Remove records regardless of consumers. A consumer that had not processed them gets an error.
     Ignore,
 }
 
@@ -37,33 +37,33 @@ pub enum Consumers {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Trimmed {
-    /// The first record that is left, or `None` if there is none.
+    /// The first remaining record, or `None` if there is none.
     pub first: Option<TransId>,
-    /// How many records were removed.
+    /// The number of records removed.
     pub records: u64,
 }
 
-/// A consumer that has not yet seen some of the records to be removed.
+/// A consumer that holds back retention: it has not yet processed some of the records to be removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Blocker {
-    /// Its name.
+    /// The consumer's name.
     pub consumer: String,
-    /// The last record that it has processed.
+    /// The consumer's committed position: the last record that it has processed.
     pub position: Option<TransId>,
-    /// How many of these records it has not seen.
+    /// The number of records to be removed that the consumer has not processed.
     pub records: u64,
 }
 
 impl Log {
-    /// Removes the records before `first`. They can no longer be read, and a file is deleted after all of its
-    /// records were removed.
+    /// Truncates the start of the log (a *trim*): removes the records before `first`. They become unreadable, and a
+    /// file is deleted once all of its records are removed.
     ///
-    /// The commit point is the sync of the new first id. In format 1 it is the removal of whole directories,
-    /// which may leave more records than requested.
+    /// The commit point is the fsync of the new first id. In format 1 it is the removal of whole directories, which may
+    /// leave more records than requested.
     ///
     /// # Errors
-    /// [`Error::BeyondEnd`] if `first` is after the end of the log, and those of [`Log::append`].
+    /// [`Error::BeyondEnd`] if `first` is after the end of the log, and the errors of [`Log::append`].
     pub fn trim_before(&self, first: TransId) -> Result<Trimmed, Error> {
         let (before, after) = self.inner.commit.with_store(|store| {
             let before = self.reader().segments.bounds();
@@ -86,10 +86,10 @@ impl Log {
         })
     }
 
-    /// Removes the records that a policy does not keep.
+    /// Applies a retention policy: removes the records that exceed its limits.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] for an age or a size in format 1, and those of [`Log::trim_before`].
+    /// [`Error::Unsupported`] for an age or size limit in format 1, and the errors of [`Log::trim_before`].
     pub fn retain(&self, policy: &Retention) -> Result<Trimmed, Error> {
         match self.first_kept(policy)? {
             Some(first) => self.trim_before(first),
@@ -100,7 +100,7 @@ impl Log {
     /// Returns the first record that [`Log::retain`] would keep, without removing anything.
     ///
     /// # Errors
-    /// Those of [`Log::retain`].
+    /// The errors of [`Log::retain`].
     pub fn first_kept(&self, policy: &Retention) -> Result<Option<TransId>, Error> {
         self.reader().expect_open()?;
         let (first, next) = self.reader().segments.bounds();
@@ -126,10 +126,10 @@ impl Log {
         Ok(TransId::new(keep_from))
     }
 
-    /// Returns the consumers that have not seen all records before `first`.
+    /// Returns the consumers that have not processed all records before `first`.
     ///
     /// # Errors
-    /// Those of [`Log::consumers`].
+    /// The errors of [`Log::consumers`].
     pub fn who_blocks(&self, first: TransId) -> Result<Vec<Blocker>, Error> {
         self.reader().refresh()?;
         let consumers = self.consumers()?;
@@ -143,11 +143,11 @@ impl Log {
         Ok(blockers.filter(|blocker| blocker.records > 0).collect())
     }
 
-    /// Removes all records after `last`, durably; `None` removes all records. Followers get an error, and
-    /// later positions are set back.
+    /// Rolls the log back: durably removes all records after `last`, or all records for `None`. `Follow` iterators get
+    /// an error, and consumer positions after `last` are moved back.
     ///
     /// # Errors
-    /// [`Error::Finalized`] if a final record would be removed, [`Error::Trimmed`] if `last` was trimmed, and
+    /// [`Error::Finalized`] if a finalized record would be removed, [`Error::Trimmed`] if `last` was trimmed, and
     /// [`Error::BeyondEnd`].
     pub fn truncate_after(&self, last: Option<TransId>) -> Result<(), Error> {
         self.inner.commit.without_appends(|store| {
@@ -167,8 +167,8 @@ impl Log {
         })
     }
 
-    /// Marks all records up to this one as final, durably. They can no longer be rolled back. The mark never
-    /// moves back.
+    /// Durably finalizes all records up to and including `id`, so that they cannot be rolled back. The finalized
+    /// position never moves backwards.
     ///
     /// # Errors
     /// [`Error::BeyondEnd`]; [`Error::Unsupported`] in format 1.
@@ -185,15 +185,15 @@ impl Log {
         })
     }
 
-    /// Returns the last record that is final.
+    /// Returns the last finalized record.
     ///
     /// # Errors
-    /// That of [`Log::failure`].
+    /// The error from [`Log::failure`].
     pub fn finalized(&self) -> Result<Option<TransId>, Error> {
         self.inner.commit.ask(|store| TransId::new(store.state().finalized))
     }
 
-    /// Makes the log refuse batches of lower epochs from now on, durably. See
+    /// Fences older writers: from now on, the log rejects batches with a lower epoch. The epoch is stored durably. See
     /// [`Batch::epoch`](crate::Batch::epoch).
     ///
     /// # Errors

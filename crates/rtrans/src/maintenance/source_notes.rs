@@ -7,11 +7,11 @@ use crate::log::Log;
 use crate::sources::{SourceKey, SourceLabel, SourceSpan};
 
 impl Log {
-    /// Stores spans whose records were appended to another log that this one continues, durably. `is_incomplete` says that
-    /// there may be more, see [`Sources::is_incomplete`](crate::Sources::is_incomplete).
+    /// Durably imports source progress from a predecessor log: `spans` describes records that were appended there.
+    /// `is_incomplete` means that spans may be missing, see [`Sources::is_incomplete`](crate::Sources::is_incomplete).
     ///
     /// # Errors
-    /// [`Error::Unsupported`] in format 1, and those of [`Log::append`].
+    /// [`Error::Unsupported`] in format 1, and the errors of [`Log::append`].
     pub fn adopt_sources(&self, spans: Vec<SourceSpan>, is_incomplete: bool) -> Result<(), Error> {
         self.expect_controls()?;
         let mut controls: Vec<Control> = spans.into_iter().map(Control::Source).collect();
@@ -25,7 +25,7 @@ impl Log {
     /// Replaces the [labels](SourceLabel) of sources, and [adopts](Log::adopt_sources) `spans`, atomically and durably.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] in format 1, and those of [`Log::append`].
+    /// [`Error::Unsupported`] in format 1, and the errors of [`Log::append`].
     ///
     /// # Panics
     /// If a label is empty, or longer than [`SourceLabel::BYTES_MAX`].
@@ -48,11 +48,11 @@ impl Log {
         self.inner.commit.with_store(|store| store.note_all(controls))
     }
 
-    /// Marks the sources that have records from `first` to `last` as [doubtful](crate::SourceProgress::is_doubtful),
-    /// durably. Call it if those records were trimmed, and their only other copy is lost.
+    /// Durably marks the sources with records from `first` to `last` as [doubtful](crate::SourceProgress::is_doubtful)
+    /// (possibly missing records). Call this if those records were trimmed, and their only other copy is lost.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] in format 1, and those of [`Log::append`].
+    /// [`Error::Unsupported`] in format 1, and the errors of [`Log::append`].
     pub fn doubt_sources(&self, first: TransId, last: TransId) -> Result<(), Error> {
         self.expect_controls()?;
         let control = Control::SourcesInDoubt { first: first.get(), last: last.get() };

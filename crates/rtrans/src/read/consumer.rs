@@ -30,27 +30,27 @@ use crate::worker::Worker;
 /// A batch ends after the record that reaches this size, even if more records were requested.
 const BATCH_BYTES_MAX: usize = 8 << 20;
 
-/// The position of a consumer.
+/// The committed position and lag of a consumer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct ConsumerStatus {
-    /// Its name.
+    /// The consumer's name.
     pub name: String,
-    /// The last record that it has processed, or `None` if it has processed none.
+    /// The committed position: the last record that the consumer has processed, or `None` if it has processed none.
     pub position: Option<TransId>,
-    /// How many records it still has to process.
+    /// The number of records that the consumer has yet to process.
     pub lag: u64,
 }
 
-/// A named consumer. It sees each record at least once: after a crash it continues after the last position
-/// that it committed.
+/// A named consumer with at-least-once delivery: after a crash it resumes after its last committed position.
 ///
-/// A consumer from [`Log::consumer`](crate::Log::consumer) writes its positions with the group commits of the
-/// log. One from [`Reader::consumer`], for a log that another process writes, has a file of its own and syncs
-/// it by itself. Neither keeps a file handle for its name.
+/// A consumer from [`Log::consumer`](crate::Log::consumer) writes its positions with the group commits of the log. One
+/// from [`Reader::consumer`], for a log that another process writes, writes and fsyncs a position file of its own.
+/// Neither keeps a file descriptor open to lock its name.
 ///
-/// A consumer from a log ends with that log. All its reads and commits then return the error of
-/// [`Log::failure`](crate::Log::failure), and the next consumer of its name continues after its last commit.
+/// A consumer from a log stops working when that log is closed or fails. All its reads and commits then return the
+/// error of [`Log::failure`](crate::Log::failure), and the next consumer with the same name resumes after its last
+/// commit.
 ///
 /// ```
 /// use rtrans::{Log, Options, TypeNo};
@@ -91,8 +91,8 @@ impl Reader {
     /// Opens the consumer of this name, in this process.
     ///
     /// # Errors
-    /// [`Error::Locked`] while another consumer uses the name, in this process or in another one.
-    /// [`Error::BadName`]. That of [`Log::failure`](crate::Log::failure) if this process was the writer.
+    /// [`Error::Locked`] while another consumer uses the name, in this process or in another one. [`Error::BadName`].
+    /// The error from [`Log::failure`](crate::Log::failure) if this process was the writer.
     pub fn consumer(&self, name: &str) -> Result<Consumer, Error> {
         let (name, disk) = (ConsumerName::new(name)?, self.segments.disk());
         self.expect_open()?;
@@ -130,11 +130,11 @@ impl Reader {
         })
     }
 
-    /// Removes a consumer durably, even while another process writes the log. Trims no longer wait for it,
-    /// and a later consumer of this name starts anew. Returns `false` if there was none.
+    /// Removes a consumer durably, even while another process writes the log. The consumer no longer holds back
+    /// retention, and a later consumer with this name starts afresh. Returns `false` if there was no such consumer.
     ///
     /// # Errors
-    /// Those of [`Reader::consumer`].
+    /// The errors of [`Reader::consumer`].
     pub fn remove_consumer(&self, name: &str) -> Result<bool, Error> {
         let (name, disk) = (ConsumerName::new(name)?, self.segments.disk());
         self.refresh()?;
@@ -154,36 +154,36 @@ impl Reader {
 }
 
 impl Consumer {
-    /// Returns its name.
+    /// Returns the consumer's name.
     pub fn name(&self) -> &str {
         self.bookmark.name.as_str()
     }
 
-    /// Returns the last record that it has committed, or `None` if it has committed none.
+    /// Returns the committed position, or `None` if the consumer has committed nothing.
     pub fn position(&self) -> Option<TransId> {
         self.bookmark.id()
     }
 
-    /// Returns the earlier position, if the consumer was set back: records that it had processed were rolled
-    /// back while it was closed, or an older backup was restored.
+    /// Returns the previous position, if the consumer was rewound because records that it had processed were rolled
+    /// back while it was closed, or because an older backup was restored.
     pub fn set_back_from(&self) -> Option<TransId> {
         self.set_back_from
     }
 
-    /// Returns true if there was no consumer of this name before. It starts with the first record that is left,
+    /// Returns true if no consumer with this name existed before. A new consumer starts at the first remaining record,
     /// unless [`Consumer::reset`] sets another position.
     pub fn is_new(&self) -> bool {
         self.is_new
     }
 
-    /// Returns the next records: at most `max`, and at most some mebibytes of them. The result is empty if
-    /// the consumer has seen all.
+    /// Returns the next records: at most `max`, and at most a few MiB. The result is empty if the consumer has caught
+    /// up.
     ///
-    /// Each call continues after the last record that was returned, committed or not. A consumer that was
-    /// just opened starts after its position.
+    /// Each call continues after the last record that was returned, committed or not. A consumer that was just opened
+    /// starts after its committed position.
     ///
     /// # Errors
-    /// Those of [`Follow::next_within`].
+    /// The errors of [`Follow::next_within`].
     pub fn next_batch(&mut self, max: usize) -> Result<Vec<Record>, Error> {
         self.wait_batch(max, Duration::ZERO)
     }
@@ -203,10 +203,10 @@ impl Consumer {
     }
 
     /// Like [`Consumer::next_batch`], but waits for the first record, as long as necessary and without blocking its
-    /// thread. The writer may be in any process. If the future is dropped before it is ready, it has taken no records.
+    /// thread. The writer may be in any process. If the future is dropped before it is ready, no records are consumed.
     ///
     /// # Errors
-    /// Those of [`Consumer::next_batch`].
+    /// The errors of [`Consumer::next_batch`].
     #[cfg(feature = "async")]
     pub async fn batch(&mut self, max: usize) -> Result<Vec<Record>, Error> {
         if max == 0 {
@@ -263,33 +263,33 @@ impl Consumer {
         Ok(records)
     }
 
-    /// Commits durably that all records up to this one were processed. If some of them were rolled back after
-    /// they were read, only the others count, and the next batch reports the rollback.
+    /// Durably commits the position: all records up to and including `id` are processed. If some of them were rolled
+    /// back after they were read, the commit covers only the others, and the next batch reports the rollback.
     ///
     /// # Errors
     /// [`Error::Backwards`] if a later record was committed: [`Consumer::reset`] moves a consumer back.
-    /// [`Error::BeyondEnd`] if the record does not exist yet. [`Error::Poisoned`] if a write or a sync
-    /// failed, now or earlier; then the previous position may still be in effect. For a consumer of a
-    /// [`Log`](crate::Log), the whole log is poisoned. If another process writes the log, only this consumer
-    /// is: it can still read, and the next consumer of its name makes the position durable that it finds.
+    /// [`Error::BeyondEnd`] if the record does not exist yet. [`Error::Poisoned`] if a write or an fsync failed, now or
+    /// earlier; then the previous position may still be in effect. For a consumer of a [`Log`](crate::Log), the whole
+    /// log is poisoned. If another process writes the log, only this consumer is poisoned: it can still read, and the
+    /// next consumer with the same name makes the position that it finds durable.
     pub fn commit(&mut self, id: TransId) -> Result<(), Error> {
         self.end_errand();
         self.bookmark.advance(id)
     }
 
     /// Like [`Consumer::commit`], but does not block its thread, whichever process writes the log. If the future is
-    /// dropped before it is ready, the position may be committed even so.
+    /// dropped before it is ready, the position may still be committed.
     ///
     /// # Errors
-    /// Those of [`Consumer::commit`].
+    /// The errors of [`Consumer::commit`].
     #[cfg(feature = "async")]
     pub async fn save(&mut self, id: TransId) -> Result<(), Error> {
         self.await_errand().await;
         self.write_aside(move |bookmark| bookmark.advance(id)).await
     }
 
-    /// Sets the position durably, forward or back. The next batch starts after it. `None` is the position
-    /// before the first record that is left.
+    /// Seeks forwards or backwards, and commits the position durably. The next batch starts after `id`. `None` is the
+    /// position before the first remaining record.
     pub fn reset(&mut self, id: Option<TransId>) -> Result<(), Error> {
         self.end_errand();
         self.bookmark.returned = (0, 0);
@@ -303,12 +303,13 @@ impl Consumer {
 
     /// Like [`Consumer::commit`], but does not wait. The next group commit writes the position.
     ///
-    /// The consumer keeps its name until then. Dropping it waits for that, unless one of its futures was polled: then
-    /// a thread waits instead, and so does the next consumer of this name from the same log.
+    /// The consumer's name stays locked until then. Dropping the consumer blocks until the commit is written, unless
+    /// one of its futures was polled: then a background thread waits instead, and so does the next consumer with this
+    /// name from the same log.
     ///
     /// # Errors
-    /// Those of [`Consumer::commit`], here or from the ticket. [`Error::Unsupported`] if another process writes the
-    /// log, because there is no group commit here.
+    /// The errors of [`Consumer::commit`], from this call or from the ticket. [`Error::Unsupported`] if another process
+    /// writes the log, because this process then has no group commit.
     pub fn commit_async(&mut self, id: TransId) -> Result<Ticket, Error> {
         self.end_errand();
         let Some(commit) = self.bookmark.reader.commit().cloned() else {

@@ -21,16 +21,15 @@ use crate::options::Threads;
 use crate::record::{IntoRecords, RUN_BYTES, Record, RecordBatch};
 use crate::timelines::Timelines;
 
-/// An iterator over the records from a given one on, including those that are still to come, from
-/// [`Reader::follow`].
+/// An iterator that tails the log from a given record on, including future records. Created by [`Reader::follow`].
 ///
-/// It waits for the next record, and ends when it is stopped. If records that it has returned are rolled back, it
-/// returns [`Error::RolledBack`] once, and then continues with the records that replaced them.
+/// The iterator blocks until the next record arrives, and ends when it is stopped. If records that it has returned are
+/// rolled back, it returns [`Error::RolledBack`] once, and then continues with the records that replaced them.
 ///
-/// If it comes from a [`Log`](crate::Log) that is closed or fails, its next item is [`Error::Closed`] or the failure,
-/// even if it has not returned all records. That item is the last one.
+/// If the iterator comes from a [`Log`](crate::Log) that is closed or fails, its next item is [`Error::Closed`] or the
+/// failure, even if it has not returned all records. That item is the last one.
 ///
-/// With the feature `async` it is also a stream, for any runtime and for a writer in any process.
+/// With the feature `async` the iterator is also a stream, for any runtime and for a writer in any process.
 ///
 /// ```
 /// use std::time::Duration;
@@ -83,7 +82,7 @@ pub struct FollowStop {
 }
 
 impl FollowStop {
-    /// Ends the follower within a quarter of a second, or at once if the writer is in this process.
+    /// Stops the iterator within 250 ms, or immediately if the writer is in this process.
     pub fn stop(&self) {
         self.is_stopped.store(true, Ordering::Release);
         if let Some(commit) = self.reader.commit() {
@@ -109,7 +108,7 @@ impl Follow {
         }
     }
 
-    /// Returns a handle that stops this follower from another thread.
+    /// Returns a handle that stops this iterator from another thread.
     pub fn stop_handle(&self) -> FollowStop {
         FollowStop { is_stopped: Arc::clone(&self.is_stopped), reader: self.reader.clone() }
     }
@@ -119,24 +118,22 @@ impl Follow {
         TransId::new(self.next)
     }
 
-    /// Waits for the next record, for at most `timeout`. Returns `None` if none came, or if the follower was
-    /// stopped.
+    /// Waits for the next record, for at most `timeout`. Returns `None` on timeout, or if the iterator was stopped.
     ///
     /// # Errors
-    /// [`Error::RolledBack`], [`Error::Trimmed`] and [`Error::Corrupt`] are returned once each, and the next
-    /// call continues after the missing records. Once the log that it comes from is closed or has
-    /// failed, every call returns the error of [`Log::failure`](crate::Log::failure).
-    /// [`Error::Replaced`], on every call, if another process has moved or removed the directory, for example
-    /// to restore a backup.
+    /// [`Error::RolledBack`], [`Error::Trimmed`] and [`Error::Corrupt`] are returned once each, and the next call
+    /// continues after the missing records. Once the iterator's log is closed or has failed, every call returns the
+    /// error of [`Log::failure`](crate::Log::failure). [`Error::Replaced`], on every call, if another process has moved
+    /// or removed the directory, for example to restore a backup.
     pub fn next_within(&mut self, timeout: Duration) -> Result<Option<Record>, Error> {
         self.wait_for_next(timeout, None)
     }
 
-    /// Like [`Follow::next_within`], for a caller that has a budget of memory. Before each read of the log, `announce` hears how
-    /// many bytes this follower will have until the next one. It may wait.
+    /// Like [`Follow::next_within`], for a caller with a memory budget. Before each read of the log, `announce` is
+    /// called with the number of bytes that this iterator will hold until the next read. `announce` may block.
     ///
     /// # Errors
-    /// Those of [`Follow::next_within`].
+    /// The errors of [`Follow::next_within`].
     pub fn next_announced(
         &mut self,
         timeout: Duration,
@@ -214,8 +211,8 @@ impl Follow {
         (!is_closed || !self.is_stopped.load(Ordering::Acquire)).then_some(Err(error))
     }
 
-    /// Returns the place of a record that this follower has returned. Programs that store or forward records
-    /// need it, because an id may be used again.
+    /// Returns the place of a record that this iterator has returned. Programs that store or forward records need the
+    /// place, because an id may be reused.
     pub fn place(&self, id: TransId) -> Place {
         Place { id, timeline: self.timelines.of(id.get()) }
     }

@@ -9,11 +9,11 @@ use crate::error::Error;
 use crate::ids::{Place, TransId};
 
 impl Reader {
-    /// Gives the consumer of this name a role, durably. A role is a word that tells other programs what the
-    /// consumer's position means. It ends when the consumer is removed.
+    /// Durably assigns a role to the named consumer. A role is a label that tells other programs what the consumer's
+    /// position means. The role is removed with the consumer.
     ///
     /// # Errors
-    /// [`Error::BadName`] if the name or the role is not a valid name of a consumer; that of
+    /// [`Error::BadName`] if the name or the role is not a valid consumer name; the error from
     /// [`Log::failure`](crate::Log::failure) if this process was the writer.
     pub fn give_role(&self, name: &str, role: &str) -> Result<(), Error> {
         self.expect_open()?;
@@ -23,15 +23,15 @@ impl Reader {
     /// Returns the consumers that have this role.
     ///
     /// # Errors
-    /// Those of [`Reader::consumer_status`].
+    /// The errors of [`Reader::consumer_status`].
     pub fn consumers_in_role(&self, role: &str) -> Result<Vec<ConsumerStatus>, Error> {
         let names = self.while_open(|| roles::names(self.segments.disk(), &ConsumerName::new(role)?))?;
         names.iter().filter_map(|name| self.consumer_status(name.as_str()).transpose()).collect()
     }
 
-    /// Returns the place at which each timeline of the present records begins, oldest first. Trimmed records
-    /// count, and the last timeline may have no record yet. Records before the first place are older than all
-    /// timelines that the log remembers.
+    /// Returns the timeline history: the place at which each timeline of the current records begins, oldest first.
+    /// Trimmed records are included, and the last timeline may have no record yet. Records before the first place are
+    /// older than all timelines that the log retains.
     pub fn timelines(&self) -> Vec<Place> {
         let mut starts: Vec<Place> = Vec::new();
         for fork in &self.segments.timelines().get().forks {

@@ -31,15 +31,15 @@ use crate::timelines::Likeness;
 
 /// Reads a log. Cloning is cheap, and all clones read the same log.
 ///
-/// A reader gets a record only when it is as durable as its producer asked. Without a running writer, a reader may
-/// have to sync the last files for that.
+/// A record becomes visible only when it has reached the durability level that its producer requested. Without a
+/// running writer, a reader may have to fsync the last files to ensure that.
 ///
-/// If another process writes the log, a reader sees new records after [`Reader::refresh`]. Following,
-/// scanning and [`Reader::last`] refresh by themselves.
+/// If another process writes the log, a reader sees new records after [`Reader::refresh`]. Following, scanning and
+/// [`Reader::last`] refresh automatically.
 ///
-/// The reader of a [`Log`](crate::Log) ends with that log, because a later writer may roll its records back. Every
-/// call that can fail then returns the error of [`Log::failure`](crate::Log::failure), and for an iterator that is
-/// the last item. A reader from [`Reader::open`] outlives all writers.
+/// The reader of a [`Log`](crate::Log) stops working when that log is closed or fails, because a later writer may roll
+/// its records back. Every fallible call then returns the error of [`Log::failure`](crate::Log::failure), and for an
+/// iterator that is the last item. A reader from [`Reader::open`] outlives all writers.
 ///
 /// ```
 /// use rtrans::{Log, Options, Reader, TransId, TypeNo};
@@ -62,13 +62,12 @@ pub struct Reader {
     pub(crate) names: Arc<NameLocks>,
 }
 
-/// A state of a log, used to find out later whether records were rolled back since. It comes from
-/// [`Reader::moment`], or from a time.
+/// A point in a log's history, used to detect later rollbacks. Created by [`Reader::moment`], or from a timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Moment(u64);
 
 impl Moment {
-    /// Returns the state of the log at a time, by the writer's clock.
+    /// Returns the point in the log's history at a timestamp, by the writer's clock.
     pub fn at(time: SystemTime) -> Moment {
         Moment(micros_of(time))
     }
@@ -88,7 +87,7 @@ impl Reader {
     /// changes no file.
     ///
     /// # Errors
-    /// [`Error::NotALog`] if the directory has no log, and [`Error::Corrupt`] if its parameters are damaged.
+    /// [`Error::NotALog`] if the directory has no log, and [`Error::Corrupt`] if its parameters are corrupt.
     pub fn open(dir: impl AsRef<Path>) -> Result<Reader, Error> {
         Reader::open_on(&open_dir(dir.as_ref())?)
     }
@@ -114,22 +113,23 @@ impl Reader {
 
     /// Returns the id of the last readable record, or `None` if there are no records.
     ///
-    /// The reader of a [`Log`](crate::Log) answers from memory, so records of open tickets do not count yet. Call
-    /// [`Reader::refresh`] first to wait for them. With [`Threads::None`] this call commits them, because no thread
-    /// would. A reader from [`Reader::open`] looks at the files, and may have to sync what a killed writer has left.
+    /// The reader of a [`Log`](crate::Log) reads this from memory, so records of pending tickets are not included. Call
+    /// [`Reader::refresh`] first to wait for them. With [`Threads::None`] this call commits them, because there is no
+    /// background thread. A reader from [`Reader::open`] inspects the files, and may have to fsync what a killed writer
+    /// has left.
     pub fn last(&self) -> Option<TransId> {
         // If this fails, the records that are already readable count.
         drop(self.catch_up());
         self.last_seen()
     }
 
-    /// Returns the id of the first record that is left. If there are no records, it is the id of the next one.
+    /// Returns the id of the first remaining record, or the id of the next record if the log is empty.
     pub fn first_id(&self) -> TransId {
         TransId::new(self.segments.bounds().0).unwrap_or(TransId::FIRST)
     }
 
-    /// Returns the id after the last readable record, also if a trim has removed that record. The same records
-    /// count as for [`Reader::last`].
+    /// Returns the id after the last readable record, even if that record was trimmed. Visibility is the same as for
+    /// [`Reader::last`].
     pub fn next_id(&self) -> TransId {
         // If this fails, the records that are already readable count.
         drop(self.catch_up());
@@ -141,7 +141,7 @@ impl Reader {
         TransId::new(next.saturating_sub(1)).filter(|_| first < next)
     }
 
-    /// Makes all records readable that were appended until now, by any process. It waits for open tickets.
+    /// Makes all records appended so far, by any process, visible to this reader. Waits for pending tickets.
     pub fn refresh(&self) -> Result<(), Error> {
         match &self.source {
             Source::Commit(commit) => commit.flush(Level::Os),
@@ -160,7 +160,7 @@ impl Reader {
     /// Reads one record. Returns `None` if it does not exist yet.
     ///
     /// # Errors
-    /// [`Error::Trimmed`] if it no longer exists, and [`Error::Corrupt`] if its bytes are damaged.
+    /// [`Error::Trimmed`] if the record was trimmed, and [`Error::Corrupt`] if it is corrupt.
     pub fn read(&self, id: TransId) -> Result<Option<Record>, Error> {
         if id.get() >= self.segments.bounds().1 {
             self.refresh()?;
@@ -171,8 +171,8 @@ impl Reader {
         }
     }
 
-    /// Returns the length and the time of a record. That takes no memory for its bytes, unless the log is compressed or has format 1.
-    /// No checksum confirms the length. `None` if the record cannot be found.
+    /// Returns the length and timestamp of a record, or `None` if the record cannot be found. Allocates no memory for
+    /// the payload, unless the log is compressed or in format 1. The length is not verified against a checksum.
     pub fn peek(&self, id: TransId) -> Option<Peeked> {
         let (first, next) = self.segments.bounds();
         let seen = || Ok((first..next).contains(&id.get()).then(|| self.segments.peek(id.get())).flatten());
@@ -211,16 +211,15 @@ impl Reader {
 
     /// Reads records in order. A range without a start begins at the first record that exists.
     ///
-    /// The scan ends with the last record that exists when it starts. A damaged record is returned as an
-    /// error, and the scan continues after it.
+    /// The scan ends with the last record that exists when it starts. A corrupt record is returned as an error, and the
+    /// scan continues after it.
     ///
-    /// A range that reaches beyond the readable records waits for open tickets. `..reader.next_id()` does not.
+    /// A range that reaches beyond the readable records waits for pending tickets. `..reader.next_id()` does not.
     pub fn scan(&self, range: impl RangeBounds<TransId>) -> Scan {
         Scan::new(self.batches(range))
     }
 
-    /// Reads records in order, in batches. This is the fastest way, because it needs no allocation for each
-    /// record.
+    /// Reads records in order, in batches. This is the fastest way to read, because it does not allocate per record.
     pub fn batches(&self, range: impl RangeBounds<TransId>) -> Batches {
         let (from, end, error) = self.resolve(&range);
         Batches::new(self.clone(), from, end, error)
@@ -238,14 +237,14 @@ impl Reader {
         Scan::new(Batches::new(self.clone(), end.saturating_sub(count).max(first), end, error))
     }
 
-    /// Returns the first record that was appended at this time or later, by the writer's clock, or `None` if
-    /// there is none.
+    /// Returns the first record that was appended at or after this timestamp, by the writer's clock, or `None` if there
+    /// is none.
     ///
-    /// A record with a time in the future had a wrong clock. It counts as appended at the time of the next
-    /// record.
+    /// A timestamp in the future is attributed to a wrong clock. Such a record is treated as having the timestamp of
+    /// the next record.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] in format 1, which stores no times.
+    /// [`Error::Unsupported`] in format 1, which stores no timestamps.
     pub fn seek_time(&self, time: SystemTime) -> Result<Option<TransId>, Error> {
         self.refresh()?;
         let now = match &self.source {
@@ -255,34 +254,34 @@ impl Reader {
         self.while_open(|| self.segments.seek_time(micros_of(time), micros_of(now)))
     }
 
-    /// Reads records from `from` on, and then waits for new ones.
+    /// Tails the log: reads records starting at `from`, and then waits for new ones.
     ///
-    /// A writer in this process wakes the reader. If the writer is in another process, the system wakes the
-    /// reader. It then also checks four times a second whether it was stopped, and whether a log has appeared
-    /// or was replaced.
+    /// A writer in this process wakes the reader directly. If the writer is in another process, the operating system
+    /// wakes the reader, which then also checks four times a second whether it was stopped, and whether a log has
+    /// appeared or was replaced.
     pub fn follow(&self, from: TransId) -> Follow {
         Follow::new(self.clone(), from)
     }
 
-    /// Returns the place of a record of the present log.
+    /// Returns the place (id and timeline) of a record in the current log.
     pub fn place(&self, id: TransId) -> Place {
         Place { id, timeline: self.segments.timelines().get().of(id.get()) }
     }
 
-    /// Returns what became of a record that was read earlier, by its place from [`Follow::place`].
+    /// Checks whether the log has diverged from a record that was read earlier, given its place from [`Follow::place`].
     ///
     /// # Errors
-    /// Those of [`Reader::refresh`].
+    /// The errors of [`Reader::refresh`].
     pub fn look(&self, place: Place) -> Result<Likeness, Error> {
         self.refresh()?;
         Ok(self.segments.timelines().get().likeness(place))
     }
 
-    /// Returns the position of each consumer. As with [`Reader::last`], open tickets do not count yet. It waits for a
-    /// sync only while a consumer of this log begins or moves back.
+    /// Returns the committed position of each consumer. As with [`Reader::last`], pending tickets are not included.
+    /// Waits for an fsync only while a consumer of this log is being created or rewound.
     ///
     /// # Errors
-    /// If the files of positions cannot be read, and those of [`Reader::refresh`].
+    /// If the position files cannot be read, and the errors of [`Reader::refresh`].
     pub fn consumers(&self) -> Result<Vec<ConsumerStatus>, Error> {
         self.catch_up()?;
         let state = self.with_positions(LogState::clone)?;
@@ -300,10 +299,10 @@ impl Reader {
         }
     }
 
-    /// Returns the position of one consumer, or `None` if there is none of this name.
+    /// Returns the committed position of one consumer, or `None` if no consumer has this name.
     ///
     /// # Errors
-    /// [`Error::BadName`], and those of [`Reader::consumers`].
+    /// [`Error::BadName`], and the errors of [`Reader::consumers`].
     pub fn consumer_status(&self, name: &str) -> Result<Option<ConsumerStatus>, Error> {
         let name = ConsumerName::new(name)?;
         self.catch_up()?;
@@ -315,16 +314,16 @@ impl Reader {
         Ok(position.filter(|position| !position.is_removed).map(|position| self.status(&name, position)))
     }
 
-    /// Returns the present state of the log, for [`Reader::expect_kept`].
+    /// Returns the current point in the log's history, for [`Reader::expect_kept`].
     pub fn moment(&self) -> Moment {
         Moment(self.segments.timelines().current())
     }
 
-    /// Returns [`Error::RolledBack`] if this record was rolled back since a moment, so that its id may now
-    /// belong to another record.
+    /// Returns [`Error::RolledBack`] if record `id` was rolled back after `since`, so that its id may now belong to
+    /// another record.
     ///
     /// # Errors
-    /// Also those of [`Reader::refresh`].
+    /// Also the errors of [`Reader::refresh`].
     pub fn expect_kept(&self, id: TransId, since: Moment) -> Result<(), Error> {
         self.refresh()?;
         match self.segments.timelines().get().rolled_back_to(since.0) {
@@ -333,20 +332,21 @@ impl Reader {
         }
     }
 
-    /// Returns [`Error::Replaced`] if the log was moved or removed, or another one has taken its place. This
-    /// is for programs that keep a reader open for a long time.
+    /// Returns [`Error::Replaced`] if the log was moved, removed or replaced. This is for programs that keep a reader
+    /// open for a long time.
     ///
     /// # Errors
-    /// Also if the directory cannot be examined, and if the log of this reader has ended.
+    /// Also fails if the directory cannot be inspected, or if this reader's log is closed or has failed.
     pub fn expect_in_place(&self) -> Result<(), Error> {
         expect_in_place(self.segments.disk())?;
         self.expect_open()
     }
 
-    /// Returns [`Error::Follower`] if the log follows one on another machine, so that no program can append to it.
+    /// Checks that the log is the leader. Returns [`Error::Follower`] if it follows a log on another machine, and so
+    /// rejects appends.
     ///
     /// # Errors
-    /// Also if the directory cannot be examined.
+    /// Also fails if the directory cannot be inspected.
     pub fn expect_first(&self) -> Result<(), Error> {
         let disk = self.segments.disk();
         if ownership::is_follower(disk)? {
@@ -356,12 +356,11 @@ impl Reader {
         }
     }
 
-    /// Makes the log a follower of another one, for when another machine has taken over. The present writer
-    /// stops before its next acknowledgement, and no program can append by [`Log::open`](crate::Log::open)
-    /// any more.
+    /// Demotes the log to a follower after a failover to another machine. The current writer is fenced before its next
+    /// acknowledgement, and no program can append through [`Log::open`](crate::Log::open) any more.
     ///
     /// # Errors
-    /// If this cannot be written to disk, and if the log of this reader has ended.
+    /// If the demotion cannot be written to disk, or if this reader's log is closed or has failed.
     pub fn hand_over(&self) -> Result<(), Error> {
         self.expect_open()?;
         ownership::hand_over(self.segments.disk())?;
@@ -446,8 +445,8 @@ impl Reader {
         }
     }
 
-    /// Returns the records that a repair has given up, as the first and the last of each run. Reading one of
-    /// them still returns an error.
+    /// Returns the ranges of records that a repair has marked as lost, each as its first and last id. Reading such a
+    /// record still returns an error.
     pub fn gaps(&self) -> Result<Vec<(TransId, TransId)>, Error> {
         let lost = self.state()?.lost;
         let first = self.segments.bounds().0;
@@ -455,10 +454,11 @@ impl Reader {
         Ok(lost.into_iter().filter_map(ids).filter(|(from, last)| from <= last).collect())
     }
 
-    /// Returns how far each [source](crate::Batch::source) was appended. That includes appends which are not durable yet.
+    /// Returns the ingestion progress of each [source](crate::Batch::source), including appends that are not durable
+    /// yet.
     ///
     /// # Errors
-    /// Those of the disk, and that of [`Log::failure`](crate::Log::failure).
+    /// I/O errors, and the error from [`Log::failure`](crate::Log::failure).
     pub fn sources(&self) -> Result<Sources, Error> {
         self.with_state(|state| state.sources.clone())
     }

@@ -39,9 +39,9 @@ impl Batches {
         }
     }
 
-    /// Says that the records will not be read again soon. The log's files are mapped into memory, so what was read
-    /// counts as memory of this process. After some megabytes that were read in passing, that ends for all files of
-    /// the log. They stay in the page cache.
+    /// Hints that the records will not be read again soon, to limit resident memory. The log's files are memory-mapped,
+    /// so pages that were read count towards this process's memory. After every few megabytes read with this hint, the
+    /// process releases those pages for all files of the log. The pages stay in the page cache.
     #[must_use]
     pub fn in_passing(self) -> Batches {
         Batches { is_in_passing: true, ..self }
@@ -140,9 +140,8 @@ impl Scan {
         Scan { batches, records: None, types: Vec::new(), found: Selected::default() }
     }
 
-    /// Limits the scan to records of these types. Files without such records are not read, and where a file's
-    /// index lists the types, neither are its other records. Lost records are always reported, because their
-    /// types are not known.
+    /// Limits the scan to records of these types. Files without such records are skipped. If a file's index lists the
+    /// types, its other records are skipped too. Lost records are always reported, because their types are not known.
     ///
     /// ```
     /// use rtrans::{Log, Options, TypeNo};
