@@ -19,8 +19,7 @@ pub type DatasetId = [u8; 32];
 /// Block numbers, half-open: `0..36` is 36 blocks, and the last one is 35.
 pub type BlockRange = Range<u64>;
 
-/// Describes a chunk that is wanted: which blocks of which dataset it contains, and where to download its
-/// files.
+/// A chunk descriptor: which blocks of which dataset it contains, and where to download its files.
 ///
 /// ```
 /// use std::collections::HashMap;
@@ -39,8 +38,7 @@ pub type BlockRange = Range<u64>;
 /// ```
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataChunk {
-    /// Identifies the content. Another request for the same id with another dataset, range or file names is
-    /// refused.
+    /// Identifies the content. A request that reuses the id with a different dataset, range or file names is rejected.
     #[serde(with = "crate::data_chunk::id_text")]
     pub id: ChunkId,
     /// The dataset that the chunk belongs to.
@@ -89,7 +87,7 @@ pub fn dataset_id(name: &str) -> DatasetId {
     Sha256::digest(name.as_bytes()).into()
 }
 
-/// Returns an id as text: `0x` and 64 hex digits.
+/// Returns an id as a string: `0x` and 64 hex digits.
 pub fn hex_id(id: &[u8; 32]) -> String {
     let mut digits = [0; 64];
     // The buffer has room for all digits, so this cannot fail.

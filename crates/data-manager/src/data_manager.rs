@@ -1,6 +1,6 @@
-//! The hold's interface: the `DataManager` trait, and `DataManagerImpl`, which implements it.
+//! The `DataManager` trait, and its implementation `DataManagerImpl`.
 //!
-//! Most calls only read or change what is in memory. Slow work runs in the background, in `TasksManager`.
+//! Most calls only access in-memory state. Slow work runs in the background, in `TasksManager`.
 
 mod closing;
 mod leasing;
@@ -53,7 +53,7 @@ pub trait DataManager: Send + Sync {
     /// A pinned chunk of this manager.
     type ChunkRef: DataChunkRef + 'static;
 
-    /// Opens the chunks in `data_dir`, and continues what an earlier run left unfinished.
+    /// Opens the chunks in `data_dir`, and resumes the unfinished work of an earlier run.
     ///
     /// # Panics
     /// Panics if the directory cannot be used. [`DataManagerImpl::open`] returns the reason instead.
@@ -64,9 +64,9 @@ pub trait DataManager: Send + Sync {
     /// Requests a chunk, which is then downloaded in the background.
     ///
     /// # Errors
-    /// Returns `Invalid` for a bad descriptor or a URL that no source serves, `Conflict` if the id is known
-    /// with other content, and `Closed` after the hold was closed. Returns `Io` if the chunk cannot arrive,
-    /// because a sync has failed in every data directory.
+    /// Returns `Invalid` for a bad descriptor or a URL that no source serves, `Conflict` if the id is known with
+    /// different content, and `Closed` after the data manager was closed. Returns `Io` if the chunk cannot be stored,
+    /// because an fsync has failed in every data directory.
     fn download_chunk(&self, chunk: DataChunk) -> Result<()>;
 
     /// Returns the ids of all chunks that are available.
@@ -75,7 +75,7 @@ pub trait DataManager: Send + Sync {
     /// Returns the chunk that contains the block, and pins it.
     fn find_chunk(&self, dataset_id: DatasetId, block_number: u64) -> Option<Self::ChunkRef>;
 
-    /// Hides a chunk at once. Its files are removed in the background after the last pin is dropped.
+    /// Hides a chunk immediately. Its files are removed in the background after the last pin is dropped.
     fn delete_chunk(&self, chunk_id: ChunkId);
 }
 
@@ -98,36 +98,37 @@ struct Inner {
     access: Access,
 }
 
-/// Replacements for parts of the hold, where the usual ones do not fit.
+/// Overrides for the data manager's clock, disks, sources and runtime.
 #[derive(Debug, Default)]
 pub struct Parts {
     /// The clock. Default: the system's.
     pub clock: Option<Clock>,
-    /// Disks to use instead of those at [`Options::data_dirs`], as many and in the same order.
+    /// Disks to use instead of those at [`Options::data_dirs`], one for each directory and in the same order.
     pub disks: Vec<Disk>,
-    /// Sources by URL scheme, in addition to those of this crate. One with the same scheme replaces the
-    /// crate's own.
+    /// Sources by URL scheme, in addition to those of this crate. A source with the same scheme replaces the built-in
+    /// one.
     pub sources: Vec<(String, Arc<dyn DataSource>)>,
-    /// The runtime to run on, which should outlive the hold: if it ends first, the hold is closed, but keeps its
-    /// directories until it is dropped. Default: threads of the hold's own.
+    /// The Tokio runtime to run on, which should outlive the data manager. If the runtime shuts down first, the data
+    /// manager is closed, but keeps its directories locked until it is dropped. Default: the data manager's own
+    /// threads.
     ///
-    /// On a single-threaded runtime all work happens on that thread, as simulations need it. Every sync then
-    /// stalls the runtime's other tasks, and only [`DataManagerImpl::close_in_task`] waits for the work to end.
-    /// Other programs with such a runtime leave this `None`.
+    /// On a single-threaded runtime all work happens on that thread, as simulations require. Every fsync then stalls
+    /// the runtime's other tasks, and only [`DataManagerImpl::close_in_task`] waits for the work to end. Other programs
+    /// with such a runtime leave this `None`.
     pub runtime: Option<Handle>,
 }
 
 impl DataManagerImpl {
-    /// Opens the chunks in the given directories, and continues what an earlier run left unfinished.
+    /// Opens the chunks in the given directories, and resumes the unfinished work of an earlier run.
     ///
-    /// This reads and syncs, and so blocks the thread. Async code calls it in `spawn_blocking`.
+    /// This call reads and fsyncs files, so it blocks the thread. Async code calls it in `spawn_blocking`.
     ///
     /// If the allocator is glibc's, the process keeps up to 32 MiB of freed memory for the bodies of later
     /// downloads.
     ///
     /// # Errors
-    /// Returns `Invalid` for options out of range, `Locked` if another hold has a directory open (the
-    /// message has its process), and `Io` if a directory cannot be used.
+    /// Returns `Invalid` for options out of range, `Locked` if another data manager has a directory open (the message
+    /// names its process), and `Io` if a directory cannot be used.
     pub fn open(options: Options) -> Result<DataManagerImpl> {
         DataManagerImpl::open_with(options, Parts::default())
     }
@@ -147,27 +148,26 @@ impl DataManagerImpl {
     /// This is [`DataManagerImpl::open`] with [`Options::local_files`] and [`Network::Private`].
     ///
     /// # Errors
-    /// As [`DataManagerImpl::open`].
+    /// Same as [`DataManagerImpl::open`].
     #[doc(alias("file", "path", "file system"))]
     pub fn local(data_dir: impl Into<PathBuf>) -> Result<DataManagerImpl> {
         let options = Options { local_files: true, network: Network::Private, ..Options::new(data_dir) };
         DataManagerImpl::open(options)
     }
 
-    /// Like [`DataManagerImpl::open`], with parts of the caller's own.
+    /// Like [`DataManagerImpl::open`], with the overrides in `parts`.
     ///
     /// # Errors
-    /// As [`DataManagerImpl::open`].
+    /// Same as [`DataManagerImpl::open`].
     pub fn open_with(options: Options, parts: Parts) -> Result<DataManagerImpl> {
         DataManagerImpl::open_as(options, parts, Access::Own)
     }
 
-    /// Opens the given directories for reading only, as they are now. No lock is taken, and not a byte is
-    /// written, so this works while another process owns the directories, on a read-only disk, and on chunks
-    /// of another program.
+    /// Opens a read-only snapshot of the given directories. Takes no lock and writes nothing, so it works while another
+    /// process owns the directories, on a read-only disk, and on chunks written by another program.
     ///
-    /// Later changes are not seen. The owner does not know of pins taken here, so they do not keep files from
-    /// removal: take a lease from the owner for that. Calls that would change something return `Closed`, and
+    /// Later changes are not visible. The owner does not know about pins taken here, so they do not protect files from
+    /// removal: take a lease from the owner for that. Mutating calls return `Closed`, and
     /// [`DataManagerImpl::delete_chunk`] does nothing.
     ///
     /// ```
@@ -263,28 +263,28 @@ impl DataManagerImpl {
     /// except that new URLs replace the old ones.
     ///
     /// # Errors
-    /// Returns `Invalid` for a bad descriptor or a URL that no source serves, `Conflict` if the id is known
-    /// with other content, and `Closed` after the hold was closed. Returns `Io` if the chunk cannot arrive,
-    /// because a sync has failed in every data directory.
+    /// Returns `Invalid` for a bad descriptor or a URL that no source serves, `Conflict` if the id is known with
+    /// different content, and `Closed` after the data manager was closed. Returns `Io` if the chunk cannot be stored,
+    /// because an fsync has failed in every data directory.
     pub fn download_chunk(&self, chunk: DataChunk) -> Result<()> {
         self.download_with(chunk, Priority::default())
     }
 
-    /// Requests a chunk with a priority: it is downloaded before or after others.
+    /// Requests a chunk with a download priority. Higher priorities are downloaded first.
     ///
     /// # Errors
-    /// As [`DataManagerImpl::download_chunk`].
+    /// Same as [`DataManagerImpl::download_chunk`].
     pub fn download_with(&self, chunk: DataChunk, priority: Priority) -> Result<()> {
         self.check_owned()?;
         let chunk = self.checked(chunk)?;
         self.inner.catalogue.want(Wanted { chunk, priority })
     }
 
-    /// Checks a descriptor without requesting the chunk, so that a caller with many chunks can check all of
-    /// them first.
+    /// Validates a descriptor without requesting the chunk, so that a caller with many chunks can validate all of them
+    /// first.
     ///
     /// # Errors
-    /// Returns `Invalid` if [`DataManagerImpl::download_chunk`] would, and `Closed` after the hold was closed.
+    /// Returns `Invalid` if [`DataManagerImpl::download_chunk`] would, and `Closed` after the data manager was closed.
     pub fn check_chunk(&self, chunk: DataChunk) -> Result<()> {
         self.check_open()?;
         self.checked(chunk).map(drop)
@@ -303,23 +303,23 @@ impl DataManagerImpl {
         }
     }
 
-    /// Hides a chunk at once, stops its download within milliseconds, and removes its files after the last
-    /// pin is dropped. [`DataManagerImpl::wait_gone`] waits for that.
+    /// Hides a chunk immediately, cancels its download within milliseconds, and removes its files after the last pin is
+    /// dropped. [`DataManagerImpl::wait_gone`] waits for that.
     ///
-    /// Returns whether the chunk was known and is being deleted. A closed hold changes nothing and returns
-    /// `false`. If a sync of the chunk's data directory has failed, the result is `false` too: the chunk is
-    /// hidden, but is back after the next start.
+    /// Returns whether the chunk was known and is being deleted. A closed data manager changes nothing and returns
+    /// `false`. If an fsync of the chunk's data directory has failed, the result is `false` too: the chunk is hidden,
+    /// but reappears after a restart.
     #[expect(clippy::must_use_candidate, reason = "it is called for its effect")]
     pub fn delete_chunk(&self, chunk_id: ChunkId) -> bool {
         self.inner.access == Access::Own && self.inner.catalogue.unwant(chunk_id)
     }
 
-    /// Makes the set of wanted chunks equal to the assignment. Missing chunks are downloaded, and chunks that
-    /// it does not name are dropped as [`Assignment::drop`] says. If one chunk is refused, nothing changes.
+    /// Replaces the set of wanted chunks with the assignment. Missing chunks are downloaded, and omitted chunks are
+    /// deleted according to [`Assignment::drop`]. If one chunk is rejected, nothing changes.
     ///
     /// # Errors
-    /// As [`DataManagerImpl::download_chunk`]. If a sync has failed in every data directory, every assignment is
-    /// refused with `Io`.
+    /// Same as [`DataManagerImpl::download_chunk`]. If an fsync has failed in every data directory, every assignment is
+    /// rejected with `Io`.
     pub fn apply(&self, assignment: Assignment) -> Result<()> {
         self.check_owned()?;
         check_size(assignment.chunks.iter().map(|(chunk, _)| chunk.files.len()))?;
@@ -352,20 +352,19 @@ impl DataManagerImpl {
         self.inner.catalogue.visible.load().iter().map(|ready_chunk| ready_chunk.id).collect()
     }
 
-    /// Returns the chunk that contains the block, and pins it. If several do, it is the one with the highest
-    /// first block, and of those the one published last. A closed hold returns `None`, because its pins would
-    /// protect nothing.
+    /// Returns the chunk that contains the block, and pins it. If chunks overlap, the highest first block wins, and
+    /// then the latest publication. A closed data manager returns `None`, because its pins would protect nothing.
     pub fn find_chunk(&self, dataset_id: DatasetId, block_number: u64) -> Option<ChunkRef> {
         self.inner.catalogue.visible.find(&dataset_id, block_number).filter(|_| !self.is_closed())
     }
 
-    /// Returns the chunk with this id, and pins it. A closed hold returns `None`.
+    /// Returns the chunk with this id, and pins it. A closed data manager returns `None`.
     pub fn get_chunk(&self, chunk_id: ChunkId) -> Option<ChunkRef> {
         self.inner.catalogue.get(&chunk_id).filter(|_| !self.is_closed())
     }
 
-    /// Returns all chunks in a range and the gaps between them, as of one moment. The chunks are pinned
-    /// together. In a closed hold the whole range is a gap.
+    /// Returns a snapshot of all chunks in a range and the gaps between them. The chunks are pinned together. In a
+    /// closed data manager the whole range is a gap.
     pub fn find_range(&self, dataset_id: DatasetId, range: BlockRange) -> RangeView {
         if self.is_closed() {
             return RangeView {
@@ -410,20 +409,21 @@ impl DataManagerImpl {
         self.named(self.inner.catalogue.statuses(|_, _| true))
     }
 
-    /// Returns the status of chunks that are not ready: in progress, being removed, failed, or away. The time
-    /// it takes does not depend on the number of ready chunks.
+    /// Returns the status of chunks that are not ready: in progress, being removed, failed, or unavailable (`Away`).
+    /// The cost does not depend on the number of ready chunks.
     pub fn statuses_unready(&self) -> Vec<ChunkStatus> {
         self.named(self.inner.catalogue.statuses_unready())
     }
 
-    /// Returns the chunks of which an earlier run has left parts, and which have not been requested since. The
-    /// other lists leave them out.
+    /// Returns the chunks that an earlier run partially downloaded, and that have not been requested since. The other
+    /// listings omit them.
     ///
-    /// A request for such a chunk continues its download, and [`DataManagerImpl::delete_chunk`] removes its
-    /// parts. So does an assignment that does not name it, and the hold itself after it has been open for an
-    /// hour. If the parts do not say what they are of, the dataset's id is all zeros and the range is empty.
+    /// Requesting such a chunk resumes its download. The partial files are removed by
+    /// [`DataManagerImpl::delete_chunk`], by an assignment that omits the chunk, or automatically once the data manager
+    /// has been open for an hour. If the partial download has no metadata, the dataset id is all zeros and the range is
+    /// empty.
     ///
-    /// A hold that only looks returns none, because the owner of the directory may be downloading them.
+    /// A read-only data manager returns no chunks, because the owner of the directory may be downloading them.
     pub fn partial_chunks(&self) -> Vec<ChunkStatus> {
         if self.inner.access != Access::Own {
             return Vec::new();
@@ -452,8 +452,7 @@ impl DataManagerImpl {
         statuses
     }
 
-    /// Remembers the name of a dataset, to show it instead of the id. A string that is not a valid name is
-    /// ignored.
+    /// Registers the name of a dataset, for display instead of the id. A string that is not a valid name is ignored.
     ///
     /// ```
     /// use data_manager::data_chunk::dataset_id;
@@ -481,7 +480,7 @@ impl DataManagerImpl {
         self.inner.catalogue.read(State::progress)
     }
 
-    /// Returns counters and gauges of the whole hold.
+    /// Returns counters and gauges of the whole data manager.
     pub fn totals(&self) -> Totals {
         Totals {
             fetched_bytes: self.inner.shared.scheduler.fetched_bytes(),
@@ -507,14 +506,14 @@ impl DataManagerImpl {
         catalogue.read(|state| state.pins(&catalogue.visible.clock))
     }
 
-    /// Reads chunks and compares their digests, or only their lengths, with those recorded when they were
-    /// published. The check runs in the background.
+    /// Starts a background verification, which compares the digests of chunks, or only their lengths, with those
+    /// recorded at publication.
     ///
-    /// Damaged chunks are hidden and moved to quarantine. They are downloaded again if the record of their
-    /// digests can be read and their source is known.
+    /// Corrupt chunks are hidden and moved to quarantine. They are downloaded again if their recorded digests are
+    /// readable and their source is known.
     ///
     /// # Errors
-    /// Returns `Closed` after the hold was closed.
+    /// Returns `Closed` after the data manager was closed.
     pub fn verify(&self, what: Verify) -> Result<Verification> {
         // In this order, a hold that is closed meanwhile either ends this verification or refuses it.
         let (reporter, verification) = self.inner.verifications.begin();
@@ -531,10 +530,11 @@ impl DataManagerImpl {
         self.inner.shared.scheduler.limits()
     }
 
-    /// Changes the limits, also for downloads in progress.
+    /// Changes the limits, including for downloads in progress.
     ///
     /// # Errors
-    /// Returns `Invalid` if a limit is out of range, and `Closed` after the hold was closed. Nothing changes then.
+    /// Returns `Invalid` if a limit is out of range, and `Closed` after the data manager was closed. On error, no limit
+    /// changes.
     pub fn set_limits(&self, limits: Limits) -> Result<()> {
         check_limits(&limits)?;
         self.inner.catalogue.set_limits(limits.free_bytes_min, limits.chunks_in_flight_max as usize)?;

@@ -1,5 +1,5 @@
-//! Data sources: the trait for the places that a chunk's files come from. A source answers one request with
-//! one body.
+//! Data sources: the trait for the storage that a chunk's files are downloaded from. A source returns one response body
+//! for each request.
 //!
 //! This example registers a source for a URL scheme of its own. The module re-exports the crates whose types
 //! a source needs: `bytes`, `futures_util` and `url`.
@@ -63,27 +63,26 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 /// The bytes of a response, in order.
 pub type Body = Pin<Box<dyn Stream<Item = Result<Bytes, SourceError>> + Send>>;
 
-/// A place that files come from: a web server, an object store, a directory, or something that the user
-/// provides.
+/// Storage that files are downloaded from: a web server, an object store, a directory, or a custom implementation.
 ///
-/// One call is one attempt. A source does not retry, resume or verify, because the caller does so for all
-/// sources. Dropping the future or the body ends the request.
+/// One call is one attempt. A source does not retry, resume or verify, because the caller does so for all sources.
+/// Dropping the future or the body cancels the request.
 pub trait DataSource: Send + Sync + fmt::Debug {
     /// Requests an object or a part of it.
     ///
-    /// The response may begin at another offset than requested, because a server may ignore a range. The
+    /// The response may begin at an offset other than the requested one, because a server may ignore a range. The
     /// caller checks [`FetchResponse::offset`].
     ///
     /// # Errors
     /// Returns a [`SourceError`]. Its kind says whether a retry can help.
     fn fetch(&self, request: FetchRequest) -> BoxFuture<'_, Result<FetchResponse, SourceError>>;
 
-    /// Like [`DataSource::fetch`], but a body with a content encoding is returned as it was sent, and is not
-    /// refused. An object may be stored like that. The caller must find out whether these are the bytes that
-    /// it wants; the hold does so by the digest or the size in the descriptor.
+    /// Like [`DataSource::fetch`], but a body with a content encoding is returned as it was sent, instead of being
+    /// rejected, because an object may be stored encoded. The caller must find out whether these are the bytes that it
+    /// wants; the data manager does so by the digest or the size in the descriptor.
     ///
     /// # Errors
-    /// As [`DataSource::fetch`], which the default implementation calls.
+    /// Same as [`DataSource::fetch`], which the default implementation calls.
     fn fetch_as_sent(&self, request: FetchRequest) -> BoxFuture<'_, Result<Sent, SourceError>> {
         let response = self.fetch(request);
         Box::pin(async move { response.await.map(Sent::plain) })
@@ -121,14 +120,14 @@ pub struct FetchRequest {
 pub struct FetchResponse {
     /// The offset in the object where the body begins.
     pub offset: u64,
-    /// The length of the whole object in bytes, if known. If a response to a range lacks it, the hold may ask again
-    /// without a range, because it cannot tell a part from the whole.
+    /// The length of the whole object in bytes, if known. If a range response omits the length, the data manager may
+    /// retry without a range, because it cannot tell a part from the whole.
     pub total: Option<u64>,
     /// The length of the body in bytes, if known.
     pub length: Option<u64>,
     /// Identifies this version of the object. Only strong validators are allowed here, never weak ones.
     pub validator: Option<Validator>,
-    /// The bytes.
+    /// The response body.
     pub body: Body,
 }
 
@@ -165,8 +164,8 @@ impl fmt::Debug for FetchResponse {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Sent {
-    /// The response. If it is encoded, it has a [`FetchResponse::length`] only if the source has declared
-    /// how many encoded bytes it sends.
+    /// The response. An encoded response has a [`FetchResponse::length`] only if the source has declared how many
+    /// encoded bytes it sends.
     pub response: FetchResponse,
     /// The name of the encoding, such as `gzip`.
     pub encoding: Option<String>,
@@ -198,10 +197,10 @@ pub struct Validator(pub String);
 pub struct Listed {
     /// The object's URL.
     pub url: Url,
-    /// Its path below the listed URL, with `/` as the separator. Bytes that are not UTF-8 are replaced by
-    /// U+FFFD.
+    /// The object's path relative to the listed URL, with `/` as the separator. Bytes that are not UTF-8 are replaced
+    /// by U+FFFD.
     pub path: String,
-    /// Its length in bytes, if the listing has it.
+    /// The object's size in bytes, if the listing includes it.
     pub size: Option<u64>,
 }
 
@@ -216,10 +215,10 @@ pub enum SourceErrorKind {
     Busy,
     /// The object does not exist or may not be read (404, 410, 403, 401). Retry rarely.
     Permanent,
-    /// The object is not the requested version. Start over.
+    /// The object is not the requested version. Restart the download.
     Changed,
-    /// The request was not sent, because the scheme, the address or the redirect is not allowed. A retry
-    /// cannot help.
+    /// Rejected by policy: the request was not sent, because the scheme, the address or the redirect is not allowed. A
+    /// retry cannot help.
     Refused,
 }
 
@@ -227,11 +226,11 @@ pub enum SourceErrorKind {
 /// information.
 #[derive(Debug, Clone)]
 pub struct SourceError {
-    /// Says what the caller can do.
+    /// The kind of failure, which says whether to retry.
     pub kind: SourceErrorKind,
     /// What failed, and why.
     pub message: String,
-    /// How long the source asked the caller to wait.
+    /// The delay that the source requested before a retry.
     pub retry_after: Option<Duration>,
 }
 

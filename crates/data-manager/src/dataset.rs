@@ -1,4 +1,4 @@
-//! A dataset as the user writes it: a name, whose SHA-256 is the id, or the id itself.
+//! Dataset references in user input: either a name, whose SHA-256 is the id, or the id itself.
 
 use std::fmt;
 
@@ -10,11 +10,11 @@ use crate::data_chunk::{DatasetId, dataset_id, hex_id, parse_hex_id};
 /// The longest name, in bytes.
 const NAME_BYTES_MAX: usize = 256;
 
-/// A dataset, with the text that the user wrote for it.
+/// A dataset id, with the name or id string that the user gave.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize)]
 #[serde(transparent)]
 pub struct Dataset {
-    /// The id that the hold uses.
+    /// The id that the data manager uses.
     #[serde(skip)]
     pub id: DatasetId,
     /// The name, or the id as text if the user gave an id.
@@ -52,14 +52,14 @@ impl Dataset {
         Ok(Dataset { id: dataset_id(text), text: text.to_string() })
     }
 
-    /// Returns the name, or the id as text.
+    /// Returns the name, or the id as a string.
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// Returns a name that is one typing error away from this one, if its dataset is in `known`.
+    /// Returns a name that is one typo away from this one, if its dataset is in `known`.
     ///
-    /// The hold stores only ids, so this tries all similar names and compares their hashes.
+    /// `known` contains only ids, so this tries all similar names and compares their hashes.
     pub fn near_name(&self, known: &[DatasetId]) -> Option<String> {
         const NAME_CHARS_MAX: usize = 64;
         let letters: Vec<char> = self.text.chars().collect();

@@ -30,10 +30,11 @@ use crate::text::shown;
 
 pub use crate::file_name::{FILES_MAX, check_file_name};
 
-/// The longest input, in bytes. It has fewer than [`CHUNKS_MAX`] chunks, however short they are.
+/// The size limit of an input, in bytes. An input of this size has fewer than [`CHUNKS_MAX`] chunks, however short
+/// their descriptors are.
 pub const INPUT_BYTES_MAX: usize = 64 << 20;
 
-/// The most chunks in one input.
+/// The maximum number of chunks in one input.
 pub const CHUNKS_MAX: usize = 1_000_000;
 
 /// Keys that users may write instead of ours, and that differ too much for a search by edit distance.
@@ -66,7 +67,7 @@ pub struct Descriptor {
 }
 
 impl Descriptor {
-    /// Returns the chunk to request from the hold.
+    /// Returns the chunk to request from the data manager.
     pub fn chunk(&self) -> DataChunk {
         DataChunk {
             id: self.id,
@@ -88,7 +89,7 @@ impl Descriptor {
 
 /// Parses one descriptor, an array of them, or several in a row (JSON Lines).
 ///
-/// A repeated descriptor is ignored. The same id with different content is an error.
+/// A duplicate descriptor is ignored. The same id with different content is an error.
 ///
 /// # Errors
 /// Returns the position in the text, and what is wrong there.

@@ -1,4 +1,4 @@
-//! Errors of the hold. Their kinds say what the caller can do.
+//! Errors of the data manager. The kind of an error says what the caller can do.
 
 use std::fmt;
 
@@ -10,27 +10,27 @@ use crate::faults::is_full;
 pub enum ErrorKind {
     /// The call or an argument is wrong. Correct it and call again.
     Invalid,
-    /// The id is already known with other content. Use another id.
+    /// The id is already known with different content. Use another id.
     Conflict,
     /// No such chunk, dataset or block exists here.
     Missing,
     /// Another process owns the data directory.
     Locked,
-    /// A disk is full. Free some space, or raise the limit.
+    /// A disk is full. Free disk space, or raise the limit.
     Full,
-    /// Data on disk is damaged. Run verify.
+    /// Data on disk is corrupt. Run a verification.
     Corrupt,
-    /// The source failed or refused.
+    /// The source failed, or the request was rejected.
     Source,
-    /// The time limit was reached. The work itself continues.
+    /// The wait timed out. The work itself continues.
     TimedOut,
-    /// The hold is closed. Open it again.
+    /// The data manager is closed. Reopen it.
     Closed,
-    /// The operating system refused a file operation.
+    /// A file operation failed.
     Io,
 }
 
-/// An error of the hold: a kind for programs, and a message for people.
+/// An error of the data manager: a kind for programs, and a message for people.
 #[derive(Debug)]
 pub struct Error {
     kind: ErrorKind,
@@ -38,7 +38,7 @@ pub struct Error {
     source: Option<Box<dyn std::error::Error + Send + Sync>>,
 }
 
-/// The result of a call to the hold.
+/// The result of a call to the data manager.
 pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {

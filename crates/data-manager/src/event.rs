@@ -1,5 +1,5 @@
-//! Events of the hold, as a bounded stream with any number of watchers. A watcher that falls behind gets the
-//! number of events that it missed.
+//! Change notifications, as a bounded stream with any number of watchers. A watcher that lags gets the number of events
+//! that it missed.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -13,11 +13,11 @@ use crate::data_chunk::{ChunkId, HexId};
 /// How many events a watcher may fall behind before it misses the oldest.
 pub(crate) const EVENTS_BEHIND_MAX: usize = 4_096;
 
-/// Something that happened in the hold.
+/// A state change in the data manager.
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Event {
-    /// A chunk was requested and waits for its turn.
+    /// A chunk was requested and is queued for download.
     Queued(ChunkId),
     /// A download has started or resumed.
     Started(ChunkId),
@@ -27,23 +27,23 @@ pub enum Event {
     Failed {
         /// The chunk.
         id: ChunkId,
-        /// Why it failed.
+        /// Why the attempt failed.
         reason: String,
-        /// Time until the next attempt. `None`: the chunk is not retried until it is requested again.
+        /// The delay until the next retry. `None`: the chunk is not retried until it is requested again.
         next_try: Option<Duration>,
     },
     /// The chunk is no longer visible to `find`. Its files stay while it is pinned.
     Hidden(ChunkId),
     /// The chunk's files were removed.
     Removed(ChunkId),
-    /// A chunk is damaged and was moved to quarantine.
+    /// A chunk is corrupt and was moved to quarantine.
     Quarantined {
         /// The chunk.
         id: ChunkId,
-        /// What is wrong with it.
+        /// A description of the corruption.
         reason: String,
     },
-    /// A lease was released, was broken, or expired. Files that only this lease kept from removal are removed
+    /// A lease was released, was revoked, or expired. Files of deleted chunks that only this lease retained are removed
     /// now.
     LeaseEnded(String),
     /// Every chunk of this assignment is ready. All others have been removed, or will be.
@@ -52,10 +52,10 @@ pub enum Event {
     Paused {
         /// The data directory.
         data_dir: PathBuf,
-        /// Why.
+        /// Why downloads are paused.
         reason: String,
-        /// Whether they stay paused until a restart, because a sync failed. Otherwise they resume when there
-        /// is space.
+        /// Whether downloads stay paused until a restart, because an fsync failed. Otherwise they resume when disk
+        /// space is available.
         until_restart: bool,
     },
     /// Downloads into a data directory have resumed.
@@ -99,19 +99,19 @@ impl fmt::Debug for Event {
     }
 }
 
-/// A watcher of the hold. It receives the events that happen after its creation.
+/// A subscription to the data manager's events. Receives the events that happen after its creation.
 #[derive(Debug)]
 pub struct Watch {
     pub(crate) receiver: broadcast::Receiver<Event>,
 }
 
 impl Watch {
-    /// Returns the next event, or `None` after the hold was closed.
+    /// Returns the next event, or `None` after the data manager was closed.
     pub async fn next(&mut self) -> Option<Event> {
         received(self.receiver.recv().await)
     }
 
-    /// Returns the next event, or `None` after the hold was closed. Blocks the thread.
+    /// Returns the next event, or `None` after the data manager was closed. Blocks the thread.
     ///
     /// # Panics
     /// Panics inside an async task; use [`Watch::next`] there.

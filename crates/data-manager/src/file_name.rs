@@ -4,7 +4,7 @@
 use crate::on_disk::layout;
 use crate::text::shown;
 
-/// The most files in a chunk.
+/// The maximum number of files in a chunk.
 pub const FILES_MAX: usize = 64;
 
 /// The longest file name, in bytes.
@@ -33,7 +33,7 @@ pub(crate) fn check_file_names<'a>(names: impl Iterator<Item = &'a str>) -> Resu
     Ok(())
 }
 
-/// Checks a single file name.
+/// Validates a single file name.
 ///
 /// # Errors
 /// Returns the name and the rule that it breaks.

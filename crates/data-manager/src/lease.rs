@@ -1,5 +1,5 @@
-//! A lease is a named pin with a lifetime, kept on disk, so that it survives a restart and every process
-//! respects it. It lasts until it is released, broken or expired, even if its owner has exited.
+//! A lease is a named pin with a lifetime, kept on disk, so that it survives a restart and every process respects it. A
+//! lease lasts until it is released, is revoked or expires, even if its owner has exited.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -8,58 +8,58 @@ use crate::data_chunk::ChunkId;
 use crate::milliseconds::milliseconds;
 use crate::text::shown;
 
-/// The most leases at one time: enough for several per query engine.
+/// The maximum number of concurrent leases: enough for several per query engine.
 pub const LEASES_MAX: usize = 1_024;
 
-/// The most chunks in one lease. Its file then has 5 MiB.
+/// The maximum number of chunks in one lease. At this limit, the lease file takes 5 MiB.
 pub const LEASE_CHUNKS_MAX: usize = 65_536;
 
-/// The most chunks in all leases together. A chunk in two leases counts twice. An assignment has the same
+/// The maximum number of chunks across all leases. A chunk in two leases counts twice. An assignment has the same
 /// limit.
 pub const LEASED_CHUNKS_MAX: usize = 4 << 20;
 
-/// The shortest and the longest lifetime. Every lease that is not renewed must end at some time.
+/// The allowed range of lease lifetimes. The upper limit ensures that a lease expires unless it is renewed.
 pub const LIFETIMES: std::ops::RangeInclusive<Duration> =
     Duration::from_secs(1)..=Duration::from_hours(24 * 30);
 
-/// The most bytes in a lease's name.
+/// The maximum length of a lease name, in bytes.
 pub const LEASE_NAME_BYTES_MAX: usize = 64;
 
-/// The most bytes in the description of a lease's owner.
+/// The maximum length of a lease's owner description, in bytes.
 pub const LEASE_OWNER_BYTES_MAX: usize = 256;
 
 /// A lease as of the moment it was taken, renewed or listed. Pass it to renew or release the lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Lease {
-    /// Its name, unique among the leases of this hold.
+    /// The lease's name, unique within this data manager.
     pub name: String,
-    /// Describes the owner, for people.
+    /// A human-readable description of the owner.
     pub owner: String,
-    /// When it was taken. This distinguishes it from earlier leases with the same name.
+    /// When the lease was acquired. Distinguishes it from earlier leases with the same name.
     pub taken: SystemTime,
-    /// When it expires, unless renewed.
+    /// When the lease expires, unless renewed.
     pub expires: SystemTime,
-    /// The chunks that it pins, sorted.
+    /// The chunks that the lease pins, sorted.
     pub chunks: Arc<[ChunkId]>,
 }
 
-/// A lease and its effect.
+/// A lease, with its age and the deleted chunks that it retains.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LeaseStatus {
     /// The lease.
     pub lease: Lease,
-    /// Time since it was taken, by the wall clock.
+    /// Time since the lease was acquired, by the wall clock.
     pub age: Duration,
-    /// Time until it expires.
+    /// Time until the lease expires.
     pub ends_in: Duration,
-    /// Deleted chunks whose files are kept by this lease, and perhaps by others too.
+    /// The number of deleted chunks whose files this lease retains, possibly along with other leases.
     pub held_back_chunks: u64,
-    /// Bytes of those chunks.
+    /// The total size of the deleted chunks that this lease retains, in bytes.
     pub held_back_bytes: u64,
-    /// Why its file cannot be read, if so. It is then unknown which chunks the lease pins. Therefore no chunk
-    /// is removed from its data directory, and the lease does not expire.
+    /// Why the lease file is unreadable, if it is. The pinned chunks are then unknown, so no chunk is removed from that
+    /// data directory, and the lease does not expire.
     pub damage: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! Settings of the hold, with their defaults, ranges and reasons.
+//! Settings of the data manager, with their defaults, ranges and reasons.
 
 use std::path::PathBuf;
 
@@ -6,23 +6,23 @@ use std::path::PathBuf;
 /// byte above 1 GiB distinguishes the default from 1 GiB as a caller's choice, which counts on every disk.
 pub(crate) const FREE_BYTES_MIN: u64 = (1 << 30) + 1;
 
-/// The settings to open a hold with; see [`crate::data_manager::DataManagerImpl::open`].
+/// The options for opening a data manager; see [`crate::data_manager::DataManagerImpl::open`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Options {
     /// The directories for chunks, one per disk, at least one. A new chunk goes to the one with the most free
     /// space.
     pub data_dirs: Vec<DataDir>,
-    /// Limits that can also be changed later.
+    /// Limits that can also be changed at run time.
     pub limits: Limits,
-    /// Which addresses may be called. Default: only public ones, so that a descriptor from an untrusted
-    /// author cannot make this machine call its own network.
+    /// Which network addresses downloads may connect to. Default: only public ones, so that an untrusted descriptor
+    /// cannot reach this machine's internal network (SSRF).
     pub network: Network,
-    /// Whether chunks may name local files, by path or by `file://` URL. Default: `false`, because a descriptor
-    /// could then copy any file that the process can read. [`DataManagerImpl::local`](crate::Hold::local) sets
-    /// this option, and has the rules for paths.
+    /// Whether chunks may name local files, by path or by `file://` URL. Default: `false`, because a descriptor could
+    /// then copy any file that the process can read. [`DataManagerImpl::local`](crate::Hold::local) sets this option,
+    /// and documents the rules for paths.
     pub local_files: bool,
-    /// Other locations of the same objects, used when the first fails or stalls.
+    /// Mirrors of the same objects, used when the primary location fails or stalls.
     pub mirrors: Vec<Mirror>,
     /// PEM files with certificate authorities to trust in addition to the system's.
     pub ca_files: Vec<PathBuf>,
@@ -47,26 +47,27 @@ impl Options {
 pub struct DataDir {
     /// The directory. It is created if missing.
     pub path: PathBuf,
-    /// The most bytes of chunks, including partly downloaded ones. `None`: as many as fit on the disk.
+    /// The quota for chunks in bytes, including partial downloads. `None`: limited only by disk space.
     pub bytes_max: Option<u64>,
 }
 
 /// Limits that can be changed while downloads run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Bytes per second over all downloads, at least 1,024. `None`: no limit.
+    /// The bandwidth limit across all downloads, in bytes per second, at least 1,024. `None`: no limit.
     pub bytes_per_second_max: Option<u64>,
-    /// Requests open at once, 1 to 1,024. Default 256. Fewer are used when more would not be faster.
+    /// The maximum number of concurrent requests, 1 to 1,024. Default 256. Fewer are used when more would not be
+    /// faster.
     pub connections_max: u32,
-    /// Requests open at once to one source (scheme, host and port), 1 to 1,024. Default 256.
+    /// The maximum number of concurrent requests to one source (scheme, host and port), 1 to 1,024. Default 256.
     pub connections_per_source_max: u32,
-    /// Chunks in progress at once, 1 to 4,096. Default 64. The one with the least left to download is served
-    /// first.
+    /// The maximum number of chunks downloading concurrently, 1 to 4,096. Default 64. The chunk with the least left to
+    /// download is served first.
     pub chunks_in_flight_max: u32,
-    /// Space that stays free on each disk: downloads pause before they would use it. Default 1 GiB, or a
-    /// tenth of the disk if that is less.
+    /// The disk space to keep free on each disk, in bytes: downloads pause before they would use it. Default 1 GiB, or
+    /// a tenth of the disk if that is less.
     pub free_bytes_min: u64,
-    /// The longest file that is accepted. Default 64 GiB.
+    /// The size limit of a file, in bytes. Default 64 GiB.
     pub file_bytes_max: u64,
 }
 
@@ -83,11 +84,11 @@ impl Default for Limits {
     }
 }
 
-/// Which addresses a descriptor may make this machine call.
+/// Which network addresses a descriptor may make this machine connect to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Network {
-    /// Only public addresses. Loopback, private, link-local, multicast and unspecified addresses are refused,
-    /// also when a host name resolves to one.
+    /// Only public addresses. Loopback, private, link-local, multicast and unspecified addresses are rejected, even
+    /// when a host name resolves to one.
     #[default]
     Public,
     /// Any address except link-local ones, where cloud providers serve credentials.
@@ -99,6 +100,6 @@ pub enum Network {
 pub struct Mirror {
     /// The prefix, such as `https://data.example/`.
     pub prefix: String,
-    /// The prefixes that can replace it, in order of preference.
+    /// The prefixes that can replace `prefix`, in order of preference.
     pub others: Vec<String>,
 }

@@ -1,5 +1,4 @@
-//! The state of chunks, sources, data directories and pins. Each value is a copy, as of the moment of the
-//! call.
+//! The state of chunks, sources, data directories and pins. Each value is a snapshot taken at the time of the call.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -15,7 +14,7 @@ use crate::data_chunk::{BlockRange, ChunkId, DatasetId, HexId, debug_with_ids};
 #[non_exhaustive]
 #[serde(rename_all = "snake_case")]
 pub enum ChunkState {
-    /// Waiting for its turn to be downloaded.
+    /// Queued for download.
     #[default]
     Queued,
     /// Waiting to be retried after a failure.
@@ -28,10 +27,10 @@ pub enum ChunkState {
     Retired,
     /// Being removed.
     Removing,
-    /// Published earlier, but hidden now, because its files were missing or could not be read. It becomes
-    /// ready again when they are back.
+    /// Unavailable: published earlier, but now hidden because its files were missing or unreadable. The chunk becomes
+    /// ready again when the files are back.
     Away,
-    /// An earlier run has left parts of it, and it has not been requested since. See
+    /// Partially downloaded by an earlier run, and not requested since. See
     /// [`partial_chunks`](crate::Hold::partial_chunks).
     Partial,
 }
@@ -45,15 +44,15 @@ pub enum FailureKind {
     Missing,
     /// The address, scheme or redirect is not allowed.
     Refused,
-    /// The source had a temporary failure, did not respond, or is not being asked for a while.
+    /// The source had a temporary failure, did not respond, or is in backoff after failures.
     Source,
-    /// The bytes do not match the descriptor.
+    /// The downloaded bytes do not match the descriptor.
     Damaged,
-    /// No data directory has enough space.
+    /// No data directory has enough disk space.
     NoRoom,
     /// The disk failed.
     Disk,
-    /// This crate, or a source that the user provides, panicked.
+    /// This crate, or a custom source, panicked.
     Panicked,
 }
 
@@ -61,31 +60,31 @@ pub enum FailureKind {
 #[derive(Clone, PartialEq, Default, Serialize)]
 #[non_exhaustive]
 pub struct ChunkStatus {
-    /// The chunk.
+    /// The chunk's id.
     #[serde(with = "crate::data_chunk::id_text")]
     pub id: ChunkId,
-    /// Its dataset.
+    /// The dataset that the chunk belongs to.
     #[serde(with = "crate::data_chunk::id_text")]
     pub dataset_id: DatasetId,
-    /// The name of its dataset, if known.
+    /// The dataset's name, if known.
     pub dataset_name: Option<String>,
-    /// Its blocks, half-open.
+    /// The chunk's block range, half-open.
     pub block_range: BlockRange,
-    /// Its state.
+    /// The chunk's lifecycle state.
     pub state: ChunkState,
     /// Whether the chunk is wanted: it was requested, and not deleted since.
     pub is_wanted: bool,
-    /// Its priority among the downloads.
+    /// The chunk's download priority.
     pub priority: Priority,
-    /// The number of failed downloads in a row.
+    /// The number of consecutive failed download attempts.
     pub attempts: u32,
     /// Why the last attempt failed.
     pub last_error: Option<String>,
-    /// The kind of that failure.
+    /// The kind of the last failure.
     pub last_failure: Option<FailureKind>,
-    /// Time until the next attempt. `None` if none is planned.
+    /// Time until the next retry. `None` if none is scheduled.
     pub next_try_in: Option<Duration>,
-    /// The address of its first file, without query and user information.
+    /// The URL of the chunk's first file, without query and user information.
     pub source: Option<String>,
     /// Bytes downloaded so far or, when ready, on disk.
     pub bytes_done: u64,
@@ -93,11 +92,11 @@ pub struct ChunkStatus {
     pub bytes_total: Option<u64>,
     /// The current number of pins.
     pub pins: usize,
-    /// How long it has been pinned without interruption.
+    /// How long the chunk has been continuously pinned.
     pub pinned_for: Option<Duration>,
-    /// The names of the leases that hold it.
+    /// The names of the leases that pin the chunk.
     pub leases: Vec<String>,
-    /// The directory with its files, when ready.
+    /// The directory with the chunk's files, once it is ready.
     pub path: Option<PathBuf>,
 }
 
@@ -109,13 +108,13 @@ debug_with_ids! {
 /// A download in progress.
 #[derive(Clone, PartialEq, Eq, Serialize)]
 pub struct ChunkProgress {
-    /// The chunk.
+    /// The chunk's id.
     #[serde(with = "crate::data_chunk::id_text")]
     pub id: ChunkId,
-    /// Its dataset.
+    /// The dataset that the chunk belongs to.
     #[serde(with = "crate::data_chunk::id_text")]
     pub dataset_id: DatasetId,
-    /// Its blocks, half-open.
+    /// The chunk's block range, half-open.
     pub block_range: BlockRange,
     /// Bytes downloaded so far, including earlier runs.
     pub bytes_done: u64,
@@ -125,15 +124,15 @@ pub struct ChunkProgress {
 
 debug_with_ids!(ChunkProgress: id, dataset_id; block_range, bytes_done, bytes_total);
 
-/// Counters and gauges of the whole hold.
+/// Counters and gauges of the whole data manager.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 #[non_exhaustive]
 pub struct Totals {
     /// Chunks that are ready.
     pub ready: u64,
-    /// Bytes of ready chunks.
+    /// The total size of ready chunks, in bytes.
     pub ready_bytes: u64,
-    /// Chunks that wait for their turn.
+    /// Chunks queued for download.
     pub queued: u64,
     /// Chunks that wait to be retried.
     pub failed: u64,
@@ -143,7 +142,7 @@ pub struct Totals {
     pub retired: u64,
     /// Chunks being removed.
     pub removing: u64,
-    /// Chunks whose files were missing or could not be read when they were last checked.
+    /// Unavailable chunks, whose files were missing or could not be read when they were last checked.
     pub away: u64,
     /// Body bytes received since the start.
     pub fetched_bytes: u64,
@@ -153,32 +152,32 @@ pub struct Totals {
     pub removed: u64,
     /// Failed download attempts since the start.
     pub failures: u64,
-    /// Chunks found damaged since the start.
+    /// Chunks found corrupt since the start.
     pub damaged: u64,
-    /// Damaged chunks that have not been replaced yet.
+    /// Corrupt chunks that have not been replaced yet.
     pub unhealed: u64,
     /// Tasks that panicked since the start.
     pub panics: u64,
-    /// Requests that are open now.
+    /// Requests in flight.
     pub connections: u64,
 }
 
 /// The state of a data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct DataDirStatus {
-    /// Its path.
+    /// The directory's path.
     pub path: PathBuf,
-    /// Bytes of its ready chunks.
+    /// The total size of the ready chunks in the directory, in bytes.
     pub ready_bytes: u64,
     /// Bytes of partly downloaded chunks.
     pub staged_bytes: u64,
     /// Free bytes that the file system last reported.
     pub free_bytes: u64,
-    /// Bytes that downloads leave free.
+    /// The disk space that downloads leave free, in bytes.
     pub kept_free_bytes: u64,
-    /// Why downloads into it are paused, if they are.
+    /// Why downloads into the directory are paused, if they are.
     pub paused: Option<String>,
-    /// Whether they stay paused until a restart, because a sync failed.
+    /// Whether downloads stay paused until a restart, because an fsync failed.
     pub until_restart: bool,
 }
 
@@ -193,25 +192,25 @@ pub struct SourceStatus {
     pub failures: u64,
     /// Why the last failed request failed.
     pub last_error: Option<String>,
-    /// How long no more requests are sent to it, after failures.
+    /// The remaining backoff after failures: no requests are sent to the source for this long.
     pub closed_for: Option<Duration>,
-    /// Requests that are open now.
+    /// Requests in flight.
     pub connections: u32,
-    /// Time since its last answer.
+    /// Time since the source's last response.
     pub answered_ago: Option<Duration>,
 }
 
 /// A chunk that is pinned.
 #[derive(Clone, PartialEq, Eq, Serialize)]
 pub struct PinStatus {
-    /// The chunk.
+    /// The chunk's id.
     #[serde(with = "crate::data_chunk::id_text")]
     pub id: ChunkId,
     /// The number of pins.
     pub pins: usize,
-    /// How long it has been pinned without interruption, accurate to a second.
+    /// How long the chunk has been continuously pinned, accurate to a second.
     pub pinned_for: Duration,
-    /// Whether the removal of its files waits for these pins to be dropped.
+    /// Whether the removal of the chunk's files waits for these pins to be dropped.
     pub blocks_removal: bool,
 }
 

@@ -14,7 +14,7 @@ pub struct Verify {
     pub chunks: Vec<ChunkId>,
     /// How thoroughly to check.
     pub depth: Depth,
-    /// The most bytes to read per second.
+    /// The read rate limit, in bytes per second.
     pub bytes_per_second_max: Option<u64>,
 }
 
@@ -24,25 +24,24 @@ pub enum Depth {
     /// Reads every byte and compares the digests.
     #[default]
     Digests,
-    /// Checks that every file exists and has the right length. Every start does this in the background. A
-    /// program that may end sooner can do it for the chunks that it is about to use.
+    /// Checks that every file exists and has the right length. Every start does this in the background. A program that
+    /// may exit before that finishes can check the chunks that it is about to use.
     Lengths,
 }
 
 /// The result of a verification.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct VerifyReport {
-    /// Chunks without damage. With [`Depth::Lengths`], only the lengths were compared.
+    /// Chunks without corruption. With [`Depth::Lengths`], only the lengths were compared.
     pub sound: u64,
     /// Chunks without digests, because another program put them there. Only their lengths were checked.
     pub without_digest: u64,
     /// Bytes that were read.
     pub bytes: u64,
-    /// Damaged chunks, each with a description of the damage. They are hidden and moved to quarantine, and
+    /// Corrupt chunks, each with a description of the corruption. They are hidden and moved to quarantine, and
     /// downloaded again if their source is known.
     ///
-    /// Chunks that the scan after the start found damaged are included in the first verification that covers
-    /// them.
+    /// Chunks that the startup scan found corrupt are included in the first verification that covers them.
     pub damaged: Vec<(ChunkId, String)>,
 }
 
@@ -59,7 +58,7 @@ pub struct VerifyProgress {
     pub bytes_total: u64,
 }
 
-/// A verification in progress. It continues if this is dropped.
+/// A verification in progress. Dropping this handle does not cancel it.
 #[derive(Debug)]
 pub struct Verification {
     /// `None` after the report was returned.
@@ -117,7 +116,7 @@ impl Verification {
         *self.progress.borrow()
     }
 
-    /// Waits for the result. Blocks the thread. Returns `None` if the hold was closed before the end.
+    /// Waits for the result. Blocks the thread. Returns `None` if the data manager was closed before the end.
     ///
     /// # Panics
     /// Panics inside an async task; use [`Verification::finished`] there.
@@ -125,8 +124,8 @@ impl Verification {
         self.report?.blocking_recv().ok()
     }
 
-    /// Waits for the result. Returns `None` if the hold was closed before the end, or if the result was
-    /// already returned. If this future is dropped, a later call can wait again.
+    /// Waits for the result. Returns `None` if the data manager was closed before the end, or if the result was already
+    /// returned. If this future is dropped, a later call can wait again.
     pub async fn finished(&mut self) -> Option<VerifyReport> {
         let report = self.report.as_mut()?.await.ok();
         self.report = None;

@@ -58,12 +58,12 @@ impl ChunkRef {
         self.ready_chunk.block_range()
     }
 
-    /// Returns the size of all its files in bytes.
+    /// Returns the total size of the chunk's files, in bytes.
     pub fn bytes(&self) -> u64 {
         self.ready_chunk.bytes()
     }
 
-    /// Returns the names of its files, sorted.
+    /// Returns the names of the chunk's files, sorted.
     pub fn file_names(&self) -> impl Iterator<Item = &str> {
         self.ready_chunk.place.shared.names.split('/')
     }

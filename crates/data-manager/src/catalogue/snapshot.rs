@@ -14,13 +14,13 @@ use crate::catalogue::chunk_ref::{ChunkRef, ReadyChunk};
 use crate::data_chunk::{BlockRange, DatasetId};
 use crate::sync::ArcSwap;
 
-/// The chunks in a block range at one moment, all of them pinned.
+/// A snapshot of the chunks in a block range, all of them pinned.
 #[derive(Debug, Clone, Default)]
 pub struct RangeView {
     /// All chunks with a block in the range, sorted by first block. If chunks overlap, all of them are
     /// included.
     pub chunks: Vec<ChunkRef>,
-    /// The parts of the range that are in no chunk, in order.
+    /// The parts of the range that no chunk covers, in order.
     pub gaps: Vec<BlockRange>,
 }
 

@@ -6,31 +6,31 @@ use crate::data_manager::{DataManagerImpl, Inner};
 use crate::error::{Error, ErrorKind, Result};
 
 impl DataManagerImpl {
-    /// Closes the hold for all its clones. Stops downloads so that the next start can continue them, finishes
-    /// chunks that are being published, and releases the data directories, which can then be opened again.
+    /// Closes the data manager for all its clones. Stops downloads so that the next start can resume them, finishes
+    /// chunks that are being published, and releases the data directories, which can then be reopened.
     ///
-    /// Blocks until this is done, for ten seconds at most. If a disk takes longer, the work ends in the
-    /// background, and the directories stay locked until then. In async code use
-    /// [`DataManagerImpl::close_in_task`]. A hold on a single-threaded [`Parts::runtime`](super::Parts::runtime)
-    /// needs that, because its work cannot end while the thread waits: there this call does not wait.
+    /// Blocks until this is done, for ten seconds at most. If a disk takes longer, the work ends in the background, and
+    /// the directories stay locked until then. In async code use [`DataManagerImpl::close_in_task`]. A data manager on
+    /// a single-threaded [`Parts::runtime`](super::Parts::runtime) requires that method, because its work cannot finish
+    /// while the thread is blocked. On such a runtime, this call does not wait.
     ///
-    /// From the first moment on, calls that wait, change something or pin a chunk return `Closed`, `None` or
-    /// `false`, and watchers end after the events that they have not read yet. Lists and reports, such as
-    /// [`DataManagerImpl::statuses`], show the state in which the hold has ended.
+    /// As soon as closing starts, calls that wait, change something or pin a chunk return `Closed`, `None` or `false`,
+    /// and watchers end after their unread events. Lists and reports, such as [`DataManagerImpl::statuses`], show the
+    /// final state.
     ///
-    /// Pins of ready chunks stay valid. Deleted chunks are different: pins keep their files only while this
-    /// hold is open. The next hold, in this process or another, does not know the pins, and removes deleted
+    /// Pins of ready chunks stay valid. Deleted chunks are different: pins keep their files only while this data
+    /// manager is open. The next data manager, in this process or another, does not know the pins, and removes deleted
     /// chunks even if they are still pinned.
     pub fn close(&self) {
         self.inner.refuse_calls();
         self.inner.tasks.close();
     }
 
-    /// Like [`DataManagerImpl::close`], but async. It works with the hold's own threads and with any
-    /// [`Parts::runtime`](super::Parts::runtime). If the future is dropped after its first poll, the hold
+    /// Like [`DataManagerImpl::close`], but async. Works with the data manager's own threads and with any
+    /// [`Parts::runtime`](super::Parts::runtime). If the future is dropped after its first poll, the data manager
     /// closes in the background.
     ///
-    /// After a failed sync, a data directory takes no more writes. This is how a program goes on:
+    /// After a failed fsync, a data directory rejects all writes. To recover, close and reopen the data manager:
     ///
     /// ```no_run
     /// use data_manager::event::Event;
@@ -53,7 +53,7 @@ impl DataManagerImpl {
         self.inner.tasks.close_in_task().await;
     }
 
-    /// Returns whether this hold, or a clone of it, was closed.
+    /// Returns whether this data manager, or a clone of it, was closed.
     pub fn is_closed(&self) -> bool {
         self.inner.catalogue.is_closed()
     }

@@ -9,17 +9,16 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::lease::{Lease, LeaseStatus, check_lifetime, check_name, check_owner};
 
 impl DataManagerImpl {
-    /// Pins chunks under a name for a limited time. The lease survives a restart, and every process that
-    /// opens the directory later respects it. Blocks until the lease is on disk; the pins may be dropped
-    /// then.
+    /// Pins chunks under a name for a limited time. The lease survives a restart, and every process that opens the
+    /// directory later respects it. Blocks until the lease is durable; the pins may be dropped then.
     ///
-    /// If a leased chunk is deleted, it is hidden at once, but its files stay until the last lease and the
-    /// last pin have ended.
+    /// If a leased chunk is deleted, it is hidden immediately, but its files stay until the last lease and the last pin
+    /// have ended.
     ///
     /// # Errors
-    /// Returns `Invalid` for a name, owner, lifetime or number of chunks out of range, `Conflict` if the name
-    /// is taken, `Missing` for a chunk of another hold, and `Full`, `Io` or `Closed`. No lease exists after
-    /// these errors. After `TimedOut` there may be one.
+    /// Returns `Invalid` for a name, owner, lifetime or number of chunks out of range, `Conflict` if the name is taken,
+    /// `Missing` for a chunk of another data manager, and `Full`, `Io` or `Closed`. No lease exists after these errors.
+    /// After `TimedOut`, the lease may or may not exist.
     pub fn lease(&self, name: &str, owner: &str, chunks: &[ChunkRef], lifetime: Duration) -> Result<Lease> {
         let change = self.take_lease((name, owner), chunks, lifetime)?;
         self.inner.catalogue.wait_lease(change)
@@ -28,7 +27,7 @@ impl DataManagerImpl {
     /// Like [`DataManagerImpl::lease`], but async.
     ///
     /// # Errors
-    /// As [`DataManagerImpl::lease`].
+    /// Same as [`DataManagerImpl::lease`].
     pub async fn lease_in_task(
         &self,
         name: &str,
@@ -53,13 +52,11 @@ impl DataManagerImpl {
         self.inner.catalogue.change_lease(|state, at| state.take_lease(names, chunks, lifetime, at))
     }
 
-    /// Sets the time that a lease has left, which may be shorter than before. Blocks until the change is on
-    /// disk.
+    /// Sets the remaining lifetime of a lease, which may be shorter than before. Blocks until the change is durable.
     ///
     /// # Errors
-    /// Returns `Missing` if the lease has ended, even if another one has its name now, `Conflict` while
-    /// another call changes it, and `Invalid`, `Full`, `Io` or `Closed`. After an error the lease ends at the
-    /// old time or at the new one.
+    /// Returns `Missing` if the lease has ended, even if another one has its name now, `Conflict` while another call
+    /// changes it, and `Invalid`, `Full`, `Io` or `Closed`. After an error either the old or the new expiry applies.
     pub fn renew(&self, lease: &Lease, lifetime: Duration) -> Result<Lease> {
         let change = self.renew_lease(lease, lifetime)?;
         self.inner.catalogue.wait_lease(change)
@@ -68,7 +65,7 @@ impl DataManagerImpl {
     /// Like [`DataManagerImpl::renew`], but async.
     ///
     /// # Errors
-    /// As [`DataManagerImpl::renew`].
+    /// Same as [`DataManagerImpl::renew`].
     pub async fn renew_in_task(&self, lease: &Lease, lifetime: Duration) -> Result<Lease> {
         let change = self.renew_lease(lease, lifetime)?;
         self.inner.catalogue.lease_noted_in_task(change).await
@@ -80,8 +77,8 @@ impl DataManagerImpl {
         self.inner.catalogue.change_lease(|state, at| state.leases.renew(lease, lifetime, at))
     }
 
-    /// Ends a lease, and blocks until this is on disk. Files that only this lease kept from removal are
-    /// removed in the background.
+    /// Releases a lease, and blocks until the release is durable. Files of deleted chunks that only this lease retained
+    /// are removed in the background.
     ///
     /// # Errors
     /// Returns `Missing` if the lease has already ended, and `Conflict`, `Io` or `Closed`. After one of these
@@ -95,25 +92,25 @@ impl DataManagerImpl {
     /// Like [`DataManagerImpl::release`], but async.
     ///
     /// # Errors
-    /// As [`DataManagerImpl::release`].
+    /// Same as [`DataManagerImpl::release`].
     pub async fn release_in_task(&self, lease: &Lease) -> Result<()> {
         self.check_owned()?;
         let change = self.inner.catalogue.change_lease(|state, _| state.leases.release(lease))?;
         self.inner.catalogue.lease_noted_in_task(change).await.map(drop)
     }
 
-    /// Ends a lease of another owner, also if the lease's file is damaged. Files that its owner still reads
-    /// may be removed.
+    /// Revokes another owner's lease, even if the lease file is corrupt. Files that the owner is still reading may be
+    /// removed.
     ///
     /// # Errors
-    /// As [`DataManagerImpl::release`].
+    /// Same as [`DataManagerImpl::release`].
     pub fn break_lease(&self, name: &str) -> Result<()> {
         self.check_owned()?;
         let change = self.inner.catalogue.change_lease(|state, _| state.leases.break_by_name(name))?;
         self.inner.catalogue.wait_lease(change).map(drop)
     }
 
-    /// Returns all leases, sorted by name, with the chunks that each keeps from removal.
+    /// Returns all leases, sorted by name, with the chunks whose removal each lease blocks.
     pub fn leases(&self) -> Vec<LeaseStatus> {
         self.inner.catalogue.leases()
     }

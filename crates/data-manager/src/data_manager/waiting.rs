@@ -14,9 +14,9 @@ impl DataManagerImpl {
     /// Waits until every block of a range is available. Blocks the thread.
     ///
     /// # Errors
-    /// Returns `Source` as soon as a chunk that should fill a gap has failed and is not retried
-    /// automatically, for instance because its address is not allowed. Returns `Io` as soon as no data
-    /// directory takes writes any more after failed syncs, and `Closed` if the hold is closed.
+    /// Returns `Source` as soon as a chunk that should fill a gap has failed and is not retried automatically, for
+    /// instance because its address is not allowed. Returns `Io` as soon as every data directory rejects writes after a
+    /// failed fsync, and `Closed` if the data manager is closed.
     ///
     /// Returns `TimedOut` with the missing blocks and, if known, the reason. The downloads continue.
     pub fn wait_ready(&self, dataset_id: DatasetId, range: BlockRange, time: Duration) -> Result<RangeView> {
@@ -34,8 +34,7 @@ impl DataManagerImpl {
         })
     }
 
-    /// Like [`DataManagerImpl::wait_ready`], but async and without a time limit. To stop waiting, drop the
-    /// future.
+    /// Like [`DataManagerImpl::wait_ready`], but async and without a timeout. To stop waiting, drop the future.
     ///
     /// ```no_run
     /// # async fn wait(hold: data_manager::Hold) -> Result<(), Box<dyn std::error::Error>> {
@@ -84,8 +83,8 @@ impl DataManagerImpl {
     /// Waits until a chunk is available. Blocks the thread.
     ///
     /// # Errors
-    /// Returns `Source` as soon as the chunk is not retried automatically, for instance because its address
-    /// is not allowed. Returns `TimedOut` with the last failure, if there was one; the download continues.
+    /// Returns `Source` as soon as the download has failed and is not retried automatically, for instance because its
+    /// address is not allowed. Returns `TimedOut` with the last failure, if there was one; the download continues.
     /// Returns `Io` and `Closed` as [`DataManagerImpl::wait_ready`] does.
     pub fn wait_chunk(&self, chunk_id: ChunkId, time: Duration) -> Result<ChunkRef> {
         self.wait_for(time, look_for_chunk(chunk_id)).unwrap_or_else(|| {
@@ -100,8 +99,7 @@ impl DataManagerImpl {
         })
     }
 
-    /// Like [`DataManagerImpl::wait_chunk`], but async and without a time limit. To stop waiting, drop the
-    /// future.
+    /// Like [`DataManagerImpl::wait_chunk`], but async and without a timeout. To stop waiting, drop the future.
     ///
     /// # Errors
     /// Returns `Source`, `Io` and `Closed` as [`DataManagerImpl::wait_chunk`] does.
@@ -109,23 +107,22 @@ impl DataManagerImpl {
         self.found_in_task(look_for_chunk(chunk_id)).await
     }
 
-    /// Waits until a chunk's files are removed. Blocks the thread. A chunk that is away and no longer wanted
-    /// counts as removed.
+    /// Waits until a chunk's files are removed. Blocks the thread. A chunk that is unavailable (`Away`) and no longer
+    /// wanted counts as removed.
     ///
     /// # Errors
-    /// Returns `Io` as soon as a deletion waits for a data directory that accepts no more writes after a
-    /// failed sync: the chunk may be back after the next start. Returns `TimedOut` with the pins or leases
-    /// that hold the chunk, if there are any, and `Closed` if the hold is closed.
+    /// Returns `Io` as soon as a deletion waits for a data directory that accepts no more writes after a failed fsync:
+    /// the chunk may reappear after a restart. Returns `TimedOut` with the pins or leases that hold the chunk, if there
+    /// are any, and `Closed` if the data manager is closed.
     pub fn wait_gone(&self, chunk_id: ChunkId, time: Duration) -> Result<()> {
         let gone = self.wait_for(time, |catalogue| look_for_end(catalogue, &chunk_id));
         gone.unwrap_or_else(|| Err(self.still_here(&chunk_id, time)))
     }
 
-    /// Like [`DataManagerImpl::wait_gone`], but async and without a time limit. To stop waiting, drop the
-    /// future.
+    /// Like [`DataManagerImpl::wait_gone`], but async and without a timeout. To stop waiting, drop the future.
     ///
     /// # Errors
-    /// As [`DataManagerImpl::wait_gone`].
+    /// Same as [`DataManagerImpl::wait_gone`].
     pub async fn gone(&self, chunk_id: ChunkId) -> Result<()> {
         self.found_in_task(|catalogue| look_for_end(catalogue, &chunk_id)).await
     }
@@ -143,12 +140,11 @@ impl DataManagerImpl {
         Error::new(ErrorKind::TimedOut, message)
     }
 
-    /// Waits until the background scan of the data directories is complete. Every start runs one, and it
-    /// finds chunks that were put there since the last run and that the index does not know. Blocks the
-    /// thread.
+    /// Waits until the background scan of the data directories is complete. The scan runs at every start, and finds
+    /// chunks that were added since the last run and are not in the index. Blocks the thread.
     ///
-    /// Returns whether the scan is complete, and `false` if the hold is closed. Short-lived programs call this before they report that something
-    /// is missing.
+    /// Returns whether the scan is complete, and `false` if the data manager is closed. Short-lived programs call this
+    /// before they report that something is missing.
     pub fn wait_looked(&self, time: Duration) -> bool {
         let is_through = |catalogue: &DataCatalogue| {
             let settled_dirs = catalogue.read(|state| state.settled_dirs);

@@ -43,7 +43,7 @@ pub struct HttpSource {
 }
 
 impl HttpSource {
-    /// Returns a source. It connects when something is requested.
+    /// Returns an HTTP source, which connects on demand.
     ///
     /// # Errors
     /// Returns `Invalid` or `Io` if a certificate file or a proxy setting cannot be used.

@@ -63,7 +63,7 @@ impl Sources {
         Ok(sources)
     }
 
-    /// Registers the source for a scheme. It replaces an earlier one.
+    /// Registers the source for a URL scheme, replacing any earlier one.
     pub fn register(&mut self, scheme: &str, source: Arc<dyn DataSource>) {
         // The URL parser writes schemes in lower case.
         self.by_scheme.insert(scheme.to_ascii_lowercase(), source);

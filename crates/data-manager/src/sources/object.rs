@@ -54,7 +54,7 @@ pub struct ObjectSource {
 }
 
 impl ObjectSource {
-    /// The URL schemes that it serves.
+    /// The URL schemes that this source serves.
     pub const SCHEMES: [&str; 4] = buckets::SCHEMES;
 
     /// Returns a source with the endpoints, regions and credentials in the environment, such as
@@ -70,7 +70,7 @@ impl ObjectSource {
     /// Returns a source with the given settings, which have the names of the environment variables.
     ///
     /// # Errors
-    /// As [`ObjectSource::from_environment`].
+    /// Same as [`ObjectSource::from_environment`].
     pub fn from_variables(
         options: &Options,
         clock: Clock,
