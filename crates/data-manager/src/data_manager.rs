@@ -318,8 +318,9 @@ impl DataManagerImpl {
     /// deleted according to [`Assignment::drop`]. If one chunk is rejected, nothing changes.
     ///
     /// # Errors
-    /// Same as [`DataManagerImpl::download_chunk`]. If an fsync has failed in every data directory, every assignment is
-    /// rejected with `Io`.
+    /// Same as [`DataManagerImpl::download_chunk`]. An assignment is also rejected if it exceeds the size limit, and with
+    /// `Conflict` if it lists one id with two descriptors. If an fsync has failed in every data directory, every assignment
+    /// is rejected with `Io`.
     pub fn apply(&self, assignment: Assignment) -> Result<()> {
         self.check_owned()?;
         check_size(assignment.chunks.iter().map(|(chunk, _)| chunk.files.len()))?;
