@@ -13,3 +13,6 @@ pub use definition::{Definition, canonical_name, unrecognized, value_of};
 pub use rules::normalize;
 pub use search_path::search_path;
 pub use time_zone::TimeZone;
+
+/// The size limit of a setting's name and value together.
+pub const SETTING_BYTES_MAX: usize = 1024;

@@ -20,6 +20,13 @@ const PORTALS_MAX: usize = 64;
 /// The limit for the texts and parameters of all statements and portals together.
 const PREPARED_BYTES_MAX: usize = 16 << 20;
 
+/// How the names of psycopg's statements begin. It prepares frequent queries unasked and never again, so an error would be
+/// permanent. It needs none, because it reads each result by its own description.
+const PSYCOPG_PREFIX: &str = "_pg3_";
+
+/// The type `unknown`, with which a client leaves a type open, as with 0.
+const UNKNOWN_OID: u32 = 705;
+
 /// One SQL statement of a `Parse` or `Query` message.
 #[derive(Clone, Debug)]
 pub(crate) struct Statement {
@@ -29,17 +36,10 @@ pub(crate) struct Statement {
     /// The types that the client has declared, and after `Describe` also the inferred ones.
     pub(crate) parameter_types: Vec<u32>,
     pub(crate) declared_types: Vec<u32>,
-    known_columns: KnownColumns,
-}
-
-/// The columns that the client has been told. It decodes later results by them, so a change must not go unnoticed.
-#[derive(Clone, Debug)]
-enum KnownColumns {
-    None,
-    /// From `Describe` of the statement. They hold for each of its portals.
-    OfStatement(Vec<Column>),
-    /// From `Describe` of an earlier portal. They hold for each portal that the client does not describe.
-    OfPortal(Vec<Column>),
+    /// The types that the engine inferred when it checked the statement, which the client has not been told.
+    checked_types: Option<Vec<u32>>,
+    /// The columns that the client has been told. It may read later results by them, so a change must not go unnoticed.
+    known_columns: Option<Vec<Column>>,
 }
 
 /// A statement with values for its parameters.
@@ -52,6 +52,8 @@ pub(crate) struct Portal {
     pub(crate) options: CursorOptions,
     /// The query of a cursor that has not been fetched from, which may have to start again in other formats.
     pub(crate) unread_query: Option<Query>,
+    /// For a cursor, the settings with which its rows are printed.
+    pub(crate) output_formats: Option<String>,
     /// How many portals the connection had created before it.
     number: u64,
     size_bytes: usize,
@@ -88,7 +90,7 @@ pub(crate) struct Prepared {
 impl Statement {
     pub(crate) fn new(text: Arc<str>, span: Span, parameter_types: Vec<u32>) -> Statement {
         let declared_types = parameter_types.clone();
-        Statement { text, span, parameter_types, declared_types, known_columns: KnownColumns::None }
+        Statement { text, span, parameter_types, declared_types, checked_types: None, known_columns: None }
     }
 
     pub(crate) fn sql(&self) -> &str {
@@ -102,7 +104,40 @@ impl Statement {
     /// Returns the query of this statement, which declares a cursor.
     pub(crate) fn query_of(&self, declare: &Declare) -> Statement {
         let span = Span { start: declare.query_start, ..self.span };
-        Statement { span, known_columns: KnownColumns::None, ..self.clone() }
+        Statement { span, known_columns: None, ..self.clone() }
+    }
+
+    /// Returns the positions of the values that cannot be decoded until their type is inferred.
+    fn untyped_values(&self, parameters: &[PostgresParameter]) -> Vec<usize> {
+        let is_untyped = |(index, parameter): &(usize, &PostgresParameter)| {
+            parameter.format == ValueFormat::Binary
+                && parameter.value.is_some()
+                && matches!(self.parameter_types.get(*index), None | Some(&(0 | UNKNOWN_OID)))
+        };
+        parameters
+            .iter()
+            .take(self.parameter_count())
+            .enumerate()
+            .filter(is_untyped)
+            .map(|(index, _)| index)
+            .collect()
+    }
+
+    /// Returns whether it must be checked before it can take these values.
+    pub(crate) fn needs_types(&self, parameters: &[PostgresParameter]) -> bool {
+        self.checked_types.is_none() && !self.untyped_values(parameters).is_empty()
+    }
+
+    /// Gives each binary value without a type the one that it had in the check. Inferred anew after a schema change, the
+    /// type would give the same bytes another meaning.
+    pub(crate) fn assign_types(&mut self, parameters: &[PostgresParameter]) {
+        for index in self.untyped_values(parameters) {
+            self.parameter_types.resize(self.parameter_count(), 0);
+            let checked = self.checked_types.as_ref().and_then(|types| types.get(index));
+            if let (Some(oid), Some(checked)) = (self.parameter_types.get_mut(index), checked) {
+                *oid = *checked;
+            }
+        }
     }
 
     pub(crate) fn parameter_count(&self) -> usize {
@@ -120,13 +155,10 @@ impl Statement {
     }
 
     fn size_bytes(&self) -> usize {
-        let column_bytes = match &self.known_columns {
-            KnownColumns::None => 0,
-            KnownColumns::OfStatement(columns) | KnownColumns::OfPortal(columns) => {
-                size_of_val(columns.as_slice())
-            }
-        };
-        let type_count = self.parameter_count() + self.declared_types.len();
+        let column_bytes = self.known_columns.as_deref().map_or(0, size_of_val);
+        let type_count = self.parameter_count()
+            + self.declared_types.len()
+            + self.checked_types.as_ref().map_or(0, Vec::len);
         size_of::<Statement>() + self.text.len() + size_of::<u32>() * type_count + column_bytes
     }
 }
@@ -168,7 +200,14 @@ impl Prepared {
     pub(crate) fn set_description(&mut self, name: &str, parameter_types: Vec<u32>, columns: Vec<Column>) {
         if let Some(statement) = self.statements.get_mut(name) {
             statement.parameter_types = parameter_types;
-            statement.known_columns = KnownColumns::OfStatement(columns);
+            statement.known_columns = Some(columns);
+            self.count_statement_bytes();
+        }
+    }
+
+    pub(crate) fn set_checked_types(&mut self, name: &str, types: Vec<u32>) {
+        if let Some(statement) = self.statements.get_mut(name) {
+            statement.checked_types = Some(types);
             self.count_statement_bytes();
         }
     }
@@ -216,6 +255,7 @@ impl Prepared {
             state: PortalState::Bound(binding),
             options: CursorOptions::default(),
             unread_query: None,
+            output_formats: None,
             number: self.portals_created,
             size_bytes,
         };
@@ -245,12 +285,15 @@ impl Prepared {
         self.portals.iter().filter(|(name, _)| !name.is_empty()).map(cursor).collect()
     }
 
-    /// Records the columns that `Describe` of a portal is about to report, unless the statement's are fixed.
+    /// Records the columns that `Describe` of a portal is about to report. As in `PostgreSQL`, the first ones hold for all
+    /// executions of its statement: `DBD::Pg` asks each time, but reads by the first response.
     pub(crate) fn announce_columns(&mut self, portal_name: &str, columns: &[Column]) {
+        let is_psycopg =
+            self.portals.get(portal_name).is_some_and(|it| it.statement_name.starts_with(PSYCOPG_PREFIX));
         if let Some(known) = self.known_columns(portal_name)
-            && !matches!(known, KnownColumns::OfStatement(_))
+            && (known.is_none() || is_psycopg)
         {
-            *known = KnownColumns::OfPortal(columns.to_vec());
+            *known = Some(columns.to_vec());
             self.count_statement_bytes();
         }
     }
@@ -258,15 +301,13 @@ impl Prepared {
     /// Fails if the client expects other columns from a portal. Drivers recognize the error, and prepare again.
     pub(crate) fn ensure_columns(&mut self, portal_name: &str, columns: &[Column]) -> Result<(), SqlError> {
         match self.known_columns(portal_name) {
-            Some(KnownColumns::OfStatement(known) | KnownColumns::OfPortal(known)) if known != columns => {
-                Err(SqlError::stale_statement())
-            }
+            Some(Some(known)) if known != columns => Err(SqlError::stale_statement()),
             _ => Ok(()),
         }
     }
 
     /// Prefers the original statement to the portal's copy, because it may have been described after `Bind`.
-    fn known_columns(&mut self, portal_name: &str) -> Option<&mut KnownColumns> {
+    fn known_columns(&mut self, portal_name: &str) -> Option<&mut Option<Vec<Column>>> {
         let portal = self.portals.get_mut(portal_name)?;
         match self.statements.get_mut(&portal.statement_name) {
             Some(original)

@@ -14,8 +14,8 @@ use std::ops::Range;
 pub use frame::{FrameHeader, encode_frame};
 pub use memory_mode::MemoryMode;
 pub use postgres::{
-    CACHE_SETTING, DescribedColumn, LOCAL_PREFIX, PostgresAction, PostgresCursor, PostgresParameter,
-    PostgresRequest, PostgresSession, STALE_STATEMENT, ValueFormat,
+    CACHE_SETTING, DescribedColumn, DescribedQuery, LOCAL_PREFIX, PostgresAction, PostgresCursor,
+    PostgresParameter, PostgresRequest, PostgresSession, STALE_STATEMENT, ValueFormat,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -185,10 +185,10 @@ pub enum EngineRequest {
     Aggregates(AggregatesKey),
     /// Disk space for spill files. Holds the size of those that the query has now.
     SpillSpace(u64),
-    /// Records the columns that the catalog gives a `PostgreSQL` client for a table, by its `schema.name`.
-    RecordColumns(String, Vec<DescribedColumn>),
-    /// What was last recorded for this client and this table, or `null`.
-    RecordedColumns(String),
+    /// Records the columns that the catalog has given a `PostgreSQL` client for a table, by its namespace and name.
+    RecordColumns(String, String, Vec<DescribedColumn>),
+    /// The records of a table that this client may be relying on, as a JSON array.
+    RecordedColumns(Option<String>, String),
 }
 
 /// The tables that a client may read.

@@ -13,6 +13,7 @@
 //! the prefix [`LOCAL_PREFIX`] if the value lasts only for the transaction.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
@@ -36,10 +37,17 @@ pub struct PostgresRequest {
     pub declared_types: Vec<u32>,
     /// What to do with the statement.
     pub action: PostgresAction,
-    /// For a `COPY`, the columns of the last result that the client was told about.
-    pub last_columns: Vec<DescribedColumn>,
-    /// Whether the `COPY` has the query of that result.
-    pub copies_last_query: bool,
+    /// For a `COPY`, the query within it that the client has a description of.
+    pub described_query: Option<DescribedQuery>,
+}
+
+/// A query whose columns a client was told about.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DescribedQuery {
+    /// Its place in the statement's text, unless it is the whole query.
+    pub subquery: Option<Range<usize>>,
+    /// The columns as they were then.
+    pub columns: Vec<DescribedColumn>,
 }
 
 /// A column as a client was told about it.
@@ -134,6 +142,6 @@ impl PostgresRequest {
         let cursors = self.session.cursors.iter().map(|cursor| cursor.name.len());
         settings.chain(values).chain(cursors).sum::<usize>()
             + size_of_val(parameters)
-            + size_of_val(self.last_columns.as_slice())
+            + self.described_query.as_ref().map_or(0, |query| size_of_val(query.columns.as_slice()))
     }
 }

@@ -137,6 +137,10 @@ pub(super) fn translate(mut pattern: &str, flags: &str) -> Result<Translation> {
                 repeats_greedy_start |= !is_greedy && operand_start == 0 && choices.first() == Some(&true);
                 choices.insert(operand_start, is_greedy);
             }
+            // An operand that is repeated zero times has no preference.
+            if matches!(part.trim_end_matches('?'), "{0}" | "{0,0}") {
+                choices.truncate(operand_start);
+            }
             parts.push(part);
             has_operand = false;
             continue;

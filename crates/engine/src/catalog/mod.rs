@@ -7,12 +7,14 @@
 //! | `system_tables` | the tables: `declarations.txt` has their columns, and `contents.txt` their values |
 //! | `provider`, `rows` | compute the rows of a table when it is scanned |
 //! | `join_keys` | restricts a table of columns to the tables that a join asks for |
+//! | `listed` | the columns that a client has been told, which guard its binary `COPY` |
 //! | `settings` | the search path, and the calls of `set_config` |
 //! | `functions`, `udf` | the functions about the connection and its tables |
 //! | `objects` | converts between the names and OIDs of tables, types and other objects |
 
 mod functions;
 mod join_keys;
+mod listed;
 mod objects;
 mod provider;
 mod rows;
@@ -30,7 +32,8 @@ use query_wire::{PostgresSession, QueryError, QueryErrorKind, TableList};
 
 pub(crate) use crate::catalog::functions::{is_function, needs_tables, parameter_type};
 pub(crate) use crate::catalog::join_keys::PushJoinKeys;
-pub(crate) use crate::catalog::provider::{CatalogTable, description_key, hidden_columns};
+pub(crate) use crate::catalog::listed::ListedColumns;
+pub(crate) use crate::catalog::provider::{CatalogTable, hidden_columns};
 pub(crate) use crate::catalog::settings::{SettingChanges, has_other_schemas, searched_schemas};
 pub(crate) use crate::catalog::system_tables::SystemTable;
 pub(crate) use crate::catalog::udf::functions;

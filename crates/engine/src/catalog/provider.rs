@@ -19,11 +19,11 @@ use datafusion::error::Result;
 use datafusion::logical_expr::expr_rewriter::unnormalize_cols;
 use datafusion::logical_expr::{Expr, LogicalPlan, TableProviderFilterPushDown, TableScan, TableType};
 use datafusion::physical_plan::ExecutionPlan;
-use engine_rows::postgres::PgType;
 use futures_util::future::try_join_all;
-use query_wire::{DescribedColumn, EngineRequest};
+use query_wire::EngineRequest;
 use serde_json::Value;
 
+use crate::catalog::listed::ListedColumns;
 use crate::catalog::rows::{Row, attribute, is_table_attribute, is_type_attribute};
 use crate::catalog::system_tables::{ColumnValue, Source, SystemTable};
 use crate::catalog::udf::split_lists;
@@ -36,9 +36,6 @@ use crate::views::Finder;
 
 /// How many schemas are requested from the server at once.
 const SCHEMA_REQUESTS_MAX: usize = 8;
-
-/// The most columns of a table that the server records as described, so that they fit into one request.
-const RECORDED_COLUMNS_MAX: usize = 8192;
 
 #[derive(Clone, Debug)]
 pub(crate) struct CatalogTable {
@@ -65,11 +62,6 @@ pub(crate) fn hidden_columns(plan: &LogicalPlan) -> usize {
         LogicalPlan::TableScan(scan) => CatalogTable::of(scan).map_or(0, |it| it.table.hidden_columns()),
         _ => 0,
     }
-}
-
-/// Returns the name under which the server records the columns that a client knows of a table.
-pub(crate) fn description_key(schema: &str, table: &str) -> String {
-    format!("{schema}.{table}").to_lowercase()
 }
 
 impl CatalogTable {
@@ -135,17 +127,6 @@ impl CatalogTable {
             rows = self.matching(rows, filter, state)?;
         }
         Ok(rows)
-    }
-
-    /// Has the server record the columns of a table, whose types the client is about to learn.
-    async fn record(&self, row: &Row<'_>, fields: &[Field]) -> Result<()> {
-        let Some(table) = row.table.filter(|table| !matches!(table.origin, Origin::System(_))) else {
-            return Ok(());
-        };
-        let columns = fields.iter().map(|field| DescribedColumn::new(field.name(), PgType::of(field).oid()));
-        let key = description_key(&table.schema.name, &table.name);
-        let request = EngineRequest::RecordColumns(key, columns.take(RECORDED_COLUMNS_MAX).collect());
-        self.link.request(request).await.map(drop).map_err(external_error)
     }
 
     /// Returns whether a filter selects whole tables. Only their schemas are then requested.
@@ -263,19 +244,18 @@ impl TableProvider for CatalogTable {
         let mut rows = self.rows(if is_columns { filters } else { &[] }, state)?;
         let mut fields = Vec::new();
         if is_columns {
-            let mut columns = indices.iter().filter_map(|index| self.table.columns.get(*index));
-            let tells_types = !self.catalog.is_http
-                && columns
-                    .any(|it| matches!(it.value, ColumnValue::Attribute(name) if is_type_attribute(name)));
             for tables in rows.chunks(SCHEMA_REQUESTS_MAX) {
                 let requests: Vec<_> = tables.iter().map(|table| self.fields_of(table, state)).collect();
-                let loaded = try_join_all(requests).await?;
-                if tells_types {
-                    let requests: Vec<_> =
-                        tables.iter().zip(&loaded).map(|(table, it)| self.record(table, it)).collect();
-                    try_join_all(requests).await?;
+                fields.extend(try_join_all(requests).await?);
+            }
+            let mut columns = indices.iter().filter_map(|index| self.table.columns.get(*index));
+            if let Some(listed) = state.config().get_extension::<ListedColumns>()
+                && columns
+                    .any(|it| matches!(it.value, ColumnValue::Attribute(name) if is_type_attribute(name)))
+            {
+                for (row, fields) in rows.iter().zip(&fields) {
+                    listed.add(row, fields);
                 }
-                fields.extend(loaded);
             }
             rows = rows.iter().zip(&fields).flat_map(|(table, fields)| table.columns(fields)).collect();
         }

@@ -4,7 +4,7 @@ use std::sync::Mutex;
 
 use datafusion::error::Result;
 use engine_rows::postgres::sql_error;
-use postgres_settings::{canonical_name, normalize, search_path, value_of};
+use postgres_settings::{SETTING_BYTES_MAX, canonical_name, normalize, search_path, value_of};
 use query_wire::{LOCAL_PREFIX, PostgresSession};
 
 use crate::catalog::{Catalog, PG_CATALOG, is_fixed_schema};
@@ -55,17 +55,29 @@ impl Catalog {
         if name.contains(['\0', LOCAL_PREFIX]) || value.contains('\0') {
             return Err(sql_error("22023", "a parameter's name or value has an invalid character"));
         }
+        if name.len() + value.len() > SETTING_BYTES_MAX {
+            let message =
+                format!("the name and value of a parameter may have at most {SETTING_BYTES_MAX} bytes");
+            return Err(sql_error("54000", message));
+        }
         let name = canonical_name(name).map_err(external_error)?;
         let value = normalize(&name, value, &self.session).map_err(external_error)?;
         let Some(changes) = &self.setting_changes else {
             if value_of(&self.session, &name) == Some(&value) {
                 return Ok(value);
             }
-            let message =
-                "set_config cannot change a setting beside other outputs, which would not see the change";
+            let message = "set_config cannot change a setting beside other outputs, or with a LIMIT";
             return Err(rejected("0A000", message, "call it in a SELECT of its own, or use SET"));
         };
         let mut changes = locked(&changes.0);
+        // The second call would not see the first.
+        if changes.iter().any(|(earlier, _)| earlier.trim_start_matches(LOCAL_PREFIX) == name) {
+            return Err(rejected(
+                "0A000",
+                format!("a statement cannot change {name} twice"),
+                "use one statement for each value",
+            ));
+        }
         if changes.len() >= CHANGES_MAX {
             return Err(sql_error(
                 "54000",

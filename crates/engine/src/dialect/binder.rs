@@ -301,32 +301,38 @@ impl Binder<'_> {
         Ok(keys)
     }
 
-    /// Rejects grouping sets over two outputs with one expression. To `PostgreSQL` they are different keys, so one can be
-    /// NULL in a row in which the other is not.
+    /// Rejects a grouping set that has only one of two outputs with the same expression. To `PostgreSQL` they are different
+    /// keys, so one is NULL in a row in which the other is not.
     fn ensure_distinct_aliases(&self, keys: &[Expr]) -> Result<()> {
-        let mut members = Vec::new();
-        let mut has_sets = false;
+        // The first unit is in every set. The keys of each other unit are left out together.
+        let mut units = vec![Vec::new()];
         for key in keys {
             if let Expr::Rollup(sets) | Expr::Cube(sets) | Expr::GroupingSets(sets) = key {
-                has_sets = true;
-                members.extend(sets.iter().flatten());
-            } else {
-                members.push(key);
+                for set in sets {
+                    units.push(
+                        set.iter()
+                            .filter_map(|member| self.grouped_output(member).transpose())
+                            .collect::<Result<_>>()?,
+                    );
+                }
+            } else if let Some(always) = units.first_mut() {
+                always.extend(self.grouped_output(key)?);
             }
         }
-        let mut outputs = Vec::<&Output>::new();
-        for member in members.into_iter().filter(|_| has_sets) {
-            let Some(output) = self.grouped_output(member)? else { continue };
-            if let Some(other) =
-                outputs.iter().find(|it| it.expr == output.expr && it.final_name != output.final_name)
-            {
-                let message = format!(
-                    "grouping sets over {} and {}, which have one value, are not supported",
-                    other.name, output.name
-                );
-                return Err(rejected("0A000", message, "group by one of them"));
+        let has =
+            |unit: &[&Output], output: &Output| unit.iter().any(|it| it.final_name == output.final_name);
+        let is_always = |output: &Output| units.first().is_some_and(|always| has(always, output));
+        for unit in &units {
+            for output in unit {
+                let mut twins = units.iter().flatten().filter(|other| other.expr == output.expr);
+                if let Some(other) = twins.find(|other| !has(unit, other) && !is_always(other)) {
+                    let message = format!(
+                        "grouping sets over {} and {}, which have one value, are not supported",
+                        output.name, other.name
+                    );
+                    return Err(rejected("0A000", message, "group by one of them"));
+                }
             }
-            outputs.push(output);
         }
         Ok(())
     }

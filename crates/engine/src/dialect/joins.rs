@@ -26,6 +26,9 @@ use crate::semantics::Semantics;
 
 const CROSS_JOIN: JoinOperator = JoinOperator::CrossJoin(JoinConstraint::None);
 
+/// The output of the subquery that stands for a scalar function in `FROM`, until its alias renames it.
+pub(super) const SCALAR_COLUMN: &str = "#scalar";
+
 /// The plan of a `FROM` clause or of a part of it, with the names of its columns.
 pub(super) struct Input {
     pub(super) plan: LogicalPlan,
@@ -37,10 +40,10 @@ impl Input {
         Input { scope: Scope::new(plan.schema()), plan }
     }
 
-    /// Takes a table whose last `count` columns are system columns.
-    fn with_system_columns(plan: LogicalPlan, count: usize) -> Input {
+    /// Takes a table whose last `hidden` columns are system columns.
+    fn of_table(plan: LogicalPlan, hidden: usize) -> Input {
         let mut input = Input::new(plan);
-        for column in input.scope.columns.iter_mut().rev().take(count) {
+        for column in input.scope.columns.iter_mut().rev().take(hidden) {
             column.is_system = true;
         }
         input
@@ -88,23 +91,31 @@ impl SelectPlanner {
         if let Some(unnest) = Unnest::from_table(&factor) {
             return self.plan_unnest(Input::single_row()?, unnest, &CROSS_JOIN, context);
         }
-        if Semantics::of(&self.state) == Semantics::Postgres
-            && let TableFactor::Table { alias, args: None, .. } | TableFactor::Derived { alias, .. } =
-                &mut factor
-            && let Some(alias) = alias.take_if(|alias| !alias.columns.is_empty())
-        {
-            let plan = context.plan(factor)?;
-            let hidden = hidden_columns(&plan);
-            return Ok(Input::with_system_columns(with_alias(plan, alias)?, hidden));
+        if let TableFactor::NestedJoin { table_with_joins, .. } = factor {
+            return self.plan_tables(*table_with_joins, context);
         }
-        match factor {
-            TableFactor::NestedJoin { table_with_joins, .. } => self.plan_tables(*table_with_joins, context),
-            other => {
-                let plan = context.plan(other)?;
-                let hidden = hidden_columns(&plan);
-                Ok(Input::with_system_columns(plan, hidden))
+        let is_postgres = Semantics::of(&self.state) == Semantics::Postgres;
+        let is_function =
+            matches!(factor, TableFactor::Table { args: Some(_), .. } | TableFactor::Function { .. });
+        let alias = match &mut factor {
+            TableFactor::Table { alias, args: None, .. } | TableFactor::Derived { alias, .. }
+                if is_postgres =>
+            {
+                alias.take_if(|alias| !alias.columns.is_empty())
             }
+            _ => None,
+        };
+        let mut plan = context.plan(factor)?;
+        let hidden = hidden_columns(&plan);
+        let is_scalar = is_function || plan.schema().has_column_with_unqualified_name(SCALAR_COLUMN);
+        if let Some(alias) = alias {
+            plan = with_alias(plan, alias, hidden)?;
         }
+        let mut input = Input::of_table(plan, hidden);
+        if let [column] = &mut input.scope.columns[..] {
+            column.is_whole_row = is_postgres && is_scalar;
+        }
+        Ok(input)
     }
 
     fn plan_join(&self, left: Input, join: Join, context: &mut dyn RelationPlannerContext) -> Result<Input> {
@@ -218,8 +229,8 @@ impl SelectPlanner {
 }
 
 /// Applies an alias that may name only the first columns. `DataFusion` needs a name for each.
-fn with_alias(plan: LogicalPlan, alias: TableAlias) -> Result<LogicalPlan> {
-    let (table, count) = (alias.name.value, plan.schema().fields().len());
+fn with_alias(plan: LogicalPlan, alias: TableAlias, hidden: usize) -> Result<LogicalPlan> {
+    let (table, count) = (alias.name.value, plan.schema().fields().len() - hidden);
     if alias.columns.len() > count {
         return Err(too_many_names(&table));
     }
@@ -322,8 +333,9 @@ fn merge_keys(
             names.iter().filter_map(|name| name.0.last()?.as_ident()).cloned().collect()
         }
         JoinConstraint::Natural => {
-            let on_right =
-                |name| right.columns.iter().any(|it| !it.is_hidden && is_same_name(&it.name, name));
+            let on_right = |name| {
+                right.columns.iter().any(|it| !it.is_hidden && !it.is_system && is_same_name(&it.name, name))
+            };
             let shared = left
                 .columns
                 .iter()

@@ -2,92 +2,123 @@
 //! before, and would read a double as an integer.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{Fields, SchemaRef};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::logical_expr::LogicalPlan;
 use engine_rows::postgres::PgType;
-use query_wire::{DescribedColumn, EngineRequest, PostgresRequest};
+use query_wire::{DescribedColumn, DescribedQuery, EngineRequest, PostgresRequest, Query};
 
-use crate::catalog::{description_key, searched_schemas};
+use crate::catalog::{is_system_schema, namespace_of, searched_schemas};
+use crate::dialect::{Parameters, result_name};
 use crate::error::{external_error, rejected};
 use crate::ipc::ServerLink;
 use crate::plan::Plan;
+use crate::postgres::statement;
+use crate::session::Session;
 
-/// Fails if the client's last description of the result, or else of one of its tables, no longer holds.
-pub(super) async fn ensure_columns_are_known(
-    plan: &Plan,
+/// Fails if the client's description of the query, or of a subquery of it, no longer holds.
+pub(super) async fn ensure_description_holds(
+    session: &Arc<Session>,
+    query: &Query,
+    described: &DescribedQuery,
     fields: &Fields,
+    link: &ServerLink,
+) -> Result<()> {
+    let mut current = describe(fields);
+    if let Some(sql) = described.subquery.clone().and_then(|range| query.sql.get(range)) {
+        let context = session.context(&query.protocol, link)?;
+        let statement = statement::parse(sql)?.statement;
+        let plan =
+            Box::pin(Plan::new(&context, statement, &mut Parameters::Values(Vec::new()), link)).await?;
+        current = describe(&plan.fields(&context)?);
+    }
+    if current == described.columns {
+        return Ok(());
+    }
+    let message = "the columns of this COPY have changed since its query was described";
+    Err(rejected("0A000", message, "prepare or run that query again on this connection"))
+}
+
+/// Fails if the columns that the catalog has given the client for one of the plan's tables no longer hold.
+pub(super) async fn ensure_catalog_holds(
+    plan: &Plan,
     has_wildcard: bool,
     request: &PostgresRequest,
     link: &ServerLink,
 ) -> Result<()> {
     let Plan::Query(plan) = plan else { return Ok(()) };
-    if describe(fields) == request.last_columns {
-        return Ok(());
-    }
-    if request.copies_last_query {
-        let message = "the columns of this COPY have changed since its query was described";
-        return Err(rejected("0A000", message, "describe or run the query again before the COPY"));
-    }
-    let (tables, used_names) = tables_and_columns(plan)?;
+    let Usage { tables, column_names } = Usage::of(plan)?;
     for (table, schema) in tables {
-        let Some(known) = recorded_columns(&table, request, link).await? else { continue };
         let current = describe(schema.fields());
-        for (field, column) in schema.fields().iter().zip(&current) {
-            let has_changed = |it: &DescribedColumn| it.name_hash == column.name_hash && it != column;
-            if used_names.contains(field.name()) && known.iter().any(has_changed) {
-                let (name, new_type) = (field.name(), PgType::of(field).sql_name());
-                return Err(outdated(&format!("the column {name} of {table} has become {new_type}")));
+        for known in recorded_columns(&table, request, link).await? {
+            for (field, column) in schema.fields().iter().zip(&current) {
+                let has_changed = |it: &DescribedColumn| it.name_hash == column.name_hash && it != column;
+                if column_names.contains(field.name()) && known.iter().any(has_changed) {
+                    let (name, new_type) = (field.name(), PgType::of(field).sql_name());
+                    return Err(outdated(&format!("the column {name} of {table} has become {new_type}")));
+                }
             }
-        }
-        if has_wildcard && !known.iter().map(|it| it.name_hash).eq(current.iter().map(|it| it.name_hash)) {
-            return Err(outdated(&format!("{table} has gained or lost a column")));
+            if has_wildcard && !known.iter().map(|it| it.name_hash).eq(current.iter().map(|it| it.name_hash))
+            {
+                return Err(outdated(&format!("{table} has gained or lost a column")));
+            }
         }
     }
     Ok(())
 }
 
 fn describe(fields: &Fields) -> Vec<DescribedColumn> {
-    fields.iter().map(|field| DescribedColumn::new(field.name(), PgType::of(field).oid())).collect()
+    fields
+        .iter()
+        .map(|field| DescribedColumn::new(result_name(field.name()), PgType::of(field).oid()))
+        .collect()
 }
 
-/// Returns the tables of a plan by their names in the statement, and the names of all columns that it uses.
-fn tables_and_columns(plan: &LogicalPlan) -> Result<(Vec<(String, SchemaRef)>, HashSet<String>)> {
-    let mut tables = Vec::new();
-    let mut names = HashSet::new();
-    plan.apply_with_subqueries(|node| {
-        if let LogicalPlan::TableScan(scan) = node {
-            tables.push((scan.table_name.table().to_owned(), scan.source.schema()));
-        }
-        node.apply_expressions(|expr| {
-            names.extend(expr.column_refs().into_iter().map(|column| column.name.clone()));
-            Ok(TreeNodeRecursion::Continue)
-        })
-    })?;
-    Ok((tables, names))
+/// What a plan reads.
+#[derive(Default)]
+struct Usage {
+    /// By their names in the statement.
+    tables: Vec<(String, SchemaRef)>,
+    column_names: HashSet<String>,
+}
+
+impl Usage {
+    fn of(plan: &LogicalPlan) -> Result<Usage> {
+        let mut usage = Usage::default();
+        plan.apply_with_subqueries(|node| {
+            if let LogicalPlan::TableScan(scan) = node {
+                usage.tables.push((scan.table_name.table().to_owned(), scan.source.schema()));
+            }
+            node.apply_expressions(|expr| {
+                usage.column_names.extend(expr.column_refs().into_iter().map(|column| column.name.clone()));
+                Ok(TreeNodeRecursion::Continue)
+            })
+        })?;
+        Ok(usage)
+    }
 }
 
 async fn recorded_columns(
     table: &str,
     request: &PostgresRequest,
     link: &ServerLink,
-) -> Result<Option<Vec<DescribedColumn>>> {
-    let keys = match table.split_once('.') {
-        Some((schema, name)) => vec![description_key(schema, name)],
-        None => {
-            searched_schemas(&request.session).iter().map(|schema| description_key(schema, table)).collect()
-        }
+) -> Result<Vec<Vec<DescribedColumn>>> {
+    let (schemas, name) = match table.split_once('.') {
+        Some((schema, name)) => (vec![schema.to_owned()], name),
+        None => (searched_schemas(&request.session), table),
     };
-    for key in keys {
-        if let Some(columns) =
-            link.request_json(EngineRequest::RecordedColumns(key)).await.map_err(external_error)?
-        {
-            return Ok(Some(columns));
+    for schema in schemas.iter().filter(|schema| !is_system_schema(schema)) {
+        let namespace = namespace_of(Some(schema), name)?.map(str::to_owned);
+        let request = EngineRequest::RecordedColumns(namespace, name.to_owned());
+        let records: Vec<_> = link.request_json(request).await.map_err(external_error)?;
+        if !records.is_empty() {
+            return Ok(records);
         }
     }
-    Ok(None)
+    Ok(Vec::new())
 }
 
 fn outdated(change: &str) -> DataFusionError {

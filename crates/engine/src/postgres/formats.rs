@@ -64,7 +64,7 @@ pub(super) fn ensure_unaffected(
         // This style also changes how the sign of an interval is read.
         let is_affected = |expr: &Expr, schema: &DFSchema| {
             if value == "sql_standard" {
-                format.has_type(expr, schema)
+                format.has_type(expr, schema) || may_be_negative_interval(expr)
             } else {
                 format.is_printed_by(expr, schema)
             }
@@ -112,6 +112,12 @@ impl Format {
         };
         has_input && expr.get_type(schema).is_ok_and(is_text)
     }
+}
+
+/// A literal beside a timestamp is an interval, although the plan has it as a string.
+fn may_be_negative_interval(expr: &Expr) -> bool {
+    let text = expr.as_literal().and_then(|literal| literal.try_as_str()?).unwrap_or_default();
+    text.trim_start().starts_with('-') && text.trim().contains(' ')
 }
 
 fn has_expr(plan: &LogicalPlan, matches: &dyn Fn(&Expr, &DFSchema) -> bool) -> Result<bool> {

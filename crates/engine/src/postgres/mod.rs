@@ -20,8 +20,6 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Field, Fields};
 use datafusion::error::Result;
-use datafusion::prelude::SessionContext;
-use datafusion::sql::sqlparser::ast::Statement;
 use engine_rows::postgres::{
     CopyFormat, MessageWriter, PgType, binary_to_text, describe_statement, normalized_text,
     parameter_statuses,
@@ -29,7 +27,7 @@ use engine_rows::postgres::{
 use futures_util::TryStreamExt;
 use query_wire::{PostgresAction, PostgresParameter, PostgresRequest, Query, ValueFormat};
 
-use crate::catalog::SettingChanges;
+use crate::catalog::{ListedColumns, SettingChanges};
 use crate::dialect::{Parameter, Parameters, only_changes_settings, result_name};
 use crate::error::unsupported;
 use crate::ipc::ServerLink;
@@ -46,12 +44,6 @@ pub(crate) async fn run_query(
     let Parsed { mut statement, command, highest_parameter, has_wildcard } = statement::parse(&query.sql)?;
     let mut oids = request.parameter_types.clone();
     oids.resize(oids.len().max(highest_parameter), 0);
-    if let PostgresAction::Execute { parameters, .. } = &request.action
-        && parameters.iter().zip(&oids).any(|(value, oid)| needs_type(value, *oid))
-    {
-        let context = session.context(&query.protocol, link)?;
-        Box::pin(infer_binary_types(&context, statement.clone(), parameters, &mut oids, link)).await?;
-    }
     let mut parameters = match &request.action {
         PostgresAction::Describe => Parameters::Types(oids.iter().copied().map(declared_type).collect()),
         PostgresAction::Execute { parameters, .. } => {
@@ -82,7 +74,13 @@ pub(crate) async fn run_query(
             let mut formats = [ValueFormat::Text];
             if matches!(format, CopyFormat::Binary) {
                 formats = [ValueFormat::Binary];
-                binary_copy::ensure_columns_are_known(&plan, &fields, has_wildcard, request, link).await?;
+                if let Some(described) = &request.described_query {
+                    binary_copy::ensure_description_holds(session, query, described, &fields, link).await?;
+                }
+                // A client that has described the whole result does not rely on the catalog.
+                if request.described_query.as_ref().is_none_or(|described| described.subquery.is_some()) {
+                    binary_copy::ensure_catalog_holds(&plan, has_wildcard, request, link).await?;
+                }
             }
             formats::ensure_unaffected(&plan, &fields, &formats, &request.session)?;
             MessageWriter::for_copy(fields, format, zone)?
@@ -93,6 +91,8 @@ pub(crate) async fn run_query(
             MessageWriter::for_rows(fields, result_formats, zone)?
         }
     };
+    let listed = Arc::<ListedColumns>::default();
+    context.state_ref().write().config_mut().set_extension(Arc::clone(&listed));
     let mut rows = plan.execute(&context).await?;
     if let Some(changes) = setting_changes {
         // The changes precede the result, and are known only at its end.
@@ -106,34 +106,12 @@ pub(crate) async fn run_query(
     while let Some(mut batch) = rows.try_next().await? {
         if let Command::Explain = command {
             batch = explain::lines(&batch)?;
+        } else if batch.num_rows() > 0 {
+            listed.record(link).await?;
         }
         writer.write(&batch, &|bytes| link.send_result(bytes))?;
     }
     Ok(link.send_result(&writer.finish(|rows| command.tag(rows))?)?)
-}
-
-/// Returns whether a value cannot be decoded until its type is inferred.
-fn needs_type(parameter: &PostgresParameter, oid: u32) -> bool {
-    parameter.format == ValueFormat::Binary && parameter.value.is_some() && declared_type(oid).is_none()
-}
-
-/// Gives such values the types that a `Describe` would have reported.
-async fn infer_binary_types(
-    context: &SessionContext,
-    statement: Statement,
-    values: &[PostgresParameter],
-    oids: &mut [u32],
-    link: &ServerLink,
-) -> Result<()> {
-    let mut parameters = Parameters::Types(oids.iter().copied().map(declared_type).collect());
-    Plan::new(context, statement, &mut parameters, link).await?;
-    let Parameters::Types(types) = parameters else { return Ok(()) };
-    for ((oid, value), inferred) in oids.iter_mut().zip(values).zip(types) {
-        if needs_type(value, *oid) {
-            *oid = inferred.unwrap_or(PgType::Text).oid();
-        }
-    }
-    Ok(())
 }
 
 /// `oids` has the types that the client declared, and `parameters` also the inferred ones.

@@ -37,18 +37,24 @@ struct ServedBucket {
     url: String,
 }
 
-
 impl StartupReport {
     /// Scripts read the labels and their order, so only a terminal gets those that explain themselves.
     fn lines(&self) -> Vec<(&'static str, String)> {
         let (http, s3) = (self.http.clone(), self.s3.clone());
-        let [kafka, postgres] = [self.kafka, self.postgres].map(|port| port.map(|address| address.to_string()));
+        let [kafka, postgres] =
+            [self.kafka, self.postgres].map(|port| port.map(|address| address.to_string()));
         let ports = if stdout().is_terminal() {
-            [("web UI and HTTP API", http), ("Iceberg catalog and S3", s3), ("Kafka", kafka), ("PostgreSQL", postgres)]
+            [
+                ("web UI and HTTP API", http),
+                ("Iceberg catalog and S3", s3),
+                ("Kafka", kafka),
+                ("PostgreSQL", postgres),
+            ]
         } else {
             [("address", s3), ("operators", http), ("kafka", kafka), ("postgres", postgres)]
         };
-        let buckets = self.buckets.iter().map(|bucket| ("bucket", format!("s3://{}  {}", bucket.name, bucket.url)));
+        let buckets =
+            self.buckets.iter().map(|bucket| ("bucket", format!("s3://{}  {}", bucket.name, bucket.url)));
         ports.into_iter().filter_map(|(label, address)| Some((label, address?))).chain(buckets).collect()
     }
 }

@@ -90,5 +90,6 @@ fn the_protobuf_converter_gives_typed_columns() {
     // This converter leaves Debezium's logical types out of the schema.
     server.run("stream pin t after.due date(days)");
     assert_eq!(server.column("t", "after.due::text"), json!(["2026-03-01", "1965-01-02"]));
-    assert_eq!(text(&server.column("t", "_key_json")[0]), r#"{"id":1}"#);
+    // The key's schema is not under the subject `t-key`, so the topic may have keys of other types.
+    assert_eq!(text(&server.column("t", "_key_json")[0]), r#"{"@type":"proto.public.items.Key","id":1}"#);
 }

@@ -206,7 +206,8 @@ fn a_redirected_stdout_gets_only_results_and_a_dumb_terminal_no_escapes() {
 #[test]
 fn on_a_terminal_serve_names_its_addresses_as_the_readme_shows() {
     let server = TestServer::stopped();
-    let printed = Terminal::open(&server, "serve data --s3 0 --http 0 --kafka 0", |command| command).expect("note: ");
+    let printed =
+        Terminal::open(&server, "serve data --s3 0 --http 0 --kafka 0", |command| command).expect("note: ");
     let without_ports = |text: &str| -> Vec<String> {
         text.lines().filter_map(|line| Some(line.rsplit_once(':')?.0.to_owned())).take(3).collect()
     };

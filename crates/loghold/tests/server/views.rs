@@ -49,10 +49,10 @@ fn a_broken_view_fails_only_its_own_queries() {
     let mut postgres = server.postgres("");
     let columns = "SELECT table_name, column_name FROM information_schema.columns WHERE table_name IN ('good', 'broken')";
     assert_eq!(postgres.rows(columns), [["good", "n"]]);
-    let views = "SELECT relname, pg_get_viewdef(oid) FROM pg_class WHERE relkind = 'v' ORDER BY 1";
+    let views = "SELECT relname, pg_get_viewdef(oid) FROM pg_class WHERE relkind = 'v' AND relnamespace = 2200 ORDER BY 1";
     assert_eq!(postgres.rows(views), [["broken", "SELECT n FROM gone"], ["good", "SELECT n FROM t"]]);
     assert_eq!(postgres.rows("SELECT tablename FROM pg_tables WHERE schemaname = 'public'"), [["t"]]);
-    assert_eq!(postgres.rows("SELECT count(*) FROM pg_views"), [["2"]]);
+    assert_eq!(postgres.rows("SELECT count(*) FROM pg_views WHERE schemaname = 'public'"), [["2"]]);
 }
 
 #[test]

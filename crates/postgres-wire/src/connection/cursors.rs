@@ -50,6 +50,7 @@ impl Connection {
         let portal = self.prepared.add_portal(&declare.cursor, "", statement.clone(), Binding::default())?;
         portal.state = PortalState::Used;
         portal.options = declare.options;
+        portal.output_formats = Some(self.session.output_formats());
         portal.unread_query = Some(query.clone());
         let result = self.start(query);
         self.start_run(statement, result, Goal::Declare(declare.cursor));
@@ -145,7 +146,16 @@ impl Connection {
     }
 
     fn start_fetch(&mut self, mut fetching: Fetching) -> Result<(), SqlError> {
+        let output_formats = self.session.output_formats();
         let cursor = self.cursor(&fetching.cursor)?;
+        if !fetching.is_move
+            && cursor.output_formats.as_ref().is_some_and(|declared| *declared != output_formats)
+        {
+            let message = "a setting for the format of values has changed since the cursor was declared";
+            return Err(
+                SqlError::new(FEATURE_NOT_SUPPORTED, message).hint("declare the cursor after the SET")
+            );
+        }
         let route = cursor.statement.route()?;
         if !matches!(route, Route::Engine | Route::Show(_)) {
             return Err(cannot_run(&fetching.cursor));

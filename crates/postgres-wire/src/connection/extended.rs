@@ -41,20 +41,37 @@ impl Unchecked {
 }
 
 impl Connection {
-    /// Starts the check of the unchecked statement, unless the next message leads to one. Returns whether it did.
+    /// Starts the check of a statement, if the next message must wait for one. Returns whether it did.
     pub(super) fn check_statement_before(&mut self, message: Option<&Frontend>) -> bool {
-        let Some(unchecked) = &self.unchecked else { return false };
-        if message.is_some_and(|message| unchecked.is_continued_by(message)) {
-            return false;
-        }
-        let Ok(statement) = self.prepared.statement(&unchecked.statement).cloned() else { return false };
+        let name = match (&self.unchecked, message) {
+            (Some(unchecked), _) if !message.is_some_and(|message| unchecked.is_continued_by(message)) => {
+                unchecked.statement.clone()
+            }
+            (_, Some(Frontend::Bind(bind))) if self.needs_types(bind) => {
+                bind.statement_name.clone().unwrap_or_default()
+            }
+            _ => return false,
+        };
+        let Ok(statement) = self.prepared.statement(&name).cloned() else { return false };
         let statement = match statement.route() {
+            Ok(Route::Engine) => statement,
             Ok(Route::Declare(declare)) => statement.query_of(&declare),
-            _ => statement,
+            _ => return false,
         };
         let result = self.start_query(&statement, PostgresAction::Describe);
-        self.start_run(statement, result, Goal::Check);
+        self.start_run(statement, result, Goal::Check(name));
         true
+    }
+
+    /// Returns whether a message has binary values that have no type yet.
+    fn needs_types(&self, bind: &Bind) -> bool {
+        if !bind.parameter_format_codes.contains(&1) {
+            return false;
+        }
+        let statement = self.prepared.statement(bind.statement_name.as_deref().unwrap_or_default());
+        !self.session.has_failed()
+            && statement
+                .is_ok_and(|statement| statement.needs_types(&decode_parameters(bind).unwrap_or_default()))
     }
 
     /// Sends the withheld responses.
@@ -105,7 +122,7 @@ impl Connection {
 
     pub(super) fn bind(&mut self, bind: Bind) -> Result<(), SqlError> {
         let statement_name = bind.statement_name.as_deref().unwrap_or_default();
-        let statement = self.prepared.statement(statement_name)?.clone();
+        let mut statement = self.prepared.statement(statement_name)?.clone();
         let (supplied, required) = (bind.parameters.len(), statement.parameter_count());
         if supplied != required {
             let message = format!(
@@ -119,6 +136,7 @@ impl Connection {
             parameters: decode_parameters(&bind)?,
             result_formats: decode_formats(&bind.result_column_format_codes)?,
         };
+        statement.assign_types(&binding.parameters);
         let name = bind.portal_name.unwrap_or_default();
         if name.is_empty() {
             self.drop_portal("");

@@ -2,8 +2,8 @@
 
 mod commands;
 mod cursors;
+mod described_queries;
 mod extended;
-mod last_description;
 mod run;
 mod simple;
 mod startup;
@@ -13,8 +13,8 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use query_wire::QueryError;
 
+use self::described_queries::DescribedQueries;
 use self::extended::Unchecked;
-use self::last_description::LastDescription;
 use self::run::Run;
 use self::simple::Batch;
 use crate::error::{PROGRAM_LIMIT_EXCEEDED, SqlError};
@@ -73,7 +73,7 @@ pub struct Connection {
     results_started: u64,
     /// How many portals had been created at the last commit. A rollback closes the later ones.
     committed_portals: u64,
-    last_description: LastDescription,
+    described_queries: DescribedQueries,
     /// The only open result that the driver does not regard as suspended.
     active_result: Option<ResultId>,
 }
@@ -119,7 +119,7 @@ impl Connection {
             steps_since_yield: 0,
             results_started: 0,
             committed_portals: 0,
-            last_description: LastDescription::default(),
+            described_queries: DescribedQueries::default(),
             active_result: None,
         }
     }
@@ -201,7 +201,7 @@ impl Connection {
             + self.output.held_bytes()
             + self.session.held_bytes()
             + self.prepared.held_bytes()
-            + size_of_val(self.last_description.columns.as_slice())
+            + self.described_queries.held_bytes()
             + self.run.as_ref().map_or(0, |run| run.result.held_bytes())
             + self.batch.as_ref().map_or(0, Batch::held_bytes)
             + self.deferred.as_ref().map_or(0, |incoming| incoming.size_bytes)

@@ -6,7 +6,6 @@ use query_wire::{LOCAL_PREFIX, PostgresAction, PostgresRequest, Protocol, Query}
 
 use super::Connection;
 use super::cursors::Fetching;
-use super::last_description::LastDescription;
 use crate::error::SqlError;
 use crate::prepared::{Binding, PortalState, Statement};
 use crate::request::{Request, ResultId};
@@ -24,8 +23,8 @@ pub(super) struct Run {
 /// The message that a result is read for, with the name of its statement or portal.
 #[derive(Debug)]
 pub(super) enum Goal {
-    /// A `Parse` that was not followed by the statement's execution.
-    Check,
+    /// A `Parse` that was not followed by the statement's execution, or a `Bind` that needs the types of its parameters.
+    Check(String),
     DescribeStatement(String),
     /// `Describe` of a statement that declares a cursor, and so returns no rows itself.
     DescribeParameters(String),
@@ -40,7 +39,7 @@ pub(super) enum Goal {
 impl Goal {
     /// Returns whether the engine only plans the statement.
     fn is_description(&self) -> bool {
-        matches!(self, Goal::Check | Goal::DescribeStatement(_) | Goal::DescribeParameters(_))
+        matches!(self, Goal::Check(_) | Goal::DescribeStatement(_) | Goal::DescribeParameters(_))
     }
 
     /// Returns the portal that keeps the rest of the result.
@@ -74,14 +73,12 @@ impl Connection {
 
     pub(super) fn query_for(&self, statement: &Statement, action: PostgresAction) -> Query {
         let sql = statement.sql().to_owned();
-        let is_copy = sql.get(.."copy".len()).is_some_and(|start| start.eq_ignore_ascii_case("copy"));
         let request = PostgresRequest {
             session: self.session.for_engine(self.options.key.process_id, self.prepared.cursors()),
             parameter_types: statement.parameter_types.clone(),
             declared_types: statement.declared_types.clone(),
             action,
-            last_columns: if is_copy { self.last_description.columns.clone() } else { Vec::new() },
-            copies_last_query: is_copy && self.last_description.is_copied_by(&sql),
+            described_query: self.described_queries.copied_by(&sql),
         };
         Query { sql, protocol: Protocol::Postgres(Box::new(request)) }
     }
@@ -141,6 +138,8 @@ impl Connection {
                     self.output.send(&NoData::new());
                 }
                 self.prepared.set_description(name, parameters.types, shape.columns());
+            } else if let Goal::Check(name) = goal {
+                self.prepared.set_checked_types(name, parameters.types);
             }
             return Ok(true);
         }
@@ -185,7 +184,7 @@ impl Connection {
     fn describe(&mut self, statement: &Statement, shape: &Shape) {
         shape.describe(&mut self.output);
         if matches!(shape, Shape::Rows(_)) {
-            self.last_description = LastDescription::new(statement.sql(), shape);
+            self.described_queries.add(statement.sql(), shape);
         }
     }
 

@@ -105,6 +105,12 @@ impl Session {
         Ok(())
     }
 
+    /// Returns the values of the settings that decide how values are printed.
+    pub(crate) fn output_formats(&self) -> String {
+        let names = ["bytea_output", "DateStyle", "extra_float_digits", "IntervalStyle"];
+        names.map(|name| self.settings.get(name).unwrap_or_default()).join(";")
+    }
+
     pub(crate) fn has_failed(&self) -> bool {
         self.status == TransactionStatus::Error
     }

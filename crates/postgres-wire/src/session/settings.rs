@@ -2,15 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use postgres_settings::{Definition, canonical_name};
+use postgres_settings::{Definition, SETTING_BYTES_MAX, canonical_name};
 use query_wire::PostgresSession;
 
 use crate::error::{INVALID_PARAMETER_VALUE, PROGRAM_LIMIT_EXCEEDED, SqlError};
 use crate::sql::{Assignment, Scope};
 
-/// The limits for each of the startup, `SET` and `SET LOCAL`. Each query carries these settings to the engine.
+/// The limit for each of the startup, `SET` and `SET LOCAL`. Each query carries these settings to the engine.
 const CHANGED_SETTINGS_MAX: usize = 64;
-const SETTING_BYTES_MAX: usize = 1024;
 
 /// The settings whose values the client gets at startup and after each change.
 const REPORTED: &[&str] = &[

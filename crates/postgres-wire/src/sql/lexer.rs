@@ -1,5 +1,7 @@
 //! Splits SQL into tokens and statements by `PostgreSQL`'s rules, with `standard_conforming_strings` on.
 
+use std::ops::Range;
+
 use crate::error::{FEATURE_NOT_SUPPORTED, SYNTAX_ERROR, SqlError};
 
 /// The place of a statement in a text, from its first token to its last.
@@ -66,6 +68,36 @@ pub(crate) fn count_statements(text: &str) -> Result<usize, SqlError> {
         offset = span.end;
     }
     Ok(count)
+}
+
+/// Returns the place of the query in `COPY (query) …`, from its first token to its last, and then those of the parts that
+/// it has in parentheses itself.
+pub(crate) fn copied_queries(sql: &str) -> Vec<Range<usize>> {
+    let mut lexer = Lexer::new(sql, 0);
+    let mut next = || lexer.next_token().ok().flatten();
+    if !["copy", "("].iter().all(|word| next().is_some_and(|token| token.text.eq_ignore_ascii_case(word))) {
+        return Vec::new();
+    }
+    let mut ranges = Vec::new();
+    let (mut depth, mut end) = (1_usize, 0);
+    let (mut query_start, mut part_start) = (None, None);
+    while let Some(token) = next() {
+        query_start.get_or_insert(token.start);
+        if depth > 1 {
+            part_start.get_or_insert(token.start);
+        }
+        match (token.text, depth) {
+            (")", 1) => {
+                ranges.splice(..0, query_start.map(|start| start..end));
+                return ranges;
+            }
+            (")", 2) => ranges.extend(part_start.take().map(|start| start..end)),
+            _ => {}
+        }
+        depth = depth + usize::from(token.text == "(") - usize::from(token.text == ")");
+        end = token.start + token.text.len();
+    }
+    Vec::new()
 }
 
 impl<'a> Lexer<'a> {

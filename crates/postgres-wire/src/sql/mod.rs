@@ -8,4 +8,4 @@ mod parser;
 pub(crate) use command::{
     Assignment, Chain, Command, CursorOptions, Declare, Direction, Fetch, Route, Scope,
 };
-pub(crate) use lexer::{Span, count_statements, next_statement};
+pub(crate) use lexer::{Span, copied_queries, count_statements, next_statement};

@@ -97,16 +97,18 @@ fn a_statement_that_fails_on_its_values_stays_prepared() {
 }
 
 #[test]
-fn a_changed_column_type_fails_unless_the_client_learns_of_it() {
+fn a_changed_column_type_fails_once_the_client_was_told_the_old_one() {
     const STALE: &str = "2 E(0A000,RevalidateCachedQuery) Z(I)";
     let mut driver = Driver::logged_in();
     driver.exchange("P a SELECT 1 | DS a | P b SELECT 1 | B - b | DP - | E - 0 | P c SELECT 1 | S");
+    driver.exchange("P _pg3_0 SELECT 1 | B - _pg3_0 | DP - | E - 0 | S");
     driver.column_type = 20;
-    assert_eq!(driver.exchange("B - a | E - 0 | S"), STALE);
-    assert_eq!(driver.exchange("B - a | DP - | E - 0 | S"), STALE);
-    assert_eq!(driver.exchange("B - b | E - 0 | S"), STALE);
-    assert_eq!(driver.exchange("B - b | DP - | E - 0 | S"), "2 T(n:20) D(1) C(SELECT 1) Z(I)");
-    assert_eq!(driver.exchange("B - b | E - 0 | S"), "2 D(1) C(SELECT 1) Z(I)");
+    for statement in ["a", "b"] {
+        assert_eq!(driver.exchange(&format!("B - {statement} | E - 0 | S")), STALE);
+        assert_eq!(driver.exchange(&format!("B - {statement} | DP - | E - 0 | S")), STALE);
+    }
+    assert_eq!(driver.exchange("B - _pg3_0 | E - 0 | S"), STALE);
+    assert_eq!(driver.exchange("B - _pg3_0 | DP - | E - 0 | S"), "2 T(n:20) D(1) C(SELECT 1) Z(I)");
     assert_eq!(driver.exchange("B - c | E - 0 | S"), "2 D(1) C(SELECT 1) Z(I)");
 
     driver.exchange("B - c | DS c | H");
@@ -169,6 +171,14 @@ fn a_cursor_starts_again_in_the_formats_of_its_first_fetch_and_then_keeps_them()
     driver.exchange(&format!("Q CLOSE c | {DECLARE}"));
     driver.column_type = 20;
     assert_eq!(driver.exchange(BINARY_FETCH), "1 2 T(n:23:binary) E(0A000) Z(I)");
+}
+
+#[test]
+fn a_cursor_is_not_fetched_while_a_format_differs_from_that_of_its_rows() {
+    let mut driver = Driver::logged_in();
+    driver.exchange("Q DECLARE c CURSOR WITH HOLD FOR SELECT 1; SET bytea_output = escape");
+    assert_eq!(driver.exchange("Q FETCH c"), "E(0A000) Z(I)");
+    assert_eq!(driver.exchange("Q RESET ALL; FETCH c"), "C(RESET) T(n:23) D(1) C(FETCH 1) Z(I)");
 }
 
 #[test]

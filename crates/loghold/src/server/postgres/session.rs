@@ -226,7 +226,8 @@ impl Session<'_> {
     async fn read(&mut self, message_bytes: usize) -> Result<(), End> {
         let (budget, protocol) = (&self.server.budget, &mut self.connection.protocol);
         let result_bytes = protocol.suspended_bytes();
-        let statement_bytes = protocol.held_bytes() - result_bytes;
+        let statement_bytes = protocol.held_bytes() - result_bytes
+            + self.descriptions.as_deref().map_or(0, Descriptions::held_bytes);
         self.memory.reserve_statements(budget, statement_bytes, message_bytes).map_err(End::Fatal)?;
         let unreserved_bytes = UNRESERVED_BYTES_MAX.saturating_sub(statement_bytes);
         if let Err(error) = self.memory.reserve_results(budget, result_bytes.saturating_sub(unreserved_bytes))

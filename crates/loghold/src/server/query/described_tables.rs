@@ -1,10 +1,11 @@
 //! The columns that the catalog has given each `PostgreSQL` client. A binary `COPY` carries no types, so its client
 //! decodes it by those.
 //!
-//! A client with a pool reads the catalog on one connection, and copies on another. So a connection that has not read a
-//! table's columns itself goes by what the other connections of its client have read last.
+//! A client with a pool reads the catalog on one connection, and copies on another. So both must still hold:
+//! what a connection has read itself, and what any connection of its client has read last.
 
 use std::collections::HashMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Mutex, Weak};
 
 use host::locked;
@@ -13,14 +14,14 @@ use query_wire::DescribedColumn;
 /// The most columns that are recorded for one connection, about 16 MiB. Connections with the same ones share them.
 const COLUMNS_MAX: usize = 1 << 20;
 
-/// A digest of a table's name, or of what the connections of one client have in common.
-type Key = blake3::Hash;
+/// A hash of a table's namespace and name.
+type Key = u64;
 
 /// The records of all connections.
 #[derive(Debug, Default)]
 pub(in crate::server) struct DescribedTables {
     /// A client is forgotten with its last connection.
-    clients: Mutex<HashMap<Key, Weak<Tables>>>,
+    clients: Mutex<HashMap<blake3::Hash, Weak<Tables>>>,
     /// The last record of each table, which the next one shares if it is equal.
     newest: Arc<Tables>,
 }
@@ -55,24 +56,29 @@ impl DescribedTables {
 }
 
 impl Descriptions {
-    pub(super) fn record(&self, table: &str, columns: Vec<DescribedColumn>) {
-        let key = blake3::hash(table.as_bytes());
-        let shared = self.newest.get(&key).filter(|newest| **newest == *columns);
+    pub(super) fn record(&self, table: &(String, String), columns: Vec<DescribedColumn>) {
+        let key = key_of(table);
+        let shared = self.newest.get(key).filter(|newest| **newest == *columns);
         let columns = shared.unwrap_or_else(|| columns.into());
         for tables in [&self.own, &*self.client, &*self.newest] {
             tables.insert(key, &columns);
         }
     }
 
-    pub(super) fn recorded(&self, table: &str) -> Option<Arc<[DescribedColumn]>> {
-        let key = blake3::hash(table.as_bytes());
-        self.own.get(&key).or_else(|| self.client.get(&key))
+    pub(super) fn recorded(&self, table: &(String, String)) -> Vec<Vec<DescribedColumn>> {
+        let key = key_of(table);
+        [&self.own, &*self.client].iter().filter_map(|tables| Some(tables.get(key)?.to_vec())).collect()
+    }
+
+    /// Returns the size of its own and its client's indexes. The columns themselves are shared.
+    pub(in crate::server) fn held_bytes(&self) -> usize {
+        2 * locked(&self.own.0).by_table.capacity() * size_of::<(Key, Arc<[DescribedColumn]>)>()
     }
 }
 
 impl Tables {
-    fn get(&self, key: &Key) -> Option<Arc<[DescribedColumn]>> {
-        locked(&self.0).by_table.get(key).cloned()
+    fn get(&self, key: Key) -> Option<Arc<[DescribedColumn]>> {
+        locked(&self.0).by_table.get(&key).cloned()
     }
 
     fn insert(&self, key: Key, columns: &Arc<[DescribedColumn]>) {
@@ -85,4 +91,10 @@ impl Tables {
             records.by_table.insert(key, Arc::clone(columns));
         }
     }
+}
+
+fn key_of(table: &(String, String)) -> Key {
+    let mut hasher = DefaultHasher::new();
+    table.hash(&mut hasher);
+    hasher.finish()
 }

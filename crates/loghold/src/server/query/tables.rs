@@ -138,15 +138,22 @@ impl QueryTables {
             EngineRequest::Read(name, ranges) => return self.read(&name, &ranges, reads).await,
             EngineRequest::Aggregates(key) => self.cached_aggregates(&key).unwrap_or_default(),
             EngineRequest::SpillSpace(used) => spill.grant(used).await.map(|()| Bytes::new())?,
-            EngineRequest::RecordColumns(table, columns) => {
+            EngineRequest::RecordColumns(namespace, name, columns) => {
                 if let Some(descriptions) = &self.descriptions {
-                    descriptions.record(&table, columns);
+                    descriptions.record(&self.key_of(Some(namespace), &name), columns);
                 }
                 Bytes::new()
             }
-            EngineRequest::RecordedColumns(table) => json(
-                &self.descriptions.as_ref().and_then(|descriptions| descriptions.recorded(&table)).as_deref(),
-            ),
+            EngineRequest::RecordedColumns(namespace, name) => {
+                let key = self.key_of(namespace, &name);
+                json(
+                    &self
+                        .descriptions
+                        .as_ref()
+                        .map(|descriptions| descriptions.recorded(&key))
+                        .unwrap_or_default(),
+                )
+            }
         };
         Ok(bytes.into())
     }
@@ -194,6 +201,15 @@ impl QueryTables {
 
     fn local_namespace(&self) -> Option<&str> {
         self.streams.node_config().map(|site| site.namespace.as_str())
+    }
+
+    /// Returns the one key of a table that has several spellings.
+    fn key_of(&self, namespace: Option<String>, name: &str) -> TableKey {
+        let local = self.local_namespace().unwrap_or_default();
+        match namespace {
+            Some(namespace) if namespace != local => (namespace, name.to_owned()),
+            _ => (local.to_owned(), table_of(name)),
+        }
     }
 
     fn may_read(&self, namespace: &str, table: &str) -> bool {
@@ -271,8 +287,7 @@ impl QueryTables {
         if !self.may_read(&namespace, name) {
             return Err(not_found());
         }
-        let is_local = Some(namespace.as_str()) == self.local_namespace();
-        let key = (namespace, if is_local { table_of(name) } else { name.to_owned() });
+        let key = self.key_of(Some(namespace), name);
         let (count, existing) = {
             let open = locked(&self.open);
             let entry = open.iter().enumerate().find(|(_, (open_key, _))| *open_key == key);

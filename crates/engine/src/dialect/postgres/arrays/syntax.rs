@@ -311,7 +311,7 @@ fn rewrite_call(function: &mut Function) -> Result<Option<Expr>> {
     if let ("array", FunctionArguments::Subquery(query)) = (name.as_str(), &function.args) {
         return collect_rows(query.clone()).map(Some);
     }
-    if !matches!(name.as_str(), "concat" | "concat_ws" | "coalesce" | "format") {
+    if ["array_", "flatten", "json", "len", "list_", "to_json"].iter().any(|start| name.starts_with(start)) {
         allow_dimensions(function);
     }
     if name == "array_agg" {

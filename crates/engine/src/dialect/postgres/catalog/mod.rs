@@ -9,11 +9,13 @@ use std::iter;
 use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::{
     Array, ArrayElemTypeDef, BinaryOperator, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments,
-    Ident, Select, SelectItem, SetExpr, Statement, TableAlias, TableFactor, TypedString, Value,
+    Ident, Select, SelectItem, SetExpr, Statement, TableAlias, TableAliasColumnDef, TableFactor, TypedString,
+    Value,
 };
 use engine_rows::postgres::PgType;
 
 use crate::catalog::is_function;
+use crate::dialect::joins::SCALAR_COLUMN;
 use crate::dialect::parser::{fill_template, parse_expr, parse_select};
 use crate::dialect::postgres::arrays::constant_elements;
 use crate::dialect::postgres::catalog::facts::Facts;
@@ -58,7 +60,8 @@ pub(crate) fn only_changes_settings(statement: &mut Statement) -> Result<bool> {
     let Statement::Query(query) = &*statement else { return Ok(false) };
     let SetExpr::Select(select) = &*query.body else { return Ok(false) };
     let is_call = |item: &SelectItem| matches!(item, SelectItem::ExprWithAlias { expr: Expr::Function(call), .. } if function_name(call) == "set_config");
-    if !select.projection.iter().all(is_call) {
+    // With a limit, more rows may be evaluated than are returned.
+    if query.limit_clause.is_some() || !select.projection.iter().all(is_call) {
         return Ok(false);
     }
     let outputs = select.projection.len();
@@ -103,8 +106,11 @@ impl Visitor for Rewriter {
             let message = format!("{} in FROM cannot use the columns of another table", call.name);
             return Err(rejected("0A000", message, "call it in the select list"));
         }
-        let alias = call.alias();
-        let projection = vec![SelectItem::ExprWithAlias { expr, alias: alias.name.clone() }];
+        let mut alias = call.alias();
+        if alias.columns.is_empty() {
+            alias.columns.push(TableAliasColumnDef::from_name(&alias.name.value));
+        }
+        let projection = vec![SelectItem::ExprWithAlias { expr, alias: quoted(SCALAR_COLUMN) }];
         let select = Select { projection, ..parse_select("SELECT 1")? };
         *factor = derived_table(query_of(SetExpr::Select(Box::new(select))), Some(alias));
 
@@ -152,6 +158,10 @@ impl Visitor for Rewriter {
             | Expr::IsNotDistinctFrom(left, right) => self.convert_to_oids(vec![left, right])?,
             Expr::InList { expr: value, list, .. } => {
                 self.convert_to_oids(iter::once(&mut **value).chain(list).collect())?;
+            }
+            Expr::Case { operand: Some(value), conditions, .. } => {
+                let keys = conditions.iter_mut().map(|branch| &mut branch.condition);
+                self.convert_to_oids(iter::once(&mut **value).chain(keys).collect())?;
             }
             Expr::AnyOp { left, right, .. } | Expr::AllOp { left, right, .. } => {
                 if let Expr::Array(array) = &mut **right {
