@@ -15,7 +15,7 @@ use crate::dialect::{self, Relation};
 use crate::error::{external_error, rejected};
 use crate::ipc::ServerLink;
 use crate::semantics::Semantics;
-use crate::views::Finder;
+use crate::views::{self, Finder};
 
 /// What a name means.
 enum Found {
@@ -62,7 +62,7 @@ async fn register_for_http(
         let table: Arc<dyn TableProvider> = match system_table(&relation) {
             // A dataset that is called `information_schema` keeps its tables.
             Some(table) if !namespace.is_some_and(|it| catalog.has_server_table(it, &relation.name)) => {
-                Arc::new(CatalogTable::new(table, Arc::clone(&catalog), link))
+                Arc::new(CatalogTable::new(table, Arc::clone(&catalog), link, views::describe))
             }
             _ if let Some(table) = finder.find(namespace, &relation, Semantics::DuckDb).await? => table,
             _ => continue,
@@ -105,7 +105,10 @@ async fn register_for_postgres(
     let catalog = Arc::new(Catalog::for_postgres(session, list, setting_changes));
     catalog::functions(&catalog).for_each(|function| context.register_udf(function));
     for (name, table) in system_tables {
-        context.register_table(name, Arc::new(CatalogTable::new(table, Arc::clone(&catalog), link)))?;
+        context.register_table(
+            name,
+            Arc::new(CatalogTable::new(table, Arc::clone(&catalog), link, views::describe)),
+        )?;
     }
     Ok(())
 }

@@ -7,7 +7,14 @@ import typing
 import pytest
 from kafka.protocol.admin import IncrementalAlterConfigsRequest
 from kafka.protocol.consumer import OffsetDeleteRequest
-from kafka.protocol.old.admin import AlterConfigsRequest, CreatePartitionsRequest, CreateTopicsRequest, DeleteGroupsRequest, DeleteRecordsRequest, DeleteTopicsRequest
+from kafka.protocol.old.admin import (
+    AlterConfigsRequest,
+    CreatePartitionsRequest,
+    CreateTopicsRequest,
+    DeleteGroupsRequest,
+    DeleteRecordsRequest,
+    DeleteTopicsRequest,
+)
 from kafka.protocol.old.api_versions import ApiVersionsRequest
 from kafka.protocol.old.commit import OffsetCommitRequest
 from kafka.protocol.old.metadata import MetadataRequest

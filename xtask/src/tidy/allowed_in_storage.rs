@@ -163,6 +163,16 @@ pub(super) const ALLOWED_IN_STORAGE: &[Allowed] = &[
     },
     Allowed { file: "crates/service/src/waiting.rs", kinds: &[Clocks], reason: "how often progress is told" },
     Allowed {
+        file: "crates/postgres-settings/src/definition.rs",
+        kinds: &[Locks],
+        reason: "the declarations, which are parsed once",
+    },
+    Allowed {
+        file: "crates/streams/src/node/definitions.rs",
+        kinds: &[Locks],
+        reason: "the current schemas and views, and one update at a time",
+    },
+    Allowed {
         file: "crates/streams/src/catalog/bucket.rs",
         kinds: &[Locks],
         reason: "the datasets that were found in a bucket",

@@ -4,8 +4,8 @@
 use super::Finding;
 use crate::files::Tree;
 
-/// This file has to contain the words.
-const EXEMPT: &str = "xtask/src/tidy/banned_words.rs";
+/// This file has to contain the words, and the other one has the names of `PostgreSQL`'s columns.
+const EXEMPT: [&str; 2] = ["xtask/src/tidy/banned_words.rs", "crates/engine/src/catalog/declarations.txt"];
 
 /// The files of other projects stay as they were published.
 const VENDORED: &str = "/vendor/";
@@ -52,9 +52,9 @@ const BANNED: &[(As, &str, &str)] = &[
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     // Cargo writes the lock files.
-    let written = tree
-        .texts()
-        .filter(|(path, _)| *path != EXEMPT && !path.contains(VENDORED) && !path.ends_with("Cargo.lock"));
+    let written = tree.texts().filter(|(path, _)| {
+        !EXEMPT.contains(path) && !path.contains(VENDORED) && !path.ends_with("Cargo.lock")
+    });
     for (path, text) in written {
         for (index, line) in text.lines().enumerate() {
             let lower = line.to_lowercase();

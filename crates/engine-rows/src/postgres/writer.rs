@@ -47,7 +47,7 @@ pub fn parameter_statuses(settings: &[(String, String)]) -> Result<Vec<u8>> {
     let mut out = Vec::new();
     for (name, value) in settings {
         write_message(b'S', &mut out, |out| {
-            out.extend([name.as_bytes(), b"\0", value.as_bytes(), b"\0"].concat())
+            out.extend([name.as_bytes(), b"\0", value.as_bytes(), b"\0"].concat());
         })?;
     }
     Ok(out)

@@ -33,7 +33,7 @@ use query_wire::{PostgresSession, QueryError, QueryErrorKind, TableList};
 pub(crate) use crate::catalog::functions::{is_function, needs_tables, parameter_type};
 pub(crate) use crate::catalog::join_keys::PushJoinKeys;
 pub(crate) use crate::catalog::listed::ListedColumns;
-pub(crate) use crate::catalog::provider::{CatalogTable, hidden_columns};
+pub(crate) use crate::catalog::provider::{CatalogTable, View, hidden_columns};
 pub(crate) use crate::catalog::settings::{SettingChanges, has_other_schemas, searched_schemas};
 pub(crate) use crate::catalog::system_tables::SystemTable;
 pub(crate) use crate::catalog::udf::functions;

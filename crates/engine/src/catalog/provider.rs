@@ -19,7 +19,7 @@ use datafusion::error::Result;
 use datafusion::logical_expr::expr_rewriter::unnormalize_cols;
 use datafusion::logical_expr::{Expr, LogicalPlan, TableProviderFilterPushDown, TableScan, TableType};
 use datafusion::physical_plan::ExecutionPlan;
-use futures_util::future::try_join_all;
+use futures_util::future::{BoxFuture, try_join_all};
 use query_wire::EngineRequest;
 use serde_json::Value;
 
@@ -32,16 +32,27 @@ use crate::error::external_error;
 use crate::ipc::ServerLink;
 use crate::semantics::Semantics;
 use crate::table::arrow_fields;
-use crate::views::Finder;
 
 /// How many schemas are requested from the server at once.
 const SCHEMA_REQUESTS_MAX: usize = 8;
+
+/// Returns the columns of a view. Only planning tells them, and the planner itself needs the catalog.
+pub(crate) type DescribeView =
+    for<'v> fn(View<'v>, &'v dyn Session, &'v ServerLink) -> BoxFuture<'v, Result<Vec<Field>>>;
+
+#[derive(Clone, Copy)]
+pub(crate) struct View<'v> {
+    pub(crate) namespace: &'v str,
+    pub(crate) name: &'v str,
+    pub(crate) sql: &'v str,
+}
 
 #[derive(Clone, Debug)]
 pub(crate) struct CatalogTable {
     table: &'static SystemTable,
     catalog: Arc<Catalog>,
     link: ServerLink,
+    describe_view: DescribeView,
     schema: SchemaRef,
     constraints: Constraints,
     restrictions: Vec<Restriction>,
@@ -65,7 +76,12 @@ pub(crate) fn hidden_columns(plan: &LogicalPlan) -> usize {
 }
 
 impl CatalogTable {
-    pub(crate) fn new(table: &'static SystemTable, catalog: Arc<Catalog>, link: &ServerLink) -> CatalogTable {
+    pub(crate) fn new(
+        table: &'static SystemTable,
+        catalog: Arc<Catalog>,
+        link: &ServerLink,
+        describe_view: DescribeView,
+    ) -> CatalogTable {
         let mut fields = table.fields();
         if catalog.is_http {
             fields = fields.iter().map(|it| Field::new(it.name(), it.data_type().clone(), true)).collect();
@@ -78,6 +94,7 @@ impl CatalogTable {
             table,
             catalog,
             link: link.clone(),
+            describe_view,
             schema,
             constraints: Constraints::new_unverified(keys),
             restrictions: Vec::new(),
@@ -171,8 +188,8 @@ impl CatalogTable {
                 return Ok(fields);
             }
             Origin::View { namespace, sql } => {
-                let finder = Finder::new(state.config(), Arc::clone(state.runtime_env()), &self.link)?;
-                return Ok(finder.describe(namespace, &table.name, sql).await.unwrap_or_default());
+                let view = View { namespace, name: &table.name, sql };
+                return Ok((self.describe_view)(view, state, &self.link).await.unwrap_or_default());
             }
             Origin::Server(namespace) => EngineRequest::Schema(namespace.clone(), table.name.clone()),
         };

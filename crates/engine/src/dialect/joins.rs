@@ -19,15 +19,12 @@ use crate::catalog::hidden_columns;
 use crate::dialect::outputs::rename_columns;
 use crate::dialect::parser::fill_template;
 use crate::dialect::planner::SelectPlanner;
-use crate::dialect::scope::{Column, Scope, is_same_name};
+use crate::dialect::scope::{Column, SCALAR_COLUMN, Scope, is_same_name};
 use crate::dialect::syntax::{derived_table, query_of, quoted, select_all, single_table, with_fields};
 use crate::error::invalid_query;
 use crate::semantics::Semantics;
 
 const CROSS_JOIN: JoinOperator = JoinOperator::CrossJoin(JoinConstraint::None);
-
-/// The output of the subquery that stands for a scalar function in `FROM`, until its alias renames it.
-pub(super) const SCALAR_COLUMN: &str = "#scalar";
 
 /// The plan of a `FROM` clause or of a part of it, with the names of its columns.
 pub(super) struct Input {

@@ -8,6 +8,9 @@ use datafusion::sql::sqlparser::ast::{Expr, Ident};
 use crate::dialect::syntax::{quoted, with_fields};
 use crate::error::{invalid_name, unknown_column};
 
+/// The output of the subquery that stands for a scalar function in `FROM`, until its alias renames it.
+pub(super) const SCALAR_COLUMN: &str = "#scalar";
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct Scope {
     pub(super) columns: Vec<Column>,

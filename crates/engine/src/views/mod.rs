@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use datafusion::arrow::datatypes::{Field, Schema};
-use datafusion::catalog::TableProvider;
+use datafusion::catalog::{Session as CatalogSession, TableProvider};
 use datafusion::common::TableReference;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::datasource::ViewTable;
@@ -23,6 +23,7 @@ use futures_util::future::BoxFuture;
 use query_wire::{EngineRequest, QueryError, QueryErrorKind, TableSnapshot};
 use serde_json::Value;
 
+use crate::catalog::View;
 use crate::dialect::{self, Parameters, Relation};
 use crate::error::{external_error, from_datafusion, invalid_query, unknown_name};
 use crate::execution::analyzed_fields;
@@ -37,6 +38,20 @@ const DEPTH_MAX: usize = 8;
 
 /// The most operators in the plans of one query's views. Views that each use the next one several times grow exponentially.
 const OPERATORS_MAX: usize = 5000;
+
+/// Returns the columns of a view, for the catalog.
+pub(crate) fn describe<'v>(
+    view: View<'v>,
+    state: &'v dyn CatalogSession,
+    link: &'v ServerLink,
+) -> BoxFuture<'v, Result<Vec<Field>>> {
+    Box::pin(async move {
+        let mut finder = Finder::new(state.config(), Arc::clone(state.runtime_env()), link)?;
+        finder.describes_in = Some(view.namespace.to_owned());
+        let table = finder.view(view.name, view.sql, Semantics::Postgres).await?;
+        Ok(table.schema().fields().iter().map(|field| Field::clone(field)).collect())
+    })
+}
 
 /// Finds the tables and views of the server for one query.
 #[derive(Clone)]
@@ -61,14 +76,6 @@ impl Finder {
             operators: Arc::default(),
             describes_in: None,
         })
-    }
-
-    /// Returns the columns of a view in the server's own `namespace`.
-    pub(crate) async fn describe(mut self, namespace: &str, name: &str, sql: &str) -> Result<Vec<Field>> {
-        self.describes_in = Some(namespace.to_owned());
-        self.operators = Arc::default();
-        let view = self.view(name, sql, Semantics::Postgres).await?;
-        Ok(view.schema().fields().iter().map(|field| Field::clone(field)).collect())
     }
 
     /// Returns a table or a view, or `None` for a name that only a CTE defines.

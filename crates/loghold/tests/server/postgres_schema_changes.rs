@@ -33,7 +33,7 @@ fn a_binary_copy_of_a_widened_column_fails_until_the_client_reads_its_type_again
         "(SELECT s.total + 1 FROM sales s)",
         "(SELECT total FROM totals)",
     ] {
-        assert_contains(&copy(&mut client, source).unwrap(), "has become double precision");
+        assert_contains(copy(&mut client, source).unwrap(), "has become double precision");
     }
     assert_eq!(copy(&mut client, "sales (id)"), None);
     client.rows("COPY sales TO STDOUT");
@@ -73,7 +73,7 @@ fn a_new_column_fails_only_a_binary_copy_of_all_columns() {
     let mut client = server.postgres("");
     client.rows(TYPES);
     server.append("sales", r#"{"id":2,"city":"Oslo"}"#);
-    assert_contains(&copy(&mut client, "sales").unwrap(), "gained or lost a column");
+    assert_contains(copy(&mut client, "sales").unwrap(), "gained or lost a column");
     assert_eq!(copy(&mut client, "sales (id, total, city)"), None);
     client.rows(TYPES);
     assert_eq!(copy(&mut client, "sales"), None);
@@ -91,7 +91,7 @@ fn a_binary_copy_of_a_described_query_or_subquery_must_have_its_columns() {
     assert_eq!(sources.map(|source| copy(&mut client, source)), [None, None]);
     server.append("sales", r#"{"id":2,"total":19.99}"#);
     for source in sources {
-        assert_contains(&copy(&mut client, source).unwrap(), "since its query was described");
+        assert_contains(copy(&mut client, source).unwrap(), "since its query was described");
     }
     client.rows("SELECT total FROM sales");
     assert_eq!(sources.map(|source| copy(&mut client, source)), [None, None]);
@@ -110,7 +110,7 @@ fn a_prepared_statement_fails_if_a_column_of_the_same_type_has_another_name() {
     server.append("users", r#"{"city":"Lyon","plan":"gold"}"#);
     assert_eq!(client.query("SELECT * FROM users").columns.len(), column_count);
     client.bind("", "all");
-    assert_contains(&client.fetch("", 0).error.unwrap(), "cached plan must not change result type");
+    assert_contains(client.fetch("", 0).error.unwrap(), "cached plan must not change result type");
 }
 
 #[test]
@@ -125,5 +125,5 @@ fn a_binary_parameter_without_a_type_keeps_the_one_of_its_first_execution() {
     };
     assert_eq!(execute().expect_rows(), [["1"]]);
     server.append("sales", r#"{"id":2,"total":19.99}"#);
-    assert_contains(&execute().error.unwrap(), "cached plan must not change result type");
+    assert_contains(execute().error.unwrap(), "cached plan must not change result type");
 }

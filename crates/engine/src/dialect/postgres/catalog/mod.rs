@@ -15,10 +15,10 @@ use datafusion::sql::sqlparser::ast::{
 use engine_rows::postgres::PgType;
 
 use crate::catalog::is_function;
-use crate::dialect::joins::SCALAR_COLUMN;
 use crate::dialect::parser::{fill_template, parse_expr, parse_select};
 use crate::dialect::postgres::arrays::constant_elements;
 use crate::dialect::postgres::catalog::facts::Facts;
+use crate::dialect::scope::SCALAR_COLUMN;
 use crate::dialect::syntax::{
     as_path, call_of, contains, derived_table, function_name, query_of, quoted, table_alias,
 };
