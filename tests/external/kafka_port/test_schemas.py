@@ -217,5 +217,7 @@ def test_another_registry_may_fail_at_first_and_be_gone_later(idle: Daemon) -> N
     idle.serve(*option)
     assert send("t", known) == [2]
     assert send("t", unknown, **{"message.timeout.ms": 1000}) == ["_MSG_TIMED_OUT"]
+    # A binary key may begin like a framed one, and its topic does not need the registry.
+    assert send("plain", {"key": unknown["value"], "value": b'{"n":1}'}) == [0]
     assert [json.loads(line)["value"] for line in ask("SELECT value FROM t").splitlines()] == [7, None, 7]
     assert "secret" not in (idle.place / "serve.log").read_text() + (idle.place / "data/definitions/all.json").read_text()

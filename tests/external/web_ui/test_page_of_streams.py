@@ -166,3 +166,13 @@ def test_everybody_can_use_it_wide_and_narrow_and_light_and_dark(idle: Daemon, b
             assert page.evaluate("document.documentElement.scrollWidth") <= width, "nothing is wider than the window"
             if folder:
                 page.screenshot(path=f"{folder}/{name}-{scheme}-{width}.png")
+
+
+def test_a_view_is_listed_and_its_link_runs_it(idle: Daemon, browser: Browser) -> None:
+    idle.serve()
+    idle.post("orders", b'{"id":1,"total":19.99}')
+    idle.run("view", "create", "doubled", "SELECT total * 2 AS twice FROM orders WHERE '<b>' <> ''")
+    page = opened(browser)
+    expect(page.locator("#views code")).to_contain_text("'<b>' <> ''")
+    page.locator("#views").get_by_role("link", name="doubled").click()
+    expect(page.get_by_role("cell", name="39.98")).to_be_visible()
