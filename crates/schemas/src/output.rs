@@ -60,16 +60,16 @@ pub(crate) fn encoded_key(name: &str) -> Box<[u8]> {
     format!("{}:", serde_json::Value::from(name)).into_bytes().into()
 }
 
-/// Returns the first member of an object whose type the schema alone does not tell, with its comma. The key is that of
-/// Protobuf's JSON mapping, and no field can have it.
+/// Returns the first member of an object whose type the schema alone does not tell, with its comma. No field can have
+/// this key. Protobuf's own `@type` would take the column `type` from a field of that name.
 pub(crate) fn type_member(name: &str) -> Box<[u8]> {
-    format!("\"@type\":{},", serde_json::Value::from(name)).into_bytes().into()
+    format!("\"@schema_type\":{},", serde_json::Value::from(name)).into_bytes().into()
 }
 
 /// Adds the name of its type to the JSON of an object that lacks it.
 pub(crate) fn add_type_member(json: &mut Vec<u8>, name: &str) {
     let member = type_member(name);
-    if json.starts_with(b"{") && !json.get(1..).is_some_and(|rest| rest.starts_with(b"\"@type\":")) {
+    if json.starts_with(b"{") && !json.get(1..).is_some_and(|rest| rest.starts_with(b"\"@schema_type\":")) {
         let len = member.len() - usize::from(json == b"{}");
         json.splice(1..1, member.into_iter().take(len));
     }

@@ -87,10 +87,10 @@ fn a_value_names_its_type_if_its_schema_has_several() {
     let unrelated = "syntax = \"proto3\"; message In { int32 a = 1; } message Out { int32 a = 1; }";
     let helper = "syntax = \"proto3\"; message M { N a = 1; } message N {}";
     for (format, text, payload, json) in [
-        (Format::Avro, union.to_string(), &b"\x02\x0a"[..], r#"{"@type":"bank.Out","a":5}"#),
-        (Format::Avro, avro(&union), b"\0\x0a", r#"{"a":{"@type":"bank.In","a":5}}"#),
+        (Format::Avro, union.to_string(), &b"\x02\x0a"[..], r#"{"@schema_type":"bank.Out","a":5}"#),
+        (Format::Avro, avro(&union), b"\0\x0a", r#"{"a":{"@schema_type":"bank.In","a":5}}"#),
         (Format::Avro, avro(&json!(["null", record("In")])), b"\x02\x0a", r#"{"a":{"a":5}}"#),
-        (Format::Protobuf, unrelated.to_owned(), b"\x08\x05", r#"{"@type":"In","a":5}"#),
+        (Format::Protobuf, unrelated.to_owned(), b"\x08\x05", r#"{"@schema_type":"In","a":5}"#),
         (Format::Protobuf, helper.to_owned(), b"\x0a\0", r#"{"a":{}}"#),
     ] {
         assert_eq!(decode(format, &text, payload).unwrap().0, json);

@@ -101,5 +101,9 @@ def test_a_pin_within_an_object_takes_effect_or_says_why_it_cannot(daemon: Daemo
     assert rows("SELECT request.user.name AS name FROM trail ORDER BY _record") == [{"name": None}, {"name": "bob"}]
     assert daemon.records("trail")[0] == b'{"request":{"a/b":1}}'
     daemon.post("pods", b'{"labels":{"app":"web"}}')
-    assert "labels is json" in daemon.run("stream", "pin", "pods", "labels.app", "text", code=2).stderr
-    assert rows("SELECT labels->>'app' AS app FROM pods") == [{"app": "web"}]
+    daemon.run("stream", "pin", "pods", "labels.app", "text")
+    assert rows("SELECT labels.app, labels->>'app' AS by_key FROM pods") == [{"app": "web", "by_key": "web"}]
+    daemon.run("stream", "pin", "nodes", "labels", "json")
+    daemon.post("nodes", b'{"labels":{"app":"web"}}')
+    assert "labels is json" in daemon.run("stream", "pin", "nodes", "labels.app", "text", code=2).stderr
+    assert rows("SELECT labels->>'app' AS app FROM nodes") == [{"app": "web"}]

@@ -189,7 +189,10 @@ def test_generated_protobuf_gives_the_rows_of_its_library(chance: random.Random)
         message, context = protobuf_class(chance, f"p{number}"), SerializationContext(f"t{number}", MessageField.VALUE)
         serialize, deserialize = ProtobufSerializer(message, registry()), ProtobufDeserializer(message, schema_registry_client=registry())
         sent = [serialize(message(**protobuf_fields(chance, message.DESCRIPTOR)), context) for _ in range(VALUES)]
-        assert_rows(context.topic, sent, lambda data, read=deserialize, context=context: as_dict(read(data, context)))
+        messages = message.DESCRIPTOR.file.message_types_by_name.values()
+        contained = {field.message_type for other in messages for field in other.fields}
+        name = {"schema_type": message.DESCRIPTOR.full_name} if len(set(messages) - contained) > 1 else {}
+        assert_rows(context.topic, sent, lambda data, read=deserialize, context=context, name=name: as_dict(read(data, context)) | name)
 
 
 def test_another_registry_may_fail_at_first_and_be_gone_later(idle: Daemon) -> None:

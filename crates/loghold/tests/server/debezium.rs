@@ -91,5 +91,8 @@ fn the_protobuf_converter_gives_typed_columns() {
     server.run("stream pin t after.due date(days)");
     assert_eq!(server.column("t", "after.due::text"), json!(["2026-03-01", "1965-01-02"]));
     // The key's schema is not under the subject `t-key`, so the topic may have keys of other types.
-    assert_eq!(text(&server.column("t", "_key_json")[0]), r#"{"@type":"proto.public.items.Key","id":1}"#);
+    assert_eq!(
+        text(&server.column("t", "_key_json")[0]),
+        r#"{"@schema_type":"proto.public.items.Key","id":1}"#
+    );
 }
