@@ -114,10 +114,10 @@ fn the_tables_of_a_plan_have_sealed_and_unsealed_rows() {
 #[test]
 fn an_id_lookup_and_the_newest_rows_read_little_of_a_table() {
     let server = TestServer::start("--seal-after 1s");
-    // A larger file has a text index, which may rule it out before its Bloom filter does.
+    // A longer id has n-grams, so the text index might rule a file out before its Bloom filter does.
     let ids: Vec<_> =
-        (0..16_000_u32).map(|n| blake3::hash(&n.to_le_bytes()).to_hex()[..16].to_owned()).collect();
-    for half in ids.chunks(8000) {
+        (0..40_000_u32).map(|n| blake3::hash(&n.to_le_bytes()).to_hex()[..7].to_owned()).collect();
+    for half in ids.chunks(20_000) {
         server.seal("t", half.iter().map(|id| json!({"trace_id": id})).collect::<Value>().to_string());
     }
     let scan = |sql: &str| {
@@ -130,7 +130,7 @@ fn an_id_lookup_and_the_newest_rows_read_little_of_a_table() {
     let cached = format!("SELECT count(*) FROM t WHERE trace_id IN ('{}', '{}')", ids[7], ids[8]);
     assert_contains(scan(&cached), "row_groups_pruned_bloom_filter=2 total → 1 matched");
     let newest = "SELECT trace_id FROM t ORDER BY _record DESC LIMIT 3";
-    assert_eq!(pluck(&server.rows(newest), "trace_id"), json!([ids[15_999], ids[15_998], ids[15_997]]));
+    assert_eq!(pluck(&server.rows(newest), "trace_id"), json!([ids[39_999], ids[39_998], ids[39_997]]));
     assert_contains(scan(newest), "output_rows=3,");
     assert_contains(scan(newest), "files_opened=1,");
 }
