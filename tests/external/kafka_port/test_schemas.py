@@ -14,7 +14,7 @@ import uuid
 from collections.abc import Callable
 
 import pytest
-from confluent_kafka.schema_registry import SchemaRegistryClient
+from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
@@ -223,4 +223,10 @@ def test_another_registry_may_fail_at_first_and_be_gone_later(idle: Daemon) -> N
     # A binary key may begin like a framed one, and its topic does not need the registry.
     assert send("plain", {"key": unknown["value"], "value": b'{"n":1}'}) == [0]
     assert [json.loads(line)["value"] for line in ask("SELECT value FROM t").splitlines()] == [7, None, 7]
+    # Nor does such a key keep a later one of its batch from being decoded.
+    own_id = registry().register_schema("t-key", Schema('"long"', "AVRO"))
+    keys = [struct.pack(">bib", 0, number, 14) for number in (999, own_id)]
+    assert send("t", *(known | {"key": key} for key in keys), **{"linger.ms": 1000}) == [3, 4]
+    lines = ask("SELECT _key_json IS NOT NULL AS decoded FROM t ORDER BY _record")
+    assert [json.loads(line)["decoded"] for line in lines.splitlines()] == [False] * 4 + [True]
     assert "secret" not in (idle.place / "serve.log").read_text() + (idle.place / "data/definitions/all.json").read_text()

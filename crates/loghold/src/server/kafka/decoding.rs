@@ -135,7 +135,7 @@ impl BatchSchemas {
         let broker = &caller.broker;
         let definitions = broker.streams.definitions().map_err(to_kafka_error)?;
         let url = broker.server.current().config.kafka.schema_registry.clone();
-        let url = url.filter(|_| other != OtherRegistry::NotAsked);
+        let mut url = url.filter(|_| other != OtherRegistry::NotAsked);
         let mut misses = 0;
         for &id in ids {
             if self.by_id.contains_key(&id) {
@@ -143,9 +143,13 @@ impl BatchSchemas {
             }
             let lookup = match (broker.schemas.own(&definitions, id).await?, &url) {
                 (Some(own), _) => own,
-                (None, Some(url)) if misses < MISSES_MAX => {
-                    match broker.schemas.external(&broker.server, url, id).await {
-                        Err(_) if other == OtherRegistry::IfAvailable => return Ok(()),
+                (None, Some(registry)) if misses < MISSES_MAX => {
+                    match broker.schemas.external(&broker.server, registry, id).await {
+                        Err(_) if other == OtherRegistry::IfAvailable => {
+                            // The remaining ids may still be our own.
+                            url = None;
+                            continue;
+                        }
                         lookup => lookup?,
                     }
                 }
