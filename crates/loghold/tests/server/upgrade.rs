@@ -315,6 +315,19 @@ fn stored_erasures_and_drops_hold_for_an_older_log_and_for_resealed_chunks() {
     }
 }
 
+/// In `expired-0.1.5`, the first three rows of `t` had expired, and compaction has merged their empty chunk with later ones.
+/// Then record 30 was erased. A consumer keeps all 36 records in the log.
+#[test]
+fn records_whose_rows_had_expired_are_not_taken_for_erased_ones() {
+    let mut server = TestServer::from_fixture("expired-0.1.5");
+    let ids_from = |first| json!((first..=36).filter(|id| *id != 30).collect::<Vec<_>>());
+    for _ in 0..2 {
+        server.restart("--keep all");
+        assert_eq!(server.column("t", "_record"), ids_from(4));
+        assert_eq!(server.record_ids("t"), ids_from(1));
+    }
+}
+
 /// In `streams-4`, the server had recovered the diverged log of `half`, but not yet deleted it.
 #[test]
 fn stored_recovered_runs_and_bitmaps_of_erased_ids_are_recognized() {

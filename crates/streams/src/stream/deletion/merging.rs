@@ -109,12 +109,13 @@ impl NamedStream {
         }
         let mut erased = erased.within(0..upto + 1);
         let in_log = log.first_id().get()..log.next_id().get();
-        // Retention empties the oldest chunks too. A directory that has seen the last erasure has requests for those of
-        // their records that it must hide.
+        // The ids before the first row may have expired, even within a chunk that compaction has merged with an emptied
+        // one. A directory that has seen the last erasure has requests for those of their records that it must hide.
         if self.unlisted_upto()? == 0
-            && let Some(emptied) = chunks.iter().take_while(|chunk| rows::count(chunk) == 0).last()
+            && let Some(oldest) = chunks.first()
         {
-            erased = erased.without(&erased.within(in_log.start..in_log.end.min(emptied.last_transid + 1)));
+            let first_row = erased.first_absent(oldest.first_transid);
+            erased = erased.without(&erased.within(in_log.start..in_log.end.min(first_row)));
         }
         self.purge_log_upto(erased.within(in_log).last())?;
         state.update_metadata(|metadata, _| {
