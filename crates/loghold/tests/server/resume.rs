@@ -132,6 +132,25 @@ fn a_file_is_followed_through_growth_renaming_and_compression() {
 }
 
 #[test]
+fn version_0_1_5_cannot_resume_once_a_file_has_grown_under_its_first_key() {
+    let server = TestServer::start("");
+    let send = |letter: &str, mode: &str| {
+        let request = server.request("POST", "/v1/streams/s/records").header("user-agent", "loghold/0.1.5");
+        request
+            .header("idempotency-key", letter)
+            .header("loghold-sources", &format!("{}A;0;1;{mode}", letter.repeat(53)))
+            .body(lines(0..1))
+    };
+    server.write("a.jsonl", lines(0..3));
+    resume(&server, "a.jsonl");
+    send("B", "resume").expect(201);
+    server.grow("a.jsonl", lines(3..5));
+    assert_eq!(resume(&server, "a.jsonl"), [2, 3]);
+    assert_contains(send("C", "resume").expect(400).hint(), "update loghold");
+    send("D", "first").expect(201);
+}
+
+#[test]
 fn an_edited_file_is_refused_by_name_and_the_others_load() {
     for (padding, is_known, expected) in
         [(0, true, &[0, 1, 2, 3, 20, 4][..]), (2000, false, &[0, 1, 2, 3, 20, 9, 1, 2, 3, 4])]

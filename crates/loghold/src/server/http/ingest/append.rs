@@ -12,6 +12,7 @@ use crate::server::http::ingest::acknowledgement::Acknowledgement;
 use crate::server::http::ingest::append_wait::AppendWait;
 use crate::server::http::ingest::csv;
 use crate::server::http::ingest::event_headers::{EventHeaders, form_payload};
+use crate::server::http::ingest::sources::ensure_client_can_resume;
 use crate::server::http::response::Problem;
 use crate::server::http::routing::context::RequestContext;
 use crate::server::http::routing::headers::{IDEMPOTENCY_KEY, parse_header, single_header};
@@ -81,8 +82,9 @@ pub(crate) async fn append(call: RequestContext, params: AppendParams) -> Result
         if let Some(event) = &event_headers {
             append = Box::pin(wrap_in_envelope(&api, append, event, &mut reservation)).await?;
         }
-        append.sources = sources;
         let name = stream.unwrap_or_default();
+        Box::pin(ensure_client_can_resume(&api, &name, &headers, &sources)).await?;
+        append.sources = sources;
         let wait = AppendWait::new(&api);
         let mut appended = Appended::from(
             streams.change_with_backoff(Target::Name(&name), append, reservation, &wait).await?,
