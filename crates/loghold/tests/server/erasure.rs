@@ -5,6 +5,8 @@ use std::io::BufRead;
 use kafka_wire::{BatchWriter, Record};
 use serde_json::{Value, json};
 
+use crate::harness::kafka::keyed_batch;
+use crate::harness::schemas::{framed, record};
 use crate::harness::{SEAL_AT_ONCE, SECRET, SHORT_GRACE, TestServer, assert_contains, text, wait_until};
 
 #[test]
@@ -278,6 +280,25 @@ fn an_erasure_warns_if_an_older_row_of_a_key_becomes_current_even_if_only_the_ta
             let response =
                 server.request("POST", "/v1/streams/t/erasures?dry-run=true").body(ids).expect(200);
             assert_eq!(response.json()["keys_reverted"], keys, "{policy} {ids}");
+        }
+    }
+}
+
+#[test]
+fn the_warning_recognizes_a_key_after_a_change_of_its_schema() {
+    for (policy, options) in [("delete", SEAL_AT_ONCE), ("delete", ""), ("compact", "")] {
+        let server = TestServer::start(options);
+        server.kafka().create_topic(1, policy);
+        for kind in ["int", "long"] {
+            let avro = framed(server.register("t-key", &record(&[("id", json!(kind))])), &[2]);
+            let connect = format!(r#"{{"schema":{{"type":"{kind}"}},"payload":7}}"#).into_bytes();
+            let pairs = [avro, connect].map(|key| (Some(key), Some(b"{}".to_vec())));
+            server.kafka().produce(&[(0, keyed_batch(&pairs))]);
+        }
+        for (ids, keys) in [("[3]", 1), ("[4]", 1), ("[1,2]", 0), ("[1,2,3,4]", 0)] {
+            let response =
+                server.request("POST", "/v1/streams/t/erasures?dry-run=true").body(ids).expect(200);
+            assert_eq!(response.json()["keys_reverted"], keys, "{policy} {options} {ids}");
         }
     }
 }

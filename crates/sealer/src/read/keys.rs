@@ -33,7 +33,7 @@ use crate::shape::{KEY, RECORD, TOMBSTONE};
 pub struct KeyedRow<'a> {
     /// The id of its record.
     pub id: TransId,
-    /// The key, as `_key` shows it.
+    /// The key as `_key_json` shows it, which does not depend on the version of its schema, or else as `_key` does.
     pub key: &'a str,
     /// Whether the record deletes its key.
     pub is_tombstone: bool,
@@ -66,6 +66,7 @@ impl Dataset {
             return Ok(());
         }
         let file = &shaped.file;
+        let key_json = shaped.shape.key_json_name();
         let Range { start, end } = ids;
         let overlaps = |chunk: &Manifest| chunk.first_transid < end && chunk.last_transid >= start;
         // Work that has to wait for memory starts over, and must not visit a row twice.
@@ -81,7 +82,7 @@ impl Dataset {
                 store.place().get_part(&name, range)?.ok_or_else(|| Error::damaged(&name, "it is missing"))
             };
             scratch.work(Job::Peek, |work| {
-                scan_file(work, &name, footer(store, chunk, file)?, &read, &mut visit_once)
+                scan_file(work, &name, footer(store, chunk, file)?, key_json, &read, &mut visit_once)
             })?;
         }
         let parts = self.head.iter().filter(|part| overlaps(&part.manifest));
@@ -90,7 +91,8 @@ impl Dataset {
             scratch.work(Job::Peek, |work| {
                 work.need(usize::try_from(blob.len()).unwrap_or(0))?;
                 let footer = ParquetMetaDataReader::new().parse_and_finish(&read(0..blob.len())?);
-                scan_file(work, file, footer.map_err(|error| unread(file, error))?, &read, &mut visit_once)
+                let footer = footer.map_err(|error| unread(file, error))?;
+                scan_file(work, file, footer, key_json, &read, &mut visit_once)
             })?;
         }
         Ok(())
@@ -101,6 +103,7 @@ fn scan_file(
     work: &mut Work<'_>,
     name: &str,
     footer: ParquetMetaData,
+    key_json: &str,
     read: &dyn Fn(Range<u64>) -> Result<Bytes, Error>,
     visit: &mut dyn FnMut(KeyedRow<'_>),
 ) -> Result<(), Error> {
@@ -112,7 +115,7 @@ fn scan_file(
     let [Some(record), Some(key), Some(tombstone)] = [RECORD, KEY, TOMBSTONE].map(leaf) else {
         return Ok(());
     };
-    let leaves = [record, key, tombstone];
+    let leaves: Vec<usize> = [record, key, tombstone].into_iter().chain(leaf(key_json)).collect();
     for (number, group) in footer.row_groups().iter().enumerate() {
         let nulls = group.column(key).statistics().and_then(Statistics::null_count_opt);
         if nulls.unwrap_or(0) == group.num_rows().cast_unsigned() {
@@ -120,32 +123,34 @@ fn scan_file(
         }
         let mut memory = footer.memory_size() + pages_bytes(group);
         let mut columns = Vec::new();
-        for leaf in leaves {
+        for &leaf in &leaves {
             let (start, len) = group.column(leaf).byte_range();
             memory = memory.saturating_add(usize::try_from(len).unwrap_or(0));
             work.need(memory)?;
             columns.push(RowGroup(start, read(start..start.saturating_add(len))?));
         }
         let reader = ParquetRecordBatchReaderBuilder::new_with_metadata(Columns(columns), metadata.clone())
-            .with_projection(ProjectionMask::leaves(schema, leaves))
+            .with_projection(ProjectionMask::leaves(schema, leaves.iter().copied()))
             .with_row_groups(vec![number])
             .with_batch_size(batch_rows(footer))
             .build();
         for rows in reader.map_err(|error| unread(name, error))? {
-            visit_rows(&rows.map_err(|error| unread(name, error))?, visit)
+            visit_rows(&rows.map_err(|error| unread(name, error))?, key_json, visit)
                 .ok_or_else(|| Error::damaged(name, "its system columns are invalid"))?;
         }
     }
     Ok(())
 }
 
-fn visit_rows(rows: &RecordBatch, visit: &mut dyn FnMut(KeyedRow<'_>)) -> Option<()> {
+fn visit_rows(rows: &RecordBatch, key_json: &str, visit: &mut dyn FnMut(KeyedRow<'_>)) -> Option<()> {
     let ids = rows.column_by_name(RECORD)?.as_primitive_opt::<Int64Type>()?;
     let keys = rows.column_by_name(KEY)?.as_string_opt::<i32>()?;
+    let decoded_keys = rows.column_by_name(key_json).and_then(AsArray::as_string_opt::<i32>);
     let tombstones = rows.column_by_name(TOMBSTONE)?.as_boolean_opt()?;
     for row in (0..rows.num_rows()).filter(|row| keys.is_valid(*row)) {
         let id = TransId::new(ids.value(row).try_into().ok()?)?;
-        visit(KeyedRow { id, key: keys.value(row), is_tombstone: tombstones.value(row) });
+        let key = decoded_keys.filter(|decoded| decoded.is_valid(row)).unwrap_or(keys).value(row);
+        visit(KeyedRow { id, key, is_tombstone: tombstones.value(row) });
     }
     Some(())
 }

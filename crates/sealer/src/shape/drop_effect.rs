@@ -84,15 +84,43 @@ impl Shape {
         let dropped = self.columns_dropped_by(pin);
         let name = base_name(&pin.path);
         let mut copies = Vec::new();
-        for path in self.column_paths() {
+        for path in self.present_and_expected_columns(pin) {
             if dropped.iter().any(|column| path.starts_with(column) || column.starts_with(&path)) {
                 continue;
             }
-            if base_name(&path) == name || dropped.iter().any(|column| self.mirrors(&path, column)) {
+            let is_other_image = self.other_image(&pin.path).is_some_and(|other| other == path);
+            if is_other_image
+                || base_name(&path) == name
+                || dropped.iter().any(|column| self.mirrors(&path, column))
+            {
                 copies.push(text(&path));
             }
         }
         copies
+    }
+
+    /// Returns the columns, and the paths that have no value yet but will get one. A snapshot of change events has no
+    /// `before`, and that is when people drop a column.
+    fn present_and_expected_columns(&self, pin: &Pin) -> Vec<Vec<String>> {
+        let mut paths = self.column_paths();
+        for path in self.pins.iter().map(|known| known.path.clone()).chain(self.other_image(&pin.path)) {
+            let is_dropped = Pin::dropped(&text(&path))
+                .is_ok_and(|expected| self.pins.iter().chain([pin]).any(|known| known.drops(&expected)));
+            if !is_dropped && !paths.contains(&path) {
+                paths.push(path);
+            }
+        }
+        paths
+    }
+
+    /// For a path within `after` of a change event, returns the same path within `before`, and the other way round.
+    fn other_image(&self, path: &[String]) -> Option<Vec<String>> {
+        let image = path.iter().position(|key| key == "before" || key == "after")?;
+        let (envelope, within) = path.split_at(image);
+        self.root.find(&[envelope, &["op".to_owned()]].concat())?;
+        let (image, within) = within.split_first()?;
+        let other = if image == "after" { "before" } else { "after" };
+        Some([envelope, &[other.to_owned()], within].concat())
     }
 
     /// Returns whether both columns are structs, and one has all keys of the other. A key that was always null has no

@@ -183,7 +183,11 @@ impl Shape {
         } else {
             (
                 format!("of {path}"),
-                format!("to have all its keys in one column: {pin} {} json", shell_word(path)),
+                format!(
+                    "to give one of these keys a column: {pin} {} text; to have all its keys in one column: {pin} {} json",
+                    shell_word(&format!("{path}.KEY")),
+                    shell_word(path)
+                ),
             )
         };
         [(node.tally.refused, refused), (node.tally.crowded, crowded)].into_iter().filter_map(

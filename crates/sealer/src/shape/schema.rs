@@ -105,7 +105,7 @@ impl Shape {
         self.unless_taken(SCHEMA_ID, OTHER_SCHEMA_ID)
     }
 
-    pub(super) fn key_json_name(&self) -> &'static str {
+    pub(crate) fn key_json_name(&self) -> &'static str {
         self.unless_taken(KEY_JSON, OTHER_KEY_JSON)
     }
 

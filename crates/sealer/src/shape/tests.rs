@@ -484,7 +484,8 @@ fn a_note_names_the_cause_of_each_refused_key_and_its_pin() {
     let (shape, _) = fold(Shape::new(&[]), &records, &mut || false);
     let (data, mend) = (
         "because the key looks like an id, a day or a path; the first is in record 516",
-        "to have all its keys in one column: loghold stream pin s r json",
+        "to give one of these keys a column: loghold stream pin s r.KEY text; \
+         to have all its keys in one column: loghold stream pin s r json",
     );
     let wanted = [
         format!(

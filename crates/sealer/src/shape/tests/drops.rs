@@ -39,6 +39,18 @@ fn a_path_reaches_nested_objects_and_dotted_keys_in_any_mix() {
 }
 
 #[test]
+fn a_drop_names_copies_that_have_no_value_yet() {
+    let copies = |shape: &Shape, path| effect(shape, path).unreached.concat();
+    let snapshot =
+        pinned(&[("old.ssn", "text")], &[r#"{"op":"r","before":null,"after":{"id":1,"ssn":"S"}}"#]);
+    assert!(copies(&snapshot.0, "after.ssn").ends_with("own drop: old.ssn, before.ssn"));
+    assert!(copies(&snapshot.0, "after").ends_with("own drop: before"));
+    let (shape, _) = repin(snapshot, "before.ssn", "dropped");
+    assert!(copies(&shape, "after.ssn").ends_with("own drop: old.ssn"));
+    assert_eq!(copies(&table(&[r#"{"after":{"ssn":"S"}}"#]).0, "after.ssn"), "");
+}
+
+#[test]
 fn a_quoted_key_is_never_split() {
     let (shape, rows) = repin(table(&[r#"{"a.b":"S","a":{"b":1}}"#]), r#""a.b""#, "dropped");
     assert_eq!(rebuilt(&shape, &rows), [r#"{"a":{"b":1}}"#]);

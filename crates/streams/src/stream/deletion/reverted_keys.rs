@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use rtrans::TransId;
 use sealer::{Dataset, Envelope, KeyedRow};
+use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use crate::error::Error;
@@ -39,11 +40,10 @@ impl NamedStream {
     fn count_reverted_keys(&self, table: &Dataset, sorted_ids: &[u64]) -> Result<u64, Error> {
         let (Some(first), Some(last)) = (sorted_ids.first(), sorted_ids.last()) else { return Ok(0) };
         let is_chosen = |id: TransId| sorted_ids.binary_search(&id.get()).is_ok();
-        // Only the digests of record keys are kept in memory, because keys can be long.
         let mut keys = HashMap::new();
         self.scan_keys(table, *first..last.saturating_add(1), &mut |row| {
             if is_chosen(row.id) {
-                keys.insert(Sha256::digest(row.key), KeyState::default());
+                keys.insert(key_digest(row.key), KeyState::default());
             }
         })?;
         if keys.is_empty() {
@@ -52,7 +52,7 @@ impl NamedStream {
         let already_erased = self.unreadable_records()?;
         self.scan_keys(table, 0..u64::MAX, &mut |row| {
             if !already_erased.is_erased(row.id)
-                && let Some(key) = keys.get_mut(&Sha256::digest(row.key))
+                && let Some(key) = keys.get_mut(&key_digest(row.key))
             {
                 key.is_latest_erased = is_chosen(row.id);
                 if !key.is_latest_erased {
@@ -82,13 +82,25 @@ impl NamedStream {
         // Corrupt batches are skipped, because consumers cannot read them either.
         for batch in log.batches(first..end.max(first)).flatten() {
             for record in batch.records() {
-                if let Some(Envelope { key: Some(key), value, .. }) =
+                if let Some(Envelope { key: Some(key), decoded_key, value, .. }) =
                     Envelope::read(record.type_no, record.bytes)
                 {
-                    visit(KeyedRow::new(record.id, &Envelope::text_of(key), value));
+                    visit(KeyedRow::new(record.id, &Envelope::text_of(decoded_key.unwrap_or(key)), value));
                 }
             }
         }
         Ok(())
     }
+}
+
+/// Identifies a key as a view of the latest rows does. Keys can be long, so only their digests are kept in memory.
+fn key_digest(key: &str) -> [u8; 32] {
+    // Kafka Connect's JSON converter sends the schema with each key, and that changes when a column is widened.
+    if key.starts_with(r#"{"schema":"#)
+        && let Ok(Value::Object(fields)) = serde_json::from_str(key)
+        && let Some(payload) = fields.get("payload")
+    {
+        return Sha256::digest(payload.to_string()).into();
+    }
+    Sha256::digest(key).into()
 }
