@@ -254,6 +254,11 @@ def test_what_a_table_cannot_have_is_rejected_before_its_stream_exists(frame: ty
     assert_missing(stream)
 
 
+def test_a_single_record_is_not_taken_for_a_list_of_its_keys() -> None:
+    with pytest.raises(TypeError, match="pass one to `append`"):
+        new_stream().extend({"id": 7})
+
+
 def test_pinned_columns_take_only_the_values_that_they_show_unchanged() -> None:
     stream = new_stream()
     stream._request_columns("pin", [{"path": "n", "type": "long"}, {"path": "money", "type": "decimal(9,2)"}])

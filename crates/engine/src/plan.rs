@@ -15,10 +15,11 @@ use engine_rows::sql_type_name;
 use query_wire::EngineRequest;
 
 use crate::dialect::{self, Parameters};
-use crate::error::{external_error, invalid_query};
+use crate::error::{HOW_TO_WRITE, external_error};
 use crate::execution::{analyzed_fields, execute};
 use crate::ipc::ServerLink;
 use crate::lookup::register_tables;
+use query_wire::{QueryError, QueryErrorKind};
 
 /// A statement that has been planned. No table has been read yet.
 pub(crate) enum Plan {
@@ -86,8 +87,10 @@ async fn logical_plan(
     link: &ServerLink,
 ) -> Result<LogicalPlan> {
     let inner = if let Statement::Explain { statement, .. } = &statement { statement } else { &statement };
-    let not_read_only =
-        || invalid_query("Loghold supports only SELECT, EXPLAIN, DESCRIBE and SHOW TABLES: SQL is read-only");
+    let not_read_only = || {
+        let message = "Loghold supports only SELECT, EXPLAIN, DESCRIBE and SHOW TABLES: SQL is read-only";
+        external_error(QueryError::new(QueryErrorKind::Query, message).hint(HOW_TO_WRITE))
+    };
     if !matches!(inner, Statement::Query(_)) {
         return Err(not_read_only());
     }

@@ -203,7 +203,7 @@ class Client:
         if not records:
             raise ValueError("at least one record is required")
         if any(isinstance(record, (str, Mapping)) for record in records):
-            raise TypeError("a record of a single log is bytes; append to a stream with `client.stream(name).append(record)`")
+            raise TypeError("a record of a standalone log is bytes; append to a stream with `client.stream(name).append(record)`")
         # A view counts bytes, also of an array of larger items, and cannot be made of a text or a number.
         views = [memoryview(record) for record in records]
         if len(views) == 1:
@@ -354,6 +354,8 @@ class Stream:
         """
         if library := library_of(records):
             return self._extend_with_frame(records, library, strict)
+        if isinstance(records, Mapping):
+            raise TypeError("`extend` takes several records; pass one to `append`")
         batch, count = bytearray(), 0
         for item in typing.cast("Iterable[typing.Any]", records):
             library = None if isinstance(item, (Mapping, bytes)) else library_of(item)

@@ -57,6 +57,10 @@ pub(crate) fn invalid_query(message: impl Into<String>) -> DataFusionError {
     external_error(QueryError::new(QueryErrorKind::Query, message))
 }
 
+/// The hint for a statement that would write.
+pub(crate) const HOW_TO_WRITE: &str = "append records with loghold append, or with POST /v1/streams/NAME/records; \
+     erase them with loghold stream erase; create a view with loghold view create";
+
 /// Returns the error for a valid form that the engine lacks, with `PostgreSQL`'s code for that.
 pub(crate) fn unsupported(message: impl Into<String>) -> DataFusionError {
     engine_rows::postgres::sql_error("0A000", message)

@@ -8,7 +8,7 @@ use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 
 use crate::dialect::{has_wildcard, parameter_number, parse_postgres, tokenize_postgres};
-use crate::error::rejected;
+use crate::error::{HOW_TO_WRITE, rejected};
 use crate::postgres::copy::{self, CopyOptions};
 use crate::postgres::explain;
 use crate::postgres::tokens::{Tokens, word_of};
@@ -172,9 +172,5 @@ fn nested_write(tokens: &[TokenWithSpan]) -> Option<&'static str> {
 }
 
 fn read_only(command: &str) -> DataFusionError {
-    rejected(
-        "25006",
-        format!("cannot execute {command}: this port is read-only"),
-        "append records with loghold append, or with POST /v1/streams/NAME/records; erase them with loghold stream erase",
-    )
+    rejected("25006", format!("cannot execute {command}: this port is read-only"), HOW_TO_WRITE)
 }

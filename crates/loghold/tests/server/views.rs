@@ -56,6 +56,27 @@ fn a_broken_view_fails_only_its_own_queries() {
 }
 
 #[test]
+fn a_change_of_a_stream_names_the_views_that_it_breaks_or_empties() {
+    let server = TestServer::start("");
+    for stream in ["t", "other"] {
+        server.pipe(r#"{"after":{"id":1},"n":1,"unused":1}"#, &format!("append {stream}")).exit(0);
+    }
+    create(&server, "fields", "SELECT t.after.* FROM t");
+    create(&server, "numbers", "SELECT n FROM t");
+    let named = |command: &str| {
+        let stderr = server.run(command).stderr;
+        ["fields", "numbers"].map(|view| stderr.contains(&format!("warning: the view {view} reads")))
+    };
+    assert_eq!(named("stream set other expire=30d --yes"), [false, false]);
+    assert_eq!(named("stream set t expire=30d --yes"), [true, true]);
+    assert_eq!(named("stream set t expire=never"), [false, false]);
+    assert_eq!(named("stream drop-column t unused --yes"), [false, false]);
+    assert_eq!(named("stream pin t after json"), [true, false]);
+    assert_eq!(named("stream rm t --yes"), [true, true]);
+    assert_contains(server.pipe("", "stream show numbers").exit(3).stderr, "numbers is a view");
+}
+
+#[test]
 fn a_view_is_checked_before_it_is_stored() {
     let server = TestServer::start("");
     server.append_numbers("t", [1]);

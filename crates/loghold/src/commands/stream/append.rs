@@ -72,7 +72,9 @@ pub(crate) fn run(arguments: &AppendArguments, settings: &Settings) -> CommandRe
         (client.clone(), runtime.handle().clone(), LoadOptions::new(arguments), settings.format);
     let prepared =
         runtime.block_on(streams::blocking(move || Load::prepare(&planner, &handle, &options, format)));
-    let Some(load) = prepared.map_err(|failure| sent.with_progress(failure))?.map(Arc::new) else {
+    let prepared =
+        prepared.map_err(|failure| if arguments.dry_run { failure } else { sent.with_progress(failure) });
+    let Some(load) = prepared?.map(Arc::new) else {
         return Ok(Exit::Done);
     };
     sent.skipped = arguments.resume.then(|| load.skipped());

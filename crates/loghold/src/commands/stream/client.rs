@@ -142,7 +142,10 @@ impl ApiClient {
             Err(failure) if failure.exit == Exit::NotFound => failure,
             response => return response,
         };
-        let Ok(StreamsReport { streams, .. }) = self.get(&[]).await else { return Err(failure) };
+        let Ok(StreamsReport { streams, views, .. }) = self.get(&[]).await else { return Err(failure) };
+        if views.iter().any(|view| view.name == name) {
+            return Err(failure.hint(format!("{name} is a view: `loghold view show {name}` shows it")));
+        }
         let names: Vec<&str> = streams.iter().map(|stream| stream.name.as_str()).collect();
         Err(match nearest(name, &names).filter(|similar| *similar != name) {
             Some(similar) => {

@@ -6,6 +6,7 @@ use crate::args::settings::Settings;
 use crate::args::stream::ServerArguments;
 use crate::commands::stream::client::ApiClient;
 use crate::commands::stream::confirm::confirm_for_stream;
+use crate::commands::stream::dependent_views::warn_of_broken_views;
 use crate::commands::stream::pin::with_progress;
 use crate::commands::stream::report::StreamDetails;
 use crate::process::exit::{CommandResult, Exit};
@@ -58,6 +59,7 @@ pub(super) fn run(
     for note in &report.notes {
         client.notes.note(note);
     }
+    runtime.block_on(warn_of_broken_views(&client, name));
     print_object(settings.format, &report, || {
         let mut lines = vec![
             ("old values", report.old_values.clone()),

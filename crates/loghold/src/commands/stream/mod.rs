@@ -4,6 +4,7 @@ pub(crate) mod append;
 mod batches;
 pub(crate) mod client;
 mod confirm;
+mod dependent_views;
 mod drop_column;
 mod erase;
 mod erase_ambiguity;

@@ -11,6 +11,7 @@ use crate::args::settings::Settings;
 use crate::args::stream::ServerArguments;
 use crate::commands::log::meter::ProgressMeter;
 use crate::commands::stream::client::ApiClient;
+use crate::commands::stream::dependent_views::warn_of_broken_views;
 use crate::commands::stream::parsed_rows::NewestRows;
 use crate::commands::stream::report::{StreamDetails, WithJson};
 use crate::commands::stream::show::print_report;
@@ -52,6 +53,7 @@ pub(super) fn run(
     } else if !report.parsed.has_column(column) && expects_column(column, kind) {
         client.notes.note(&report.parsed.unknown_column_note(column));
     }
+    runtime.block_on(warn_of_broken_views(&client, name));
     let exit = print_report(&report, server, settings.format)?;
     if settings.format == OutputFormat::Table
         && (kind.to_lowercase().starts_with("fields") || kind.contains(" in "))

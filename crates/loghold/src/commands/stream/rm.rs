@@ -11,6 +11,7 @@ use crate::args::settings::Settings;
 use crate::args::stream::ServerArguments;
 use crate::commands::stream::client::ApiClient;
 use crate::commands::stream::confirm::confirm_for_stream;
+use crate::commands::stream::dependent_views::warn_of_broken_views;
 use crate::commands::stream::report::StreamDetails;
 use crate::process::exit::{CommandResult, Exit};
 use crate::process::runtime::current_thread_runtime;
@@ -61,6 +62,7 @@ fn remove(
     client
         .notes
         .note("the data remains in backups, and on machines that keep chunks from the stream's store");
+    runtime.block_on(warn_of_broken_views(&client, name));
     print_object(settings.format, &removed, || vec![("removed", name.to_owned())])
 }
 

@@ -8,6 +8,7 @@ use crate::args::settings::Settings;
 use crate::args::stream::ServerArguments;
 use crate::commands::stream::client::ApiClient;
 use crate::commands::stream::confirm::confirm_for_stream;
+use crate::commands::stream::dependent_views::warn_of_expiring_views;
 use crate::process::exit::{CommandResult, Exit};
 use crate::process::runtime::current_thread_runtime;
 use crate::reports::settings::{SetReport, SettingReport};
@@ -34,6 +35,12 @@ pub(super) fn run(
             "expire counts from a record's arrival, not from a timestamp in the record. To remove rows by \
              event time, run `loghold stream erase {name} --where \"COLUMN < 'DATE'\"`"
         ));
+    }
+    if changes
+        .iter()
+        .any(|setting| setting.name() == "expire" && !["never", "default"].contains(&setting.value()))
+    {
+        runtime.block_on(warn_of_expiring_views(&client, name));
     }
     let rows = if yes { 0 } else { send(Some("dry-run"))?.rows_removed_max };
     if rows > 0 {

@@ -135,7 +135,8 @@ impl Rule {
             conditions.push(HealthCondition::new(
                 "alert_rule_failing",
                 format!("the alert rule {name} fails"),
-                "`loghold status` and the server's log show its error. Correct the rule, and reload the service.",
+                "`loghold status` lists the rules with their errors. A rule fails until its tables exist; \
+                 if it is wrong, correct it and reload the service.",
             ));
         }
         for (receiver, outbox) in [("webhook", &state.webhook), ("Alertmanager", &state.alertmanager)] {

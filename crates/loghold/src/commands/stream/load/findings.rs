@@ -110,7 +110,9 @@ pub(super) fn refusal(input: &Input, step: &Step, options: &LoadOptions) -> Opti
         Doubt::OtherPartition => {
             "its content was appended before with other key=value directories".to_owned()
         }
-        Doubt::Edited => format!("it has records of {other}, but differs from it, as an edited file would"),
+        Doubt::Edited => format!(
+            "it has only some of the records that were appended from {other}, as an edited file would"
+        ),
         Doubt::ReadDifferently => "it was appended before with another format or other options".to_owned(),
         Doubt::MayHaveLostRecords => "the stream may have lost some of its records".to_owned(),
     };
