@@ -14,12 +14,10 @@ use crate::steps::{Outcome, Steps};
 use crate::{platforms, rust_tests, tools};
 
 mod parts;
+mod release;
 
 pub(crate) use parts::Part;
 use parts::{LONG, ONLINE, SHORT, Tests};
-
-/// The packages whose public items are released.
-const RELEASED: [&str; 4] = ["rtrans", "data-manager", "sealer", "object-cache"];
 
 /// With this variable, tests take the whole of their `repetitions`.
 const WHOLE: (&str, &str) = ("LOGHOLD_PROVE", "1");
@@ -125,8 +123,9 @@ impl Part {
             | Tests::MarkedAlone
             | Tests::Repeating
             | Tests::External(_)
+            | Tests::WithRelease(_)
             | Tests::Mounting(_) => Some(Gate::External),
-            Tests::Interface(_) | Tests::Arm | Tests::Apple => None,
+            Tests::Interface | Tests::Arm | Tests::Apple => None,
         }
     }
 
@@ -155,9 +154,7 @@ impl Part {
         let mut command;
         match self.tests {
             _ if self.is_refused() => return Ok(Outcome::LeftOut("mounting requires root".to_owned())),
-            Tests::Interface(commit) => {
-                return compare_interface(root, toolbox, commit).map(|()| Outcome::Done);
-            }
+            Tests::Interface => return release::compare_interface(root, toolbox).map(|()| Outcome::Done),
             Tests::Arm => return platforms::arm(root, toolbox).map(|()| Outcome::Done),
             Tests::Apple => return platforms::apple(root, toolbox).map(|()| Outcome::Done),
             Tests::Rust(filter) => command = nextest(filter),
@@ -184,6 +181,11 @@ impl Part {
                 command = pytest()?;
                 command.args(tests.split(' ').map(|tests| format!("{EXTERNAL_DIRECTORY}/{tests}")));
             }
+            Tests::WithRelease(file) => {
+                command = pytest()?;
+                command.arg(format!("{EXTERNAL_DIRECTORY}/{file}"));
+                command.env("LOGHOLD_RELEASED_BINARY", release::build_program(root)?);
+            }
         }
         command.envs(self.variables.iter().copied().chain([WHOLE]));
         command.envs([SEED, "PROPTEST_RNG_SEED", "SHUTTLE_RANDOM_SEED"].map(|name| (name, seed)));
@@ -194,19 +196,6 @@ impl Part {
             [first, others @ ..] => Outcome::LeftOut(format!("{first}, and {} more", others.len())),
         })
     }
-}
-
-fn compare_interface(root: &Path, toolbox: &Toolbox, commit: &str) -> Result<(), String> {
-    let mut command = tools::cargo(root);
-    // New items are allowed, and nothing else, whatever the version numbers say.
-    command.args(["semver-checks", "--baseline-rev", commit, "--release-type", "minor"]);
-    command.args(RELEASED.iter().flat_map(|package| ["--package", package]));
-    // The tool builds each crate twice, each time in a new directory. With this they share their
-    // dependencies. The descriptions that it compares stay apart.
-    let target = tools::target_directory(&tools::metadata(root)?)?;
-    command.env("CARGO_BUILD_BUILD_DIR", target.join("semver-checks/build"));
-    command.env("CARGO_PROFILE_DEV_DEBUG", "false");
-    tools::run(command.env("PATH", toolbox.path()))
 }
 
 #[cfg(test)]
@@ -247,7 +236,10 @@ mod tests {
     #[test]
     fn every_external_test_and_variable_of_a_part_is_there() {
         for part in all() {
-            let (Tests::External(tests) | Tests::Mounting(tests)) = part.tests else { continue };
+            let (Tests::External(tests) | Tests::Mounting(tests) | Tests::WithRelease(tests)) = part.tests
+            else {
+                continue;
+            };
             let (file, test) = tests.split_once("::").unwrap_or((tests, ""));
             let read = |file| files::text(&files::root().join(EXTERNAL_DIRECTORY).join(file));
             let code: String = file.split(' ').map(read).collect::<Option<_>>().unwrap_or_default();

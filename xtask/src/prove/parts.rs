@@ -36,8 +36,10 @@ pub(super) enum Tests {
     External(&'static str),
     /// External tests that mount file systems, which needs root.
     Mounting(&'static str),
-    /// A comparison of the released crates with what they were at this commit.
-    Interface(&'static str),
+    /// A file of external tests that also run the program of the last release.
+    WithRelease(&'static str),
+    /// A comparison of the released crates with those of the last release.
+    Interface,
     /// Builds for ARM Linux.
     Arm,
     /// Builds for Apple silicon.
@@ -88,7 +90,14 @@ pub(super) const LONG: &[Part] = &[
         name: "released interface",
         minutes: 20,
         needs: &[Gate::Interface],
-        tests: Tests::Interface("8d27d24"),
+        tests: Tests::Interface,
+        variables: &[],
+    },
+    Part {
+        name: "rolling update",
+        minutes: 12,
+        needs: &[],
+        tests: Tests::WithRelease("recovery/test_rolling_update.py"),
         variables: &[],
     },
     Part {
