@@ -12,7 +12,7 @@ const COARSE: ClockId = ClockId::MonotonicCoarse;
 #[cfg(not(target_os = "linux"))]
 const COARSE: ClockId = ClockId::Monotonic;
 
-/// The time of the machine, or of another source. Cloning is cheap.
+/// The system clock, or a simulated one for tests. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub struct Clock {
     /// `None` is the machine itself.

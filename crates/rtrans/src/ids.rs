@@ -7,7 +7,7 @@ use std::str::FromStr;
 
 use crate::names::number_of;
 
-/// The sequence number of a record, like an offset in Kafka: 1, 2, 3 and so on, contiguous and in append order.
+/// The sequence number of a record, like an offset in Kafka: 1, 2, 3 and so on, in append order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[doc(alias("offset", "LSN", "record id"))]

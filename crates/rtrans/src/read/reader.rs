@@ -445,8 +445,8 @@ impl Reader {
         }
     }
 
-    /// Returns the ranges of records that a repair has marked as lost, each as its first and last id. Reading such a
-    /// record still returns an error.
+    /// Returns the ranges of records that a repair has marked as lost or whose ids were skipped, each as its first and
+    /// last id. Reading such a record still returns an error.
     pub fn gaps(&self) -> Result<Vec<(TransId, TransId)>, Error> {
         let lost = self.state()?.lost;
         let first = self.segments.bounds().0;
