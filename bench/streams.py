@@ -28,6 +28,8 @@ from streams_rivals import Work
 
 FLAT_EVENTS, NESTED_BYTES, STREAMS = 1_000_000, 170_000_000, 100
 BATCH, LARGE_BATCH = 1_000, 100_000
+# A large batch that both sides take: 100,000 events exceed the 16 MiB of a request.
+COMMON_BATCH = 50_000
 # Longer than a burst, so that only its last chunk is cut by age.
 SEAL_AFTER = "4s"
 # Sending to 100 streams takes longer.
@@ -115,8 +117,10 @@ def daemon(binary: str, *more: str, kafka: str = "off", home: pathlib.Path | Non
         yield Daemon(pid, http.client.HTTPConnection("127.0.0.1", api), engines)
 
 
-def loghold(binary: str, work: Work, memory: list[float], *more: str, variables: dict[str, str] | None = None, seal_after: str = SEAL_AFTER) -> float:
-    batches = work.batches(BATCH)
+def loghold(
+    binary: str, work: Work, memory: list[float], *more: str, variables: dict[str, str] | None = None, seal_after: str = SEAL_AFTER, batch: int = BATCH
+) -> float:
+    batches = work.batches(batch)
     with daemon(binary, "--seal-after", seal_after, *more, variables=variables) as served:
         served.unsealed()
         began = processor_seconds(served.pid)
@@ -147,6 +151,15 @@ def compare(name: str, binary: str, work: Work, rounds: int, rival_filter: str, 
         ratios = [one / other for one, other in zip(ours, theirs, strict=True)]
         verdict = f" ({at_most(statistics.median(ratios), GOALS[rival])})" if has_goals and rival in GOALS else ""
         print(f"  {spread(ratios, '.2f')}x of {rival}, {spread(theirs, '.2f')} s{verdict}", flush=True)
+
+
+def large(binary: str, work: Work, rounds: int) -> None:
+    """Both get the same large batches."""
+    memory: list[float] = []
+    seconds = in_turns(rounds, {"ours": lambda: loghold(binary, work, memory, batch=COMMON_BATCH), "theirs": lambda: rivals.clickhouse(work, COMMON_BATCH)})
+    ratios = [one / other for one, other in zip(seconds["ours"], seconds["theirs"], strict=True)]
+    print(f"the flat events in batches of {COMMON_BATCH:,}: {spread(seconds['ours'], '.2f')} s of processor time, and {spread(memory, '.0f')} MiB")
+    print(f"  {spread(ratios, '.2f')}x of ClickHouse with the same batches, {spread(seconds['theirs'], '.2f')} s", flush=True)
 
 
 def beside_one_stream(name: str, one_stream: Callable[[], float], measured: Callable[[], float], rounds: int, goal: float) -> None:
@@ -273,7 +286,7 @@ def queries(binary: str, work: Work, rounds: int) -> None:
 
 
 def main() -> None:
-    cases = ["flat", "nested", "many", "many-beside-rivals", "bucket", "spans", "burst", "freshness", "queries"]
+    cases = ["flat", "large", "nested", "many", "many-beside-rivals", "bucket", "spans", "burst", "freshness", "queries"]
     parser = argparse.ArgumentParser(prog="cargo xtask bench streams", description=__doc__)
     parser.add_argument("--loghold", required=True, help=argparse.SUPPRESS)
     parser.add_argument("--rounds", type=int, default=3)
@@ -290,6 +303,7 @@ def main() -> None:
             nested.file.write_bytes(events * max(1, NESTED_BYTES // len(events)))
         parts: dict[str, Callable[[], None]] = {
             "flat": lambda: compare("a million flat events", given.loghold, flat, given.rounds, given.rival, has_goals=True),
+            "large": lambda: large(given.loghold, flat, given.rounds),
             "nested": lambda: (
                 compare("nested events", given.loghold, nested, given.rounds, given.rival) if given.nested else print("nested events need --nested FILE")
             ),
