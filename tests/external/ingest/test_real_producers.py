@@ -79,7 +79,7 @@ def test_the_command_in_a_note_mends_what_it_names(daemon: Daemon) -> None:
     daemon.post("t", "".join(json.dumps({"my request": {f"k{n}": n}}) + "\n" for n in range(520)).encode())
     (note,) = daemon.ask("/v1/streams/t")["notes"]
     assert "8 values of my request went into _rest, because the object has over 512 keys" in note
-    daemon.run(*shlex.split(note.partition("loghold ")[2]))
+    daemon.run(*shlex.split(note.partition("to have all its keys in one column: loghold ")[2]))
     assert rows("SELECT max(my_request->>'k519') AS last, count(_rest) AS misfits FROM t") == [{"last": "519", "misfits": 0}]
 
 
