@@ -91,9 +91,7 @@ def test_many_small_streams_take_little_and_one_more_is_refused(idle: Daemon) ->
         began = time.monotonic()
         idle.serve("--seal-after", "5s", *([] if STREAMS == 1000 else ["--streams-max", STREAMS]))
         assert idle.process
-        # The active streams take about 420 descriptors, and evicted ones close theirs in the background. If all 150 stayed
-        # active, they would need 900.
-        resource.prlimit(idle.process.pid, resource.RLIMIT_NOFILE, (STREAMS + 24 if STREAMS >= 1000 else 700,) * 2)
+        resource.prlimit(idle.process.pid, resource.RLIMIT_NOFILE, (STREAMS + 24 if STREAMS >= 1000 else 512,) * 2)
         assert idle.ask("/livez") == "ok\n"
         print(f"it answered after {time.monotonic() - began:.2f} s")
         return idle.process.pid

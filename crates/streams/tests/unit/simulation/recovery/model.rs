@@ -78,11 +78,6 @@ impl Model {
         } else {
             returned.view.log.retain(|uid, _| !self.stale.contains(uid));
             self.assert_readable(&returned.view.log, 0, &view);
-            // A record that another directory has recovered and sealed returns from the table, which has no keys.
-            let has_moved = |uid: &u64| {
-                own.get(uid).zip(self.durable.get(uid)).is_some_and(|(own, sealed)| own.id != sealed.id)
-            };
-            returned.acknowledged.retain(|uid| !has_moved(uid));
         }
         self.current = returned;
         self.current.erasures.extend(&self.replicated_erasures);
