@@ -3,6 +3,7 @@
 import base64
 import contextlib
 import json
+import pathlib
 import random
 import shutil
 import subprocess
@@ -132,14 +133,17 @@ def half_full(idle: Daemon, dice: random.Random) -> Iterator[Daemon]:
         for _ in range(12):
             assert accepts(idle, "debug", json.dumps([{"who": who, "text": dice.randbytes(20_000).hex()} for who in range(100)]))
             sealed(idle)
-        # An erasure also deletes the log's active file, which would free space during the test.
-        send(idle, "debug", 1)
-        idle.run("stream", "erase", "debug", "--where", "n = 1", "--yes")
-        until(lambda: show(idle, "debug")["first"] is None, "the log is trimmed")
         send(idle, "orders", 1)
-        size = (shutil.disk_usage(data).used + (8 << 20)) * 3 // 2
-        subprocess.run(["mount", "--options-mode", "ignore", "-o", f"remount,size={size}", data], check=True)
+        # Low space makes the server free the log's files, which must not happen during the test.
+        leave_8_mib(data)
+        until(lambda: shutil.disk_usage(data).used < 28 << 20, "the log's files are freed")
+        leave_8_mib(data)
         yield idle
+
+
+def leave_8_mib(disk: pathlib.Path) -> None:
+    size = (shutil.disk_usage(disk).used + (8 << 20)) * 3 // 2
+    subprocess.run(["mount", "--options-mode", "ignore", "-o", f"remount,size={size}", disk], check=True)
 
 
 def accepts(daemon: Daemon, stream: str, body: str = "{}") -> bool:

@@ -86,21 +86,9 @@ impl SegmentPool {
     /// Returns the prepared file with this number, or creates one: a short one that is filled with zeros, or
     /// one of the planned length. In any case it has at least `len` bytes.
     pub(crate) fn take(&self, number: u64, len: u64, planned: u64, is_zeroed: bool) -> Result<File, Error> {
-        let mut stock = self.stock.lock().unwrap_or_else(PoisonError::into_inner);
-        while stock.preparing == Some(number) {
-            stock.is_urgent = true;
-            stock = self.prepared.wait(stock).unwrap_or_else(PoisonError::into_inner);
-        }
-        if let Some(failure) = &stock.failure {
-            return Err(Error::Io(Arc::clone(failure)));
-        }
-        let spare = stock.spare.take_if(|(spare, _)| *spare == number);
-        // From now on the file is the writer's. A late job to prepare it must not take its name away.
-        stock.taken = stock.taken.max(number.saturating_add(1));
-        drop(stock);
         // Another program may have cut, replaced or removed the prepared file. It has no records yet, so another
         // one can take its place.
-        if let Some((_, mut spare)) = spare.filter(|(_, spare)| len <= spare.len())
+        if let Some(mut spare) = self.claim(number)?.filter(|spare| len <= spare.len())
             && spare.wake(&self.disk).and_then(|()| spare.expect_intact(&self.disk, Scrutiny::Whole)).is_ok()
         {
             return Ok(spare.file()?.clone());
@@ -120,6 +108,26 @@ impl SegmentPool {
         // A trim may have freed only the short files with which the log began.
         let least = len.max(FIRST_BYTES);
         if least < wanted { self.make(number, least, false) } else { made }
+    }
+
+    /// Reserves a file number for the writer, and returns the file that was prepared for it, if any.
+    fn claim(&self, number: u64) -> Result<Option<Witness>, Error> {
+        let mut stock = self.stock.lock().unwrap_or_else(PoisonError::into_inner);
+        while stock.preparing == Some(number) {
+            stock.is_urgent = true;
+            stock = self.prepared.wait(stock).unwrap_or_else(PoisonError::into_inner);
+        }
+        if let Some(failure) = &stock.failure {
+            return Err(Error::Io(Arc::clone(failure)));
+        }
+        // From now on the file is the writer's. A late job to prepare it must not take its name away.
+        stock.taken = stock.taken.max(number.saturating_add(1));
+        Ok(stock.spare.take_if(|(spare, _)| *spare == number).map(|(_, spare)| spare))
+    }
+
+    /// Makes [`SegmentPool::take`] replace the prepared file with this number by a new one.
+    pub(crate) fn forget_prepared(&self, number: u64) -> Result<(), Error> {
+        self.claim(number).map(drop)
     }
 
     /// Closes the prepared file. It is opened again when it is taken.

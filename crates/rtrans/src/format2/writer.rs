@@ -460,6 +460,21 @@ impl Writer {
         self.pool.remove_before(self.segments.line().first().map_or(0, |slot| slot.head.number))
     }
 
+    /// If all records are trimmed, continues in a short file and removes the others.
+    pub(crate) fn shrink_if_empty(&mut self) -> Result<(), Error> {
+        let Some(active) = &self.active else { return Ok(()) };
+        if self.state.first < self.at.next || self.file_bytes <= FIRST_BYTES {
+            return Ok(());
+        }
+        self.pool.forget_prepared(active.segment.head.number.saturating_add(1))?;
+        self.rotate_to(self.at.next, 0, FIRST_BYTES)?;
+        // The log's state alone may need a longer file, which the next call must not replace again.
+        self.file_bytes = FIRST_BYTES;
+        self.sync().map_err(Error::unclean)?;
+        self.publish();
+        self.remove_freed_files()
+    }
+
     /// Requests the indexes of full files that were never written to disk. Whether an existing index is right
     /// is checked when it is used.
     fn note_missing_indexes(&mut self, slots: &[Arc<Slot>]) {
@@ -522,25 +537,32 @@ impl Writer {
         let Some(active) = &self.active else { return };
         let number = active.segment.head.number.saturating_add(1);
         let is_asked = self.jobs.iter().any(|job| matches!(job, BackgroundJob::Prepare { .. }));
-        if self.is_half_full() && !is_asked && !self.pool.is_prepared(number) {
-            let (len, is_zeroed) = (self.next_file_bytes(), self.syncs >= SYNCS_TO_ZERO);
+        if self.is_half_full(0) && !is_asked && !self.pool.is_prepared(number) {
+            let (len, is_zeroed) = (self.next_file_bytes(0), self.syncs >= SYNCS_TO_ZERO);
             self.jobs.push(BackgroundJob::Prepare { number, len, is_zeroed });
         }
     }
 
-    fn is_half_full(&self) -> bool {
-        self.active.as_ref().is_some_and(|active| self.at.position >= active.segment.map.len() / 2)
+    fn is_half_full(&self, pending: u64) -> bool {
+        let end = self.at.position.saturating_add(pending);
+        self.active.as_ref().is_some_and(|active| end >= active.segment.map.len() / 2)
     }
 
     /// Returns the length of the next file. Files grow only with their use, so that a rollback makes none longer.
-    fn next_file_bytes(&self) -> u64 {
-        let growth = if self.is_half_full() { GROWTH } else { 1 };
+    /// A `pending` batch counts as use, or batches of just under half a file would each get a file of their own.
+    fn next_file_bytes(&self, pending: u64) -> u64 {
+        let growth = if self.is_half_full(pending) { GROWTH } else { 1 };
         self.file_bytes.saturating_mul(growth).min(self.segments.parameters.max_size_data_file)
     }
 
     /// Continues in a new data file, which begins with record `first` and with everything that the log
     /// remembers.
     fn rotate(&mut self, first: u64, len: u64) -> Result<(), Error> {
+        self.rotate_to(first, len, self.next_file_bytes(len))
+    }
+
+    /// Like [`Writer::rotate`], with the planned length of the new file.
+    fn rotate_to(&mut self, first: u64, len: u64, file_bytes: u64) -> Result<(), Error> {
         let number = self.active.as_ref().map_or(0, |active| active.segment.head.number.saturating_add(1));
         let start = first_batch_at(self.segments.parameters.data_blk_size);
         let mut first_batch = Outgoing::new(first, Vec::new(), Vec::new());
@@ -555,7 +577,6 @@ impl Writer {
         if self.unsynced.len() >= UNSYNCED_MAX.min(spare_handles()) {
             self.sync().map_err(Error::unclean)?;
         }
-        let file_bytes = self.next_file_bytes();
         let file = self.pool.take(number, needed, file_bytes, is_synced_often)?;
         let now = micros_of(self.clock.wall());
         let head = SegmentHead {

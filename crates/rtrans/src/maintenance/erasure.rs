@@ -47,6 +47,15 @@ impl Log {
     pub fn remove_freed_files(&self) -> Result<(), Error> {
         self.inner.commit.with_store(|store| writer_of(store)?.remove_freed_files())
     }
+
+    /// Frees the disk space of a log whose records are all trimmed, by replacing its preallocated files with one short
+    /// file. Later files grow again with their use. Does nothing if the log has records.
+    ///
+    /// # Errors
+    /// [`Error::Unsupported`] in format 1, and the errors of [`Log::append`].
+    pub fn shrink_if_empty(&self) -> Result<(), Error> {
+        self.inner.commit.with_store(|store| writer_of(store)?.shrink_if_empty())
+    }
 }
 
 pub(super) fn writer_of(store: &mut Store) -> Result<&mut Writer, Error> {

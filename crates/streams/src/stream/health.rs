@@ -64,8 +64,8 @@ impl Stream {
         locked(&self.0.log_health).retention_error = crash.or(result.err());
     }
 
-    /// Trims the log for a background task, on a best-effort basis. Skips compacted topics. Errors are ignored, but a
-    /// panic is reported as a health condition.
+    /// Trims the log for a background task, on a best-effort basis. Skips compacted topics. While disk space is low, an
+    /// emptied log also frees its preallocated files. Errors are ignored, but a panic is reported as a health condition.
     pub(crate) fn trim_best_effort(&self, params: &Trim) {
         if self.is_compacted() {
             return;
@@ -73,6 +73,9 @@ impl Stream {
         let crash = panic_error_of(|| {
             if let Ok(writer) = self.writer_for_trim() {
                 drop(trim(&writer, params));
+                if self.needs_early_trim() {
+                    drop(writer.shrink_if_empty());
+                }
             }
         });
         if let Some(crash) = crash {

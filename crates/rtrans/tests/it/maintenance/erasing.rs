@@ -53,3 +53,40 @@ fn a_record_leaves_the_disk_with_its_file_and_later_files_stay() {
         assert_eq!((log.first_id(), log.append(TypeNo(0), b"next").ok()), (end, TransId::new(52 + later)));
     }
 }
+
+fn bytes_in(disk: &Disk, dir: &Path) -> u64 {
+    let bytes = |entry: host::Entry| {
+        let path = dir.join(entry.name);
+        if entry.kind == Kind::Dir { bytes_in(disk, &path) } else { disk.stat(&path).unwrap().len }
+    };
+    disk.list(dir).unwrap().into_iter().map(bytes).sum()
+}
+
+#[test]
+fn only_an_empty_log_frees_its_preallocated_files() {
+    // The first count fills more than half of a file, so that the next one is prepared too.
+    for count in [9, 14] {
+        let sim = SimDisk::new(count);
+        let options = || Options { threads: Threads::None, ..Options::default() };
+        let log = Log::open_on(&sim.disk(), &Clock::system(), options()).unwrap();
+        // A first file has room for only one of these, so this also tests that files grow.
+        let record = vec![7; 100_000];
+        (1..count).for_each(|_| assert!(log.append(TypeNo(0), &record).is_ok()));
+        let last = log.append(TypeNo(0), &record).unwrap();
+        let bytes = || bytes_in(&sim.disk(), Path::new(""));
+        log.trim_before(last).unwrap();
+        log.shrink_if_empty().unwrap();
+        assert_eq!(log.reader().read(last).unwrap().unwrap().bytes, record);
+        log.trim_before(last.next()).unwrap();
+        assert!(bytes() >= 1 << 20, "a trim keeps the last file: {} bytes", bytes());
+
+        log.shrink_if_empty().unwrap();
+        assert!(bytes() < 300 << 10, "{} bytes", bytes());
+        let files = sim.disk().list(Path::new("0")).unwrap();
+        log.shrink_if_empty().unwrap();
+        assert_eq!(sim.disk().list(Path::new("0")).unwrap(), files, "a short file stays");
+        sim.crash();
+        let log = Log::open_on(&sim.disk(), &Clock::system(), options()).unwrap();
+        assert_eq!((log.first(), log.append(TypeNo(0), &record).unwrap()), (None, last.next()));
+    }
+}
