@@ -39,9 +39,11 @@ use crate::stream::background::{TaskSchedule, run_log_tasks, run_output_tasks};
 use crate::stream::{NamedStream, SingleLogConfig, Stream};
 use crate::task::Task;
 
-/// How many named streams are *active*, which means that they keep their files open. Idle streams reopen them for each
-/// write.
-const ACTIVE_STREAMS_MAX: usize = 64;
+/// Returns how many named streams may be *active*, which means that they keep their files open. Idle streams reopen them
+/// for each write. An active stream holds up to seven descriptors, so together they stay below half of the process's limit.
+fn active_streams_max() -> usize {
+    (host::spare_handles() / 2).clamp(1, 64)
+}
 
 /// If more streams than this keep their log files open, a log frees its write buffers after an append above
 /// [`BUFFERED_BYTES_MAX`].
@@ -335,7 +337,7 @@ impl Streams {
         }
         let mut state = locked(&self.0.state);
         state.active.extend(stream.table().map(str::to_owned));
-        if state.active.len() > ACTIVE_STREAMS_MAX
+        if state.active.len() > active_streams_max()
             && let Some(table) = state.active.pop_front()
             && let Some(entry) = state.entries.get(&StreamKey::Table(table))
             && let Some(runtime) = &self.0.runtime
