@@ -115,6 +115,20 @@ impl Log {
             Ok(())
         })
     }
+
+    /// Durably stores the idempotency keys of records that were copied to this log without them.
+    ///
+    /// # Errors
+    /// [`Error::Unsupported`] in format 1; the errors of [`Log::append`].
+    pub fn adopt_keys(&self, appends: Vec<KeyedAppend>) -> Result<(), Error> {
+        self.expect_controls()?;
+        if appends.is_empty() {
+            return Ok(());
+        }
+        self.inner
+            .commit
+            .with_store(|store| store.note_all(appends.into_iter().map(Control::Keyed).collect()))
+    }
 }
 
 impl Reader {

@@ -24,19 +24,17 @@ pub(super) struct PlannedAppend {
 
 pub(super) type PlannedRun = (RecoveredRun, Vec<PlannedAppend>);
 
-impl PlannedAppend {
-    /// Returns the key for the copy, unless that would displace one of the `known` keys of the stream.
-    pub(super) fn key(&self, known: &[KeyedAppend]) -> Option<AppendKey> {
-        let keyed = self.keyed?;
-        let Some(sequence) = BatchSequence::from_key(keyed.key) else {
-            return known.iter().all(|append| append.key.key != keyed.key.key).then_some(keyed.key);
-        };
-        let mut batches = known.iter().filter_map(|append| BatchSequence::from_key(append.key));
-        let last = batches.rfind(|batch| batch.producer == sequence.producer);
-        // The copy ends with the same sequence number, so that the producer's next batch follows it.
-        let copy = sequence.after(u64::from(keyed.count) - self.count as u64);
-        last.is_none_or(|last| last.is_before(copy) || last == copy).then(|| copy.to_key())
-    }
+/// Returns the key for a copy of `count` records of a keyed append, unless that would displace one of the `known` keys of
+/// the stream.
+pub(super) fn key_of_copy(keyed: KeyedAppend, count: usize, known: &[KeyedAppend]) -> Option<AppendKey> {
+    let Some(sequence) = BatchSequence::from_key(keyed.key) else {
+        return known.iter().all(|append| append.key.key != keyed.key.key).then_some(keyed.key);
+    };
+    let mut batches = known.iter().filter_map(|append| BatchSequence::from_key(append.key));
+    let last = batches.rfind(|batch| batch.producer == sequence.producer);
+    // The copy ends with the same sequence number, so that the producer's next batch follows it.
+    let copy = sequence.after(u64::from(keyed.count) - count as u64);
+    last.is_none_or(|last| last.is_before(copy) || last == copy).then(|| copy.to_key())
 }
 
 /// Adds a record to the last run and its last append, or to new ones, and returns both.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
 use quantity::counted;
-use rtrans::{Batch, Log, Place, Reader, RecordRef, TransId};
+use rtrans::{Batch, KeyedAppend, Log, Place, Reader, RecordRef, TransId};
 use sealer::{Drops, Stamp};
 
 use crate::error::{Error, Superseded};
@@ -21,7 +21,7 @@ use crate::stream::recovery::conflicts::{Conflicts, Retry};
 use crate::stream::recovery::history::{Prefix, TableHistory, first_not_in, sealer_position, timelines_of};
 use crate::stream::recovery::legacy;
 use crate::stream::recovery::loss::corrupt_ranges;
-use crate::stream::recovery::planned::{PlannedRun, extend_plan};
+use crate::stream::recovery::planned::{PlannedRun, extend_plan, key_of_copy};
 use crate::stream::recovery::sources::DivergedSources;
 use crate::stream::{NamedStream, rows};
 
@@ -42,6 +42,8 @@ struct Remainder<'a> {
     erased: IdSet,
     /// The ids that the stream has for such records.
     to_erase: IdSet,
+    /// The keys that the stream lacks for records which another copy of the old log has recovered.
+    missing_keys: Vec<KeyedAppend>,
     /// How many records of a compacted topic are left out, because their keys were written since.
     stale: u64,
     /// How many records may have been retried, and how many of those are left out because the retry may be erased.
@@ -177,6 +179,7 @@ impl<'a> Remainder<'a> {
             erased,
             to_erase,
             has_missed_partitions: metadata.setting(PARTITIONS) != diverged.metadata.setting(PARTITIONS),
+            missing_keys: Vec::new(),
             stale: 0,
             uncertain: 0,
             withheld: 0,
@@ -223,6 +226,7 @@ impl<'a> Remainder<'a> {
         }
         sources.find_resent(self.stream, self.old, self.log.reader(), self.prefix.end)?;
         let conflicts = self.find_conflicts(first, &own)?;
+        self.missing_keys = self.find_missing_keys(first, &conflicts)?;
         for batch in self.old.batches(first..self.old.next_id()).in_passing() {
             let batch = match batch {
                 Err(rtrans::Error::Corrupt(_)) => continue,
@@ -235,6 +239,39 @@ impl<'a> Remainder<'a> {
             }
         }
         Ok(runs)
+    }
+
+    /// Finds the keyed appends from `first` on that need no recovery, but whose keys the stream lacks. Without a journal,
+    /// their records have come from the table, which has no keys.
+    fn find_missing_keys(&self, first: TransId, conflicts: &Conflicts) -> Result<Vec<KeyedAppend>, Error> {
+        let known = self.log.keyed_appends()?;
+        let mut missing = Vec::new();
+        // The ids of the last copy. A key without records gets their end, which keeps a producer's batches in order.
+        let mut copy = self.prefix.end.get()..self.prefix.end.get();
+        for keyed in self.old.keyed_appends_with(first..first)? {
+            let ids = keyed.first.max(first).get()..keyed.first.get() + u64::from(keyed.count);
+            let found: Vec<_> = ids.filter_map(TransId::new).map(|id| self.find(id)).collect();
+            let is_unknown =
+                matches!(conflicts.retry_of(keyed.first.max(first)), Some((_, Retry::No | Retry::Unknown)));
+            if found.is_empty() || found.contains(&Presence::Missing) || !is_unknown {
+                continue;
+            }
+            copy.start = copy.end;
+            for presence in found {
+                // An interrupted recovery may have split the append. A key covers only consecutive records.
+                if let Presence::At(id) = presence {
+                    copy = (if id == copy.end { copy.start } else { id })..id + 1;
+                }
+            }
+            let count = copy.clone().count();
+            if let Some(key) = key_of_copy(keyed, count, &known)
+                && let (Some(first), Ok(count)) = (TransId::new(copy.start), u32::try_from(count))
+                && !known.contains(&KeyedAppend { key, first, count })
+            {
+                missing.push(KeyedAppend { key, first, count });
+            }
+        }
+        Ok(missing)
     }
 
     fn plan_record(
@@ -317,6 +354,7 @@ impl<'a> Remainder<'a> {
 
     fn append(&self, runs: Vec<PlannedRun>, drops: &Drops) -> Result<(), Error> {
         let Remainder { stream, log, .. } = *self;
+        log.adopt_keys(self.missing_keys.clone())?;
         if runs.is_empty() {
             return Ok(());
         }
@@ -350,7 +388,9 @@ impl<'a> Remainder<'a> {
                     }
                     batch = batch.push(record.type_no, &record.bytes);
                 }
-                if let Some(key) = append.key(&known_keys) {
+                if let Some(key) =
+                    append.keyed.and_then(|keyed| key_of_copy(keyed, append.count, &known_keys))
+                {
                     batch = batch.key(key);
                 }
                 for (source, numbers, indexes) in append.sources {

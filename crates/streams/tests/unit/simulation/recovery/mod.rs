@@ -43,14 +43,19 @@ fn without_a_journal_no_recovery_loses_doubles_or_revives_a_record() {
     simulate(None);
 }
 
+#[test]
+fn a_backup_that_is_restored_twice_keeps_the_keys_of_its_records() {
+    simulate_seed(215, None);
+}
+
 fn simulate(ack: Option<Ack>) {
     for seed in seeds(repetitions(12, 300)) {
-        println!("LOGHOLD_SEED={seed}");
-        let setup = Setup {
-            ack,
-            partitions: if seed.is_multiple_of(2) { 1 } else { 3 },
-            is_compacted: seed % 3 == 2,
-        };
-        run::Run::new(seed, setup).run(60);
+        simulate_seed(seed, ack);
     }
+}
+
+fn simulate_seed(seed: u64, ack: Option<Ack>) {
+    println!("LOGHOLD_SEED={seed}");
+    let partitions = if seed.is_multiple_of(2) { 1 } else { 3 };
+    run::Run::new(seed, Setup { ack, partitions, is_compacted: seed % 3 == 2 }).run(60);
 }
