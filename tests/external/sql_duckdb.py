@@ -111,6 +111,11 @@ DIFFERENCES = [
     ),
     Difference("shifts", "SELECT 8::BIGINT >> 65"),
     Difference(
+        "`%` by -1",
+        "SELECT (-9223372036854775807 - 1)::BIGINT % (-1)::BIGINT",
+        {"(<int> % nullif(<int>, 0))": "($1 % nullif(if($2 = -1, - $2, $2), 0))"},
+    ),
+    Difference(
         "double to integer",
         "SELECT 2.5::DOUBLE::BIGINT",
         {f"{cast}(<double> AS <integer_type>)": f"{cast}(round($1) AS $2)" for cast in ("CAST", "TRY_CAST")},
