@@ -35,7 +35,7 @@ pub use intervals::{divide_intervals, multiply_intervals, normalize_intervals, p
 pub use json_path::{ExtractMode, PathSyntax, json_extract, to_json};
 pub use kernels::{canonical_nans, compare_nested, divide_integers, query_error};
 pub use operator::BatchOperator;
-pub use percentiles::{PercentileKind, percentile_function};
+pub use percentiles::{PercentileKind, distinct_percentile_function, percentile_function};
 pub use positions::{PositionWindow, RankKind, have_same_stable_keys};
 pub use rounding::{round_doubles, round_timestamps};
 pub use sliding::window_aggregate;

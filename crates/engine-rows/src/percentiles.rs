@@ -47,14 +47,23 @@ pub enum PercentileKind {
 /// Returns the aggregate function. Its arguments are the value and, except for the median, a constant fraction or list of
 /// fractions.
 pub fn percentile_function(kind: PercentileKind, is_descending: bool) -> AggregateUDF {
-    let signature = Signature::user_defined(Volatility::Immutable);
-    AggregateUDF::new_from_impl(Percentile { kind, is_descending, signature })
+    AggregateUDF::new_from_impl(Percentile::new(kind, is_descending))
+}
+
+/// Like [`percentile_function`], for a call with `DISTINCT`. It converts integers to doubles only after duplicates are
+/// removed, because different integers can become the same double.
+pub fn distinct_percentile_function(kind: PercentileKind, is_descending: bool) -> AggregateUDF {
+    AggregateUDF::new_from_impl(Percentile {
+        collects_integers: true,
+        ..Percentile::new(kind, is_descending)
+    })
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Percentile {
     kind: PercentileKind,
     is_descending: bool,
+    collects_integers: bool,
     signature: Signature,
 }
 
@@ -84,14 +93,9 @@ impl AggregateUDFImpl for Percentile {
 
     /// Leaves invalid arguments to `return_type`, whose errors reach the user unchanged.
     fn coerce_types(&self, types: &[DataType]) -> Result<Vec<DataType>> {
-        let value = |data_type: &DataType| match data_type {
-            DataType::Null => DataType::Float64,
-            _ if self.kind == PercentileKind::Discrete => data_type.clone(),
-            // A decimal without a scale is a sum of integers, whose percentiles have fractions.
-            DataType::Float32 | DataType::Decimal128(_, 1..) => data_type.clone(),
-            DataType::Date32 => DataType::Timestamp(TimeUnit::Microsecond, None),
-            _ if data_type.is_numeric() => DataType::Float64,
-            _ => data_type.clone(),
+        let value = |data_type: &DataType| {
+            let is_collected = self.collects_integers && data_type.is_numeric();
+            if is_collected { data_type.clone() } else { self.value_type(data_type) }
         };
         let fraction = |data_type: &DataType| match data_type {
             DataType::List(_) => DataType::new_list(DataType::Float64, true),
@@ -112,6 +116,7 @@ impl AggregateUDFImpl for Percentile {
                 return Err(query_error(format!("{name} takes other arguments"), hint));
             }
         };
+        let value = &self.value_type(value);
         let can_interpolate = value.is_numeric()
             || matches!(value, DataType::Timestamp(..) | DataType::Duration(_) | DataType::Interval(_));
         if self.kind != PercentileKind::Discrete && !can_interpolate {
@@ -152,6 +157,24 @@ impl AggregateUDFImpl for Percentile {
 }
 
 impl Percentile {
+    fn new(kind: PercentileKind, is_descending: bool) -> Percentile {
+        let signature = Signature::user_defined(Volatility::Immutable);
+        Percentile { kind, is_descending, collects_integers: false, signature }
+    }
+
+    /// Returns the type of a percentile of such values.
+    fn value_type(&self, data_type: &DataType) -> DataType {
+        match data_type {
+            DataType::Null => DataType::Float64,
+            _ if self.kind == PercentileKind::Discrete => data_type.clone(),
+            // A decimal without a scale is a sum of integers, whose percentiles have fractions.
+            DataType::Float32 | DataType::Decimal128(_, 1..) => data_type.clone(),
+            DataType::Date32 => DataType::Timestamp(TimeUnit::Microsecond, None),
+            _ if data_type.is_numeric() => DataType::Float64,
+            _ => data_type.clone(),
+        }
+    }
+
     fn selection(&self, args: &AccumulatorArgs<'_>) -> Result<Selection> {
         let invalid = || {
             let hint = "write a number from 0 to 1, or a list of them, as in 0.95 or [0.5, 0.95]";
@@ -170,6 +193,10 @@ impl Percentile {
         let fractions = numbers.iter().map(|number| number.filter(|number| (0.0..=1.0).contains(number)));
         Ok(Selection {
             fractions: fractions.collect::<Option<_>>().ok_or_else(invalid)?,
+            value_type: args
+                .expr_fields
+                .first()
+                .map_or(DataType::Null, |field| self.value_type(field.data_type())),
             is_list: list.is_some(),
             is_discrete: self.kind == PercentileKind::Discrete,
             is_descending: self.is_descending,
@@ -180,6 +207,7 @@ impl Percentile {
 #[derive(Debug)]
 struct Selection {
     fractions: Vec<f64>,
+    value_type: DataType,
     is_list: bool,
     is_discrete: bool,
     is_descending: bool,
@@ -200,7 +228,7 @@ impl Selection {
     }
 
     fn select_by_type(&self, lists: &ListArray) -> Result<ArrayRef> {
-        let values = lists.values();
+        let values = &cast(lists.values(), &self.value_type)?;
         let selected: ArrayRef = match values.data_type() {
             DataType::Float32 | DataType::Float64 => {
                 let doubles = cast(values, &DataType::Float64)?;

@@ -17,7 +17,9 @@ use datafusion::logical_expr::type_coercion::binary::comparison_coercion;
 use datafusion::logical_expr::{
     AggregateUDF, Expr, ExprSchemable, ScalarUDF, WindowFunctionDefinition, cast, lit,
 };
-use engine_rows::{PercentileKind, arg_extreme_functions, percentile_function, query_error};
+use engine_rows::{
+    PercentileKind, arg_extreme_functions, distinct_percentile_function, percentile_function, query_error,
+};
 
 use crate::dialect::common_types::unify_expression;
 use crate::dialect::comparisons::Operand;
@@ -30,13 +32,20 @@ use crate::dialect::volatility::{between_once, volatile_operand_error};
 use crate::error::invalid_query;
 
 /// Placeholder functions, whose calls the planner hook replaces. They are registered only so that their names resolve.
-const PLACEHOLDER_FUNCTIONS: [&str; 6] =
-    ["between_once", "date_diff", "days_if_duration", "double_if_decimal", "epoch_ms", "widened_if_whole"];
+const PLACEHOLDER_FUNCTIONS: [&str; 7] = [
+    "between_once",
+    "date_diff",
+    "days_if_duration",
+    "distinct_mean",
+    "double_if_decimal",
+    "epoch_ms",
+    "widened_if_whole",
+];
 
 /// The type to which `sum` widens integers, so that their sum has 38 digits.
 const SUMMAND: DataType = DataType::Decimal128(28, 0);
 
-pub(super) fn functions() -> [ScalarUDF; 6] {
+pub(super) fn functions() -> [ScalarUDF; 7] {
     PLACEHOLDER_FUNCTIONS.map(placeholder)
 }
 
@@ -58,6 +67,12 @@ impl ExprPlanner for CallPlanner {
             ("date_diff", [unit, start, end]) => {
                 Some(temporal::date_diff(unit.clone(), operand(start), operand(end))?)
             }
+            ("distinct_mean", [sum, count, mean]) => Some(match sum.get_type(schema) {
+                Ok(DataType::Decimal128(..)) => {
+                    cast(sum.clone(), DataType::Float64) / cast(count.clone(), DataType::Float64)
+                }
+                _ => mean.clone(),
+            }),
             ("timezone", [zone, time]) => {
                 let time = unify_expression(time.clone(), schema)?.data;
                 Some(temporal::at_time_zone(zone.clone(), operand(&time))?)
@@ -98,7 +113,7 @@ impl ExprPlanner for CallPlanner {
         name_casts(&mut raw.args);
         raw.args.iter_mut().chain(raw.filter.as_deref_mut()).for_each(name_subqueries);
         let is_descending = raw.order_by.first().is_some_and(|key| !key.asc);
-        if let Some(percentile) = exact_percentile(raw.func.name(), &raw.args, is_descending) {
+        if let Some(percentile) = exact_percentile(raw.func.name(), &raw.args, raw.distinct, is_descending) {
             raw.func = percentile;
             raw.order_by.clear();
         } else if raw.func.name() == "any_value" && !raw.order_by.is_empty() {
@@ -129,7 +144,7 @@ impl ExprPlanner for CallPlanner {
             return Err(invalid_query(format!("{} takes no {clause}", raw.func_def.name())));
         }
         name_casts(&mut raw.args);
-        if let Some(percentile) = exact_percentile(raw.func_def.name(), &raw.args, false) {
+        if let Some(percentile) = exact_percentile(raw.func_def.name(), &raw.args, raw.distinct, false) {
             raw.func_def = WindowFunctionDefinition::AggregateUDF(percentile);
         }
         Ok(PlannerResult::Original(raw))
@@ -226,15 +241,21 @@ fn with_typed_literals(raw: &RawScalarExpr, schema: &DFSchema) -> Result<Vec<Exp
 
 /// Returns the replacement for a percentile function. `DataFusion`'s own `percentile_cont` stays only for a fraction that
 /// is not a constant.
-fn exact_percentile(name: &str, arguments: &[Expr], is_descending: bool) -> Option<Arc<AggregateUDF>> {
+fn exact_percentile(
+    name: &str,
+    arguments: &[Expr],
+    is_distinct: bool,
+    is_descending: bool,
+) -> Option<Arc<AggregateUDF>> {
     let is_variable = |expr: &Expr| Ok(matches!(expr, Expr::Column(_) | Expr::ScalarSubquery(_)));
     let is_constant =
         || !matches!(arguments, [_, fraction] if matches!(fraction.exists(is_variable), Ok(true)));
+    let function = if is_distinct { distinct_percentile_function } else { percentile_function };
     let kind = match name {
-        "median" => return Some(Arc::new(percentile_function(PercentileKind::Median, false))),
+        "median" => return Some(Arc::new(function(PercentileKind::Median, false))),
         "percentile_cont" if is_constant() => PercentileKind::Continuous,
         "percentile_disc" => PercentileKind::Discrete,
         _ => return None,
     };
-    Some(Arc::new(percentile_function(kind, is_descending)))
+    Some(Arc::new(function(kind, is_descending)))
 }
