@@ -116,13 +116,6 @@ fn expand_expr(expr: &mut Expr) -> Result<()> {
         *expr = expand_regr_r2(function)?;
         return Ok(());
     }
-    if let ("avg" | "mean", true, Some([value])) =
-        (name, is_distinct(function), positional_arguments(function).as_deref())
-        && !is_volatile(value)
-    {
-        *expr = expand_distinct_mean(value, function)?;
-        return Ok(());
-    }
     let has_clauses = has_aggregate_clauses(function);
     if let Some(arguments) = positional_arguments(function)
         && let Some(sql) = template_for_call(name, &arguments, function)
@@ -245,14 +238,6 @@ fn expand_regr_r2(call: &Function) -> Result<Expr> {
         Expr::Function(Function { name: ObjectName::from(vec![Ident::new(name)]), ..call.clone() })
     });
     fill_template("CASE WHEN $1 > 0 AND $2 = 0 THEN 1::DOUBLE ELSE $3 END", &[&sxx, &syy, &r2])
-}
-
-/// Expands `avg(DISTINCT …)`. The planner divides the sum by the count for integers and decimals, because `avg` would
-/// remove duplicates only after converting them to doubles.
-fn expand_distinct_mean(value: &Expr, call: &Function) -> Result<Expr> {
-    let [sum, count, mean] = ["sum(widened_if_whole($1))", "count(widened_if_whole($1))", "avg($1)"]
-        .map(|template| with_clauses(fill_template(template, &[value])?, call));
-    fill_template("distinct_mean($1, $2, $3)", &[&sum?, &count?, &mean?])
 }
 
 fn lacks_minutes(pattern: &str) -> bool {

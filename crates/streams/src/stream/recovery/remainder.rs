@@ -264,7 +264,9 @@ impl<'a> Remainder<'a> {
                 }
             }
             let count = copy.clone().count();
-            if let Some(key) = key_of_copy(keyed, count, &known)
+            // Records that were left out without an erasure may be withheld, and their retry has to be stored.
+            if (count > 0 || self.erased.contains(keyed.first.max(first).get()))
+                && let Some(key) = key_of_copy(keyed, count, &known)
                 && let (Some(first), Ok(count)) = (TransId::new(copy.start), u32::try_from(count))
                 && !known.contains(&KeyedAppend { key, first, count })
             {
