@@ -31,7 +31,9 @@ pub use candidates::RowLimit;
 pub use dictionary::{ExprCacher, FewGroups};
 pub use encoded_batches::{decode_batches, encode_batches};
 pub use first_last::grouped_first_last;
-pub use intervals::{divide_intervals, multiply_intervals, normalize_intervals, parse_interval};
+pub use intervals::{
+    divide_intervals, interval_length, multiply_intervals, normalize_intervals, parse_interval,
+};
 pub use json_path::{ExtractMode, PathSyntax, json_extract, to_json};
 pub use kernels::{canonical_nans, compare_nested, divide_integers, query_error};
 pub use operator::BatchOperator;

@@ -23,6 +23,7 @@ use engine_rows::{
 
 use crate::dialect::common_types::unify_expression;
 use crate::dialect::comparisons::Operand;
+use crate::dialect::exact_sums;
 use crate::dialect::grouped_subqueries::name_subqueries;
 use crate::dialect::json_path::plan_json_call;
 use crate::dialect::series::{self, SERIES_FUNCTIONS};
@@ -32,21 +33,18 @@ use crate::dialect::volatility::{between_once, volatile_operand_error};
 use crate::error::invalid_query;
 
 /// Placeholder functions, whose calls the planner hook replaces. They are registered only so that their names resolve.
-const PLACEHOLDER_FUNCTIONS: [&str; 7] = [
-    "between_once",
-    "date_diff",
-    "days_if_duration",
-    "distinct_mean",
-    "double_if_decimal",
-    "epoch_ms",
-    "widened_if_whole",
-];
+const PLACEHOLDER_FUNCTIONS: [&str; 6] =
+    ["between_once", "date_diff", "days_if_duration", "double_if_decimal", "epoch_ms", "widened_if_whole"];
 
 /// The type to which `sum` widens integers, so that their sum has 38 digits.
 const SUMMAND: DataType = DataType::Decimal128(28, 0);
 
-pub(super) fn functions() -> [ScalarUDF; 7] {
-    PLACEHOLDER_FUNCTIONS.map(placeholder)
+pub(super) fn functions() -> impl Iterator<Item = ScalarUDF> {
+    placeholder_names().map(placeholder)
+}
+
+fn placeholder_names() -> impl Iterator<Item = &'static str> {
+    PLACEHOLDER_FUNCTIONS.into_iter().chain(exact_sums::PLACEHOLDERS)
 }
 
 pub(super) fn aggregates() -> impl Iterator<Item = AggregateUDF> {
@@ -67,12 +65,9 @@ impl ExprPlanner for CallPlanner {
             ("date_diff", [unit, start, end]) => {
                 Some(temporal::date_diff(unit.clone(), operand(start), operand(end))?)
             }
-            ("distinct_mean", [sum, count, mean]) => Some(match sum.get_type(schema) {
-                Ok(DataType::Decimal128(..)) => {
-                    cast(sum.clone(), DataType::Float64) / cast(count.clone(), DataType::Float64)
-                }
-                _ => mean.clone(),
-            }),
+            (name, arguments) if exact_sums::PLACEHOLDERS.contains(&name) => {
+                exact_sums::plan_placeholder(name, arguments, schema)
+            }
             ("timezone", [zone, time]) => {
                 let time = unify_expression(time.clone(), schema)?.data;
                 Some(temporal::at_time_zone(zone.clone(), operand(&time))?)
@@ -102,7 +97,7 @@ impl ExprPlanner for CallPlanner {
         };
         match planned {
             Some(planned) => Ok(PlannerResult::Planned(planned)),
-            None if PLACEHOLDER_FUNCTIONS.contains(&raw.func.name()) => {
+            None if placeholder_names().any(|name| name == raw.func.name()) => {
                 Err(invalid_query(format!("{} takes other arguments", raw.func.name())))
             }
             None => Ok(PlannerResult::Original(raw)),

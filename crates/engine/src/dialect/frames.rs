@@ -43,7 +43,7 @@ pub(super) fn rewrite_frame(call: &mut WindowFunction, schema: &DFSchema) -> Res
         && params.distinct
         && let name @ ("sum" | "avg") = call.fun.name()
     {
-        // `avg(DISTINCT …)` of integers and decimals is planned as a sum.
+        // `avg(DISTINCT …)` of all but floats is planned as a sum.
         let for_mean = if name == "sum" { ", or list_avg for avg(DISTINCT …)" } else { "" };
         return Err(query_error(
             format!("{name}(DISTINCT …) takes no frame whose start moves"),

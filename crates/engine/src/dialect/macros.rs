@@ -93,7 +93,7 @@ pub(super) fn expand(statement: &mut Statement) -> Result<()> {
 }
 
 /// In `lag(abs(x) IGNORE NULLS) OVER …`, the parser attaches the clause to `abs`. Moves it to the window function.
-fn lift_null_treatment(expr: &mut Expr) {
+pub(super) fn lift_null_treatment(expr: &mut Expr) {
     if let Expr::Function(Function {
         args: FunctionArguments::List(list), over: Some(_), null_treatment, ..
     }) = expr
@@ -245,7 +245,7 @@ fn lacks_minutes(pattern: &str) -> bool {
 }
 
 /// Copies the clauses of a call, such as `DISTINCT`, `FILTER` and `OVER`, to its expansion.
-fn with_clauses(mut expansion: Expr, call: &Function) -> Result<Expr> {
+pub(super) fn with_clauses(mut expansion: Expr, call: &Function) -> Result<Expr> {
     if let Expr::Function(function) = &mut expansion {
         function.over.clone_from(&call.over);
         function.within_group.clone_from(&call.within_group);
