@@ -67,7 +67,7 @@ fn parse_with_arrow(text: &str) -> Option<IntervalMonthDayNano> {
 }
 
 /// Returns the length of an interval in nanoseconds, with 30 days to a month.
-pub fn interval_length(interval: IntervalMonthDayNano) -> i128 {
+pub(crate) fn interval_length(interval: IntervalMonthDayNano) -> i128 {
     let days = i128::from(interval.months) * 30 + i128::from(interval.days);
     days * DAY_NS + i128::from(interval.nanoseconds)
 }

@@ -22,6 +22,7 @@ mod sorted_lists;
 mod strings;
 mod timestamps;
 mod top_rows;
+mod totals;
 mod types;
 mod windows;
 mod writer;
@@ -31,9 +32,7 @@ pub use candidates::RowLimit;
 pub use dictionary::{ExprCacher, FewGroups};
 pub use encoded_batches::{decode_batches, encode_batches};
 pub use first_last::grouped_first_last;
-pub use intervals::{
-    divide_intervals, interval_length, multiply_intervals, normalize_intervals, parse_interval,
-};
+pub use intervals::{divide_intervals, multiply_intervals, normalize_intervals, parse_interval};
 pub use json_path::{ExtractMode, PathSyntax, json_extract, to_json};
 pub use kernels::{canonical_nans, compare_nested, divide_integers, query_error};
 pub use operator::BatchOperator;
@@ -48,6 +47,7 @@ pub use strings::{
 };
 pub use timestamps::{at_time_zones, date_diff};
 pub use top_rows::{Ranking, TopRows};
+pub use totals::{distinct_mean_function, total_function_for};
 pub use types::{is_string, sql_type_name};
 pub use windows::WindowPartitions;
 pub use writer::ResultWriter;

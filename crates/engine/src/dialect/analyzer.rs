@@ -23,7 +23,7 @@ use datafusion::logical_expr::{
     cast, lit, try_cast, when,
 };
 use datafusion::optimizer::AnalyzerRule;
-use engine_rows::{arg_extreme_functions, is_string, query_error, sql_type_name};
+use engine_rows::{arg_extreme_functions, is_string, query_error, sql_type_name, total_function_for};
 
 use crate::dialect::comparisons::{Operand, common_nested_type, nested_order};
 use crate::dialect::frames::{rewrite_frame, with_wide_range_keys};
@@ -367,6 +367,11 @@ impl Rewriter {
             call.params.order_by = vec![value.clone().sort(call.func.name() == "min", false)];
             call.params.distinct = false;
             call.func = first_value_udaf();
+        }
+        if let [value] = call.params.args.as_slice()
+            && let Some(function) = total_function_for(&call.func, &self.operand(value).data_type)
+        {
+            call.func = function;
         }
         self.rewrite_estimated_values(call.func.name(), &mut call.params.args);
         self.rewrite_sort_keys(&mut call.params.order_by);

@@ -18,12 +18,12 @@ use datafusion::logical_expr::{
     AggregateUDF, Expr, ExprSchemable, ScalarUDF, WindowFunctionDefinition, cast, lit,
 };
 use engine_rows::{
-    PercentileKind, arg_extreme_functions, distinct_percentile_function, percentile_function, query_error,
+    PercentileKind, arg_extreme_functions, distinct_mean_function, distinct_percentile_function,
+    percentile_function, query_error,
 };
 
 use crate::dialect::common_types::unify_expression;
 use crate::dialect::comparisons::Operand;
-use crate::dialect::exact_sums;
 use crate::dialect::grouped_subqueries::name_subqueries;
 use crate::dialect::json_path::plan_json_call;
 use crate::dialect::series::{self, SERIES_FUNCTIONS};
@@ -33,18 +33,21 @@ use crate::dialect::volatility::{between_once, volatile_operand_error};
 use crate::error::invalid_query;
 
 /// Placeholder functions, whose calls the planner hook replaces. They are registered only so that their names resolve.
-const PLACEHOLDER_FUNCTIONS: [&str; 6] =
-    ["between_once", "date_diff", "days_if_duration", "double_if_decimal", "epoch_ms", "widened_if_whole"];
+const PLACEHOLDER_FUNCTIONS: [&str; 7] = [
+    "between_once",
+    "date_diff",
+    "days_if_duration",
+    "distinct_summand",
+    "double_if_decimal",
+    "epoch_ms",
+    "widened_if_whole",
+];
 
 /// The type to which `sum` widens integers, so that their sum has 38 digits.
 const SUMMAND: DataType = DataType::Decimal128(28, 0);
 
-pub(super) fn functions() -> impl Iterator<Item = ScalarUDF> {
-    placeholder_names().map(placeholder)
-}
-
-fn placeholder_names() -> impl Iterator<Item = &'static str> {
-    PLACEHOLDER_FUNCTIONS.into_iter().chain(exact_sums::PLACEHOLDERS)
+pub(super) fn functions() -> [ScalarUDF; 7] {
+    PLACEHOLDER_FUNCTIONS.map(placeholder)
 }
 
 pub(super) fn aggregates() -> impl Iterator<Item = AggregateUDF> {
@@ -64,9 +67,6 @@ impl ExprPlanner for CallPlanner {
             }
             ("date_diff", [unit, start, end]) => {
                 Some(temporal::date_diff(unit.clone(), operand(start), operand(end))?)
-            }
-            (name, arguments) if exact_sums::PLACEHOLDERS.contains(&name) => {
-                exact_sums::plan_placeholder(name, arguments, schema)
             }
             ("timezone", [zone, time]) => {
                 let time = unify_expression(time.clone(), schema)?.data;
@@ -97,7 +97,7 @@ impl ExprPlanner for CallPlanner {
         };
         match planned {
             Some(planned) => Ok(PlannerResult::Planned(planned)),
-            None if placeholder_names().any(|name| name == raw.func.name()) => {
+            None if PLACEHOLDER_FUNCTIONS.contains(&raw.func.name()) => {
                 Err(invalid_query(format!("{} takes other arguments", raw.func.name())))
             }
             None => Ok(PlannerResult::Original(raw)),
@@ -107,6 +107,9 @@ impl ExprPlanner for CallPlanner {
     fn plan_aggregate(&self, mut raw: RawAggregateExpr) -> Result<PlannerResult<RawAggregateExpr>> {
         name_casts(&mut raw.args);
         raw.args.iter_mut().chain(raw.filter.as_deref_mut()).for_each(name_subqueries);
+        if raw.distinct && raw.func.name() == "avg" {
+            raw.func = Arc::new(distinct_mean_function());
+        }
         let is_descending = raw.order_by.first().is_some_and(|key| !key.asc);
         if let Some(percentile) = exact_percentile(raw.func.name(), &raw.args, raw.distinct, is_descending) {
             raw.func = percentile;
@@ -141,6 +144,8 @@ impl ExprPlanner for CallPlanner {
         name_casts(&mut raw.args);
         if let Some(percentile) = exact_percentile(raw.func_def.name(), &raw.args, raw.distinct, false) {
             raw.func_def = WindowFunctionDefinition::AggregateUDF(percentile);
+        } else if raw.distinct && raw.func_def.name() == "avg" {
+            raw.func_def = WindowFunctionDefinition::AggregateUDF(Arc::new(distinct_mean_function()));
         }
         Ok(PlannerResult::Original(raw))
     }
@@ -182,7 +187,7 @@ fn plan_by_first_argument(raw: &RawScalarExpr, schema: &DFSchema) -> Result<Opti
         }
         ("double_if_decimal", [], DataType::Decimal128(..)) => cast(value, DataType::Float64),
         ("days_if_duration", [], DataType::Duration(_)) => interval_key(value, &data_type),
-        ("widened_if_whole" | "double_if_decimal" | "days_if_duration", [], _) => value,
+        ("widened_if_whole" | "distinct_summand" | "double_if_decimal" | "days_if_duration", [], _) => value,
         // `DataFusion` counts 360 days to a year, and not 365.25.
         ("date_part", [interval], _) if is_epoch(first) && interval.get_type(schema)? == INTERVAL => {
             let years = cast(raw.func.call(vec![lit("year"), interval.clone()]), DataType::Float64);

@@ -11,7 +11,7 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{
     Expr, ExprSchemable, LogicalPlan, WindowFrameBound, WindowFrameUnits, WindowFunctionDefinition, cast,
 };
-use engine_rows::{parse_interval, query_error, sql_type_name, window_aggregate};
+use engine_rows::{parse_interval, query_error, sql_type_name, total_function_for, window_aggregate};
 
 const DAY_NS: i64 = 86_400_000_000_000;
 /// It holds every integer, and its sums do not overflow.
@@ -43,16 +43,16 @@ pub(super) fn rewrite_frame(call: &mut WindowFunction, schema: &DFSchema) -> Res
         && params.distinct
         && let name @ ("sum" | "avg") = call.fun.name()
     {
-        // `avg(DISTINCT …)` of all but floats is planned as a sum.
-        let for_mean = if name == "sum" { ", or list_avg for avg(DISTINCT …)" } else { "" };
         return Err(query_error(
             format!("{name}(DISTINCT …) takes no frame whose start moves"),
-            format!("write list_{name}(list_distinct(list(x) OVER (…))){for_mean}"),
+            format!("write list_{name}(list_distinct(list(x) OVER (…)))"),
         ));
     }
     if let WindowFunctionDefinition::AggregateUDF(function) = &mut call.fun {
         let argument = params.args.first().and_then(|argument| argument.get_type(schema).ok());
-        *function = Arc::new(window_aggregate(function, &argument.unwrap_or(DataType::Null)));
+        let argument = argument.unwrap_or(DataType::Null);
+        let exact = total_function_for(function, &argument);
+        *function = Arc::new(window_aggregate(exact.as_ref().unwrap_or(function), &argument));
     }
     Ok(())
 }

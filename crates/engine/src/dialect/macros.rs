@@ -93,7 +93,7 @@ pub(super) fn expand(statement: &mut Statement) -> Result<()> {
 }
 
 /// In `lag(abs(x) IGNORE NULLS) OVER …`, the parser attaches the clause to `abs`. Moves it to the window function.
-pub(super) fn lift_null_treatment(expr: &mut Expr) {
+fn lift_null_treatment(expr: &mut Expr) {
     if let Expr::Function(Function {
         args: FunctionArguments::List(list), over: Some(_), null_treatment, ..
     }) = expr
@@ -178,6 +178,7 @@ fn template_for_call(name: &str, arguments: &[&Expr], call: &Function) -> Option
         {
             "to_timestamp($1 || ' 0', $2 || ' %M')"
         }
+        ("avg" | "mean", 1) if is_distinct(call) => "avg(distinct_summand($1))",
         ("avg" | "mean", 1) => "avg(double_if_decimal($1))",
         ("regexp_replace", 3) => "regexp_replace($1, $2, regexp_template($3))",
         ("regexp_replace", 4) => "regexp_replace($1, $2, regexp_template($3), $4)",
@@ -245,7 +246,7 @@ fn lacks_minutes(pattern: &str) -> bool {
 }
 
 /// Copies the clauses of a call, such as `DISTINCT`, `FILTER` and `OVER`, to its expansion.
-pub(super) fn with_clauses(mut expansion: Expr, call: &Function) -> Result<Expr> {
+fn with_clauses(mut expansion: Expr, call: &Function) -> Result<Expr> {
     if let Expr::Function(function) = &mut expansion {
         function.over.clone_from(&call.over);
         function.within_group.clone_from(&call.within_group);

@@ -17,7 +17,6 @@ mod calls;
 mod common_types;
 mod comparisons;
 mod duckdb_operators;
-mod exact_sums;
 mod expr_planner;
 mod frames;
 mod grouped_subqueries;
@@ -101,6 +100,7 @@ pub(crate) fn register(mut builder: SessionStateBuilder, semantics: Semantics) -
 /// Returns the functions that translated queries need besides those of `DataFusion`.
 fn functions() -> Vec<Arc<ScalarUDF>> {
     calls::functions()
+        .into_iter()
         .chain(json_path::functions())
         .chain(regexes::functions())
         .chain(strings::functions())

@@ -6,7 +6,7 @@ use datafusion::error::Result;
 use datafusion::execution::SessionStateBuilder;
 use datafusion::sql::sqlparser::ast::Statement;
 
-use crate::dialect::{duckdb_operators, exact_sums, macros, postgres};
+use crate::dialect::{duckdb_operators, macros, postgres};
 use crate::semantics::Semantics;
 
 impl Semantics {
@@ -27,7 +27,6 @@ impl Semantics {
     pub(super) fn rewrite(self, statement: &mut Statement) -> Result<()> {
         match self {
             Semantics::DuckDb => {
-                exact_sums::expand(statement)?;
                 macros::expand(statement)?;
                 duckdb_operators::expand(statement)
             }

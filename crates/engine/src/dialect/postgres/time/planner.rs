@@ -62,7 +62,9 @@ impl ExprPlanner for TimePlanner {
         let planned = match (raw.func.name(), raw.args.as_slice()) {
             ("now", []) => now(),
             ("generate_series", _) => series::list(operands())?,
-            ("double_if_decimal" | "widened_if_whole", [value]) if is_interval(value) => {
+            ("distinct_summand" | "double_if_decimal" | "widened_if_whole", [value])
+                if is_interval(value) =>
+            {
                 function(INTERVAL_MARKER)?.call(vec![value.clone()])
             }
             (name, [value]) if let Some((to, is_try_cast)) = cast_target(name) => {
