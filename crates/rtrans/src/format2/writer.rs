@@ -54,6 +54,9 @@ const SYNCS_TO_ZERO: u32 = 16;
 /// with its fourth file.
 const GROWTH: u64 = 4;
 
+/// How many files fit on a disk at least, after [`Writer::fit_files_to_disk`].
+const FILES_PER_DISK_MIN: u64 = 64;
+
 /// The writing side of a log.
 #[derive(Debug)]
 pub(crate) struct Writer {
@@ -72,6 +75,8 @@ pub(crate) struct Writer {
     active: Option<Active>,
     /// The length of data files that the log has grown to.
     file_bytes: u64,
+    /// The length beyond which they do not grow.
+    file_bytes_max: u64,
     /// Earlier files with bytes that are not synced yet.
     unsynced: Vec<Witness>,
     /// The next batch, in the file that is being written.
@@ -146,6 +151,7 @@ pub(crate) fn open(
         segments: Arc::clone(&segments),
         pool: Arc::clone(&pool),
         file_bytes: active.as_ref().map_or(0, |active| active.segment.map.len()).max(FIRST_BYTES),
+        file_bytes_max: u64::MAX,
         active,
         unsynced: Vec::new(),
         at: found.at,
@@ -552,7 +558,16 @@ impl Writer {
     /// A `pending` batch counts as use, or batches of just under half a file would each get a file of their own.
     fn next_file_bytes(&self, pending: u64) -> u64 {
         let growth = if self.is_half_full(pending) { GROWTH } else { 1 };
-        self.file_bytes.saturating_mul(growth).min(self.segments.parameters.max_size_data_file)
+        self.file_bytes
+            .saturating_mul(growth)
+            .min(self.segments.parameters.max_size_data_file)
+            .min(self.file_bytes_max)
+    }
+
+    pub(crate) fn fit_files_to_disk(&mut self) {
+        if let Ok(space) = self.segments.disk.space() {
+            self.file_bytes_max = (space.total / FILES_PER_DISK_MIN).max(FIRST_BYTES);
+        }
     }
 
     /// Continues in a new data file, which begins with record `first` and with everything that the log

@@ -48,6 +48,20 @@ impl Log {
         self.inner.commit.with_store(|store| writer_of(store)?.remove_freed_files())
     }
 
+    /// Limits the new files of this writer to a 64th of the disk, so that preallocation cannot fill a small one. Does
+    /// nothing in format 1, or if the size of the disk is unknown.
+    ///
+    /// # Errors
+    /// The error from [`Log::failure`].
+    pub fn fit_files_to_disk(&self) -> Result<(), Error> {
+        self.inner.commit.with_store(|store| {
+            if let Store::Format2(writer) = store {
+                writer.fit_files_to_disk();
+            }
+            Ok(())
+        })
+    }
+
     /// Frees the disk space of a log whose records are all trimmed, by replacing its preallocated files with one short
     /// file. Later files grow again with their use. Does nothing if the log has records.
     ///

@@ -60,7 +60,10 @@ impl DiskSpace {
 
     /// Reserves space for an append. Returns false if there is not enough.
     pub(crate) fn try_reserve(&self, bytes: usize) -> bool {
-        self.try_reserve_leaving(bytes, 0)
+        // A batch that does not fit leaves the rest of a log file unused, which only the next measurement shows. On a small
+        // disk, `available` allows for two copies, and this allows for a third.
+        let is_small = self.reserve.load(Ordering::Relaxed) < saturating_i64(RESERVE_BYTES_MIN);
+        self.try_reserve_leaving(if is_small { bytes.saturating_add(bytes / 2) } else { bytes }, 0)
     }
 
     /// Returns how many bytes can still be reserved.
@@ -117,6 +120,13 @@ mod tests {
     fn a_tiny_disk_keeps_space_to_seal_all_records() {
         let (unsealed, free) = fill(96);
         assert!((40..free).contains(&unsealed), "{unsealed} MiB are unsealed, and {free} MiB are free");
+    }
+
+    #[test]
+    fn a_burst_between_two_measurements_leaves_space_for_half_empty_log_files() {
+        let disk = DiskSpace::default();
+        disk.update(Space { total: 48 << 20, free: 48 << 20 }, 0, 0);
+        assert_eq!((0..48).take_while(|_| disk.try_reserve(1 << 20)).count(), 15);
     }
 
     #[test]

@@ -90,3 +90,14 @@ fn only_an_empty_log_frees_its_preallocated_files() {
         assert_eq!((log.first(), log.append(TypeNo(0), &record).unwrap()), (None, last.next()));
     }
 }
+
+#[test]
+fn files_that_fit_the_disk_preallocate_little_of_it() {
+    let sim = SimDisk::new(1);
+    sim.capacity(48 << 20);
+    let options = Options { threads: Threads::None, ..Options::default() };
+    let log = Log::open_on(&sim.disk(), &Clock::system(), options).unwrap();
+    log.fit_files_to_disk().unwrap();
+    (0..400).for_each(|_| assert!(log.append(TypeNo(0), &[7; 10_000]).is_ok()));
+    assert!(bytes_in(&sim.disk(), Path::new("")) < 6 << 20);
+}
