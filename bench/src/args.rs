@@ -53,7 +53,8 @@ impl Options {
 
 /// Parses the arguments that follow `hold`.
 pub(crate) fn parse(arguments: &[String]) -> Result<Options, String> {
-    let (mut only, mut memory) = (None, PathBuf::from("/dev/shm/loghold-bench"));
+    let mut only = None;
+    let mut memory = PathBuf::from("/dev/shm/loghold-bench");
     let shared = Shared::new(3, "/tmp/loghold-bench");
     let shared = shared.parse(arguments, &CASES, &["clean"], |word, value| {
         match word {

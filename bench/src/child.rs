@@ -41,7 +41,8 @@ pub(crate) fn own(role: &str, spec: &impl Serialize, dir: &Path) -> Outcome<Comm
 /// Runs a program to its end, but for no longer than `limit`. If `sync` names a directory, its file system is
 /// synced afterwards, and that time counts.
 pub(crate) fn run(mut command: Command, sync: Option<&Path>, limit: Duration) -> Outcome<Run> {
-    let (children_before, own_before) = (machine::children_cpu(), machine::own_cpu());
+    let children_before = machine::children_cpu();
+    let own_before = machine::own_cpu();
     let begin = Instant::now();
     let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
     let (tell_end, ended) = mpsc::sync_channel::<()>(1);

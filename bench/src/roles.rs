@@ -121,7 +121,8 @@ fn floor_part(spec: &Floor, chunks: &[Chunk]) -> Outcome<()> {
         fs::create_dir_all(spec.to.join(format!("{:06}", chunk.number)))?;
         for file in &chunk.files {
             write!(socket, "GET /{} HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n", file.path)?;
-            let (mut held, mut body_at) = (0, None);
+            let mut held = 0;
+            let mut body_at = None;
             while body_at.is_none() {
                 held += match socket.read(buffer.get_mut(held..).unwrap_or_default())? {
                     0 => return Err("the server closed".into()),

@@ -111,7 +111,8 @@ impl StandIn {
             {
                 self.active.insert(chunk.number, name.clone());
                 let target = self.root.join(DATASET_DIR).join(&name);
-                let (client, prefix) = (self.client.clone(), prefix.to_owned());
+                let client = self.client.clone();
+                let prefix = prefix.to_owned();
                 self.downloading.spawn(async move {
                     let result = download(&client, &chunk, &prefix, &target).await;
                     (chunk.number, result.map_err(|error| error.to_string()))
@@ -156,7 +157,8 @@ async fn download(client: &Client, chunk: &Chunk, prefix: &str, target: &Path) -
     fs::create_dir_all(&temporary)?;
     let mut files = JoinSet::new();
     for file in &chunk.files {
-        let (client, url) = (client.clone(), format!("{prefix}{}", file.path));
+        let client = client.clone();
+        let url = format!("{prefix}{}", file.path);
         let path = temporary.join(&file.name);
         files.spawn(async move {
             let mut response = client.get(url).send().await?.error_for_status()?;

@@ -21,12 +21,15 @@ fn request(input: &[u8]) -> KafkaResult<Request> {
 /// The length, the format and the checksum are put right, because no fuzzer would find them.
 fn batch(mut bytes: Vec<u8>) -> KafkaResult<()> {
     if bytes.len() > 21 {
-        let (len, sum) = (bytes.len() as u32 - 12, checksum(CrcAlgorithm::Crc32Iscsi, &bytes[21..]) as u32);
+        let len = bytes.len() as u32 - 12;
+        let sum = checksum(CrcAlgorithm::Crc32Iscsi, &bytes[21..]) as u32;
         bytes[8..12].copy_from_slice(&len.to_be_bytes());
         bytes[16] = 2;
         bytes[17..21].copy_from_slice(&sum.to_be_bytes());
     }
-    let Some(records) = Batch::decode(&bytes.into())?.decompress(DECOMPRESSED_BYTES_MAX)? else { return Ok(()) };
+    let Some(records) = Batch::decode(&bytes.into())?.decompress(DECOMPRESSED_BYTES_MAX)? else {
+        return Ok(());
+    };
     assert!(records.size() <= DECOMPRESSED_BYTES_MAX);
     records.try_for_each(|_| Ok(()))
 }

@@ -23,7 +23,8 @@ const PROTOBUF: &str = r#"syntax = "proto3"; import "google/protobuf/timestamp.p
         google.protobuf.DoubleValue k = 11; bytes l = 12; repeated float m = 13; }"#;
 
 static FIXED: LazyLock<[Schema; 2]> = LazyLock::new(|| {
-    [(Format::Avro, AVRO), (Format::Protobuf, PROTOBUF)].map(|(format, text)| Schema::compile(&Source::new(format, text)).unwrap())
+    [(Format::Avro, AVRO), (Format::Protobuf, PROTOBUF)]
+        .map(|(format, text)| Schema::compile(&Source::new(format, text)).unwrap())
 });
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
@@ -41,8 +42,12 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| {
 fn decode(schema: &Schema, payload: &[u8]) {
     let value = [b"\0\0\0\0\x01", payload].concat();
     for role in [Role::Key, Role::Value] {
-        let (mut json, mut room) = (Vec::new(), JSON_BYTES_MAX);
-        let Ok(variant) = schema.decode(Framed::find(&value, None).unwrap(), role, &mut json, &mut room) else { continue };
+        let mut json = Vec::new();
+        let mut room = JSON_BYTES_MAX;
+        let Ok(variant) = schema.decode(Framed::find(&value, None).unwrap(), role, &mut json, &mut room)
+        else {
+            continue;
+        };
         assert!(json.len() + room <= JSON_BYTES_MAX);
         if role == Role::Key {
             schema.add_type_name(variant, &mut json);

@@ -13,7 +13,13 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| {
     let Ok(text) = str::from_utf8(input) else { return };
     let (first, line) = text.split_once('\n').unwrap_or(("", text));
     let _recognized = LineFormat::recognize(line);
-    let named = [LineFormat::Logfmt, LineFormat::AccessLog, LineFormat::Syslog, LineFormat::SyslogV2, LineFormat::Cri];
+    let named = [
+        LineFormat::Logfmt,
+        LineFormat::AccessLog,
+        LineFormat::Syslog,
+        LineFormat::SyslogV2,
+        LineFormat::Cri,
+    ];
     let parsed: Option<LineFormat> = first.parse().ok();
     for format in named.into_iter().chain(parsed.clone()).chain(parsed.map(LineFormat::into_v2)) {
         assert_eq!(format.to_string().parse().as_ref(), Ok(&format));

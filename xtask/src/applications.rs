@@ -52,7 +52,8 @@ impl Application {
 
     /// Returns the command that installs it by hand.
     pub(crate) fn advice(&self) -> String {
-        let (venv, list) = (self.venv.display(), self.requirements.display());
+        let venv = self.venv.display();
+        let list = self.requirements.display();
         format!("python3 -m venv {venv} && {venv}/bin/pip install -r {list} && cp {list} {venv}")
     }
 }

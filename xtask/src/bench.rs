@@ -71,7 +71,8 @@ fn machine(cpuinfo: &str) -> String {
         let line = cpuinfo.lines().find(|line| line.starts_with(key));
         line.and_then(|line| line.split_once(": ")).map_or("", |(_, value)| value)
     };
-    let (name, flags) = (value("model name"), value("flags"));
+    let name = value("model name");
+    let flags = value("flags");
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let known: Vec<&str> = flags.split(' ').filter(|flag| INSTRUCTIONS.contains(flag)).collect();
     let name = if name.is_empty() { std::env::consts::ARCH } else { name };

@@ -83,7 +83,8 @@ impl Program {
             "--workspace",
         ]))?;
         // A second name, because one test has cargo install another build from the same target directory.
-        let (built, binary) = (target.join("debug/loghold"), target.join("tools/loghold-tested"));
+        let built = target.join("debug/loghold");
+        let binary = target.join("tools/loghold-tested");
         files::make_directory(&target.join("tools"))?;
         tools::run(Command::new("ln").arg("-f").args([&built, &binary]))?;
         Ok(Program { root: root.to_path_buf(), binary })

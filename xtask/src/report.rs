@@ -84,7 +84,8 @@ impl Report {
 fn time_of_nextest(line: &str) -> Option<(String, f64)> {
     let (seconds, rest) = line.trim_start().strip_prefix("PASS [")?.split_once("s]")?;
     let mut words = rest.split_whitespace().rev();
-    let (test, binary) = (words.next()?, words.next()?);
+    let test = words.next()?;
+    let binary = words.next()?;
     let file =
         test.rsplit_once("::").map_or_else(|| binary.to_owned(), |(module, _)| format!("{binary} {module}"));
     Some((file, seconds.trim().parse().ok()?))

@@ -47,7 +47,8 @@ impl Steps {
                 Ok(())
             }
             Err(reason) => {
-                let (step, whole) = (seconds(started.elapsed()), seconds(self.started.elapsed()));
+                let step = seconds(started.elapsed());
+                let whole = seconds(self.started.elapsed());
                 Err(format!("{reason}\nFAILED at {name} after {step} ({whole} in all)"))
             }
         }

@@ -25,7 +25,10 @@ pub type Value<'a> = &'a mut dyn FnMut() -> Result<String, String>;
 impl Shared {
     /// Returns the defaults.
     pub fn new(rounds: usize, dir: &str) -> Shared {
-        let (is_json, scale, has_rivals, dir) = (false, 1.0, true, PathBuf::from(dir));
+        let is_json = false;
+        let scale = 1.0;
+        let has_rivals = true;
+        let dir = PathBuf::from(dir);
         Shared { cases: Vec::new(), is_json, rounds, scale, has_rivals, dir }
     }
 

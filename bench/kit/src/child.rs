@@ -51,7 +51,8 @@ impl Running {
 
     fn of(command: &mut Command) -> Outcome<Running> {
         let mut child = command.spawn()?;
-        let (input, output) = (child.stdin.take(), child.stdout.take().map(BufReader::new));
+        let input = child.stdin.take();
+        let output = child.stdout.take().map(BufReader::new);
         Ok(Running { child, input, output })
     }
 

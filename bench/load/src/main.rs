@@ -42,7 +42,8 @@ fn main() {
         "nats-pipe" => Protocol::NatsPipe,
         other => panic!("{other} is no protocol"),
     };
-    let (connections, seconds): (usize, u64) = (connections.parse().unwrap(), seconds.parse().unwrap());
+    let connections: usize = connections.parse().unwrap();
+    let seconds: u64 = seconds.parse().unwrap();
     let time = Duration::from_secs(seconds);
     if matches!(protocol, Protocol::NatsPipe) {
         println!("{} 0 0", pipe(address, time).expect("the server answers") / seconds);
@@ -50,7 +51,8 @@ fn main() {
     }
     let threads: Vec<_> = (0..connections)
         .map(|number| {
-            let (protocol, address) = (protocol.clone(), address.clone());
+            let protocol = protocol.clone();
+            let address = address.clone();
             thread::spawn(move || ask(&protocol, &address, number, time).expect("the server answers"))
         })
         .collect();
@@ -108,7 +110,9 @@ fn pipe(address: &str, time: Duration) -> io::Result<u64> {
     read_answer(&Protocol::Nats, &mut reader, &mut asked)?;
     let message = with_record("PUB pipe answer.0 128\r\n", "\r\n");
     let mut writer = BufWriter::new(asked.try_clone()?);
-    let (mut outstanding, mut stored, began) = (0, 0, Instant::now());
+    let mut outstanding = 0;
+    let mut stored = 0;
+    let began = Instant::now();
     while began.elapsed() < time {
         while outstanding < WINDOW {
             writer.write_all(&message)?;

@@ -60,7 +60,8 @@ impl Options {
 
 /// Parses the arguments that follow `log`.
 pub(crate) fn parse(arguments: &[String]) -> Result<Options, String> {
-    let (mut who, mut is_real_time) = (None, false);
+    let mut who = None;
+    let mut is_real_time = false;
     let shared = Shared::new(5, "/tmp/loghold-bench-log");
     let shared = shared.parse(arguments, &CASES, &["clean", "faults"], |word, value| {
         match word {

@@ -13,7 +13,8 @@ use crate::Outcome;
 
 /// The size of the files in a directory: their lengths and their blocks, both in bytes.
 pub(crate) fn space(dir: &Path) -> Outcome<(u64, u64)> {
-    let (mut lengths, mut blocks) = (0, 0);
+    let mut lengths = 0;
+    let mut blocks = 0;
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let metadata = entry.metadata()?;

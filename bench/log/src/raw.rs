@@ -68,7 +68,8 @@ impl Indexed {
         let open = |name: &str| {
             OpenOptions::new().create(true).truncate(true).read(true).write(true).open(dir.join(name))
         };
-        let (mut index, mut data) = (open("index")?, open("data")?);
+        let mut index = open("index")?;
+        let mut data = open("data")?;
         let mut buffer = Vec::new();
         for number in 0..count {
             let [offset, size] = [number * records.size() as u64, records.size() as u64];
@@ -173,7 +174,8 @@ impl Laid {
         let mut file = File::open(path)?;
         let mut buffer = vec![0; 1 << 20];
         let begin = Instant::now();
-        let (mut total, mut kept) = (0, 0);
+        let mut total = 0;
+        let mut kept = 0;
         loop {
             let room = buffer.get_mut(kept..).ok_or("no room")?;
             let read = file.read(room)?;
@@ -192,7 +194,8 @@ impl Laid {
 
 /// Returns the number of whole records, and their size in bytes.
 fn validate(bytes: &[u8]) -> Outcome<(u64, usize)> {
-    let (mut count, mut at) = (0, 0);
+    let mut count = 0;
+    let mut at = 0;
     while let Some(head) = bytes.get(at..at + HEAD_BYTES) {
         let word = |from: usize| {
             head.get(from..from + 4).and_then(|word| word.try_into().ok()).map_or(0, u32::from_le_bytes)

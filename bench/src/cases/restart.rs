@@ -21,7 +21,10 @@ pub(crate) fn run(options: &Options, report: &mut Report) -> Outcome<()> {
         let count = affordable(options, options.scaled(full));
         let dir = hold::prepared(&options.memory, count)?;
         let snapshot = dir.join(".catalogue/snapshot");
-        let (mut ours, mut raw, mut walk, mut memory) = (vec![], vec![], vec![], vec![]);
+        let mut ours = vec![];
+        let mut raw = vec![];
+        let mut walk = vec![];
+        let mut memory = vec![];
         for _ in 0..options.shared.rounds.max(5) {
             let base = once(options, &empty, 0)?;
             let restarted = once(options, &dir, count)?;

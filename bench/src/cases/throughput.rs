@@ -368,7 +368,8 @@ fn show_ours((part, wall, cpu): (&Part<'_>, Make<'_>, Make<'_>), bases: Bases<'_
         let (who, bound) = goal?;
         Some((bases.all.iter().find(|each| each.who == who && !each.runs.is_empty())?, bound))
     };
-    let (of_wall, of_cpu) = (rival(goals.to_rival), rival(goals.cpu_to_rival));
+    let of_wall = rival(goals.to_rival);
+    let of_cpu = rival(goals.cpu_to_rival);
     let mut is_shown = false;
     for (base, bound) in [
         (bases.fastest.map(named), goals.to_fastest),

@@ -21,8 +21,9 @@ fn main() -> ExitCode {
 
 fn run(arguments: &[String]) -> Outcome<()> {
     let [dir, stream, days, rate, hours] = arguments else { return Err(USAGE.into()) };
-    let (minutes, rate, kept) =
-        (days.parse::<u32>()? * 24 * 60, rate.parse()?, Duration::from_hours(hours.parse()?));
+    let minutes = days.parse::<u32>()? * 24 * 60;
+    let rate = rate.parse()?;
+    let kept = Duration::from_hours(hours.parse()?);
     let time = ManualClock::new(Clock::system().wall() - minutes * MINUTE);
     let options = Options { threads: Threads::None, ..Options::default() };
     let log = Log::open_on(
@@ -40,7 +41,8 @@ fn run(arguments: &[String]) -> Outcome<()> {
     let store = Store::open(&plan.store)?;
     let mut keeper = Keeper::new(plan.clone(), Upkeep::default(), &store, &time.clock());
     let mut sealer = Sealer::open_on(plan, Source::Reader(log.reader().clone()), &store, &time.clock())?;
-    let (mut dice, mut merged) = (Random::new(1), 0);
+    let mut dice = Random::new(1);
+    let mut merged = 0;
     for minute in 0..minutes {
         let now_ms = time.clock().wall().duration_since(UNIX_EPOCH)?.as_millis().try_into()?;
         let events: Vec<String> =
@@ -67,9 +69,12 @@ fn run(arguments: &[String]) -> Outcome<()> {
 
 /// Returns a click of about 120 bytes.
 fn event(dice: &mut Random, minute_ms: u64, offset_ms: u64) -> String {
-    let (at, user, page, total) =
-        (minute_ms + offset_ms, dice.below(100_000), dice.below(500), dice.below(20_000));
-    let (kind, session) = (["view", "click", "cart", "order"][total as usize % 4], dice.below(1 << 32));
+    let at = minute_ms + offset_ms;
+    let user = dice.below(100_000);
+    let page = dice.below(500);
+    let total = dice.below(20_000);
+    let kind = ["view", "click", "cart", "order"][total as usize % 4];
+    let session = dice.below(1 << 32);
     format!(
         r#"{{"sent_at":{at},"user_id":{user},"kind":"{kind}","page":"/items/{page}","session":"{session:08x}","total":{}.{:02}}}"#,
         total / 100,

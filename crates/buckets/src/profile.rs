@@ -43,7 +43,8 @@ pub(crate) fn settings(variables: &[(String, String)]) -> Result<Vec<(String, St
         }
     };
     let [config, credentials] = files(variables);
-    let (config, credentials) = (read(config)?, read(credentials)?);
+    let config = read(config)?;
+    let credentials = read(credentials)?;
     let headings = [format!("profile {profile}"), profile.to_owned()];
     let sections = [parse_section(&config, &headings), parse_section(&credentials, &headings[1..])];
     let profile_exists = sections.iter().any(Option::is_some);

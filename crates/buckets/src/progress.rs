@@ -64,7 +64,8 @@ impl HttpService for ProgressClient {
         let (parts, body) = request.into_parts();
         let request = self.0.request(parts.method, parts.uri.to_string()).headers(parts.headers);
         let sent = request.body(in_pieces(body, progress)).send().await.map_err(http_error)?;
-        let (status, headers) = (sent.status(), sent.headers().clone());
+        let status = sent.status();
+        let headers = sent.headers().clone();
         let mut response = HttpResponse::new(sent.bytes().await.map_err(http_error)?.into());
         *response.status_mut() = status;
         *response.headers_mut() = headers;

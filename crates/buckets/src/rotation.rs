@@ -53,7 +53,8 @@ struct Candidate<C> {
 pub(crate) fn build_s3(builder: AmazonS3Builder, variables: &Arc<[(String, String)]>) -> Result<AmazonS3> {
     let files = WatchedFiles::new(profile::files(variables).into_iter().flatten().collect());
     let Some(keys) = profile::keys(variables) else { return builder.build() };
-    let (template, variables) = (builder.clone(), Arc::clone(variables));
+    let template = builder.clone();
+    let variables = Arc::clone(variables);
     let load = move || {
         let provider = Arc::new(StaticCredentialProvider::new(profile::keys(&variables)?));
         let client = template.clone().with_credentials(provider).build().ok()?;
@@ -75,7 +76,8 @@ pub(crate) fn build_google(
     if files.loaded.iter().all(Option::is_none) {
         return Ok(first);
     }
-    let (template, paths) = (builder.clone(), files.paths.clone());
+    let template = builder.clone();
+    let paths = files.paths.clone();
     let load = move || {
         // Without its default file, the builder would fall back to the machine's identity.
         paths.iter().all(|path| path.exists()).then_some(())?;
@@ -251,7 +253,8 @@ mod tests {
 
     /// Replaces the file with every prefix of a new one, removes it, and finally writes all of it.
     async fn rotate(scheme: &str, setting: &str, content: fn(&str) -> String) {
-        let (dir, cloud) = (tempfile::tempdir().unwrap(), Cloud::default());
+        let dir = tempfile::tempdir().unwrap();
+        let cloud = Cloud::default();
         let file = dir.path().join("credentials");
         std::fs::write(&file, content("old-whole")).unwrap();
         let options = BucketOptions {

@@ -141,7 +141,8 @@ impl ManifestChain {
             other.numbered(self.next_sequence()).is_some_and(|next| next.previous == self.ledger.digest);
         if continues {
             self.ledger.clone_from(&other.ledger);
-            (self.base, self.covered) = (other.base, other.covered);
+            self.base = other.base;
+            self.covered = other.covered;
         }
         continues
     }
@@ -175,7 +176,8 @@ impl ManifestChain {
     /// Makes a manifest the next one: sets its number, the digest before it, and the epoch in the name of its
     /// directory. Its files have to be written after this, and again if the directory has changed.
     pub fn link(&self, manifest: &mut Manifest) {
-        (manifest.sequence, manifest.previous) = (self.next_sequence(), self.ledger.digest.clone());
+        manifest.sequence = self.next_sequence();
+        manifest.previous = self.ledger.digest.clone();
         if let Some((plain, _)) = split_epoch(&manifest.path).filter(|_| self.epoch() > 0) {
             manifest.path = format!("{plain}-e{}", self.epoch());
         }
@@ -232,8 +234,8 @@ impl ManifestChain {
     }
 
     fn next_mark(&self) -> Mark {
-        let (dataset, sequence) =
-            (self.last().map(|last| last.dataset.clone()).unwrap_or_default(), self.next_sequence());
+        let dataset = self.last().map(|last| last.dataset.clone()).unwrap_or_default();
+        let sequence = self.next_sequence();
         let previous = self.ledger.digest.clone();
         Mark { dataset, epoch: self.epoch() + 1, drops: Vec::new(), undoes: false, previous, sequence }
     }
@@ -262,8 +264,10 @@ impl ManifestChain {
     }
 
     fn publish_entry(&mut self, entry: &Entry) -> Result<bool, Error> {
-        let (sequence, bytes) = (entry.sequence(), entry.encode());
-        let (name, digest) = (manifest_name(sequence), digest_of(&bytes));
+        let sequence = entry.sequence();
+        let bytes = entry.encode();
+        let name = manifest_name(sequence);
+        let digest = digest_of(&bytes);
         assert_eq!(Entry::decode(&name, &bytes)?, *entry, "a manifest decodes to itself");
         if sequence > self.next_sequence() || self.refreshes.is_none() {
             self.refresh()?;
@@ -291,7 +295,8 @@ impl ManifestChain {
 
     /// Tries to write the next manifest, and reads whichever is stored.
     fn put(&mut self, name: &str, bytes: Vec<u8>) -> Result<(), Error> {
-        let (known, put) = (self.ledger.length, self.store.place().put_new(name, bytes.into()));
+        let known = self.ledger.length;
+        let put = self.store.place().put_new(name, bytes.into());
         // A response may have been lost, or another writer was first: the stored manifest decides.
         match put {
             _ if self.epoch() == 0 => self.read_next().map(drop),
@@ -360,7 +365,8 @@ impl ManifestChain {
     /// Begins anew with the newest epoch, if there is a later one than this. Returns whether there was.
     fn load_after(&mut self, known: u64) -> Result<bool, Error> {
         let Some(epoch) = Epoch::newest(&self.store, known)? else { return Ok(false) };
-        (self.base, self.ledger) = (epoch.number, Ledger::at(epoch));
+        self.base = epoch.number;
+        self.ledger = Ledger::at(epoch);
         Ok(true)
     }
 

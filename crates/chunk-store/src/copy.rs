@@ -19,7 +19,8 @@ impl ManifestChain {
     pub fn copy_to(&mut self, to: &Store) -> Result<(), Error> {
         for _ in 0..RACES_MAX {
             self.refresh()?;
-            let (from, head) = (self.store().clone(), self.head().cloned());
+            let from = self.store().clone();
+            let head = self.head().cloned();
             let Some(head) = head else { return Ok(()) };
             // A note of a later chunk would tell the copy that it has lost a manifest.
             let mut notes = Vec::new();
@@ -48,8 +49,8 @@ impl ManifestChain {
 
     /// Returns false if one that counts is not written yet, or was removed meanwhile.
     fn copy_entries(&self, to: &Store) -> Result<bool, Error> {
-        let (from, first_mark) =
-            (self.store(), self.ledger.start.as_ref().map_or(0, |start| start.first_mark));
+        let from = self.store();
+        let first_mark = self.ledger.start.as_ref().map_or(0, |start| start.first_mark);
         let copy = |name: &str| match from.place().get(name, u64::MAX)?.filter(|bytes| !bytes.is_empty()) {
             Some(bytes) => to.place().put(name, bytes).map(|()| true),
             None => Ok(false),

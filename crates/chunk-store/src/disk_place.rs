@@ -200,7 +200,9 @@ mod tests {
     #[test]
     fn a_directory_that_takes_its_place_is_read_and_not_written() {
         let dir = tempfile::tempdir().unwrap();
-        let (home, store, away) = (Disk::open(dir.path()).unwrap(), Path::new("store"), Path::new("away"));
+        let home = Disk::open(dir.path()).unwrap();
+        let store = Path::new("store");
+        let away = Path::new("away");
         let place = DiskPlace::new(Disk::open(&dir.path().join(store)).unwrap());
         place.put("a", "old".into()).unwrap();
         home.rename(store, away).unwrap();

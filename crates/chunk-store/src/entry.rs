@@ -83,7 +83,8 @@ impl Entry {
             Entry::Mark(mark) => mark.as_manifest().encode(),
             Entry::Chunk(manifest, None) => manifest.encode(),
             Entry::Chunk(manifest, Some(summary)) => {
-                let (mut bytes, end) = (manifest.encode(), format!("{VERSION_KEY}{}}}\n", manifest.version));
+                let mut bytes = manifest.encode();
+                let end = format!("{VERSION_KEY}{}}}\n", manifest.version);
                 bytes.truncate(bytes.len() - end.len());
                 bytes.extend(SUMMARY_KEY.as_bytes());
                 serde_json::to_writer(&mut bytes, summary).expect("numbers, texts and lists become JSON");

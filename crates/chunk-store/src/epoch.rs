@@ -80,10 +80,12 @@ impl Epoch {
         if bytes.is_empty()
             && let Some(recent) = Epoch::hint(store)?.filter(|recent| *recent > number)
         {
-            (number, bytes) = (recent - 1, Bytes::new());
+            number = recent - 1;
+            bytes = Bytes::new();
         }
         while let Some(newer) = get(number + 1)? {
-            (number, bytes) = (number + 1, newer);
+            number += 1;
+            bytes = newer;
         }
         if bytes.is_empty() {
             return Err(Error::damaged(

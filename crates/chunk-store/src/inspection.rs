@@ -157,7 +157,8 @@ pub fn repair(store: &Store, begun: Begun) -> Result<Option<String>, Error> {
     let after = store.place().list(MANIFESTS, &format!("{sequence:020}.json"))?;
     let is_last = !after.iter().any(|name| sequence_of(name).is_some());
     let Some(manifest) = lost_race.filter(|_| is_last) else { return Err(damage) };
-    let (name, bytes) = (manifest_name(sequence), manifest.encode());
+    let name = manifest_name(sequence);
+    let bytes = manifest.encode();
     let aside = format!("set-aside/{sequence:020}-{}.json", manifest.digest());
     // Only one repair may remove the manifest. A second one could remove the next manifest of this number.
     if store.place().put_new(&aside, bytes.clone().into())? == Created::Before && begun == Begun::Refuse {

@@ -40,9 +40,10 @@ pub(crate) struct Start {
 impl Ledger {
     /// Returns the ledger at the beginning of an epoch.
     pub(crate) fn at(Epoch { chunks, digest, first_mark, head, mark, number, .. }: Epoch) -> Ledger {
-        let (order, head_sequence): (Vec<u64>, _) =
-            (chunks.iter().map(|(chunk, _)| chunk.sequence).collect(), head.sequence);
-        let (mut manifests, mut summaries) = (vec![head], HashMap::new());
+        let order: Vec<u64> = chunks.iter().map(|(chunk, _)| chunk.sequence).collect();
+        let head_sequence = head.sequence;
+        let mut manifests = vec![head];
+        let mut summaries = HashMap::new();
         for (chunk, summary) in chunks {
             summaries.extend(summary.map(|summary| (chunk.path.clone(), Arc::new(summary))));
             manifests.push(chunk);
@@ -50,7 +51,8 @@ impl Ledger {
         manifests.sort_by_key(|chunk| chunk.sequence);
         manifests.dedup_by_key(|chunk| chunk.sequence);
         let place = |sequence: u64| manifests.partition_point(|chunk| chunk.sequence < sequence);
-        let (head, live): (_, Vec<usize>) = (place(head_sequence), order.into_iter().map(place).collect());
+        let head = place(head_sequence);
+        let live: Vec<usize> = order.into_iter().map(place).collect();
         let start =
             Start { epoch: number, mark, first_mark, digest: digest.clone(), head, live: live.clone() };
         Ledger {
@@ -70,7 +72,8 @@ impl Ledger {
         let chunks = live.into_iter().filter_map(|place| self.manifests.get(place));
         let chunks = chunks
             .map(|chunk| (chunk.clone(), self.summaries.get(&chunk.path).map(|own| Summary::clone(own))));
-        let (chunks, head) = (chunks.collect(), self.manifests.get(head)?.clone());
+        let chunks = chunks.collect();
+        let head = self.manifests.get(head)?.clone();
         Some(Epoch { chunks, digest, first_mark, head, mark, number: epoch, version: VERSION, written_ms: 0 })
     }
 
@@ -102,18 +105,21 @@ impl Ledger {
                 let Mark { epoch, sequence, .. } = mark;
                 self.live = self.live_after(&mark)?;
                 let first_mark = self.start.as_ref().map_or(sequence, |start| start.first_mark);
-                let (head, live) = (self.sealed.last().copied().unwrap_or(0), self.live.clone());
+                let head = self.sealed.last().copied().unwrap_or(0);
+                let live = self.live.clone();
                 self.start =
                     Some(Start { epoch, mark: sequence, first_mark, digest: digest.clone(), head, live });
             }
         }
-        (self.length, self.digest) = (self.length + 1, Some(digest));
+        self.length += 1;
+        self.digest = Some(digest);
         Ok(())
     }
 
     /// Returns the range of `live` that an entry replaces, or which rule it breaks.
     pub(crate) fn check(&self, entry: &Entry) -> Result<Range<usize>, String> {
-        let ((sequence, previous, dataset), next) = (entry.link(), self.length + 1);
+        let (sequence, previous, dataset) = entry.link();
+        let next = self.length + 1;
         if sequence != next {
             return Err(format!("its sequence number is {sequence}, but {next} was expected"));
         }
@@ -219,7 +225,8 @@ impl Ledger {
         let places = begin..begin.checked_add(manifest.replaces.len())?;
         let replaced: Vec<&Manifest> = self.live.get(places.clone())?.iter().filter_map(chunk).collect();
         let named: BTreeSet<&String> = manifest.replaces.iter().collect();
-        let (first, last) = (replaced.first()?, replaced.last()?);
+        let first = replaced.first()?;
+        let last = replaced.last()?;
         let is_whole = replaced.iter().all(|chunk| named.contains(&chunk.chunk))
             && (first.first_block, first.first_transid) == (manifest.first_block, manifest.first_transid)
             && (last.last_block, last.last_transid) == (manifest.last_block, manifest.last_transid);

@@ -50,7 +50,8 @@ impl Origin {
     /// Those of [`ManifestChain::refresh`].
     pub fn of(chain: &mut ManifestChain) -> Result<Origin, Error> {
         for _ in 0..RACES_MAX {
-            let (store, head) = (chain.store(), chain.head());
+            let store = chain.store();
+            let head = chain.head();
             let names = store.place().list(TIMELINES, "")?;
             let mut origin = Origin { is_read: true, head: id_of(head), ..Origin::default() };
             for (name, head) in names.iter().filter_map(|name| Some((name, head?))) {

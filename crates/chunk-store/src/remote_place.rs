@@ -159,7 +159,8 @@ impl RemotePlace {
         timeouts: Timeouts,
         request: impl Fn(Progress) -> F + Sync,
     ) -> object_store::Result<T> {
-        let (mut sends, mut backs_off) = (1, self.backoff(operation));
+        let mut sends = 1;
+        let mut backs_off = self.backoff(operation);
         loop {
             match self.send(operation, timeouts, &request).result {
                 Err(error) if Answer::of(&error) == Answer::Cut && sends < SENDS_MAX => sends += 1,
@@ -210,7 +211,8 @@ impl RemotePlace {
     /// Reads a range of an object. With an `ETag`, it fails if the object has been replaced.
     fn download(&self, path: &Path, range: &Range<u64>, e_tag: Option<&str>) -> object_store::Result<Bytes> {
         self.ask(Operation::Read, async |progress: Progress| {
-            let (range, if_match) = (Some(range.clone().into()), e_tag.map(str::to_owned));
+            let range = Some(range.clone().into());
+            let if_match = e_tag.map(str::to_owned);
             let options = GetOptions { range, if_match, ..GetOptions::default() };
             read_body(self.store.get_opts(path, options).await?, progress).await
         })
@@ -224,7 +226,9 @@ impl RemotePlace {
         take: &mut dyn FnMut(&[u8]),
     ) -> object_store::Result<()> {
         let ObjectMeta { size, e_tag, .. } = found.meta.clone();
-        let (mut pieces, mut offset, delay) = (found.into_stream(), 0, self.timeouts.hedge_delay);
+        let mut pieces = found.into_stream();
+        let mut offset = 0;
+        let delay = self.timeouts.hedge_delay;
         while let Ok(Ok(Some(piece))) =
             self.runtime.block_on(async { tokio::time::timeout(delay, pieces.try_next()).await })
         {
@@ -264,7 +268,8 @@ impl RemotePlace {
     }
 
     fn is_listed(&self, name: &str) -> object_store::Result<bool> {
-        let (path, (directory, file)) = (self.path(name), name.rsplit_once('/').unwrap_or(("", name)));
+        let path = self.path(name);
+        let (directory, file) = name.rsplit_once('/').unwrap_or(("", name));
         let before = file.get(..file.floor_char_boundary(file.len().saturating_sub(1))).unwrap_or_default();
         let directory = self.path(directory);
         self.ask(Operation::List, async |progress: Progress| {
@@ -329,7 +334,8 @@ impl RemotePlace {
             let reason = "something has answered 404, and it is not the store: check the endpoint, and any proxy before it";
             return Error::Store { what: format!("{what} {name}: {reason}"), is_transient: true };
         }
-        let (reason, scheme) = (ClassifiedError::classify(error), self.scheme.as_deref());
+        let reason = ClassifiedError::classify(error);
+        let scheme = self.scheme.as_deref();
         let hint = match scheme.and_then(|scheme| operation.permission(scheme)) {
             Some(permission) if reason.is_forbidden() => format!("; this needs the permission {permission}"),
             _ if (scheme, operation) == (Some("s3"), Operation::Delete) && lacks_bulk_delete(&reason) => {
@@ -359,9 +365,12 @@ impl Place for RemotePlace {
     }
 
     fn put_new(&self, name: &str, bytes: Bytes) -> Result<Created, Error> {
-        let (path, timeouts) = (self.path(name), self.timeouts.for_upload(bytes.len()));
+        let path = self.path(name);
+        let timeouts = self.timeouts.for_upload(bytes.len());
         let put = |progress: Progress| self.upload(&path, &bytes, PutMode::Create, progress);
-        let (mut cuts, mut conflicts, mut backs_off) = (0, 0, self.backoff(Operation::Write));
+        let mut cuts = 0;
+        let mut conflicts = 0;
+        let mut backs_off = self.backoff(Operation::Write);
         // Only a request whose response was not seen can have been the one that won.
         let mut may_have_won = false;
         loop {

@@ -49,7 +49,9 @@ impl Salvage {
             start.max_by_key(|start| start.number)
         {
             salvage.chunks = chunks.into_iter().map(|chunk| (chunk.0.first_transid, chunk)).collect();
-            (salvage.head, salvage.first_mark, salvage.last) = (Some(head), Some(first_mark), (mark, digest));
+            salvage.head = Some(head);
+            salvage.first_mark = Some(first_mark);
+            salvage.last = (mark, digest);
             salvage.epoch = epoch.max(number);
         }
         let names = store.place().list(MANIFESTS, &format!("{:020}.json", salvage.last.0))?;
@@ -123,8 +125,10 @@ impl Salvage {
         let Some(head) = self.head.filter(|head| split_epoch(&head.path).is_some()) else {
             return Err(Error::damaged(MANIFESTS, "no manifest of a chunk in Loghold's layout is left"));
         };
-        let (number, mark) = (self.epoch + 1, self.last.0 + 1);
-        let (dataset, previous) = (head.dataset.clone(), Some(self.last.1));
+        let number = self.epoch + 1;
+        let mark = self.last.0 + 1;
+        let dataset = head.dataset.clone();
+        let previous = Some(self.last.1);
         let bytes = Entry::Mark(Mark {
             dataset,
             epoch: number,
@@ -134,7 +138,8 @@ impl Salvage {
             sequence: mark,
         })
         .encode();
-        let (digest, first_mark) = (digest_of(&bytes), self.first_mark.unwrap_or(mark));
+        let digest = digest_of(&bytes);
+        let first_mark = self.first_mark.unwrap_or(mark);
         if store.place().put_new(&manifest_name(mark), bytes.into())? == Created::Before {
             return Ok(false);
         }

@@ -317,7 +317,8 @@ impl Store {
         if self.copy_of(chunk, file, entry).is_some() {
             return Ok(());
         }
-        let (name, mut hasher) = (chunk.object_name(file), blake3::Hasher::new());
+        let name = chunk.object_name(file);
+        let mut hasher = blake3::Hasher::new();
         let is_there = self.place().get_pieces(&name, entry.bytes, &mut |piece| {
             hasher.update(piece);
         })?;

@@ -54,7 +54,8 @@ mod tests {
 
     #[test]
     fn a_rate_limit_is_retried_within_the_timeout_and_an_outage_is_reported_soon() {
-        let (limited, unavailable) = ("status code: 429 Too Many Requests", "status code: 503 Slow Down");
+        let limited = "status code: 429 Too Many Requests";
+        let unavailable = "status code: 503 Slow Down";
         assert_eq!(pauses(Operation::List, 120, limited), PAUSES);
         assert_eq!(pauses(Operation::Write, 4, limited), [1, 1, 2]);
         assert_eq!(pauses(Operation::Delete, 120, "request failed for key a: slow (code: SlowDown)"), PAUSES);

@@ -69,7 +69,9 @@ impl Timeouts {
         F: Future<Output = Result<T>>,
         P: Future<Output = Result<()>>,
     {
-        let (original, duplicate, mut was_hedged) = (Progress::default(), Progress::default(), false);
+        let original = Progress::default();
+        let duplicate = Progress::default();
+        let mut was_hedged = false;
         let send_duplicate = || {
             was_hedged = true;
             Box::pin(request(duplicate.clone()))
@@ -167,7 +169,8 @@ mod tests {
         is_up: bool,
         script: fn(u32) -> Vec<u32>,
     ) -> (Option<u32>, u64, u32) {
-        let (began, attempts) = (Instant::now(), Cell::new(0));
+        let began = Instant::now();
+        let attempts = Cell::new(0);
         let request = |progress: Progress| {
             let attempt = attempts.replace(attempts.get() + 1);
             async move {

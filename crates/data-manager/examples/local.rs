@@ -13,7 +13,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     fs::write(&source, "blocks 0 to 34")?;
 
     let manager = DataManagerImpl::local(dir.join("data"))?;
-    let (id, dataset_id) = ([1; 32], [7; 32]);
+    let id = [1; 32];
+    let dataset_id = [7; 32];
     // A file's location is a path, or a URL such as https://… or s3://….
     let files = HashMap::from([("blocks.txt".to_owned(), source.display().to_string())]);
     manager.download_chunk(DataChunk { id, dataset_id, block_range: 0..35, files })?;

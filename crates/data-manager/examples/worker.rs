@@ -32,7 +32,8 @@ impl DataSource for Echo {
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let dir = std::env::args().nth(1).ok_or("name a data directory")?;
-    let (mut hold, mut restarts) = (open(&dir)?, 0);
+    let mut hold = open(&dir)?;
+    let mut restarts = 0;
     for (name, chunks) in [("first", 0..8), ("second", 4..12)] {
         while let Some(failure) = apply(&hold, name, chunks.clone()).await? {
             restarts += 1;

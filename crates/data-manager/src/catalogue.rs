@@ -323,7 +323,8 @@ impl DataCatalogue {
     // ---- current state ----
 
     pub(crate) fn statuses(&self, which: impl Fn(&DatasetId, &BlockRange) -> bool) -> Vec<ChunkStatus> {
-        let (now, clock) = (self.now(), &self.visible.clock);
+        let now = self.now();
+        let clock = &self.visible.clock;
         let (mut statuses, ready) = {
             let state = self.lock();
             (state.statuses_on_their_way(now, clock, &which), self.visible.load())
@@ -337,7 +338,8 @@ impl DataCatalogue {
 
     /// Returns the status of all chunks that are not ready.
     pub(crate) fn statuses_unready(&self) -> Vec<ChunkStatus> {
-        let (now, clock) = (self.now(), &self.visible.clock);
+        let now = self.now();
+        let clock = &self.visible.clock;
         let mut statuses = self.lock().statuses_on_their_way(now, clock, &|_, _| true);
         self.name_leases(&mut statuses);
         statuses

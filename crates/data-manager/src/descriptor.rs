@@ -172,8 +172,11 @@ impl<'de> Deserialize<'de> for Descriptor {
             }
 
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Descriptor, A::Error> {
-                let (mut id, mut dataset, mut block_range) = (None, None, None);
-                let (mut files, mut priority) = (None, None);
+                let mut id = None;
+                let mut dataset = None;
+                let mut block_range = None;
+                let mut files = None;
+                let mut priority = None;
                 while let Some(key) = map.next_key::<String>()? {
                     match key.as_str() {
                         "id" => once(&mut id, &key, &mut map)?,
@@ -249,7 +252,8 @@ impl<'de> Deserialize<'de> for RangeField {
             }
 
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<RangeField, A::Error> {
-                let (mut start, mut end) = (None, None);
+                let mut start = None;
+                let mut end = None;
                 while let Some(key) = map.next_key::<String>()? {
                     match key.as_str() {
                         "start" => once(&mut start, &key, &mut map)?,
@@ -257,7 +261,8 @@ impl<'de> Deserialize<'de> for RangeField {
                         _ => return Err(unknown_key(&key, &["start", "end"])),
                     }
                 }
-                let (Block(start), Block(end)) = (required(start, "start")?, required(end, "end")?);
+                let Block(start) = required(start, "start")?;
+                let Block(end) = required(end, "end")?;
                 if start >= end {
                     let problem = format!("the block range {start}..{end} is empty (end is exclusive)");
                     return Err(de::Error::custom(problem));

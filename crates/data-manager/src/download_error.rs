@@ -155,7 +155,8 @@ impl DownloadError {
             DownloadErrorKind::NoRoom => (10_000, 10_000),
             DownloadErrorKind::Disk | DownloadErrorKind::Panicked => (5_000, 300_000),
         };
-        let (first, last) = (Duration::from_millis(first_ms), Duration::from_millis(last_ms));
+        let first = Duration::from_millis(first_ms);
+        let last = Duration::from_millis(last_ms);
         let whole = doubled(first, attempts.saturating_sub(1), last);
         let delay = whole.saturating_sub(share(whole / 2, random));
         Some(delay.max(self.asked_pause()).max(PAUSE_MIN))

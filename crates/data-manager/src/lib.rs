@@ -15,7 +15,8 @@
 //! use data_manager::data_manager::DataManagerImpl;
 //!
 //! let manager = DataManagerImpl::local("data")?;
-//! let (id, dataset_id) = ([1; 32], [7; 32]);
+//! let id = [1; 32];
+//! let dataset_id = [7; 32];
 //! let files = HashMap::from([("blocks.parquet".to_owned(), "./blocks.parquet".to_owned())]);
 //! manager.download_chunk(DataChunk { id, dataset_id, block_range: 0..36, files })?;
 //! manager.wait_chunk(id, Duration::from_secs(60))?;

@@ -80,7 +80,8 @@ pub(crate) fn expect_mounted(options: &Options) -> Result<()> {
     match away_dirs(options).first() {
         None => Ok(()),
         Some(AwayDir { dir, mount }) => {
-            let (dir, mount) = (dir.display(), mount.display());
+            let dir = dir.display();
+            let mount = mount.display();
             Err(Error::new(
                 ErrorKind::Missing,
                 format!(

@@ -87,7 +87,8 @@ impl TasksManager {
 
     /// Starts the loop and the publishers.
     pub(crate) fn start(&mut self, work: LoopWork, publishers: Vec<Publisher>) {
-        let (stop, extras) = (self.stop.clone(), Arc::clone(&self.extras));
+        let stop = self.stop.clone();
+        let extras = Arc::clone(&self.extras);
         let running =
             Running { catalogue: Arc::clone(&work.shared.catalogue), ending: Arc::clone(&self.ending) };
         self.has_loop = true;
@@ -242,7 +243,8 @@ async fn run(work: LoopWork, publishers: Vec<Publisher>, stop: Cancel) {
 
 fn read_space(work: &LoopWork) {
     for target in &work.targets {
-        let (data_dir, catalogue) = (&target.data_dir, &work.shared.catalogue);
+        let data_dir = &target.data_dir;
+        let catalogue = &work.shared.catalogue;
         let allocated_before = catalogue.read(|state| state.disks.allocated_total(data_dir.dir));
         match blocking(|| data_dir.disk.space()) {
             Ok(space) => {

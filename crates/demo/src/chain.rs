@@ -56,26 +56,33 @@ impl Tables {
         let transactions = bytes * (1_000 - LOGS_PER_MILLE - TRACES_PER_MILLE) / 1_000 / TRANSACTION_BYTES;
         let logs = bytes * LOGS_PER_MILLE / 1_000 / LOG_BYTES;
         let traces = bytes * TRACES_PER_MILLE / 1_000 / TRACE_BYTES;
-        let (hash_text, parent_text) = (hex(&hash), hex(parent));
+        let hash_text = hex(&hash);
+        let parent_text = hex(parent);
         let gas = transactions * 21_000 + logs * 375;
         self.blocks.push(format!(
 r#"{{"number":{number},"hash":"{hash_text}","parent_hash":"{parent_text}","gas_used":{gas},"transaction_count":{transactions}}}"#
 ));
         let mut noise = Noise(number.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
         for index in 0..transactions {
-            let (from, to, value) = (noise.next(), noise.next(), noise.next());
+            let from = noise.next();
+            let to = noise.next();
+            let value = noise.next();
             self.transactions.push(format!(
 r#"{{"block_number":{number},"index":{index},"hash":"0x{from:016x}{to:016x}{value:016x}{index:016x}","from":"0x{from:040x}","to":"0x{to:040x}","value":"{value}","gas_used":21000}}"#
 ));
         }
         for index in 0..logs {
-            let (address, topic, data) = (noise.next(), noise.next(), noise.next());
+            let address = noise.next();
+            let topic = noise.next();
+            let data = noise.next();
             self.logs.push(format!(
 r#"{{"block_number":{number},"log_index":{index},"address":"0x{address:040x}","topics":["0x{topic:064x}"],"data":"0x{data:064x}{topic:064x}"}}"#
 ));
         }
         for index in 0..traces {
-            let (from, to, gas) = (noise.next(), noise.next(), noise.next() % 1_000_000);
+            let from = noise.next();
+            let to = noise.next();
+            let gas = noise.next() % 1_000_000;
             self.traces.push(format!(
 r#"{{"block_number":{number},"index":{index},"call":"delegate","from":"0x{from:040x}","to":"0x{to:040x}","gas":{gas},"input":"0x{to:016x}{from:016x}"}}"#
 ));

@@ -29,7 +29,8 @@ pub(crate) async fn read_while_replaced(dir: &Path, object: Vec<u8>) -> Result<S
     if bytes != object {
         return Err("a reader got bytes of another version".into());
     }
-    let (read, fetched) = (show_bytes(object.len() as u64), show_bytes(cache.counters().source_bytes));
+    let read = show_bytes(object.len() as u64);
+    let fetched = show_bytes(cache.counters().source_bytes);
     Ok(format!(
         "{address}/demo/blocks: {read} read twice, {fetched} from the bucket;\nthe object was replaced \
          during the second read, which still returned the original version"
@@ -52,7 +53,8 @@ async fn read_twice(address: &str, bucket: &InMemory) -> Result<Vec<u8>, Box<dyn
     let access = BucketOptions { endpoint: Some(address.to_owned()), ..BucketOptions::default() };
     let client = buckets::Settings::from_variables(settings).open("s3", "demo", access)?;
     let first = client.get(&key()).await?;
-    let (if_match, len) = (first.meta.e_tag.clone(), first.bytes().await?.len() as u64);
+    let if_match = first.meta.e_tag.clone();
+    let len = first.bytes().await?.len() as u64;
     let mut bytes = client.get_range(&key(), 0..len / 2).await?.to_vec();
     bucket.put(&key(), vec![0; bytes.len()].into()).await?;
     let rest = GetOptions { range: Some((len / 2..len).into()), if_match, ..GetOptions::default() };

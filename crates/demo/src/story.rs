@@ -119,7 +119,8 @@ fn failed(message: impl Into<String>) -> Error {
 /// # Errors
 /// When something does not work as promised, when the machine fails, and when the listener ends the demo.
 pub fn tell(data_dir: &Path, chunks: Vec<DemoChunk>, listener: &mut dyn FnMut(&Step) -> bool) -> Result<()> {
-    let (clock, data_dir) = (Clock::system(), data_dir.to_path_buf());
+    let clock = Clock::system();
+    let data_dir = data_dir.to_path_buf();
     let step_began = clock.monotonic();
     let mut story = Story { clock, data_dir, steps: 0, step_began, runtime: runtime()?, listener };
     story.read_as_a_table()?;
@@ -182,7 +183,8 @@ impl Story<'_> {
                     .files
                     .iter()
                     .map(|(name, bytes)| {
-                        let (url, digest) = (site.url(&format!("{number}/{name}")), Sha256::digest(bytes));
+                        let url = site.url(&format!("{number}/{name}"));
+                        let digest = Sha256::digest(bytes);
                         let url = format!("{url}#sha256={}&size={}", hex::encode(digest), bytes.len());
                         (name.clone(), url)
                     })
@@ -379,7 +381,8 @@ fn check_digests(chunk: &ChunkRef, descriptor: &DataChunk) -> Result<Vec<Checked
                 chunk.path().display()
             )));
         }
-        let (first, last) = (descriptor.block_range.start, descriptor.block_range.end.saturating_sub(1));
+        let first = descriptor.block_range.start;
+        let last = descriptor.block_range.end.saturating_sub(1);
         let pattern = format!("*/first_block={first}/last_block={last}/*/{name}");
         checked.push(CheckedFile { path: chunk.path().join(name), sha256, pattern });
     }

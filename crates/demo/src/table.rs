@@ -38,7 +38,8 @@ pub(crate) fn append_and_look(
     let append = |value: u64| log.append(TypeNo(1), format!("{{\"value\":{value}}}").as_bytes());
     (0..RECORDS).try_for_each(|value| append(value).map(drop))?;
     let client: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
-    let (plan, store) = (Plan::parse(PLAN)?, Store::of_client("s3://demo", Arc::clone(&client))?);
+    let plan = Plan::parse(PLAN)?;
+    let store = Store::of_client("s3://demo", Arc::clone(&client))?;
     let source = Source::Writer(log.clone());
     let chunks = Sealer::open_on(plan.clone(), source, &store, clock)?.seal_all()?.len();
     let live = LiveStore::new(client, Key::default(), plan, &store, log.reader().clone());
@@ -54,8 +55,8 @@ pub(crate) fn append_and_look(
     append(RECORDS)?;
     let began = clock.monotonic();
     let after = rows()?;
-    let (took, chunks) =
-        (clock.monotonic().saturating_sub(began).as_secs_f64() * 1e3, counted(chunks, "chunk"));
+    let took = clock.monotonic().saturating_sub(began).as_secs_f64() * 1e3;
+    let chunks = counted(chunks, "chunk");
     log.close()?;
     if after != before + 1 {
         return Err(format!("it had {before} rows, and {after} after one more").into());

@@ -58,7 +58,8 @@ pub fn json_extract(
 ) -> Result<ArrayRef> {
     let is_constant = matches!(paths, ColumnarValue::Scalar(_));
     if let Some(dictionary) = array.as_any_dictionary_opt() {
-        let (keys, values) = (dictionary.keys(), dictionary.values());
+        let keys = dictionary.keys();
+        let values = dictionary.values();
         // An invalid path is an error only if it meets a value, so rows that are all NULL must not use the dictionary.
         if is_constant && values.len() <= array.len() && array.logical_null_count() < array.len() {
             return Ok(take(&json_extract(values, paths, syntax, mode)?, keys, None)?);

@@ -165,11 +165,13 @@ impl PositionWindow {
                     };
                     let number = |(index, partition): (usize, &Range<usize>)| {
                         if index == partition.start {
-                            (*row, *dense_rank) = (0, 0);
+                            *row = 0;
+                            *dense_rank = 0;
                         }
                         *row += 1;
                         if *row == 1 || is_tied.get(index) != Some(&true) {
-                            (*rank, *dense_rank) = (*row, *dense_rank + 1);
+                            *rank = *row;
+                            *dense_rank = *dense_rank + 1;
                         }
                         if *kind == RankKind::DenseRank { *dense_rank } else { *rank }
                     };
@@ -195,7 +197,8 @@ impl BatchOperator for PositionWindow {
 /// Returns whether the functions have the same `PARTITION BY` and `ORDER BY`, and these may be evaluated twice.
 pub fn have_same_stable_keys(functions: &[Arc<dyn WindowExpr>]) -> bool {
     functions.first().is_some_and(|first| {
-        let (partition_by, order_by) = (first.partition_by(), first.order_by());
+        let partition_by = first.partition_by();
+        let order_by = first.order_by();
         functions.iter().all(|other| other.partition_by() == partition_by && other.order_by() == order_by)
             && !partition_by.iter().chain(order_by.iter().map(|key| &key.expr)).any(is_volatile)
     })

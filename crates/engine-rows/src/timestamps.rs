@@ -39,7 +39,8 @@ fn count_units(unit: &str, times: &ArrayRef) -> Result<Int64Array> {
     };
     let years = |length: i64| -> Result<Int64Array> { Ok(part(DatePart::Year)?.unary(|year| year / length)) };
     let months = |length: i64| -> Result<Int64Array> {
-        let (years, months) = (part(DatePart::Year)?, part(DatePart::Month)?);
+        let years = part(DatePart::Year)?;
+        let months = part(DatePart::Month)?;
         Ok(years.iter().zip(&months).map(|(year, month)| Some((year? * 12 + month? - 1) / length)).collect())
     };
     let microseconds = |length: i64| -> Result<Int64Array> {

@@ -60,7 +60,8 @@ impl Buffer {
 impl TopRows {
     /// Creates the operator for one thread of a query.
     pub fn new(ranking: Ranking, schema: SchemaRef, context: &TaskContext) -> TopRows {
-        let (pool, config) = (context.memory_pool(), context.session_config());
+        let pool = context.memory_pool();
+        let config = context.session_config();
         // If the query may not spill, the pool sets no memory aside for the other operators.
         let max_bytes = match pool.memory_limit() {
             MemoryLimit::Finite(bytes) => bytes / 2 / config.target_partitions(),

@@ -170,7 +170,8 @@ impl Board {
     /// # Errors
     /// [`Error::Store`].
     pub fn survey_age(&self, now: SystemTime) -> Result<Duration, Error> {
-        let (mut listed, workers) = (self.place().list_dated(PLANNERS)?, self.place().list_dated(WORKERS)?);
+        let mut listed = self.place().list_dated(PLANNERS)?;
+        let workers = self.place().list_dated(WORKERS)?;
         let survey = listed.iter().find(|(name, _)| name == LAST_SURVEY).and_then(|(_, written)| *written);
         listed.extend(workers);
         Ok(age(&listed, survey, now))

@@ -74,7 +74,8 @@ impl Holders {
             known.chunks.clear();
         }
         known.chunks.extend(chunks);
-        (known.plan, known.workers) = (Some(Arc::clone(plan)), workers);
+        known.plan = Some(Arc::clone(plan));
+        known.workers = workers;
         Ok(())
     }
 

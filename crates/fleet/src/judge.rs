@@ -156,11 +156,13 @@ impl Progress {
         let first = Received { since: now, ..Received::default() };
         let seen = self.seen.entry(beat.name.clone()).or_insert(first);
         let has_come = beat.stored > seen.bytes || chunks > seen.chunks;
-        (seen.bytes, seen.chunks) = (beat.stored, chunks);
+        seen.bytes = beat.stored;
+        seen.chunks = chunks;
         let has_rested =
             seen.stalled_at.is_some_and(|at| now.saturating_sub(at) >= wait.saturating_mul(REST));
         if has_come || has_rested || (!has_to_fetch && seen.stalled_at.is_none()) {
-            (seen.since, seen.stalled_at) = (now, None);
+            seen.since = now;
+            seen.stalled_at = None;
         } else if now.saturating_sub(seen.since) >= wait {
             seen.stalled_at.get_or_insert(now);
         }

@@ -132,7 +132,8 @@ impl Planner {
             self.stores.iter_mut().try_for_each(Origin::expect_all_manifests)?;
         }
         self.read_wishes()?;
-        let (signs, leaving) = (self.signs()?, self.board.wanted(Want::Leaving)?);
+        let signs = self.signs()?;
+        let leaving = self.board.wanted(Want::Leaving)?;
         self.paused = self.board.wanted(Want::Paused)?;
         let now = self.clock.monotonic();
         let before = |name: &str| Some(seat_of(&self.last, name)?.0.state);
@@ -265,7 +266,8 @@ impl Planner {
         let mut workers = Vec::new();
         let mut changes = Changes { version: 1, ..Changes::default() };
         for ((Sign { beat, .. }, state), share) in seats {
-            let (name, address) = (beat.name.clone(), beat.address.clone());
+            let name = beat.name.clone();
+            let address = beat.address.clone();
             let known = seat_of(&self.last, &name).filter(|(_, old)| *old == share);
             let share = match known {
                 Some((seat, _)) => seat.share.clone(),

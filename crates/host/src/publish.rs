@@ -88,8 +88,10 @@ impl Disk {
     /// If the target exists, the error is `AlreadyExists`. After an error the whole directory is at one of
     /// the two places, and it is not known which one survives a crash.
     pub fn publish_dir(&self, staged: &Path, target: &Path) -> io::Result<()> {
-        let (staged, target) = (inside(staged)?, inside(target)?);
-        let ((from, _), (to, _)) = (split(&staged)?, split(&target)?);
+        let staged = inside(staged)?;
+        let target = inside(target)?;
+        let (from, _) = split(&staged)?;
+        let (to, _) = split(&target)?;
         self.sync_dir(&staged)?;
         self.rename(&staged, &target)?;
         self.sync_dir(to)?;

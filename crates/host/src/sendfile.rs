@@ -41,7 +41,8 @@ impl File {
     /// Maps the first `len` bytes, which must not change. Returns `None` if the disk is simulated, or if no
     /// more files can be mapped.
     pub fn sendable(&self, len: u64) -> Option<Sendable> {
-        let (file, len) = (self.content.fd()?, usize::try_from(len).ok()?);
+        let file = self.content.fd()?;
+        let len = usize::try_from(len).ok()?;
         // SAFETY: the caller does not change the bytes. Another program may, but only the system reads them.
         #[expect(unsafe_code, reason = "mapping a file is unsafe in every crate")]
         let map = unsafe { MmapOptions::new().len(len).map(&file) }.ok()?;

@@ -69,7 +69,9 @@ impl Export {
     pub(crate) fn restore(&mut self, row: &[u8]) -> Result<&[u8], Error> {
         self.rows += 1;
         self.record.clear();
-        let (mut rest, mut has_raw, mut filled) = (None, false, BTreeSet::new());
+        let mut rest = None;
+        let mut has_raw = false;
+        let mut filled = BTreeSet::new();
         for entry in entries(row).filter(|entry| entry.value != b"null") {
             match key_of(&entry).unwrap_or_default().as_str() {
                 "_rest" => rest = Some(serde_json::from_slice::<String>(entry.value).unwrap_or_default()),

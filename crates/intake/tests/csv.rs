@@ -88,7 +88,9 @@ fn numbers_have_their_usual_spellings() {
 
 #[test]
 fn files_with_equal_headers_are_judged_together() {
-    let (doubtful, commas, points) = ("v;w\n1.200;a\n", "v;w\n2,50;b\n", "v;w\n2.5;c\n");
+    let doubtful = "v;w\n1.200;a\n";
+    let commas = "v;w\n2,50;b\n";
+    let points = "v;w\n2.5;c\n";
     let mut types = survey(doubtful);
     assert_eq!(convert(doubtful, &types), r#"{"v":"1.200","w":"a"}"#);
     assert!(notes(&types).contains("`pin v double(1.234,5)`"));
@@ -205,7 +207,8 @@ fn exponents_are_numbers_only_beside_a_separator_or_a_sign() {
 
 #[test]
 fn a_column_is_pinned_if_its_first_value_would_choose_a_wrong_type() {
-    let (beyond_double, beyond_long) = ("9007199254740993", "9223372036854775808");
+    let beyond_double = "9007199254740993";
+    let beyond_long = "9223372036854775808";
     for (cells, pin) in [
         (&["2024-03-08", "pending"][..], Some("text")),
         (&["2024-03-08T10:00:00Z", "03/10/2024"], Some("text")),
@@ -232,12 +235,14 @@ fn columns_of_one_name_are_judged_together_across_headers() {
         ("v,w\n1.200,\n", "x;v\n1;2,50\n", r#"{"v":1.200} {"x":1,"v":2.50}"#),
         ("v;w\n1.5;\n", "v;w\n2,5;\n", r#"{"v":1.5} {"v":2.5}"#),
     ] {
-        let (mut one, mut other) = (survey(first), survey(second));
+        let mut one = survey(first);
+        let mut other = survey(second);
         ColumnTypes::share(&mut [(&mut one, "a.csv"), (&mut other, "b.csv")]);
         assert_eq!(format!("{} {}", convert(first, &one), convert(second, &other)), expected);
     }
     for second in ["x,v\n1,13/02/2026\n", "x,v\n13/02/2026,03/04/2026\n"] {
-        let (mut one, mut other) = (survey("v,w\n01/02/2026,\n"), survey(second));
+        let mut one = survey("v,w\n01/02/2026,\n");
+        let mut other = survey(second);
         ColumnTypes::share(&mut [(&mut one, "a.csv"), (&mut other, "b.csv")]);
         assert_eq!(pins(&one), ["date(%d/%m/%Y)"], "{second}");
     }

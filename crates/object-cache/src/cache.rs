@@ -126,8 +126,11 @@ struct Entries {
 }
 
 fn held(entry: &Entry) -> io::Result<Held> {
-    let (object, size) = (entry.identity.object(), entry.identity.size);
-    let (bytes, usage, verified) = (entry.held_bytes()?, entry.last_use()?, entry.verified.clone());
+    let object = entry.identity.object();
+    let size = entry.identity.size;
+    let bytes = entry.held_bytes()?;
+    let usage = entry.last_use()?;
+    let verified = entry.verified.clone();
     Ok(Held { object, size, bytes, usage, entry: Weak::new(), verified, blocks: HotBlocks::default() })
 }
 
@@ -163,10 +166,12 @@ impl Cache {
             local_bytes: AtomicU64::new(0),
             _lock: lock,
         };
-        let (shared, is_over) = (Arc::new(shared), Arc::new(AtomicBool::new(false)));
+        let shared = Arc::new(shared);
+        let is_over = Arc::new(AtomicBool::new(false));
         let others = names.split_off(names.len().min(COUNTED_AT_ONCE));
         shared.count(names, &is_over, others.is_empty());
-        let (looked, is_ended) = (Arc::clone(&shared), Arc::clone(&is_over));
+        let looked = Arc::clone(&shared);
+        let is_ended = Arc::clone(&is_over);
         let thread = std::thread::Builder::new().name("object-cache".to_owned());
         let thread =
             (!others.is_empty()).then(|| thread.spawn(move || looked.count(others, &is_ended, true)));
@@ -342,7 +347,8 @@ impl Shared {
         }
         let most = self.bytes_max.load(Ordering::Relaxed);
         let lacking = |entries: &mut Entries| {
-            let (taken, coming) = (entries.room + entries.leaving_bytes(), entries.promised + bytes);
+            let taken = entries.room + entries.leaving_bytes();
+            let coming = entries.promised + bytes;
             let over = (taken + coming + journal_room(most)).saturating_sub(most);
             over.max(self.lacking_on_disk(coming, MARGIN_BYTES))
         };
@@ -565,7 +571,8 @@ mod tests {
 
     #[test]
     fn tiny_and_empty_entries_count_as_the_disk_counts_them_also_after_a_start() {
-        let (sim, clock) = (SimDisk::new(3), Clock::system());
+        let sim = SimDisk::new(3);
+        let clock = Clock::system();
         let open = |bytes_max| {
             Cache::open_on(sim.disk(), clock.clone(), CacheOptions { bytes_max, free_bytes_min: 0 }).unwrap()
         };

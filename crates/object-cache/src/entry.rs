@@ -186,7 +186,8 @@ impl Entry {
             sound += block.len();
         }
         self.verified.add(cast(first)..cast(first) + sound.div_ceil(cast(BLOCK_BYTES)));
-        let (begin, stop) = (cast(at - from), sound.min(cast(end - from)));
+        let begin = cast(at - from);
+        let stop = sound.min(cast(end - from));
         Ok((begin < stop).then(|| bytes.slice(begin..stop)))
     }
 
@@ -194,7 +195,8 @@ impl Entry {
     pub(crate) fn sendable(&self, range: Range<u64>) -> Option<Bytes> {
         let blocks = cast(range.start / BLOCK_BYTES)..cast(range.end.div_ceil(BLOCK_BYTES));
         let end = range.end.min(self.verified.end_in(&self.file, blocks) as u64 * BLOCK_BYTES);
-        let (data_at, range) = (self.data_at(), Some(range.start..end).filter(|range| !range.is_empty())?);
+        let data_at = self.data_at();
+        let range = Some(range.start..end).filter(|range| !range.is_empty())?;
         let in_file = data_at + range.start..data_at + range.end;
         let part = self.map.part(&self.file, data_at + self.identity.size, in_file);
         // The device may return other bytes than memory had, also for the blocks that the system reads ahead.

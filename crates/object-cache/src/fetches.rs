@@ -157,7 +157,8 @@ mod tests {
 
     #[test]
     fn a_fetch_whose_bytes_are_not_kept_ends_no_other() {
-        let (fetches, range) = (Arc::new(Fetches::default()), 0..9);
+        let fetches = Arc::new(Fetches::default());
+        let range = 0..9;
         let first = fetches.begin(range.clone());
         first.note(false);
         assert!(!fetches.bring(&range));

@@ -221,7 +221,8 @@ impl History {
                 Kept { version, is_described, ..kept }
             }
             None => {
-                let (version, read) = (Arc::new(found), Duration::ZERO);
+                let version = Arc::new(found);
+                let read = Duration::ZERO;
                 Kept { version, confirmed: asked, read, is_from_before: false, is_described }
             }
         };
@@ -254,7 +255,9 @@ impl History {
             version.content.note_use(read);
             Kept { version: Arc::new(version), confirmed, read, is_from_before: true, is_described: false }
         });
-        (self.told, self.valid_from, self.refused) = (Some(confirmed), now, None);
+        self.told = Some(confirmed);
+        self.valid_from = now;
+        self.refused = None;
         self.earlier.retain(|kept| now.saturating_sub(kept.confirmed) < EARLIER_MAX);
     }
 
@@ -266,7 +269,9 @@ impl History {
     /// Notes that the object was written through this store. Its writer gets the new version at once.
     pub(crate) fn note_write(&mut self, now: Duration) {
         self.retire();
-        (self.told, self.permitted, self.valid_from) = (None, None, now);
+        self.told = None;
+        self.permitted = None;
+        self.valid_from = now;
     }
 
     /// Notes that a request has got a version, and that other requests of its query may follow.
@@ -276,7 +281,8 @@ impl History {
         }
         let mut older = self.shown.iter_mut().chain(&mut self.earlier);
         if let Some(kept) = older.find(|kept| Arc::ptr_eq(&kept.version.content, &version.content)) {
-            (kept.read, kept.is_from_before) = (now, false);
+            kept.read = now;
+            kept.is_from_before = false;
         }
     }
 

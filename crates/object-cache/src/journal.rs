@@ -174,7 +174,8 @@ impl Journal {
         for (line, noted) in lines(&text).rev() {
             let object = blake3::hash([noted.of(), &noted.key].join("\n").as_bytes());
             let is_recent = now_s.abs_diff(noted.read_unix) < VERSION_TIME_MAX.as_secs();
-            let (is_last, is_refusal) = (objects.insert(object), noted.is_refusal());
+            let is_last = objects.insert(object);
+            let is_refusal = noted.is_refusal();
             if versions.insert((object, noted.etag, is_refusal)) && (is_last || is_recent) {
                 let Some(left) = room.checked_sub(line.len() as u64) else { break };
                 room = left;
@@ -212,7 +213,8 @@ mod tests {
 
     #[test]
     fn what_the_store_said_last_is_known_after_a_restart() {
-        let (disk, [first, second]) = (SimDisk::new(1).disk(), ["1", "2"].map(version));
+        let disk = SimDisk::new(1).disk();
+        let [first, second] = ["1", "2"].map(version);
         let journal = Journal::open(&disk, 1 << 20, 1_000).unwrap();
         let line = |store, key: &str, state, at| Noted::new(store, &key.into(), state, at);
         let lines = [

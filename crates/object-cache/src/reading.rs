@@ -168,13 +168,16 @@ impl Reading {
 
     /// Reads from this machine: directly what is in memory, and on another thread what is on the disk.
     async fn read_copy(&mut self) -> Option<Bytes> {
-        let (buffers, at, end) = (&self.cache.shared.buffers, self.at, self.end);
+        let buffers = &self.cache.shared.buffers;
+        let at = self.at;
+        let end = self.end;
         let read = self
             .sendable()
             .map_or_else(|| self.copy.read(File::read_cached_at, buffers, at, end), |piece| Ok(Some(piece)));
         let read = match read {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                let (copy, buffers) = (self.copy.clone(), buffers.clone());
+                let copy = self.copy.clone();
+                let buffers = buffers.clone();
                 let reading = spawn_blocking(move || copy.read(File::read_exact_at, &buffers, at, end));
                 reading.await.unwrap_or(Ok(None))
             }
@@ -204,7 +207,8 @@ impl Reading {
             let source = format!("{}: responses keep ending early", meta.location).into();
             return Err(Error::Generic { store: "object-cache", source });
         }
-        let (at, end) = (self.at, self.end);
+        let at = self.at;
+        let end = self.end;
         let entry = self.copy.entry().cloned();
         let (from, to) = match entry.clone() {
             Some(_) if meta.size <= WHOLE_BYTES => (0, meta.size),
@@ -249,7 +253,8 @@ impl Reading {
 
     /// Continues with a response of the store, and keeps its whole blocks if they were announced.
     fn take(&mut self, answer: GetResult, fetch: Option<Fetch>) {
-        let (from, to) = (answer.range.start, answer.range.end);
+        let from = answer.range.start;
+        let to = answer.range.end;
         if let Some(fetch) = &fetch {
             fetch.set_awaited(false);
         }
@@ -263,7 +268,8 @@ impl Reading {
             entry,
             fetch: Arc::new(fetch),
         });
-        let (body, cache) = (answer.into_stream(), self.cache.clone());
+        let body = answer.into_stream();
+        let cache = self.cache.clone();
         let immutable = self.purpose.immutable.clone();
         self.incoming = Some(Incoming { body, at: from, to, keeping, cache, immutable });
     }
@@ -370,15 +376,17 @@ impl Keeping {
         let reaches_end = self.at + self.blocks.len() as u64 == self.size;
         let whole = self.blocks.len() as u64 / BLOCK_BYTES * BLOCK_BYTES;
         let whole = if reaches_end { self.blocks.len() } else { usize::try_from(whole).unwrap_or_default() };
-        let (blocks, at) = (self.blocks.split_to(whole).freeze(), self.at);
+        let blocks = self.blocks.split_to(whole).freeze();
+        let at = self.at;
         self.at += whole as u64;
         if let Some(writing) = self.writing.take() {
             // A write that panicked has kept nothing.
             let _lost = writing.await;
         }
         if !blocks.is_empty() {
-            let (cache, entry, fetch) =
-                (self.cache.clone(), Arc::clone(&self.entry), Arc::clone(&self.fetch));
+            let cache = self.cache.clone();
+            let entry = Arc::clone(&self.entry);
+            let fetch = Arc::clone(&self.fetch);
             self.writing = Some(spawn_blocking(move || fetch.note(cache.keep(&entry, at, &blocks))));
         }
         if is_last && let Some(writing) = self.writing.take() {

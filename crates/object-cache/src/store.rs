@@ -139,7 +139,8 @@ impl CachedStore {
     /// Answers a request with the version that the rules choose. If its bytes turn out to be lost, the store is
     /// asked again, because the request may mean the new version as well.
     async fn get_cached(&self, location: &Path, options: &GetOptions) -> Result<GetResult> {
-        let (want, mut tried) = (want(options), Vec::new());
+        let want = want(options);
+        let mut tried = Vec::new();
         loop {
             let mut told = self.refresh(location, options, &want).await?;
             let version = match told.own.take() {
@@ -161,7 +162,8 @@ impl CachedStore {
 
     /// Answers a request for a copy of an object that never changes.
     async fn get_copy(&self, location: &Path, options: &GetOptions) -> Result<GetResult> {
-        let (copies, wanted) = (self.copies.clone(), location.clone());
+        let copies = self.copies.clone();
+        let wanted = location.clone();
         let meta = spawn_blocking(move || copies?.meta(&wanted)).await?.ok_or_else(|| not_here(location))?;
         let version = {
             let (mut known, now) = (self.known(), self.now());
@@ -204,7 +206,8 @@ impl CachedStore {
             let pieces =
                 read(&self.cache, &self.source, (version, copy), range.clone(), answer, purpose).await;
             drop(turn);
-            let (store, read) = (self.clone(), Arc::clone(version));
+            let store = self.clone();
+            let read = Arc::clone(version);
             let note = move |piece: &Result<Bytes>| {
                 if let Err(error) = piece {
                     store.note_failure(&read, error);
@@ -240,7 +243,9 @@ impl CachedStore {
 
     async fn find_copy(&self, meta: &ObjectMeta) -> VersionCopy {
         let Some(etag) = meta.e_tag.clone() else { return VersionCopy::Nowhere };
-        let (cache, copies, meta) = (self.cache.clone(), self.copies.clone(), meta.clone());
+        let cache = self.cache.clone();
+        let copies = self.copies.clone();
+        let meta = meta.clone();
         let key = meta.location.to_string();
         let identity = Identity { store: self.name.to_string(), key, etag, size: meta.size };
         let found = spawn_blocking(move || {
@@ -267,7 +272,8 @@ impl CachedStore {
         &self,
         found: BoxStream<'static, Result<ObjectMeta>>,
     ) -> BoxStream<'static, Result<ObjectMeta>> {
-        let (store, asked) = (self.clone(), self.now());
+        let store = self.clone();
+        let asked = self.now();
         let listed = found.map(move |found| {
             let store = store.clone();
             async move { Ok(store.listed(found?, asked).await) }
@@ -319,7 +325,8 @@ fn check(options: &GetOptions, meta: &ObjectMeta) -> Result<()> {
         let is_named = tags.split(',').any(|tag| is_tag(known, tag));
         Some(if is_named { known.to_owned() } else { tags.to_owned() })
     };
-    let (if_match, if_none_match) = (spelled(&options.if_match), spelled(&options.if_none_match));
+    let if_match = spelled(&options.if_match);
+    let if_none_match = spelled(&options.if_none_match);
     let GetOptions { if_modified_since, if_unmodified_since, .. } = *options;
     GetOptions { if_match, if_none_match, if_modified_since, if_unmodified_since, ..GetOptions::default() }
         .check_preconditions(meta)

@@ -22,7 +22,8 @@ struct Blocks {
 impl Verified {
     /// Returns the end of the verified blocks with which this range begins.
     pub(crate) fn end_in(&self, file: &File, mut blocks: Range<usize>) -> usize {
-        let (known, end) = (self.of(file), blocks.end);
+        let known = self.of(file);
+        let end = blocks.end;
         blocks.find(|block| known.is_verified.get(*block) != Some(&true)).unwrap_or(end)
     }
 

@@ -109,7 +109,8 @@ fn date_style(value: &str, current: &str) -> Option<String> {
             .find(|(spelling, _)| spelling.eq_ignore_ascii_case(word))
             .map(|(_, canonical)| *canonical)
     };
-    let (mut format, mut order) = (None, None);
+    let mut format = None;
+    let mut order = None;
     let mut fallback = current;
     for word in value.split(',').map(str::trim) {
         if let Some(found) = find(&DATE_FORMATS, word) {

@@ -90,7 +90,8 @@ impl<'a> Batch<'a> {
             && first <= last
             && !numbers.is_empty()
         {
-            let (start, count) = (numbers.start, numbers.end.saturating_sub(numbers.start));
+            let start = numbers.start;
+            let count = numbers.end.saturating_sub(numbers.start);
             self.sources.push(SourceSpan { key, start, count, first, last, is_doubtful: false });
         }
         self

@@ -24,7 +24,8 @@ pub(crate) struct Audit<'a> {
 
 impl<'a> Audit<'a> {
     pub(crate) fn new(watch: &'a mut dyn FnMut(CheckProgress) -> Result<(), Error>) -> Audit<'a> {
-        let (findings, progress) = (Findings::default(), CheckProgress::default());
+        let findings = Findings::default();
+        let progress = CheckProgress::default();
         Audit { findings, progress, next: 1, positions: BTreeMap::new(), watch }
     }
 
@@ -48,7 +49,8 @@ impl<'a> Audit<'a> {
             Some(last) => (last.at, last.gap.map_or(first, |(first, _)| first)),
             None => (at, first),
         };
-        let (at, gap) = (at.losing(first, upto.saturating_sub(1)), Some((first, upto)));
+        let at = at.losing(first, upto.saturating_sub(1));
+        let gap = Some((first, upto));
         self.push(Finding { severity: Severity::Damage, kind: FindingKind::Records, at, gap });
     }
 

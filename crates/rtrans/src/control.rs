@@ -230,7 +230,8 @@ pub(crate) fn encode(controls: &[Control], buffer: &mut Vec<u8>) {
         buffer.extend(numbers.into_iter().flat_map(u64::to_le_bytes));
     }
     let controls = buffer.get(start..).unwrap_or_default();
-    let (crc, len) = (crc32(controls), u32::try_from(controls.len()).expect("they fit into a batch"));
+    let crc = crc32(controls);
+    let len = u32::try_from(controls.len()).expect("they fit into a batch");
     buffer.extend_from_slice(&crc.to_le_bytes());
     buffer.extend_from_slice(&len.to_le_bytes());
 }
@@ -272,7 +273,8 @@ fn parts_of(control: &Control) -> (u8, Cow<'_, [u8]>, [u64; 2]) {
 /// A control of an unknown kind is skipped, because its length is always known.
 pub(crate) fn decode(body: &[u8]) -> Option<(&[u8], Vec<Control>)> {
     let (rest, trailer) = body.split_at_checked(body.len().checked_sub(TRAILER_BYTES)?)?;
-    let (crc, len) = (u32_at(trailer, 0)?, u32_at(trailer, 4)?);
+    let crc = u32_at(trailer, 0)?;
+    let len = u32_at(trailer, 4)?;
     let (rest, mut bytes) = rest.split_at_checked(rest.len().checked_sub(len as usize)?)?;
     if crc32(bytes) != crc {
         return None;
@@ -281,7 +283,8 @@ pub(crate) fn decode(body: &[u8]) -> Option<(&[u8], Vec<Control>)> {
     while !bytes.is_empty() {
         let ([kind, name_len], rest) = bytes.split_first_chunk()?;
         let (name, numbers) = rest.split_at_checked(usize::from(*name_len))?;
-        let (one, two) = (u64_at(numbers, 0)?, u64_at(numbers, 8)?);
+        let one = u64_at(numbers, 0)?;
+        let two = u64_at(numbers, 8)?;
         bytes = numbers.get(16..)?;
         controls.extend(decode_one(*kind, name, one, two));
     }
@@ -367,7 +370,8 @@ mod tests {
     }
 
     fn a_span() -> SourceSpan {
-        let (first, last) = (TransId::FIRST, TransId::new(3).unwrap());
+        let first = TransId::FIRST;
+        let last = TransId::new(3).unwrap();
         SourceSpan { key: SourceKey([7; 40]), start: 4, count: 2, first, last, is_doubtful: true }
     }
 

@@ -242,7 +242,8 @@ impl Lock {
 }
 
 fn of_lock(pid: Option<u32>, path: &Path) -> String {
-    let (owner, shown) = (host::name_of_owner(pid), path.components().as_path().display());
+    let owner = host::name_of_owner(pid);
+    let shown = path.components().as_path().display();
     match Lock::of(path) {
         Lock::Log => format!("{owner} writes to the log in {shown}: one writer at a time"),
         Lock::Consumer => {

@@ -95,18 +95,22 @@ pub(crate) fn read_frame(bytes: &[u8], id: u64) -> Option<(Frame<'_>, &[u8])> {
 /// Returns how many bytes they take, and the id after the last of them. `joined` is room for the work.
 #[inline]
 pub(crate) fn verify_frames(bytes: &[u8], ids: Range<u64>, joined: &mut Vec<u8>) -> (usize, u64) {
-    let (mut rest, mut id, mut may_join) = (bytes, ids.start, true);
+    let mut rest = bytes;
+    let mut id = ids.start;
+    let mut may_join = true;
     while id < ids.end {
         let is_short = FrameHead::read(rest).is_some_and(|head| head.len < JOINED_PAYLOAD_MAX);
         if may_join && is_short && ids.end - id >= JOINED_FRAMES_MIN {
             if let Some((len, next)) = verify_joined(rest, id..ids.end, joined) {
-                (rest, id) = (rest.split_at(len).1, next);
+                rest = rest.split_at(len).1;
+                id = next;
                 continue;
             }
             may_join = false;
         }
         let Some((_, after)) = read_frame(rest, id) else { break };
-        (rest, id) = (after, id + 1);
+        rest = after;
+        id += 1;
     }
     (bytes.len() - rest.len(), id)
 }
@@ -129,7 +133,9 @@ fn verify_joined(bytes: &[u8], ids: Range<u64>, joined: &mut Vec<u8>) -> Option<
     let bytes = bytes.get(..JOINED_BYTES).unwrap_or(bytes);
     joined.clear();
     joined.extend_from_slice(bytes);
-    let (mut at, mut id, mut sum) = (0, ids.start, 0);
+    let mut at = 0;
+    let mut id = ids.start;
+    let mut sum = 0;
     while id < ids.end
         && let Some(head) = FrameHead::read(bytes.get(at..)?)
         && head.len as usize <= bytes.len() - at - FRAME_HEAD_BYTES
@@ -269,7 +275,8 @@ mod tests {
             starts.push(buffer.len());
             Unframed::new(3, &vec![0xa5; len]).push_to(&mut buffer, id);
         }
-        let (ids, joined) = (5..5 + starts.len() as u64, &mut Vec::new());
+        let ids = 5..5 + starts.len() as u64;
+        let joined = &mut Vec::new();
         assert!(
             verify_joined(&buffer, ids.clone(), joined)
                 .is_some_and(|(len, _)| len > 7000 && len < buffer.len())

@@ -132,7 +132,8 @@ impl Log {
         // know what was durable, in a new log too.
         tail.rewrite(&store.tail())?;
         disk.sync_dir(Path::new(""))?;
-        let (jobs, first_jobs) = (BackgroundJobs::new(pool, &options), store.take_jobs());
+        let jobs = BackgroundJobs::new(pool, &options);
+        let first_jobs = store.take_jobs();
         let commit = Commit::new(store, options, clock, tail, jobs.clone());
         if commit.options.threads == Threads::Own {
             commit.try_thread()?;
@@ -181,7 +182,8 @@ impl Log {
     /// # Errors
     /// Same as [`Log::append`], from this call or from the ticket.
     pub fn append_async(&self, type_no: TypeNo, bytes: &[u8]) -> Result<Ticket, Error> {
-        let (records, level) = ([Unframed::new(type_no.0, bytes)], self.inner.commit.options.level);
+        let records = [Unframed::new(type_no.0, bytes)];
+        let level = self.inner.commit.options.level;
         let queued = self.inner.commit.put(self.entry(&records, &[], level)?)?;
         Ok(Ticket::new(queued, &self.inner.commit))
     }
@@ -224,7 +226,8 @@ impl Log {
     /// Same as [`Log::append_batch`], from this call or from the ticket.
     #[cfg(feature = "async")]
     pub async fn enqueue(&self, batch: &Batch<'_>) -> Result<Ticket, Error> {
-        let (commit, controls) = (&self.inner.commit, self.controls_of(batch)?);
+        let commit = &self.inner.commit;
+        let controls = self.controls_of(batch)?;
         let entry = self.entry_of(batch, &controls)?;
         let queued = std::future::poll_fn(|context| commit.poll_put(entry, context.waker())).await?;
         Ok(Ticket::new(queued, commit))

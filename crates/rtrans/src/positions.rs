@@ -205,7 +205,8 @@ mod tests {
 
     #[test]
     fn a_torn_write_leaves_the_position_before() {
-        let (older, newer) = (of(4, 2), Position { is_removed: true, ..of(9, 3) });
+        let older = of(4, 2);
+        let newer = Position { is_removed: true, ..of(9, 3) };
         let mut bytes = [encode(older), encode(newer)].concat();
         assert_eq!(decode(&bytes), Some(newer));
         for bit in 0..SLOT_BYTES * 8 {
@@ -219,7 +220,8 @@ mod tests {
 
     #[test]
     fn the_position_of_the_original_program_is_eight_bytes() {
-        let (original, later) = (of(7, 0), of(9, 1));
+        let original = of(7, 0);
+        let later = of(9, 1);
         let mut bytes = 7u64.to_le_bytes().to_vec();
         assert_eq!(decode(&bytes), Some(original));
         // A start was interrupted while it rewrote the file, as a whole block.

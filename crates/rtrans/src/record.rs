@@ -143,9 +143,11 @@ impl RecordBatch {
         while let Some((from, time)) = self.times.0.get(next.times)
             && *from <= next.index
         {
-            (next.appended_at, next.times) = (Some(time_of(*time)), next.times.wrapping_add(1));
+            next.appended_at = Some(time_of(*time));
+            next.times = next.times.wrapping_add(1);
         }
-        (next.index, next.at) = (next.index.wrapping_add(1), end);
+        next.index = next.index.wrapping_add(1);
+        next.at = end;
         Some(RecordRef { id, type_no: TypeNo(head.type_no), appended_at: next.appended_at, bytes })
     }
 }

@@ -22,7 +22,8 @@ const WINDOW_BYTES: u64 = 32 << 20;
 /// The last block is written as a whole, because only whole blocks can go past the page cache. The file gets
 /// its old length back before the sync. A crash in between leaves zeros after its end.
 pub(crate) fn rewrite(file: &File, from: u64) -> Result<(), Error> {
-    let (len, block) = (file.len()?, File::BLOCK_BYTES as u64);
+    let len = file.len()?;
+    let block = File::BLOCK_BYTES as u64;
     let from = from.min(len.saturating_sub(1)) / block * block;
     for window in windows(from..len) {
         let count = bytes_in(&window);

@@ -83,7 +83,8 @@ impl Witness {
 
     /// Takes the bytes before an offset for the last write, in a file that an earlier writer has written.
     pub(crate) fn note_end(&mut self, end: u64) -> Result<(), Error> {
-        let (mut bytes, offset) = ([0; MARK_BYTES], end.saturating_sub(MARK_BYTES as u64));
+        let mut bytes = [0; MARK_BYTES];
+        let offset = end.saturating_sub(MARK_BYTES as u64);
         if self.file()?.read_up_to_at(&mut bytes, offset)? == MARK_BYTES {
             self.note_write(&bytes, offset);
         }

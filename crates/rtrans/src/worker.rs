@@ -82,7 +82,8 @@ impl Shared {
             let waited = self.changed.wait_timeout_while(locked(&self.state), idle_max, is_idle);
             let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
             let Some(task) = state.tasks.pop_front() else {
-                (state.has_thread, state.is_finishing) = (false, false);
+                state.has_thread = false;
+                state.is_finishing = false;
                 drop(state);
                 self.changed.notify_all();
                 return;

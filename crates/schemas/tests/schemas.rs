@@ -20,7 +20,8 @@ fn protobuf(fields: &str) -> String {
 fn decode(format: Format, text: &str, payload: &[u8]) -> Result<(String, String), DecodeError> {
     let schema = Schema::compile(&Source::new(format, text)).unwrap();
     let message_index: &[u8] = if format == Format::Protobuf { b"\0" } else { b"" };
-    let (value, mut json) = ([b"\0\0\0\0\x01", message_index, payload].concat(), Vec::new());
+    let value = [b"\0\0\0\0\x01", message_index, payload].concat();
+    let mut json = Vec::new();
     let mut room = JSON_BYTES_MAX;
     let variant = schema.decode(Framed::find(&value, None).unwrap(), Role::Value, &mut json, &mut room)?;
     Ok((String::from_utf8(json).unwrap(), schema.columns(variant, &|_| true).remove(0).kind))
@@ -110,7 +111,8 @@ fn a_key_has_the_same_json_in_compatible_versions() {
         (Format::Protobuf, protobuf("int32 a = 1; int32 b = 2;"), b"\0\x08\x01\x10\x02"),
         (Format::Protobuf, protobuf("int32 a = 1; int32 b = 2; string c = 3;"), b"\0\x08\x01\x10\x02"),
     ] {
-        let (key, mut json) = ([b"\0\0\0\0\x01", payload].concat(), Vec::new());
+        let key = [b"\0\0\0\0\x01", payload].concat();
+        let mut json = Vec::new();
         let schema = Schema::compile(&Source::new(format, &text)).unwrap();
         schema.decode(Framed::find(&key, None).unwrap(), Role::Key, &mut json, &mut 100).unwrap();
         assert_eq!(String::from_utf8(json).unwrap(), r#"{"a":1,"b":2}"#, "{text}");

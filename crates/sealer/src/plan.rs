@@ -339,7 +339,8 @@ impl Cut {
 
     /// Returns how long the records still have to wait; `None` if they never become a chunk by their age.
     pub fn due_in(&self, pending: &Pending, now: SystemTime) -> Option<Duration> {
-        let (age, oldest) = (self.age?, pending.oldest?);
+        let age = self.age?;
+        let oldest = pending.oldest?;
         if pending.records == 0 {
             return None;
         }

@@ -228,7 +228,8 @@ impl FleetWorker {
         let later = later.flat_map(|(store, list)| list.iter().map(move |number| (store, number)));
         self.later = later.map(|one| (one, self.later.get(&one).copied().unwrap_or(now))).collect();
         self.has_new_share |= !is_same;
-        (self.plan, self.share) = (plan, share);
+        self.plan = plan;
+        self.share = share;
         self.sort_out();
         Ok(())
     }

@@ -152,7 +152,8 @@ impl<'a> Follower<'a> {
             }
             let is_done = !self.following.is_endless && self.waiting.is_empty();
             if self.sequence == 0 && (is_first || is_done) {
-                let (store, end) = (&self.following.store, if is_done { "" } else { ": waiting for chunks" });
+                let store = &self.following.store;
+                let end = if is_done { "" } else { ": waiting for chunks" };
                 listener.notice(Notice::Note(format!("nothing is sealed in {store} yet{end}")));
             }
             is_first = false;
@@ -256,7 +257,8 @@ impl<'a> Follower<'a> {
     /// Requests the chunks that were sealed since the last time. The store is read in a thread of its own,
     /// because it may be slow.
     async fn read_on(&mut self, listener: &mut impl Listener) -> Result<(), Error> {
-        let (chain, store) = (self.chain.take(), self.following.store.clone());
+        let chain = self.chain.take();
+        let store = self.following.store.clone();
         // The manifests of lost chunks were read before, so all manifests are read again.
         let sequence = if self.lost.is_empty() { self.sequence } else { 0 };
         let is_first = !self.has_answered;
@@ -279,11 +281,14 @@ impl<'a> Follower<'a> {
         let (chain, read, is_anew) = asked.await.map_err(|error| unread(&error))??;
         self.chain = Some(chain);
         if is_anew {
-            (self.sequence, self.sealed, self.compared_in) = (0, 0, None);
+            self.sequence = 0;
+            self.sealed = 0;
+            self.compared_in = None;
         }
         match read {
             Ok(manifests) => {
-                (self.answered_at, self.has_answered) = (Instant::now(), true);
+                self.answered_at = Instant::now();
+                self.has_answered = true;
                 let lost = std::mem::take(&mut self.lost);
                 let is_asked = |manifest: &Manifest| {
                     manifest.sequence > self.sequence
@@ -357,7 +362,8 @@ impl<'a> Follower<'a> {
         if self.compared_in == Some(chain.epoch()) || (chain.epoch() == 0 && last.version == 1) {
             return Ok(());
         }
-        let (dataset, live) = (dataset(&last.dataset)?, chain.live());
+        let dataset = dataset(&last.dataset)?;
+        let live = chain.live();
         // When a pin is abandoned, the chunks that it has replaced are live again.
         let is_back = |id: ChunkId| {
             self.replaced.contains_key(&id)
@@ -438,7 +444,8 @@ impl<'a> Follower<'a> {
             (hot_copy, chain, told)
         });
         let (hot_copy, chain, told) = told.await.map_err(|error| unread(&error))?;
-        (self.hot_copy, self.chain) = (Some(hot_copy), chain);
+        self.hot_copy = Some(hot_copy);
+        self.chain = chain;
         told.or_else(|error| self.bear(error, listener))
     }
 

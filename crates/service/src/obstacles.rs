@@ -78,7 +78,8 @@ impl Obstacles {
             // A rest is reported again only if it is twice as long. Further objects that fail are not.
             if self.told.get(&status.source).is_none_or(|&told| rest >= told.saturating_mul(2)) {
                 self.told.insert(status.source.clone(), rest.max(REST_MIN));
-                let (source, rest) = (status.source, show_duration(rest));
+                let source = status.source;
+                let rest = show_duration(rest);
                 listener
                     .notice(Notice::Note(format!("{source} is failing, and is paused for {rest}: {reason}")));
             }

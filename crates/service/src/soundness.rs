@@ -96,7 +96,8 @@ impl Lookout {
         let now = self.clock.monotonic();
         if self.looking.is_none() && self.next <= now {
             self.looking = begin(hold, hold.list_chunks())?;
-            (self.began, self.next) = (now, now.saturating_add(PAUSE));
+            self.began = now;
+            self.next = now.saturating_add(PAUSE);
         }
         Ok(())
     }

@@ -21,7 +21,8 @@ pub(crate) fn strip_suffix<'a>(mut text: &'a str, mut literal: &str) -> Option<&
 /// Splits a text at the first occurrence of a literal. It has to begin in the first line, because a stack trace below that
 /// line has all kinds of separators.
 pub(crate) fn split_once<'a>(text: &'a str, literal: &str) -> Option<(&'a str, &'a str)> {
-    let (bytes, first) = (text.as_bytes(), *literal.as_bytes().first()?);
+    let bytes = text.as_bytes();
+    let first = *literal.as_bytes().first()?;
     for at in memchr::memchr2_iter(first, b'\n', bytes) {
         let (before, rest) = text.split_at(at);
         // Trying each space of a long run would take quadratic time.

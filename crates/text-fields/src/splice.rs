@@ -21,7 +21,8 @@ impl Splice {
         if splices.is_empty() {
             return None;
         }
-        let (mut edited, mut copied) = (Vec::with_capacity(bytes.len()), 0);
+        let mut edited = Vec::with_capacity(bytes.len());
+        let mut copied = 0;
         for Splice { range, text } in splices {
             edited.extend_from_slice(bytes.get(copied..range.start)?);
             edited.extend_from_slice(text.as_bytes());
@@ -34,7 +35,9 @@ impl Splice {
     /// Moves the splices of a decoded text to its source, which begins at `start`. Each of the `pieces` has the length of
     /// the next part in the decoded text and in the source. These may only differ for a single character.
     pub fn relocate(splices: &mut [Splice], start: usize, pieces: impl IntoIterator<Item = (usize, usize)>) {
-        let (mut pieces, mut decoded, mut source) = (pieces.into_iter().peekable(), 0, start);
+        let mut pieces = pieces.into_iter().peekable();
+        let mut decoded = 0;
+        let mut source = start;
         for offset in splices.iter_mut().flat_map(|splice| [&mut splice.range.start, &mut splice.range.end]) {
             while let Some((decoded_len, source_len)) = pieces.next_if(|(len, _)| decoded + len <= *offset) {
                 decoded += decoded_len;

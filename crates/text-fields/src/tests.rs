@@ -188,7 +188,8 @@ fn removing_a_value_changes_no_other_field_of_any_line() {
     for (format, valid, _) in MATCHES {
         let format = format_of(format);
         let variants = valid.char_indices().flat_map(|(at, old)| {
-            let (before, after) = (&valid[..at], &valid[at + old.len_utf8()..]);
+            let before = &valid[..at];
+            let after = &valid[at + old.len_utf8()..];
             ["", " ", "-", "\"", "\\", "[", "]", ":", "="].map(|new| format!("{before}{new}{after}"))
         });
         for line in variants {

@@ -143,7 +143,8 @@ impl FromStr for TimeFormat {
             items.map_err(|_| format!("the time format {text:?} has an unknown directive"))
         };
         // chrono can only read `%#z`.
-        let (read_items, write_items) = (items(&directives)?, items(&directives.replace("%#z", "%z"))?);
+        let read_items = items(&directives)?;
+        let write_items = items(&directives.replace("%#z", "%z"))?;
         for item in &read_items {
             match item {
                 Item::Fixed(Fixed::TimezoneName) => {

@@ -36,7 +36,8 @@ fn bare(total: u64) -> io::Result<()> {
     })?;
     let (mut stream, _) = listener.accept()?;
     let piece = vec![7; BUFFER_LEN];
-    let (begin, cpu) = (Instant::now(), cpu_time()?);
+    let begin = Instant::now();
+    let cpu = cpu_time()?;
     for _ in 0..total / BUFFER_LEN as u64 {
         stream.write_all(&piece)?;
     }
@@ -55,7 +56,8 @@ fn served(kind: &'static str, total: u64) -> io::Result<()> {
     runtime()?.block_on(async {
         let origin = Origin::start(site).await?;
         let addr = origin.addr();
-        let (begin, cpu) = (Instant::now(), cpu_time()?);
+        let begin = Instant::now();
+        let cpu = cpu_time()?;
         let (done, is_done) = tokio::sync::oneshot::channel();
         let reader = named("reader", move || {
             let got = fetch(addr, kind, ROUNDS, FILE_LEN as u64);

@@ -30,7 +30,8 @@ pub(crate) fn page(directory: &str, files: Vec<(String, u64)>) -> Option<String>
     for (name, len) in entries {
         let size = len.map_or_else(|| "-".to_owned(), |len| len.to_string());
         let pad = 51_usize.saturating_sub(name.chars().count());
-        let (href, name) = (utf8_percent_encode(&name, PLAIN), escaped(&name));
+        let href = utf8_percent_encode(&name, PLAIN);
+        let name = escaped(&name);
         let line = format!("<a href=\"{href}\">{name}</a>{:pad$}01-Jan-2026 00:00 {size:>19}\r\n", "");
         page.push_str(&line);
     }

@@ -101,7 +101,8 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Option<(Request, usize)>, u16> {
     // The body of a request is not read, so nothing after such a head is a request.
     let has_body = entry.header("content-length").is_some_and(|len| len.trim() != "0")
         || entry.header("transfer-encoding").is_some();
-    let (is_kept, range) = (wants_more && !has_body, Asked::parse(entry.header("range")));
+    let is_kept = wants_more && !has_body;
+    let range = Asked::parse(entry.header("range"));
     Ok(Some((Request { entry, target: target.to_owned(), is_kept, range }, len)))
 }
 

@@ -72,7 +72,8 @@ pub(crate) struct Answer {
 
 impl Answer {
     pub(crate) fn text(status: u16, text: &'static str) -> Answer {
-        let (len, source) = (text.len() as u64, Content::Bytes(Bytes::from_static(text.as_bytes())));
+        let len = text.len() as u64;
+        let source = Content::Bytes(Bytes::from_static(text.as_bytes()));
         Answer { status, headers: Vec::new(), framing: Framing::Length(len), source, range: 0..len }
     }
 

@@ -66,7 +66,8 @@ impl State {
 
     /// Replaces a file, or adds it. Its `ETag` changes even if the same content comes back.
     pub(crate) fn replace(&self, path: &str, content: Content) {
-        let (fingerprint, len) = (content.fingerprint(), content.len());
+        let fingerprint = content.fingerprint();
+        let len = content.len();
         let mut files = self.files();
         let number = files.get(path).map_or(1, |(number, _)| number + 1);
         let etag = Some(format!("\"{number:x}-{fingerprint:x}-{len:x}\""));

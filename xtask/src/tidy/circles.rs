@@ -54,7 +54,8 @@ fn paths(code: &str) -> Vec<Vec<String>> {
         if !matches!(first, "crate" | "super") || tokens.peek() != Some(&":") {
             continue;
         }
-        let (mut path, mut braces) = (vec![first.to_owned()], Vec::new());
+        let mut path = vec![first.to_owned()];
+        let mut braces = Vec::new();
         let mut before = first;
         while let Some(token) = tokens.next_if(|next| !braces.is_empty() || before == ":" || *next == ":") {
             match token {

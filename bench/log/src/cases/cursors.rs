@@ -56,7 +56,8 @@ pub(crate) fn run(options: &Options, sheet: &mut Sheet) -> Outcome<()> {
 fn with_consumers(log: &Log, records: &Records, span: Duration, pause: Duration) -> Outcome<(Durable, f64)> {
     let names: Vec<String> = (0..CONSUMERS).map(|number| format!("consumer-{number}")).collect();
     let mut consumers = names.iter().map(|name| log.consumer(name)).collect::<Result<Vec<_>, _>>()?;
-    let (is_over, noted) = (AtomicBool::new(false), AtomicU64::new(0));
+    let is_over = AtomicBool::new(false);
+    let noted = AtomicU64::new(0);
     let mut consume = || -> Outcome<()> {
         while !is_over.load(Ordering::Relaxed) {
             let Some(last) = log.reader().last() else { continue };

@@ -144,7 +144,8 @@ impl Turns {
     }
 
     fn report(&mut self, sheet: &mut Sheet, round: usize) {
-        let (count, seconds) = (std::mem::take(&mut self.count), std::mem::take(&mut self.seconds));
+        let count = std::mem::take(&mut self.count);
+        let seconds = std::mem::take(&mut self.seconds);
         let mut latencies = std::mem::take(&mut self.latencies);
         sheet.attempt(round, (&self.what, self.name, "1/s"), || match self.failure.take() {
             Some(failure) => Err(failure.into()),

@@ -24,7 +24,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 const WHO: &str = "loghold, at rest";
 
 pub(crate) fn run(options: &Options, sheet: &mut Sheet) -> Outcome<()> {
-    let (dir, count) = (fresh(options)?, options.shared.scaled(LOGS, 10));
+    let dir = fresh(options)?;
+    let count = options.shared.scaled(LOGS, 10);
     let before = costs()?;
     let (mut logs, mut consumers) = (Vec::new(), Vec::new());
     for number in 0..count {

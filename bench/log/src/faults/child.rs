@@ -161,7 +161,8 @@ impl Mouth {
 
 pub(crate) fn role(name: &str, arguments: &[&str]) -> Outcome<()> {
     let &[engine, dir, number, path] = arguments else { return Err("four arguments are needed".into()) };
-    let (dir, number) = (Path::new(dir), number.parse()?);
+    let dir = Path::new(dir);
+    let number = number.parse()?;
     let panics = UnixDatagram::unbound()?;
     let panics_path = PathBuf::from(path);
     std::panic::set_hook(Box::new(move |panic| {

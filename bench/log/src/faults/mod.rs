@@ -217,7 +217,8 @@ fn torn(engine: &str, place: &Place, tear: Tear) -> Outcome<Cell> {
     filled(engine, &dir, RECORDS)?;
     let places = Places::find(&dir)?;
     let at = |number: u64| places.offsets.get(&number).copied().ok_or("a record is not in the file");
-    let (begin, end) = (at(RECORDS - CUT_RECORDS)?, at(RECORDS)? + content::BYTES as u64);
+    let begin = at(RECORDS - CUT_RECORDS)?;
+    let end = at(RECORDS)? + content::BYTES as u64;
     let cuts = place.times(CUTS);
     let mut tally = Tally::default();
     let copy = place.dir.join("copy");

@@ -104,7 +104,8 @@ impl Tally {
     pub(super) fn text(&self) -> String {
         let parts = self.of.iter().rev().map(|(kind, found)| {
             let lost = found.iter().map(|found| found.lost);
-            let (least, most) = (lost.clone().min().unwrap_or_default(), lost.max().unwrap_or_default());
+            let least = lost.clone().min().unwrap_or_default();
+            let most = lost.max().unwrap_or_default();
             let lost = if least == most { most.to_string() } else { format!("{least} to {most}") };
             let example = found.first().map(|found| found.example.as_str()).unwrap_or_default();
             let words = match kind {

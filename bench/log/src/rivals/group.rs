@@ -63,7 +63,8 @@ impl Peer for Open {
                 continue;
             }
             state.is_led = true;
-            let (batch, upto) = (std::mem::take(&mut state.waiting), state.given);
+            let batch = std::mem::take(&mut state.waiting);
+            let upto = state.given;
             let offset = if state.offset as usize + batch.len() > ZEROED_BYTES { 0 } else { state.offset };
             drop(state);
             self.file.write_all_at(&batch, offset)?;

@@ -205,7 +205,8 @@ impl Peer for Open {
     fn append_pipelined(&self, records: &Records, in_flight: usize, span: Duration) -> Outcome<u64> {
         let connection = self.connection(0)?;
         let mut unanswered = VecDeque::with_capacity(in_flight);
-        let (begin, mut number) = (Instant::now(), 0);
+        let begin = Instant::now();
+        let mut number = 0;
         let next = || {
             number += 1;
             (begin.elapsed() < span).then(|| records.get(number - 1).to_vec())

@@ -213,7 +213,8 @@ fn a_stalled_writer_wins_a_removed_number_and_nobody_believes_it() {
     let mut chain = ManifestChain::of(&store);
     seal(&mut chain);
     begin_and_remove(&mut chain, &[]);
-    let (mut writer, mut reader) = (chain.clone(), chain.clone());
+    let mut writer = chain.clone();
+    let mut reader = chain.clone();
     let late = Manifest { last_record: "4".repeat(64), ..upload(&writer) };
     let [_, last] = [seal(&mut chain), seal(&mut chain)];
     begin_and_remove(&mut chain, &[]);
@@ -228,7 +229,8 @@ fn a_stalled_writer_wins_a_removed_number_and_nobody_believes_it() {
 fn a_chunk_that_was_written_in_an_earlier_epoch_is_refused_and_removed() {
     let store = Store::of("memory://", Arc::new(Counted::default()));
     let mut chain = ManifestChain::of(&store);
-    let (first, second) = (seal(&mut chain), seal(&mut chain));
+    let first = seal(&mut chain);
+    let second = seal(&mut chain);
     let orphan = upload(&chain);
     store.place().put("chunks/mine/notes.txt", "kept".into()).unwrap();
     begin_and_remove(&mut chain, &[&first]);
@@ -247,7 +249,8 @@ fn a_chunk_that_was_written_in_an_earlier_epoch_is_refused_and_removed() {
 fn a_new_reader_needs_as_few_requests_after_many_epochs_and_the_head_outlives_its_chunk() {
     let place = Arc::new(Counted::default());
     let store = Store::of("memory://", Arc::clone(&place) as Arc<dyn Place>);
-    let (mut chain, mut stalled) = (ManifestChain::of(&store), None);
+    let mut chain = ManifestChain::of(&store);
+    let mut stalled = None;
     for _ in 0..50 {
         let chunk = seal(&mut chain);
         begin_and_remove(&mut chain, &[&chunk]);
@@ -256,7 +259,8 @@ fn a_new_reader_needs_as_few_requests_after_many_epochs_and_the_head_outlives_it
         assert_eq!((read(&store, &place), chain.live().len(), chain.head()), ((1, 8), 0, Some(&chunk)));
     }
     assert_eq!(place.list(MANIFESTS, "").unwrap().len(), 3, "those up to the first mark, and the last mark");
-    let (mut stalled, before) = (stalled.unwrap(), place.requests.load(Ordering::Relaxed));
+    let mut stalled = stalled.unwrap();
+    let before = place.requests.load(Ordering::Relaxed);
     stalled.refresh().unwrap();
     assert_eq!((stalled.head(), place.requests.load(Ordering::Relaxed) - before), (chain.head(), 7));
     place.remove("epochs/recent").unwrap();
@@ -418,7 +422,8 @@ fn a_reader_that_stands_before_damage_goes_on_when_the_loss_is_accepted() {
                 assert!(chain.begin_epoch(Vec::new(), &Clock::system()).unwrap());
             }
         }
-        let (newest, name) = (seal(&mut chain), manifest_name(lost.sequence));
+        let newest = seal(&mut chain);
+        let name = manifest_name(lost.sequence);
         store.place().remove(&crate::epoch::epoch_name(2)).unwrap();
         if is_removed { store.place().remove(&name) } else { store.place().put(&name, "{".into()) }.unwrap();
         let mut reader = ManifestChain::of(&store);

@@ -32,7 +32,8 @@ fn error(status: u16, code: &str) -> Reply {
 
 /// Opens a place on a new server. The script gets the head and the body of each request.
 fn place(script: impl Fn(&str, &[u8]) -> Reply + Send + Sync + 'static) -> RemotePlace {
-    let (listener, script) = (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::new(script));
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let script = Arc::new(script);
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     let accept = move || {
         for connection in listener.incoming().flatten() {
@@ -52,7 +53,8 @@ fn place(script: impl Fn(&str, &[u8]) -> Reply + Send + Sync + 'static) -> Remot
 
 /// Serves one request. Returns `None` if the client has gone.
 fn serve(mut connection: &TcpStream, script: &dyn Fn(&str, &[u8]) -> Reply) -> Option<()> {
-    let (mut reader, mut head) = (BufReader::new(connection), String::new());
+    let mut reader = BufReader::new(connection);
+    let mut head = String::new();
     while !head.ends_with("\r\n\r\n") {
         reader.read_line(&mut head).ok().filter(|len| *len > 0)?;
     }
@@ -107,8 +109,10 @@ fn a_put_that_is_stored_and_then_hangs_is_recognised_by_its_duplicate() {
 
 #[test]
 fn a_large_upload_reports_its_progress() {
-    let (place, progress) = (place(|_, _| ok("")), Progress::default());
-    let (path, bytes) = (place.path("a"), Bytes::from(content(1 << 20)));
+    let place = place(|_, _| ok(""));
+    let progress = Progress::default();
+    let path = place.path("a");
+    let bytes = Bytes::from(content(1 << 20));
     let (advanced, uploaded) = place.runtime.block_on(async {
         tokio::join!(
             tokio::time::timeout(Duration::from_secs(30), progress.advanced()),
@@ -122,7 +126,8 @@ fn a_large_upload_reports_its_progress() {
 #[test]
 fn a_listing_outlasts_the_timeout_while_probes_succeed() {
     let (sender, probes) = mpsc::sync_channel(16);
-    let (probes, is_first) = (Mutex::new(probes), AtomicBool::new(true));
+    let probes = Mutex::new(probes);
+    let is_first = AtomicBool::new(true);
     let place = place(move |head, _| {
         if head.starts_with("HEAD") {
             sender.send(()).unwrap();
@@ -154,7 +159,8 @@ fn a_long_download_that_stalls_continues_where_it_was() {
 fn one_change_a_second_to_an_object_fails_no_request() {
     let last_change = Mutex::new(None::<Duration>);
     let place = place(move |head, _| {
-        let (now, mut last) = (Clock::system().monotonic(), last_change.lock().unwrap());
+        let now = Clock::system().monotonic();
+        let mut last = last_change.lock().unwrap();
         if head.starts_with("GET") || head.starts_with("HEAD") {
             return error(404, "NoSuchKey");
         }

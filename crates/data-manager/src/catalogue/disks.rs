@@ -134,7 +134,8 @@ impl Disks {
     pub(crate) fn poison(&mut self, dir: u16, reason: &str, effects: &mut Effects) {
         if let Some(room) = self.room(dir).filter(|room| room.poison.is_none()) {
             room.poison = Some(reason.to_string());
-            let (data_dir, reason) = (room.path.clone(), reason.to_string());
+            let data_dir = room.path.clone();
+            let reason = reason.to_string();
             effects.events.push(Event::Paused { data_dir, reason, until_restart: true });
         }
     }
@@ -217,7 +218,8 @@ impl Disks {
                 ),
             };
             if room.paused.replace((reason.clone(), bytes)).is_none() {
-                let (data_dir, reason) = (room.path.clone(), reason.clone());
+                let data_dir = room.path.clone();
+                let reason = reason.clone();
                 effects.events.push(Event::Paused { data_dir, reason, until_restart: false });
             }
             reasons.push(reason);

@@ -123,7 +123,8 @@ impl State {
                 (&Actual::Retired { why, is_recorded: true }, Some(copy))
                     if copy.held.strong_count() == 0 =>
                 {
-                    let (record, leases) = (copy.record.clone(), &self.leases);
+                    let record = copy.record.clone();
+                    let leases = &self.leases;
                     let may_go = |dir: &u16| *dir != record.dir && !leases.is_held(&id, *dir);
                     let elsewhere = self.disks.writable().filter(may_go).collect();
                     (Action::Remove(Removal { task, record, why, elsewhere }), Some(why))
@@ -145,7 +146,8 @@ impl State {
     /// or a lease has ended.
     pub(crate) fn collect_unpinned(&mut self) {
         self.give_way();
-        let (entries, leases) = (&self.entries, &self.leases);
+        let entries = &self.entries;
+        let leases = &self.leases;
         let is_free = |id: &ChunkId| match entries.get(id) {
             Some(Entry { actual: Actual::Retired { is_recorded, .. }, copy: Some(copy), .. }) => {
                 *is_recorded && !is_held(leases, copy)

@@ -19,7 +19,8 @@ pub(crate) fn move_aside(disk: &Disk, path: &Path) -> io::Result<()> {
             Err(error) => return Err(error),
             Ok(()) => {
                 disk.sync_dir(parent)?;
-                let (path, aside) = (disk.root().join(path), disk.root().join(aside));
+                let path = disk.root().join(path);
+                let aside = disk.root().join(aside);
                 tracing::warn!(path = %path.display(), aside = %aside.display(), "a foreign file at a reserved path was moved aside");
                 return Ok(());
             }

@@ -62,7 +62,8 @@ fn append(disk: &Disk, name: &str) -> io::Result<()> {
         Some(file) => file,
         None => disk.create_file(path)?,
     };
-    let (end, mut last) = (file.len()?, *b"\n");
+    let end = file.len()?;
+    let mut last = *b"\n";
     if let Some(at) = end.checked_sub(1) {
         file.read_exact_at(&mut last, at)?;
     }

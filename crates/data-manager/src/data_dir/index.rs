@@ -175,7 +175,8 @@ fn read_journal(journal: &[u8], dir: u16, contents: &mut Contents) {
     contents.journal_valid_len = u64::try_from(valid_len).unwrap_or_default();
     let tail = journal.get(valid_len..).unwrap_or_default();
     contents.is_journal_torn = tail.iter().any(|byte| *byte != 0);
-    let (begun, count) = (begun_len(&entries), entries.len());
+    let begun = begun_len(&entries);
+    let count = entries.len();
     let mut fates: HashMap<ChunkId, Fate> = HashMap::new();
     let mut records: Vec<Record> = Vec::new();
     for entry in entries {

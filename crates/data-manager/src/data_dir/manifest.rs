@@ -137,7 +137,8 @@ impl Manifest {
         }
         let id = parse_hex_id(&document.id).ok_or("its id is not 64 hex digits")?;
         let dataset_id = parse_hex_id(&document.dataset_id).ok_or("its dataset_id is not 64 hex digits")?;
-        let (first, last) = (document.first_block, document.last_block);
+        let first = document.first_block;
+        let last = document.last_block;
         let block_range = layout::half_open(first, last)
             .ok_or_else(|| format!("the blocks {first} to {last} are not a range"))?;
         check_file_names(document.files.iter().map(|file| file.name.as_str()))?;
@@ -176,7 +177,8 @@ impl DocumentFile {
         };
         let sha256 =
             self.sha256.as_deref().map(|text| parse_hex_digest(text).ok_or("sha256 is not 64 hex digits"));
-        let (sum, sha256) = (sum.map_err(bad)?, sha256.transpose().map_err(bad)?);
+        let sum = sum.map_err(bad)?;
+        let sha256 = sha256.transpose().map_err(bad)?;
         Ok(ManifestFile { name: self.name, size: self.size, sum, sha256, url: self.url })
     }
 }

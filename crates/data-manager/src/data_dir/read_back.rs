@@ -24,7 +24,8 @@ pub(super) struct Reading<'a> {
 
 /// Checks that a chunk has the bytes that were published. Without digests, only the lengths are checked.
 pub(crate) async fn read_back(data_dir: &OpenDir, record: &Record) -> io::Result<()> {
-    let (rate, progress) = (Bandwidth::new(None), watch::Sender::default());
+    let rate = Bandwidth::new(None);
+    let progress = watch::Sender::default();
     let reading = Reading { depth: Depth::Digests, rate: &rate, progress: &progress };
     verify_chunk(data_dir, record, reading, &mut VerifyReport::default()).await
 }

@@ -147,7 +147,9 @@ fn check_sizes(disk: &Disk, path: &Path, manifest: &Manifest) -> io::Result<()> 
         let stat = disk.stat(&path.join(&file.name))?;
         expect_file(stat.kind, &file.name)?;
         if stat.len != file.size {
-            let (name, size, len) = (&file.name, file.size, stat.len);
+            let name = &file.name;
+            let size = file.size;
+            let len = stat.len;
             return Err(invalid(format!("{name} should have {size} bytes, and has {len} bytes")));
         }
     }

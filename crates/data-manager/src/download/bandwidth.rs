@@ -125,7 +125,8 @@ mod tests {
     async fn passed_by_second(bandwidth: &Arc<Bandwidth>, seconds: usize, piece_bytes: u64) -> Vec<u64> {
         let (sender, mut receiver) = tokio::sync::mpsc::channel(16);
         for _ in 0..8 {
-            let (bandwidth, sender) = (Arc::clone(bandwidth), sender.clone());
+            let bandwidth = Arc::clone(bandwidth);
+            let sender = sender.clone();
             tokio::spawn(async move {
                 loop {
                     bandwidth.pass(piece_bytes).await;

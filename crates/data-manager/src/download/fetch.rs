@@ -39,7 +39,8 @@ pub(crate) async fn fetch_run(job: &Job, file: &StagedFile, claim: Range<u64>) -
     let mut writer = RangeWriter::new(job, file, claim);
     let mut fruitless = 0;
     let result = loop {
-        let (before, outpaced) = (writer.reached(), writer.throughput.outpaced);
+        let before = writer.reached();
+        let outpaced = writer.throughput.outpaced;
         let error = match attempt(&mut writer, fruitless).await {
             Ok(()) if writer.is_full() => break Ok(()),
             // The server has sent less than requested. The rest is requested next.
@@ -95,7 +96,8 @@ fn can_try_again(writer: &RangeWriter<'_>, error: &DownloadError) -> bool {
 
 /// Sends one request for the rest of the run. After `Ok`, the server has sent all that it wanted to send.
 async fn attempt(writer: &mut RangeWriter<'_>, fruitless: u32) -> Result<()> {
-    let (job, file) = (writer.job, writer.file);
+    let job = writer.job;
+    let file = writer.file;
     let url = job.url(&file.spec, job.order.attempts + fruitless + writer.throughput.outpaced);
     let source = source_of(&url);
     let permit = tokio::select! {
@@ -180,7 +182,8 @@ impl Asked<'_> {
     /// Sends a request and waits for the response. If the response is late, sends a second request, and uses
     /// the one that is answered first.
     async fn answer(&mut self, file: &StagedFile, request: FetchRequest) -> Result<FetchResponse> {
-        let (job, patience) = (self.job, self.patience);
+        let job = self.job;
+        let patience = self.patience;
         let started = job.shared.clock.monotonic();
         let source = job.shared.sources.get(&request.url)?;
         let mut first = pin!(fetch(&*source, file, request.clone()));
@@ -291,7 +294,8 @@ impl Asked<'_> {
     async fn after_stall(&mut self, writer: &mut RangeWriter<'_>, body: &mut Body) -> Result<Option<Bytes>> {
         writer.flush()?;
         let too_slow = |why: String| Err(writer.file.error(DownloadErrorKind::TooSlow, why));
-        let (scheduler, source) = (&self.job.shared.scheduler, self.permit.source.clone());
+        let scheduler = &self.job.shared.scheduler;
+        let source = self.permit.source.clone();
         let silence_max = writer.throughput.silence_max().filter(|_| writer.is_resumable);
         let mut wait = silence_max.unwrap_or_default().saturating_sub(self.patience.overdue);
         let outpaced = async {

@@ -114,7 +114,8 @@ impl Job {
     /// Reserves space for all files whose length is known, before any of it is used.
     pub(crate) fn make_room(&self) -> Result<()> {
         let bytes = self.files.iter().filter_map(|file| file.total()).fold(0, u64::saturating_add);
-        let (catalogue, id) = (&self.shared.catalogue, self.order.wanted.chunk.id);
+        let catalogue = &self.shared.catalogue;
+        let id = self.order.wanted.chunk.id;
         let grown = catalogue.change(|state, effects| state.grow(id, self.order.task, bytes, effects));
         grown.map_err(|reason| DownloadError::new(DownloadErrorKind::NoRoom, reason))
     }
@@ -191,7 +192,8 @@ impl Job {
         let is_idle = activity.is_idle();
         if is_idle != was_idle {
             // The lock is held meanwhile, so that the last report is correct.
-            let (catalogue, id) = (&self.shared.catalogue, self.order.wanted.chunk.id);
+            let catalogue = &self.shared.catalogue;
+            let id = self.order.wanted.chunk.id;
             catalogue.change(|state, effects| state.set_idle(id, self.order.task, is_idle, effects));
         }
     }

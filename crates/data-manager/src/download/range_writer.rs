@@ -157,7 +157,9 @@ impl<'a> RangeWriter<'a> {
     /// Checks that a response is for the right object and position, and records what it says about the
     /// object.
     pub(crate) fn accept(&mut self, response: &FetchResponse) -> Result<()> {
-        let (job, file, spec) = (self.job, self.file, &self.file.spec);
+        let job = self.job;
+        let file = self.file;
+        let spec = &self.file.spec;
         // A response to a request with a range may have only a part of the object.
         let is_of_whole = self.ask != Ask::Part && response.offset == 0 && self.reached() == 0;
         let total = response.total.or_else(|| response.length.filter(|_| is_of_whole));
@@ -292,7 +294,8 @@ impl<'a> RangeWriter<'a> {
     }
 
     fn write(&mut self, gathered: &Blocks, way: Way) -> Result<()> {
-        let (job, file) = (self.job, self.file);
+        let job = self.job;
+        let file = self.file;
         job.staging.write(file.number, gathered, way)?;
         let Some(total) = file.total() else {
             // As long as the length is unknown, a segment could be the whole file, which is hashed in another
@@ -357,7 +360,9 @@ impl<'a> RangeWriter<'a> {
 
     /// Ends a body of unknown length. The object is as long as the body.
     fn end_of_unknown(&mut self) -> Result<()> {
-        let (job, file, total) = (self.job, self.file, self.position);
+        let job = self.job;
+        let file = self.file;
+        let total = self.position;
         let learned = file.plan(|plan| plan.learn(Some(total), None));
         learned.map_err(|mismatch| file.error(TRANSIENT, mismatch))?;
         self.end = Some(total);

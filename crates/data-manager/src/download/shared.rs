@@ -51,7 +51,8 @@ impl Shared {
             if let Err(error) = self.sources.get(&file.url)
                 && !self.places(file).iter().any(|url| self.sources.serves(url))
             {
-                let (id, name) = (hex_id(&chunk.id), shown(&file.name));
+                let id = hex_id(&chunk.id);
+                let name = shown(&file.name);
                 let message = format!("chunk {id}: file {name}: {error}");
                 return Err(Error::new(ErrorKind::Invalid, message));
             }

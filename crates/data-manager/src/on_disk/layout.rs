@@ -150,7 +150,8 @@ fn sqd_blocks_and_hash(name: &str) -> Option<(BlockRange, &str)> {
 /// Returns the path of a chunk in another program's layout. `folder` is the directory above the chunk's, and
 /// `hash` is the end of a name in SQD's layout.
 pub(crate) fn foreign_path(folder: &str, range: &BlockRange, hash: &str) -> String {
-    let (first, last) = (range.start, range.end.saturating_sub(1));
+    let first = range.start;
+    let last = range.end.saturating_sub(1);
     match hash {
         "" => format!("{folder}/block_range={first}_{last}"),
         hash => format!("{folder}/{first:010}-{last:010}-{hash}"),

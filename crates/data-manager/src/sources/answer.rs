@@ -58,9 +58,11 @@ pub(super) fn judge(
         }
         _ => return Err(failure_of_status(status, headers, now)),
     }
-    let (encoding, validator) = (encoding(headers), strong_validator(headers));
+    let encoding = encoding(headers);
+    let validator = strong_validator(headers);
     let declared = content_length(headers);
-    let (mut offset, mut lead_bytes) = (0, 0);
+    let mut offset = 0;
+    let mut lead_bytes = 0;
     let (length, total) = match (extent(status, declared, headers)?, &request.range) {
         (Extent::Whole { length, total }, _) => (length, total),
         (Extent::Part(sent, total), Some(range)) => {
@@ -85,7 +87,8 @@ pub(super) fn judge(
 /// so, and only a request without one shows which it is. A short range is mostly that of a whole small file, whose
 /// known size is checked anyway.
 pub(super) fn may_be_part(request: &FetchRequest, status: StatusCode, headers: &HeaderMap) -> bool {
-    let (asked, declared) = (asked_bytes(request), content_length(headers));
+    let asked = asked_bytes(request);
+    let declared = content_length(headers);
     let is_bare = status == StatusCode::OK && content_range(content_range_text(headers), declared).is_none();
     // Some servers are wrong by one about the length of a range.
     let is_round = |length: u64| ROUND_BYTES.iter().any(|round| length.saturating_add(1) % round <= 2);

@@ -60,7 +60,8 @@ impl Connector {
     /// Reads the operator's settings.
     pub(super) fn new(options: &Options, versions: Versions) -> Result<Arc<Connector>> {
         let authorities = read_authorities(&options.ca_files)?;
-        let (network, proxies) = (options.network, read_proxies()?);
+        let network = options.network;
+        let proxies = read_proxies()?;
         Ok(Arc::new(Connector { network, versions, authorities, proxies, built: OnceLock::new() }))
     }
 

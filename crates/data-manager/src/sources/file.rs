@@ -67,10 +67,13 @@ fn open(request: &FetchRequest) -> SourceResult<FetchResponse> {
         return Err(SourceError::changed(what));
     }
     let end = range.end.min(total);
-    let (file, version) = (Arc::new(file), validator.clone());
+    let file = Arc::new(file);
+    let version = validator.clone();
     let url = request.url.clone();
     let body = stream::try_unfold(range.start, move |at| {
-        let (file, version, url) = (Arc::clone(&file), version.clone(), url.clone());
+        let file = Arc::clone(&file);
+        let version = version.clone();
+        let url = url.clone();
         async move {
             if at == end {
                 return Ok(None);

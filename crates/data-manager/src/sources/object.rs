@@ -216,7 +216,8 @@ struct Judge {
 
 impl HttpConnector for Judging {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let (client, clock) = (self.trust.connect(options)?, self.clock.clone());
+        let client = self.trust.connect(options)?;
+        let clock = self.clock.clone();
         Ok(HttpClient::new(Judge { client, clock, is_http_allowed: buckets::is_http_allowed(options) }))
     }
 }

@@ -34,9 +34,12 @@ async fn has_panicked(what: &'static str, task: impl Future<Output = ()>) -> boo
 
 /// Downloads, verifies and publishes a chunk.
 pub(crate) async fn download_chunk(shared: Arc<Shared>, target: Target, order: Order) {
-    let (id, task, progress) = (order.wanted.chunk.id, order.task, Arc::clone(&order.progress));
+    let id = order.wanted.chunk.id;
+    let task = order.task;
+    let progress = Arc::clone(&order.progress);
     if has_panicked("download", run_download(&shared, &target, order)).await {
-        let (kept, error) = (Some(progress.done_bytes()), (DownloadError::panicked(), 0));
+        let kept = Some(progress.done_bytes());
+        let error = (DownloadError::panicked(), 0);
         shared.catalogue.change(|state, effects| state.not_published((id, task), kept, error, effects));
     }
 }
@@ -81,7 +84,9 @@ pub(crate) async fn look(shared: Arc<Shared>, targets: Vec<Target>, away: Vec<Hi
 }
 
 async fn run_download(shared: &Arc<Shared>, target: &Target, order: Order) {
-    let (id, task, progress) = (order.wanted.chunk.id, order.task, Arc::clone(&order.progress));
+    let id = order.wanted.chunk.id;
+    let task = order.task;
+    let progress = Arc::clone(&order.progress);
     let is_local = shared.is_local(&order.wanted.chunk);
     let (error, spread) = match stage(shared, target, order) {
         Ok(job) => {

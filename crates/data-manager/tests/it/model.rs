@@ -48,7 +48,8 @@ fn the_same_seed_tells_the_same_story() {
     };
     for seed in 1..=repetitions(1, 8) {
         println!("LOGHOLD_SEED={seed}");
-        let (one, other) = (story(seed), story(seed));
+        let one = story(seed);
+        let other = story(seed);
         for (one, other) in one.iter().zip(&other) {
             assert_eq!(one, other);
         }

@@ -253,7 +253,8 @@ fn an_empty_range_overlaps_nothing() {
 #[test]
 fn chunks_that_arrive_in_order_fill_their_leaves_in_either_direction() {
     let count = 10 * SLOTS_MAX * SLOTS_MAX;
-    let (mut forwards, mut backwards) = (BlockIndex::default(), BlockIndex::default());
+    let mut forwards = BlockIndex::default();
+    let mut backwards = BlockIndex::default();
     let chunks: Vec<_> = row(count as u64).iter().cloned().collect();
     for (next, previous) in chunks.iter().zip(chunks.iter().rev()) {
         forwards.insert(Arc::clone(next));

@@ -18,7 +18,8 @@ fn finds_do_not_wait_for_whoever_has_the_lock() {
     std::thread::scope(|scope| {
         let (reply, answer) = mpsc::sync_channel(1);
         let held = catalogue.lock();
-        let (catalogue, record) = (&catalogue, &record);
+        let catalogue = &catalogue;
+        let record = &record;
         scope.spawn(move || {
             let found = catalogue.visible.find(&record.dataset_id, 5).map(|chunk| chunk.id());
             let view = catalogue.visible.find_range(&record.dataset_id, 0..20);

@@ -244,7 +244,8 @@ fn names_and_paths_that_break_a_rule_are_not_believed() {
         ("a", Some(&long)),
     ];
     for (names, foreign_path) in bad {
-        let (names, path) = (names.into(), foreign_path.map(Into::into));
+        let names = names.into();
+        let path = foreign_path.map(Into::into);
         let file = encode(1, &[Record { names, foreign_path: path, ..entry(1, 0, 1) }]);
         assert!(IndexSnapshot::decode(&file).is_err(), "{foreign_path:?}");
     }

@@ -149,7 +149,8 @@ impl World {
 
     /// Runs these functions beside the loop until they end, and returns when the loop has nothing left to do.
     fn story(&self, tellers: Vec<fn(&World)>) {
-        let (world, own) = (self.clone(), self.clone());
+        let world = self.clone();
+        let own = self.clone();
         let looping = thread::spawn(move || own.run_loop());
         let tellers = tellers.into_iter().map(|tell| {
             let world = self.clone();

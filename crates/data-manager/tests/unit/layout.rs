@@ -40,7 +40,8 @@ fn encode_base64url(bytes: &[u8]) -> String {
 
 /// Returns the path that the other program would write for this chunk.
 fn print_foreign(chunk: &ForeignChunk) -> String {
-    let (first, last) = (chunk.range.start, chunk.range.end - 1);
+    let first = chunk.range.start;
+    let last = chunk.range.end - 1;
     match &chunk.dataset {
         ForeignDataset::Id(id) => format!("dataset_id={}/block_range={first}_{last}", hex(id)),
         ForeignDataset::Name(name) => {

@@ -69,7 +69,8 @@ fn every_flipped_bit_and_every_cut_is_seen() {
 
 #[test]
 fn a_whole_document_that_breaks_a_rule_is_damage() {
-    let (many, none): (Vec<ChunkId>, [ChunkId; 0]) = (vec![[1; 32]; 2], []);
+    let many: Vec<ChunkId> = vec![[1; 32]; 2];
+    let none: [ChunkId; 0] = [];
     for (why, bad) in [
         ("another name", LeaseRecord { name: "summer".into(), ..record() }),
         ("a name that leads elsewhere", LeaseRecord { name: "../spring".into(), ..record() }),

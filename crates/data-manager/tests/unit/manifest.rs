@@ -125,7 +125,8 @@ fn a_document_cut_anywhere_or_longer_is_refused() {
 
 #[test]
 fn content_that_breaks_a_rule_is_refused_by_name_although_its_sum_fits() {
-    let (id, digest) = ("01".repeat(32), "b3".repeat(32));
+    let id = "01".repeat(32);
+    let digest = "b3".repeat(32);
     let cases = [
         ("\"format\": 1", "\"format\": 3", "format 3"),
         ("\"blake3\"", "\"blake4\"", "one of blake3 and xxh3"),

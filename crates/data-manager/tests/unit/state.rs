@@ -182,7 +182,8 @@ fn a_chunk_whose_size_is_learnt_too_late_for_its_directory_starts_over_in_anothe
 
 #[test]
 fn a_disk_with_room_again_is_not_full_though_nobody_wants_it() {
-    let (mut state, mut effects) = (state_with(&[5]), Effects::default());
+    let mut state = state_with(&[5]);
+    let mut effects = Effects::default();
     state.want(wanted_of(Some(90)), &mut effects).unwrap();
     assert!(state.next_action(&mut effects).is_none() && state.disks.are_paused());
     assert!(state.unwant(ID, &mut effects));

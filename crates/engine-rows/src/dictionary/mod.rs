@@ -63,7 +63,8 @@ impl Dictionary {
             }
             DataType::Boolean => self.encode_bits(array.as_boolean().values().iter().map(u128::from), nulls),
             other => {
-                let (data, width) = (array.to_data(), other.primitive_width()?);
+                let data = array.to_data();
+                let width = other.primitive_width()?;
                 let bytes =
                     data.buffers().first()?.get(data.offset() * width..)?.get(..data.len() * width)?;
                 match width {

@@ -150,7 +150,8 @@ pub fn position([lists, wanted, starts]: [&ArrayRef; 3]) -> Result<ArrayRef> {
 
 /// `@>` if `needs_all`, and otherwise `&&`. No list contains NULL.
 pub fn search([lists, wanted]: [&ArrayRef; 2], needs_all: bool) -> Result<ArrayRef> {
-    let (lists, wanted) = (lists.as_list::<i32>(), wanted.as_list::<i32>());
+    let lists = lists.as_list::<i32>();
+    let wanted = wanted.as_list::<i32>();
     let is_same = equality(lists.values(), wanted.values())?;
     let nulls = wanted.values().logical_nulls();
     let results = ranges(lists).zip(ranges(wanted)).map(|(list, wanted)| {

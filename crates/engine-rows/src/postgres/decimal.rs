@@ -202,7 +202,8 @@ impl Decimal {
 
     /// Divides with the scale that `PostgreSQL` chooses, so that all digits are the same.
     pub(super) fn divided_by(self, other: Decimal) -> Result<Decimal> {
-        let ((weight, first), (other_weight, other_first)) = (self.leading_group()?, other.leading_group()?);
+        let (weight, first) = self.leading_group()?;
+        let (other_weight, other_first) = other.leading_group()?;
         let weight = weight - other_weight - i64::from(first <= other_first);
         let scale = (QUOTIENT_DIGITS - 4 * weight).max(self.scale).max(other.scale);
         let dividend = shifted(self.digits, scale + other.scale - self.scale)?;

@@ -104,7 +104,8 @@ pub const SQUARE: RowFunction = function("square", &[Numeric], Numeric, |row| {
 /// The variance, from the count, the sum, the sum of squares, and 1 for a sample or 0 for a population. It is one function
 /// because its intermediate results can have more digits than a column holds.
 pub const VARIANCE: RowFunction = function("variance", &[Int, Numeric, Numeric, Int], Numeric, |row| {
-    let (count, sum) = (row.decimal(0)?, row.decimal(1)?);
+    let count = row.decimal(0)?;
+    let sum = row.decimal(1)?;
     let pairs = count.times(count.minus(row.decimal(3)?)?)?;
     if pairs.digits == i256::ZERO {
         return Ok(Value::Null);
@@ -172,7 +173,8 @@ fn product<'a>(row: &Row<'a>, result: f64) -> Result<Value<'a>> {
 }
 
 fn divide_floats<'a>(row: &Row<'a>) -> Result<Value<'a>> {
-    let (dividend, divisor) = (row.float(0)?, row.float(1)?);
+    let dividend = row.float(0)?;
+    let divisor = row.float(1)?;
     if divisor == 0.0 && !dividend.is_nan() {
         Err(division_by_zero())
     } else {
@@ -213,7 +215,8 @@ fn numeric_square_root<'a>(row: &Row<'a>) -> Result<Value<'a>> {
 }
 
 fn power<'a>(row: &Row<'a>) -> Result<Value<'a>> {
-    let (base, exponent) = (row.float(0)?, row.float(1)?);
+    let base = row.float(0)?;
+    let exponent = row.float(1)?;
     if base == 0.0 && exponent < 0.0 {
         return Err(invalid_power("zero raised to a negative power is undefined"));
     }
@@ -225,7 +228,8 @@ fn power<'a>(row: &Row<'a>) -> Result<Value<'a>> {
 
 /// An integer exponent gives the exact power if that has few enough digits. `PostgreSQL` 15 rounds it to 16 places.
 fn numeric_power<'a>(row: &Row<'a>) -> Result<Value<'a>> {
-    let (base, exponent) = (row.decimal(0)?, row.decimal(1)?.trimmed()?);
+    let base = row.decimal(0)?;
+    let exponent = row.decimal(1)?.trimmed()?;
     let count = exponent.digits.to_i128().and_then(|count| u32::try_from(count).ok());
     if let Some(count) = count.filter(|_| exponent.scale == 0)
         && let Some(digits) = base.digits.checked_pow(count)
@@ -303,9 +307,11 @@ fn bucket_count(row: &Row<'_>, has_valid_range: bool) -> Result<i64> {
 }
 
 fn float_bucket<'a>(row: &Row<'a>) -> Result<Value<'a>> {
-    let (low, high) = (row.float(1)?, row.float(2)?);
+    let low = row.float(1)?;
+    let high = row.float(2)?;
     let direction = (high - low).signum();
-    let (offset, width) = ((row.float(0)? - low) * direction, (high - low).abs());
+    let offset = (row.float(0)? - low) * direction;
+    let width = (high - low).abs();
     let count = bucket_count(row, !offset.is_nan() && width.is_finite() && width > 0.0)?;
     if offset < 0.0 || offset >= width {
         return Ok(Value::Int(if offset < 0.0 { 0 } else { count.saturating_add(1) }));
@@ -314,7 +320,8 @@ fn float_bucket<'a>(row: &Row<'a>) -> Result<Value<'a>> {
 }
 
 fn numeric_bucket<'a>(row: &Row<'a>) -> Result<Value<'a>> {
-    let (offset, width) = (row.decimal(0)?.minus(row.decimal(1)?)?, row.decimal(2)?.minus(row.decimal(1)?)?);
+    let offset = row.decimal(0)?.minus(row.decimal(1)?)?;
+    let width = row.decimal(2)?.minus(row.decimal(1)?)?;
     let count = Decimal::from(bucket_count(row, width.digits != i256::ZERO)?);
     let index = offset.times(count)?.integer_quotient(width, Rounding::Down)?.digits;
     Ok(Value::Decimal(Decimal { digits: index.clamp(i256::MINUS_ONE, count.digits) + i256::ONE, scale: 0 }))

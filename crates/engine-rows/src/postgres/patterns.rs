@@ -122,7 +122,8 @@ pub(super) fn translate(mut pattern: &str, flags: &str) -> Result<Translation> {
     let mut is_overridden = false;
     let mut repeats_greedy_start = false;
     let mut parts = Vec::new();
-    let (mut chars, mut has_operand) = (pattern.chars(), false);
+    let mut chars = pattern.chars();
+    let mut has_operand = false;
     while let Some(ch) = chars.next() {
         let is_bound = ch == '{' && chars.as_str().starts_with(|next: char| next.is_ascii_digit());
         if is_bound || "*+?".contains(ch) {
@@ -328,7 +329,8 @@ pub(super) fn similar_to_regex(pattern: &str, escape: &str) -> Result<String> {
     if escape.chars().count() > 1 {
         return Err(sql_error("22025", "invalid escape string"));
     }
-    let (mut output, mut chars) = (String::from("^(?:"), pattern.chars());
+    let mut output = String::from("^(?:");
+    let mut chars = pattern.chars();
     let mut open_brackets = 0_u32;
     while let Some(ch) = chars.next() {
         match ch {

@@ -37,7 +37,8 @@ pub static STRING_FUNCTIONS: &[RowFunction] = &[
     function("starts_with", &[Text, Text], Bool, |row| Ok(Value::Bool(row.text(0).starts_with(row.text(1))))),
     function("split_part", &[Text, Text, Int], Text, split_part),
     function("replace", &[Text, Text, Text], Text, |row| {
-        let (text, from) = (row.text(0), row.text(1));
+        let text = row.text(0);
+        let from = row.text(1);
         Ok(if from.is_empty() { borrowed(text) } else { owned(text.replace(from, row.text(2))) })
     }),
     function("translate", &[Text, Text, Text], Text, |row| Ok(owned(translate(row)))),
@@ -158,7 +159,9 @@ fn substring<'a>(row: &Row<'a>) -> Result<Value<'a>> {
 }
 
 fn split_part<'a>(row: &Row<'a>) -> Result<Value<'a>> {
-    let (text, separator, position) = (row.text(0), row.text(1), row.int(2)?);
+    let text = row.text(0);
+    let separator = row.text(1);
+    let position = row.int(2)?;
     let part = match position {
         0 => return Err(sql_error("22023", "field position must not be zero")),
         _ if separator.is_empty() => matches!(position, 1 | -1).then_some(text),
@@ -241,7 +244,8 @@ fn format_arguments<'a>(row: &Row<'a>) -> Result<Value<'a>> {
         if let (Some(number @ 1..), after) = leading_number(specifier)
             && let Some(after) = after.strip_prefix('$')
         {
-            (position, specifier) = (unsigned(number), after);
+            position = unsigned(number);
+            specifier = after;
         }
         let (width, after) = leading_number(specifier.trim_start_matches('-'));
         if position >= row.count() {

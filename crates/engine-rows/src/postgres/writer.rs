@@ -61,7 +61,8 @@ impl MessageWriter {
             [format] => vec![*format; fields.len()],
             _ if formats.len() == fields.len() => formats.to_vec(),
             _ => {
-                let (given, columns) = (formats.len(), fields.len());
+                let given = formats.len();
+                let columns = fields.len();
                 let message =
                     format!("bind message has {given} result formats but query has {columns} columns");
                 return Err(sql_error("08P01", message));

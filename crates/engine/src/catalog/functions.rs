@@ -339,7 +339,8 @@ fn pretty_size(size: &str) -> Result<String> {
         if halves.abs() < (20 << 10) - 1 {
             break;
         }
-        (halves, unit) = (halves / 1024, larger);
+        halves = halves / 1024;
+        unit = larger;
     }
     Ok(format!("{} {unit}", halves.midpoint(halves.signum())))
 }

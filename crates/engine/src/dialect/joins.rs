@@ -227,7 +227,8 @@ impl SelectPlanner {
 
 /// Applies an alias that may name only the first columns. `DataFusion` needs a name for each.
 fn with_alias(plan: LogicalPlan, alias: TableAlias, hidden: usize) -> Result<LogicalPlan> {
-    let (table, count) = (alias.name.value, plan.schema().fields().len() - hidden);
+    let table = alias.name.value;
+    let count = plan.schema().fields().len() - hidden;
     if alias.columns.len() > count {
         return Err(too_many_names(&table));
     }

@@ -99,7 +99,8 @@ pub(super) fn assign_names(outputs: &mut [Output], input: &DFSchema, semantics: 
             .map(|output| name_key(&output.name, semantics))
             .collect()
     };
-    let (mut taken, wildcard_names) = (names_from(Origin::Alias), names_from(Origin::Wildcard));
+    let mut taken = names_from(Origin::Alias);
+    let wildcard_names = names_from(Origin::Wildcard);
     // An implicit name gives way to an alias, and unless it has a qualifier, also to a wildcard.
     for output in outputs.iter_mut() {
         if output.origin == Origin::Path {

@@ -81,7 +81,8 @@ fn split(single: &AggregateExec, session: &PlanDigest) -> Result<Option<Plan>> {
         return Ok(None);
     }
     let step = |mode, keys, input| {
-        let (functions, filters) = (single.aggr_expr().to_vec(), single.filter_expr().to_vec());
+        let functions = single.aggr_expr().to_vec();
+        let filters = single.filter_expr().to_vec();
         AggregateExec::try_new(mode, keys, functions, filters, input, single.input_schema())
     };
     let partial: Plan =

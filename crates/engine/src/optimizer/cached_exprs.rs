@@ -57,7 +57,8 @@ pub(super) fn is_plain(aggregate: &AggregateExec) -> bool {
 }
 
 fn rewrite_aggregate(original: &AggregateExec) -> Result<Option<Arc<dyn ExecutionPlan>>> {
-    let (input, group_by) = (original.input(), original.group_expr());
+    let input = original.input();
+    let group_by = original.group_expr();
     // A new operator would lose a dynamic filter, and not see that its input is partitioned by its keys.
     if !matches!(original.mode(), AggregateMode::Partial | AggregateMode::Single)
         || !is_plain(original)
@@ -84,7 +85,8 @@ fn rewrite_aggregate(original: &AggregateExec) -> Result<Option<Arc<dyn Executio
     if !cacher.has_rewritten() {
         return Ok(None);
     }
-    let (nulls, sets) = (group_by.null_expr().to_vec(), group_by.groups().to_vec());
+    let nulls = group_by.null_expr().to_vec();
+    let sets = group_by.groups().to_vec();
     let rewritten: Arc<dyn ExecutionPlan> = Arc::new(AggregateExec::try_new(
         *original.mode(),
         PhysicalGroupBy::new(keys, nulls, sets, group_by.has_grouping_set()),

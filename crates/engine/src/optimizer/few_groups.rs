@@ -47,7 +47,8 @@ impl PhysicalOptimizerRule for AggregateFewGroups {
                 && is_plain(aggregate)
                 && FewGroups::supports(aggregate)?
             {
-                let (input, original) = (Arc::clone(aggregate.input()), Arc::new(aggregate.clone()));
+                let input = Arc::clone(aggregate.input());
+                let original = Arc::new(aggregate.clone());
                 return Ok(Transformed::yes(
                     Arc::new(FewGroupsExec { input, original }) as Arc<dyn ExecutionPlan>
                 ));
@@ -161,7 +162,8 @@ impl Aggregation {
 
     /// The memory stays reserved until the next operator has taken all rows.
     fn output(&mut self, groups: FewGroups) -> Result<Batches> {
-        let (states, reservation) = (groups.finish()?, self.reservation.take());
+        let states = groups.finish()?;
+        let reservation = self.reservation.take();
         let batch_rows = self.context.session_config().batch_size();
         let slices = (0..states.num_rows()).step_by(batch_rows).map(move |start| {
             let _held = &reservation;

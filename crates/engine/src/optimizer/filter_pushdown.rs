@@ -24,7 +24,8 @@ impl OptimizerRule for CheckFilterPushdown {
     }
 
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
-        let (mut input, mut is_volatile) = (&plan, false);
+        let mut input = &plan;
+        let mut is_volatile = false;
         while let LogicalPlan::Filter(filter) = input {
             is_volatile |= filter.predicate.is_volatile();
             input = &filter.input;

@@ -163,7 +163,8 @@ fn top_ranks(function: &dyn WindowExpr, kind: RankKind, rows: usize, sort: &Sort
 /// Returns the rows that `value = max(value) OVER (PARTITION BY …)` or the same with `min` can select.
 fn extreme_rows(function: &dyn WindowExpr, value: &Arc<dyn PhysicalExpr>) -> Option<Ranking> {
     let aggregate = function.as_any().downcast_ref::<PlainAggregateWindowExpr>()?;
-    let (name, frame) = (aggregate.get_aggregate_expr().fun().name(), function.get_window_frame());
+    let name = aggregate.get_aggregate_expr().fun().name();
+    let frame = function.get_window_frame();
     let is_extreme = matches!(name, "min" | "max")
         && function.expressions() == [Arc::clone(value)]
         && aggregate.filter_expr().is_none()
@@ -192,7 +193,8 @@ fn with_top_rows(plan: Plan, ranking: &Ranking) -> Result<Transformed<Plan>> {
         return plan.map_children(|input| with_top_rows(input, ranking));
     }
     plan.map_children(|input| {
-        let (ranking, schema) = (ranking.clone(), input.schema());
+        let ranking = ranking.clone();
+        let schema = input.schema();
         let RowLimit { rows, with_ties } = ranking.limit;
         let node: Plan = Arc::new(OperatorExec {
             name: "TopRowsExec",

@@ -57,7 +57,8 @@ pub(super) async fn ensure_catalog_holds(
             for (field, column) in schema.fields().iter().zip(&current) {
                 let has_changed = |it: &DescribedColumn| it.name_hash == column.name_hash && it != column;
                 if column_names.contains(field.name()) && known.iter().any(has_changed) {
-                    let (name, new_type) = (field.name(), PgType::of(field).sql_name());
+                    let name = field.name();
+                    let new_type = PgType::of(field).sql_name();
                     return Err(outdated(&format!("the column {name} of {table} has become {new_type}")));
                 }
             }

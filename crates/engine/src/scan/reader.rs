@@ -146,7 +146,8 @@ impl Scan {
         for (index, column) in footer.file_metadata().schema_descr().columns().iter().enumerate() {
             let is_among =
                 |leaves: &[Leaf]| leaves.iter().any(|leaf| column.path().parts().starts_with(&leaf.path));
-            let (is_filtered, is_projected) = (is_among(&self.filtered), is_among(&self.projected));
+            let is_filtered = is_among(&self.filtered);
+            let is_projected = is_among(&self.projected);
             if is_filtered || is_projected {
                 columns.push((index, is_filtered && is_projected));
             }

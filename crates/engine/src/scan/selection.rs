@@ -154,11 +154,13 @@ fn divide(
     let memory = scan.memory_by_group(footer);
     // The units do not depend on the selection, so that their keys stay the same while a time range moves.
     let mut unit_of_group = Vec::new();
-    let (mut unit, mut unit_rows) = (0, 0);
+    let mut unit = 0;
+    let mut unit_rows = 0;
     for metadata in footer.row_groups() {
         let rows = usize::try_from(metadata.num_rows()).unwrap_or(0);
         if unit_rows + rows > UNIT_ROWS && !scan.reads_whole_files {
-            (unit, unit_rows) = (unit + 1, 0);
+            unit += 1;
+            unit_rows = 0;
         }
         unit_rows += rows;
         unit_of_group.push(unit);

@@ -61,7 +61,8 @@ fn step_of<'e>(expr: &'e Expr, schema: &Schema) -> Option<(&'e Expr, Step)> {
         return keeps_order.then_some((cast.expr(), Step::Increasing));
     }
     if let Some(binary) = expr.downcast_ref::<BinaryExpr>() {
-        let (left, right) = (binary.left(), binary.right());
+        let left = binary.left();
+        let right = binary.right();
         return match (literal(left), binary.op(), literal(right)) {
             (_, Operator::Divide, Some(ScalarValue::Int64(Some(1..)))) => Some((left, Step::Increasing)),
             (_, Operator::Plus | Operator::Minus, Some(offset))

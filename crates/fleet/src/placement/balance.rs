@@ -225,7 +225,8 @@ fn lack((capacity, staying): (u64, u64), level: Level) -> u64 {
 
 /// Returns the lowest level from which on the condition is true.
 fn level_of(is_reached: impl Fn(Level) -> bool) -> Level {
-    let (mut low, mut high) = (0, 2 << LEVEL_BITS);
+    let mut low = 0;
+    let mut high = 2 << LEVEL_BITS;
     while low < high {
         let middle = low + (high - low) / 2;
         if is_reached(middle) { high = middle } else { low = middle + 1 }

@@ -116,7 +116,8 @@ fn whatever_happens_to_workers_no_chunk_falls_below_its_copies_by_a_plan() {
     for seed in 0..60 {
         let mut dice = Dice(seed);
         let copies = 1 + u32::try_from(dice.below(3)).unwrap();
-        let (workers, racks) = (5 + dice.below(12), 4 + dice.below(6));
+        let workers = 5 + dice.below(12);
+        let racks = 4 + dice.below(6);
         let mut story = Story::new(40 + dice.below(200), workers, racks, copies, &mut dice);
         story.settle();
         story.check("at first");
@@ -191,7 +192,8 @@ fn no_more_is_on_its_way_than_may_be_however_slow_workers_are() {
     story.settle();
     let join = Site { capacity: story.sites[0].capacity, rack: 99, standing: Standing::Here };
     story.sites.extend([join; 4]);
-    let (max, successors) = (20_000 * MIB, BTreeMap::new());
+    let max = 20_000 * MIB;
+    let successors = BTreeMap::new();
     let mut rounds = 0;
     loop {
         let fleet = Fleet {
@@ -257,7 +259,8 @@ fn little_more_moves_than_has_to_and_workers_stay_even() {
     let joined = capacity / 60;
     let all: u64 = story.stored().iter().sum();
     story.sites.push(Site { capacity: joined, rack: 99, standing: Standing::Here });
-    let (share, moved) = (all / 61, story.settle());
+    let share = all / 61;
+    let moved = story.settle();
     assert!(moved <= share + share / 50, "{moved} bytes moved to a share of {share}");
     even(&story, "after a join");
     assert_eq!(story.settle(), 0, "nothing has happened, and nothing moves");
@@ -283,7 +286,8 @@ fn racks_that_are_named_later_get_their_replicas_and_then_nothing_moves() {
     for seed in 0..30 {
         let mut dice = Dice(seed);
         let copies = 2 + u32::try_from(dice.below(2)).unwrap();
-        let (workers, racks) = (8 + dice.below(12), 2 + dice.below(4));
+        let workers = 8 + dice.below(12);
+        let racks = 2 + dice.below(4);
         let mut story = Story::new(300 + dice.below(500), workers, 1, copies, &mut dice);
         story.settle();
         // Some racks are much smaller than others, so that disks there get full.
@@ -335,7 +339,8 @@ fn those_who_join_a_rack_fill_up_to_its_mean_with_as_many_racks_as_copies() {
         let stored = story.stored();
         let of_rack: Vec<usize> = (0..stored.len()).filter(|worker| story.sites[*worker].rack == 0).collect();
         let sum = |of: &dyn Fn(usize) -> u64| of_rack.iter().map(|worker| of(*worker)).sum::<u64>();
-        let (all, room) = (sum(&|worker| stored[worker]), sum(&|worker| story.sites[worker].capacity));
+        let all = sum(&|worker| stored[worker]);
+        let room = sum(&|worker| story.sites[worker].capacity);
         for worker in &of_rack {
             let even = u128::from(all) * u128::from(story.sites[*worker].capacity) / u128::from(room);
             let percent = u128::from(stored[*worker]) * 100 / even;
@@ -391,7 +396,8 @@ fn a_drain_moves_little_more_than_its_worker_has_however_empty_the_disks_are() {
         };
         (0..12).map(drained).collect()
     };
-    let (small, large) = (percents(1 << 30), percents(200 << 30));
+    let small = percents(1 << 30);
+    let large = percents(200 << 30);
     println!("{large:?} % of the least");
     // One worker shares 197 of its 251 chunks with one rack, so that rack can take only 54 of them. It needs 69 to be
     // within 2 % of the others, and the rest has to come from workers that stay.

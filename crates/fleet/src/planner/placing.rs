@@ -105,7 +105,8 @@ impl Planner {
                 let place = self.last.0.stores.iter().position(|planned| planned.url == url)?;
                 Some((share.keeps.get(place)?, share.hands_over.get(place)?))
             });
-            let (holds, failing) = (beat.holds.get(url), beat.failing.get(url));
+            let holds = beat.holds.get(url);
+            let failing = beat.failing.get(url);
             let lists =
                 planned.into_iter().flat_map(|(keeps, hands)| [keeps, hands]).chain(holds).chain(failing);
             let mut bounds: Vec<u64> = lists.flat_map(Ranges::bounds).collect();

@@ -113,7 +113,9 @@ impl World {
     }
 
     fn join(&mut self, name: &str) {
-        let (version, name, capacity) = (1, name.to_owned(), 40 * CHUNK_BYTES);
+        let version = 1;
+        let name = name.to_owned();
+        let capacity = 40 * CHUNK_BYTES;
         let beat = Beat { version, name: name.clone(), capacity, ..Beat::default() };
         self.workers.insert(name, beat);
     }
@@ -261,7 +263,8 @@ fn a_planner_may_die_at_every_write_beside_another_one() {
         for at in 1..16 {
             let mut world = World::new(4);
             world.memory.is_written.store(is_written, Ordering::Relaxed);
-            let (mut dying, mut other) = (Some(world.planner()), world.planner());
+            let mut dying = Some(world.planner());
+            let mut other = world.planner();
             world.work();
             world.memory.writes_left.store(at, Ordering::Relaxed);
             if dying.as_mut().is_some_and(|planner| planner.round().is_err()) {
@@ -287,7 +290,8 @@ fn a_planner_may_die_at_every_write_beside_another_one() {
 fn two_planners_that_race_for_a_number_leave_one_plan() {
     let mut world = World::new(4);
     world.work();
-    let (mut one, mut other) = (world.planner(), world.planner());
+    let mut one = world.planner();
+    let mut other = world.planner();
     one.round().unwrap();
     world.join("late");
     // This planner has not read the plan of the first one.
@@ -414,7 +418,8 @@ fn a_chunk_that_fails_at_one_worker_comes_to_another() {
 fn planners_go_by_one_wish_whatever_they_were_told() {
     let mut world = World::new(5);
     world.workers.values_mut().for_each(|beat| beat.capacity *= 3);
-    let (mut two, mut three) = (world.planner(), world.planner());
+    let mut two = world.planner();
+    let mut three = world.planner();
     three.given = vec![Rule { dataset: None, wish: Wish::all(3) }];
     let mut settle = |world: &mut World, copies| {
         for _ in 0..5 {

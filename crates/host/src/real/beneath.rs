@@ -69,7 +69,8 @@ impl Beneath {
     /// Opens a path; the empty one is the root. The flags need no `NOFOLLOW`, because links are never
     /// followed.
     pub(crate) fn open_at(&self, path: &Path, flags: OFlags, mode: Mode) -> io::Result<OwnedFd> {
-        let (root, flags) = (self.root()?, flags | OFlags::CLOEXEC);
+        let root = self.root()?;
+        let flags = flags | OFlags::CLOEXEC;
         let opened = match self.resolve {
             Resolve::Kernel => {
                 let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
@@ -138,7 +139,8 @@ mod tests {
 
     #[test]
     fn a_link_on_any_level_is_refused_by_the_kernel_and_by_the_walk() {
-        let (inside, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let inside = tempfile::tempdir().unwrap();
+        let outside = tempfile::tempdir().unwrap();
         fs::create_dir_all(inside.path().join("a/b")).unwrap();
         fs::create_dir_all(outside.path().join("b/c")).unwrap();
         symlink(outside.path(), inside.path().join("link")).unwrap();

@@ -75,7 +75,9 @@ impl ForeignOwner {
 
 impl fmt::Display for ForeignOwner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (owner, expected, root) = (self.owner, self.file_owner.uid, self.root.display());
+        let owner = self.owner;
+        let expected = self.file_owner.uid;
+        let root = self.root.display();
         if self.file_owner.is_shared {
             return write!(
                 f,

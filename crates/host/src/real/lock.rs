@@ -117,7 +117,9 @@ impl RestingLock {
         let file =
             if map.is_some() { None } else { Some(Flocked { file: held.file.try_clone()?, pid: held.pid }) };
         held.pid = None;
-        let (root, name, signature) = (lock.root.clone(), lock.name.clone(), signed.lock.signature.clone());
+        let root = lock.root.clone();
+        let name = lock.name.clone();
+        let signature = signed.lock.signature.clone();
         Ok(RestingLock { root, name, dir: inode_of(&lock.dir).ok(), signature, map, file })
     }
 
@@ -440,7 +442,8 @@ impl RealLock {
 
     /// Returns true if this is the lock of that open file.
     pub(crate) fn is_of(&self, file: impl AsFd) -> io::Result<bool> {
-        let (own, other) = (fstat(&self.file)?, fstat(file)?);
+        let own = fstat(&self.file)?;
+        let other = fstat(file)?;
         Ok((own.st_dev, own.st_ino) == (other.st_dev, other.st_ino))
     }
 

@@ -119,7 +119,8 @@ fn attributes() -> io::Result<Attributes> {
 /// Makes either call. The third argument is the flags of `sched_setattr`, and the size for `sched_getattr`, whose flags
 /// come after it.
 fn call(number: libc::c_long, attributes: &mut Attributes, third: u32) -> io::Result<()> {
-    let (this_thread, no_flags): (libc::c_long, libc::c_long) = (0, 0);
+    let this_thread: libc::c_long = 0;
+    let no_flags: libc::c_long = 0;
     // SAFETY: the one call reads `size` bytes of a structure that lives as long as the call, the other writes at most as
     // many; `size` and `third` are its real size, and every pattern of bits is a valid value of it. Neither touches any
     // other memory, nor any other thread.

@@ -93,7 +93,8 @@ impl Content {
 
 /// Splits bytes at the multiples of `unit` in the file. Returns where each piece begins, and the piece.
 pub(super) fn pieces(bytes: &[u8], offset: u64, unit: u64) -> impl Iterator<Item = (u64, &[u8])> {
-    let (mut rest, mut at) = (bytes, offset);
+    let mut rest = bytes;
+    let mut at = offset;
     std::iter::from_fn(move || {
         let room = usize::try_from(unit - at % unit).unwrap_or(rest.len());
         let (piece, later) = rest.split_at(room.min(rest.len()));

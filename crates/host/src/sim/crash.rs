@@ -138,7 +138,8 @@ impl Part {
     /// Returns the change that gives this part the state that it has in `content`.
     fn in_content(self, content: &Content) -> Change {
         let Part::Sector(number) = self else { return Change::SetLen(content.len()) };
-        let (mut bytes, offset) = (vec![0; SECTOR], number.saturating_mul(SECTOR_BYTES));
+        let mut bytes = vec![0; SECTOR];
+        let offset = number.saturating_mul(SECTOR_BYTES);
         content.read(&mut bytes, offset);
         Change::Write { offset, bytes: bytes.into() }
     }

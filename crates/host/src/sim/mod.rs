@@ -110,7 +110,8 @@ impl SimDisk {
     #[must_use]
     pub fn fork(&self) -> SimDisk {
         let mut state = self.state().clone();
-        (state.are_syncs_held, state.syncs_held) = (false, 0);
+        state.are_syncs_held = false;
+        state.syncs_held = 0;
         SimDisk::with(state)
     }
 
@@ -167,7 +168,8 @@ impl SimDisk {
     /// file frees its space, once its last handle is dropped. Existing data stays, even if it is larger.
     pub fn capacity(&self, bytes: u64) {
         let mut state = self.state();
-        (state.capacity, state.full_from) = (Some(bytes), None);
+        state.capacity = Some(bytes);
+        state.full_from = None;
     }
 
     /// Makes the disk full from call number `call` on, as if another program had taken the space. This lasts

@@ -8,7 +8,8 @@
 /// ```
 /// use host::sim::Random;
 ///
-/// let (mut one, mut other) = (Random::new(7), Random::new(7));
+/// let mut one = Random::new(7);
+/// let mut other = Random::new(7);
 /// assert_eq!(one.next(), other.next());
 /// assert!(one.below(6) < 6);
 /// ```

@@ -206,7 +206,8 @@ impl State {
     }
 
     pub(super) fn rename(&mut self, from: &Path, to: &Path, onto: Onto) -> io::Result<()> {
-        let (from_slot, to_slot) = (self.live.slot(from)?, self.live.slot(to)?);
+        let from_slot = self.live.slot(from)?;
+        let to_slot = self.live.slot(to)?;
         let node = self.live.get(&from_slot).ok_or(Errno::NOENT)?;
         let target = self.live.get(&to_slot);
         let dirs_above = |path: &Path| self.live.dirs_above(path.parent().unwrap_or(Path::new("")));

@@ -113,7 +113,8 @@ fn a_path_that_leaves_the_root_is_refused_by_every_operation(disk: &Disk) {
 
 fn the_root_is_never_made_moved_or_removed(disk: &Disk) {
     put(disk, "file", b"");
-    let (root, refused) = (path("."), Some(ErrorKind::InvalidInput));
+    let root = path(".");
+    let refused = Some(ErrorKind::InvalidInput);
     assert_eq!(kind_of(disk.create_dir(root)), refused);
     assert_eq!(kind_of(disk.create_file(root)), refused);
     assert_eq!(kind_of(disk.rename(root, path("new"))), refused);

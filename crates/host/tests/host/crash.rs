@@ -49,7 +49,10 @@ fn a_synced_file_whose_name_is_not_synced_is_whole_or_missing() {
 #[test]
 fn a_synced_name_without_synced_bytes_may_be_empty_zeroed_torn_or_whole() {
     let written: Vec<u8> = (0..2000).map(|index| if index < 1000 { 7 } else { 8 }).collect();
-    let (mut empty, mut zeroed, mut torn, mut whole) = (0, 0, 0, 0);
+    let mut empty = 0;
+    let mut zeroed = 0;
+    let mut torn = 0;
+    let mut whole = 0;
     for seed in 0..SEEDS {
         let sim = SimDisk::new(seed);
         put(&sim.disk(), "file", &written);
@@ -346,7 +349,8 @@ fn the_same_seed_and_calls_leave_the_same_disk() {
 fn a_killed_program_loses_its_handles_and_nothing_else() {
     for seed in 0..SEEDS {
         let sim = SimDisk::new(seed);
-        let (disk, file) = (sim.disk(), put(&sim.disk(), "file", b"not synced"));
+        let disk = sim.disk();
+        let file = put(&sim.disk(), "file", b"not synced");
         let lock = disk.lock(path("LOCK")).unwrap();
         sim.kill();
         assert!(file.len().is_err() && disk.list(path("")).is_err(), "seed {seed}");
@@ -434,7 +438,9 @@ fn a_tree_that_was_synced_one_by_one_survives() {
 
 #[test]
 fn a_directory_of_an_image_is_whole_at_one_place_wherever_its_move_stops() {
-    let (from, to, transit) = (path("old/dir"), path("new/dir"), path("transit"));
+    let from = path("old/dir");
+    let to = path("new/dir");
+    let transit = path("transit");
     let whole_at = |place: &Path| {
         let sim = SimDisk::new(1);
         let disk = sim.disk();

@@ -28,7 +28,8 @@ fn refused<T>(result: std::io::Result<T>) -> bool {
 
 #[test]
 fn a_link_on_the_way_is_refused_by_every_operation_on_every_level() {
-    let (root, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let root = tempfile::tempdir().unwrap();
+    let outside = tempfile::tempdir().unwrap();
     let disk = Disk::open(root.path()).unwrap();
     disk.create_dir_all(path("a/b")).unwrap();
     fs::create_dir_all(outside.path().join("sub/dir")).unwrap();
@@ -65,7 +66,8 @@ fn a_link_on_the_way_is_refused_by_every_operation_on_every_level() {
 
 #[test]
 fn a_link_itself_is_told_as_other_never_opened_and_removed_alone() {
-    let (root, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let root = tempfile::tempdir().unwrap();
+    let outside = tempfile::tempdir().unwrap();
     let disk = Disk::open(root.path()).unwrap();
     let target = outside.path().join("target");
     fs::write(&target, "target").unwrap();
@@ -90,7 +92,8 @@ fn a_link_itself_is_told_as_other_never_opened_and_removed_alone() {
 
 #[test]
 fn a_removed_tree_takes_links_but_not_their_targets() {
-    let (root, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let root = tempfile::tempdir().unwrap();
+    let outside = tempfile::tempdir().unwrap();
     let disk = Disk::open(root.path()).unwrap();
     fs::write(outside.path().join("target"), "target").unwrap();
     disk.create_dir_all(path("a/b")).unwrap();
@@ -131,7 +134,8 @@ fn the_root_is_made_for_its_owner_alone_and_may_be_reached_through_links() {
 #[test]
 fn a_disk_stays_in_its_directory_when_that_is_moved() {
     let base = tempfile::tempdir().unwrap();
-    let (root, moved) = (base.path().join("root"), base.path().join("moved"));
+    let root = base.path().join("root");
+    let moved = base.path().join("moved");
     let disk = Disk::open(&root).unwrap();
     fs::rename(&root, &moved).unwrap();
     disk.publish_file(path("file"), b"1").unwrap();

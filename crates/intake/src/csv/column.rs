@@ -216,7 +216,8 @@ impl Column {
     /// Returns the decimal separator that decides what `1.200` and `1,200` mean for a numeric column of the table, whose
     /// type may name one. `None` if the evidence is missing or contradictory.
     fn decimal_for_table(&self, stored: Option<u8>, locale: Locale) -> Option<u8> {
-        let (kinds, is_comma_delimited) = (self.kinds(), locale.delimiter == b',');
+        let kinds = self.kinds();
+        let is_comma_delimited = locale.delimiter == b',';
         let has_commas = kinds.has(DecimalComma) && self.reads_decimal_commas(locale);
         match (stored, kinds.has(DecimalPoint), has_commas) {
             (Some(b','), true, false) if is_comma_delimited => Some(b'.'),

@@ -103,7 +103,8 @@ impl Date {
                 && rest.as_bytes().get(3) == Some(&b':')
                 && rest.bytes().skip(1).all(|byte| b"0123456789:.+-Z".contains(&byte))
                 && ["T", " "].contains(&prefix);
-            (date.time, date.clock) = (Some(time), clock);
+            date.time = Some(time);
+            date.clock = clock;
         }
         scanner.0.is_empty().then_some(date)
     }

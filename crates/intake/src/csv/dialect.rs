@@ -152,7 +152,9 @@ pub(super) fn is_column_name(cell: &str) -> bool {
 /// Returns whether the first row names groups of columns, as merged cells do, and the header comes below it.
 fn has_group_names(rows: &[SampleRow]) -> bool {
     let [groups, header, values, ..] = rows else { return false };
-    let (groups, header, values) = (&groups.cells, &header.cells, &values.cells);
+    let groups = &groups.cells;
+    let header = &header.cells;
+    let values = &values.cells;
     let gaps = groups.iter().skip(1).filter(|name| name.is_empty()).count();
     gaps >= 2
         && 2 * gaps >= groups.len()

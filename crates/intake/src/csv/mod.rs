@@ -248,7 +248,8 @@ impl CsvReader {
     pub(crate) fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         if !self.titles.is_empty() {
-            let (count, titles) = (self.titles.len(), self.titles.join(", "));
+            let count = self.titles.len();
+            let titles = self.titles.join(", ");
             warnings.push(format!("rows above the header are skipped as titles: {count} ({titles})"));
         }
         if self.charset == Charset::Windows1252 {
@@ -326,7 +327,8 @@ fn ensure_header(header: &[String], dialect: &Dialect, line: u64) -> Result<(), 
 
 /// Adds the cells of a `row` to the survey. Returns the position of a cell that equals the name of its column.
 fn observe(types: &mut ColumnTypes, cells: &[Cow<'_, str>], row: &[u8], line: u64) -> Option<usize> {
-    let (mut affects_locale, mut name_among_values) = (false, None);
+    let mut affects_locale = false;
+    let mut name_among_values = None;
     for (position, (column, cell)) in types.columns.iter_mut().zip(cells).enumerate() {
         let text = cell.trim();
         if text.is_empty() || column.is_system {
@@ -423,7 +425,8 @@ fn write_object<'c>(
     record.clear();
     record.push(b'{');
     for ((key, conversion), (cell, raw)) in writers.iter().zip(cells) {
-        let (trimmed, start) = (cell.trim(), record.len());
+        let trimmed = cell.trim();
+        let start = record.len();
         if trimmed.is_empty() {
             continue;
         }

@@ -65,7 +65,8 @@ impl ColumnTypes {
     /// Adds the columns of another file, which notes call `file`. Returns `false`, and changes nothing, if its header,
     /// its delimiter or its decimal separator differs.
     pub fn merge(&mut self, other: &ColumnTypes, file: &str) -> bool {
-        let (own, others) = (self.locale.decimals, other.locale.decimals);
+        let own = self.locale.decimals;
+        let others = other.locale.decimals;
         let is_decided = |decimals: DecimalSeparators| decimals.has_points != decimals.has_commas;
         if !self.has_same_header(other) || is_decided(own) && is_decided(others) && own != others {
             return false;

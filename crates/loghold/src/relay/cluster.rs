@@ -93,7 +93,8 @@ impl Cluster {
     pub(crate) async fn last_common_record(&self, stream: &Stream, log: &Reader) -> Result<u64, Error> {
         let state = stream.get_info().await.map_err(transient)?.state;
         let end = (log.next_id().get() - 1).min(state.last_sequence);
-        let (mut common, mut diverged) = (state.first_sequence.saturating_sub(1), end + 1);
+        let mut common = state.first_sequence.saturating_sub(1);
+        let mut diverged = end + 1;
         while common + 1 < diverged {
             let middle = common.midpoint(diverged);
             let remote = stream.get_raw_message(middle).await.map_err(transient)?;

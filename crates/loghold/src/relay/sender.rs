@@ -135,7 +135,8 @@ impl Relay {
         let info = stream.get_info().await.map_err(transient)?;
         let last = info.state.last_sequence;
         self.log.refresh()?;
-        let (first, end) = (self.log.first_id().get(), self.log.next_id().get() - 1);
+        let first = self.log.first_id().get();
+        let end = self.log.next_id().get() - 1;
         let taken_by = self.cluster.accepted_timeline(&info.config);
         // This relay is fenced if the local log never had the timeline (writer epoch) that the JetStream stream now
         // accepts. The record id does not matter for that lookup, so `TransId::FIRST` is a placeholder.

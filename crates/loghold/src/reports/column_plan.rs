@@ -55,7 +55,8 @@ impl ColumnPlan {
         }
         if known.obstacle.is_none() {
             known.kind.clone_from(&wanted.kind);
-            (known.is_declared, known.is_guessed) = (true, wanted.kind.is_some());
+            known.is_declared = true;
+            known.is_guessed = wanted.kind.is_some();
         }
         match self.new.iter_mut().find(|planned| planned.path == wanted.path) {
             Some(planned) => *planned = wanted,

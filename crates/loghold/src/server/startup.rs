@@ -40,7 +40,8 @@ struct ServedBucket {
 impl StartupReport {
     /// Scripts read the labels and their order, so only a terminal gets those that explain themselves.
     fn lines(&self) -> Vec<(&'static str, String)> {
-        let (http, s3) = (self.http.clone(), self.s3.clone());
+        let http = self.http.clone();
+        let s3 = self.s3.clone();
         let [kafka, postgres] =
             [self.kafka, self.postgres].map(|port| port.map(|address| address.to_string()));
         let ports = if stdout().is_terminal() {

@@ -74,7 +74,8 @@ impl Sealed<'_> {
 fn what_was_sealed_is_fetched_and_what_was_replaced_goes() {
     let program = Program::new();
     let mut sealed = Sealed { program: &program, last: None };
-    let (one, two) = (sealed.seal(0, 9, &[]), sealed.seal(10, 19, &[]));
+    let one = sealed.seal(0, 9, &[]);
+    let two = sealed.seal(10, 19, &[]);
     let url = sealed.url();
     let run = program.run(&["apply", "--from", &url]);
     assert_eq!(run.code, 0, "{run:?}");
@@ -229,13 +230,15 @@ fn a_directory_that_is_not_there_is_an_error_and_is_not_made() {
     let program = Program::new();
     let mut sealed = Sealed { program: &program, last: None };
     sealed.seal(0, 9, &[]);
-    let (store, misspelt) = (sealed.url(), format!("{}x/sealed", sealed.url()));
+    let store = sealed.url();
+    let misspelt = format!("{}x/sealed", sealed.url());
     std::fs::create_dir_all(program.path("store/sealed")).unwrap();
     for words in [&["apply", "--from", &misspelt][..], &["read", &misspelt, "0.."], &["find", &misspelt, "0"]]
     {
         let run = program.run(words);
         assert_eq!((run.code, run.stdout.as_str()), (3, ""), "{words:?}: {run:?}");
-        let (wrong, right) = (program.path("storex/sealed"), program.path("store/sealed"));
+        let wrong = program.path("storex/sealed");
+        let right = program.path("store/sealed");
         assert!(run.stderr.contains(&format!("there is no directory {}", wrong.display())), "{run:?}");
         assert!(run.stderr.contains(&format!("did you mean {}?", right.display())), "{run:?}");
     }

@@ -25,7 +25,8 @@ fn a_dataset_that_was_away_for_a_while_is_back_when_its_files_are() {
         &["chunk", "wait", "trial", "0..10"],
     ] {
         let program = Program::with_three_chunks();
-        let (dir, away) = (dataset_dir(&program), program.path("away"));
+        let dir = dataset_dir(&program);
+        let away = program.path("away");
         rename(&dir, &away);
         for _ in 0..3 {
             program.run(looks);
@@ -58,7 +59,8 @@ fn what_is_away_is_told_apart_and_can_be_forgotten() {
 #[test]
 fn chunks_that_were_copied_into_a_hold_that_has_none_are_listed_and_found_at_once() {
     let program = Program::with_three_chunks();
-    let (dir, away) = (dataset_dir(&program), program.path("away"));
+    let dir = dataset_dir(&program);
+    let away = program.path("away");
     for words in [&["chunk", "ls", "--json"][..], &["chunk", "find", "trial", "5", "--json"]] {
         let copied = std::process::Command::new("cp").arg("-r").args([&dir, &away]).status();
         assert!(copied.unwrap().success());

@@ -89,7 +89,8 @@ fn path_of(program: &Program, block: &str) -> std::path::PathBuf {
 /// Removes the first chunk's directory, and cuts the second chunk's file short.
 fn remove_and_cut(program: &Program) {
     // Both paths are looked up first: a run after the damage would notice it.
-    let (first, second) = (path_of(program, "5"), path_of(program, "15"));
+    let first = path_of(program, "5");
+    let second = path_of(program, "15");
     remove_all(&first);
     program.write(second.join("blocks.parquet").to_str().unwrap(), "short");
 }

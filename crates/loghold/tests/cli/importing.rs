@@ -52,7 +52,8 @@ fn a_name_that_is_no_text_is_left_out_and_told() {
 
 #[test]
 fn a_listing_over_http_is_imported() {
-    let (blocks, logs) = (format!("{FIRST}/blocks.parquet"), format!("{FIRST}/logs.parquet"));
+    let blocks = format!("{FIRST}/blocks.parquet");
+    let logs = format!("{FIRST}/logs.parquet");
     let served = Served::start(&[(&blocks, 7), (&logs, 9)]);
     let program = Program::new();
     let run = program.run(&["chunk", "import", &served.url(""), "--dataset", "moonbeam", "--allow-private"]);

@@ -71,7 +71,8 @@ fn an_end_in_time_is_not_in_the_range_so_that_two_ranges_share_no_record() {
     let time =
         log(&program, &["read", "3", "--json"], "").json()[0]["appended_at"].as_str().unwrap().to_string();
     let ids = |words: &[&str]| log(&program, &[&["read", "--ids"], words].concat(), "").stdout;
-    let (before, from) = (ids(&["--until", &time]), ids(&["--since", &time]));
+    let before = ids(&["--until", &time]);
+    let from = ids(&["--since", &time]);
     assert_eq!(format!("{before}{from}"), "1\n2\n3\n");
     assert!(from.ends_with("3\n"), "{from}");
     assert_eq!(ids(&["--since", "1h", "--until", "2100-01-01", "--last", "1"]), "3\n");

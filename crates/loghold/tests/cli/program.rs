@@ -115,7 +115,8 @@ impl Program {
 /// Runs a command with this input, and kills it if it hangs.
 fn finish(command: &mut Command, input: &str) -> Run {
     let mut child = command.stdin(Stdio::piped()).spawn().unwrap();
-    let (mut stdin, process) = (child.stdin.take().unwrap(), Pid::from_child(&child));
+    let mut stdin = child.stdin.take().unwrap();
+    let process = Pid::from_child(&child);
     let (running, over) = sync_channel::<()>(0);
     std::thread::scope(|scope| {
         // The program need not read all of it.

@@ -94,14 +94,16 @@ fn a_chunk_with_manifest_2_is_verified_and_found_damaged() {
 fn a_store_that_it_sealed_is_read_whole_and_sealed_on() {
     let program = Program::new();
     let dir = program.path("");
-    let (store, log) = (copy("store", &dir), copy("log", &dir));
+    let store = copy("store", &dir);
+    let log = copy("log", &dir);
     let url = format!("file://{}", store.display());
     let read = program.run(&["read", &url, "0..=29", "-o", "jsonl"]);
     assert_eq!((read.code, read.stdout.as_str()), (0, RECORDS), "{read:?}");
 
     let plan = fs::read_to_string(copy("plan.toml", &dir)).unwrap();
     let plan = program.write("here.toml", plan.replace("file://STORE", &url));
-    let (log, plan) = (log.to_str().unwrap(), plan.to_str().unwrap());
+    let log = log.to_str().unwrap();
+    let plan = plan.to_str().unwrap();
     let lines: Vec<String> = (35..45)
         .map(|number| format!("{{\"number\": {number}, \"hash\": \"0x00\", \"time\": 1700000000}}"))
         .collect();
@@ -156,8 +158,8 @@ fn a_store_keeps_the_types_that_it_began_with() {
 fn a_continued_store_is_read_and_sealed_on() {
     let program = Program::new();
     let dir = copy_fixture("continued", &program.path("continued"));
-    let (log, url) =
-        (dir.join("log").display().to_string(), format!("file://{}", dir.join("store").display()));
+    let log = dir.join("log").display().to_string();
+    let url = format!("file://{}", dir.join("store").display());
     let plan = fs::read_to_string(dir.join("plan.toml")).unwrap().replace("file://STORE", &url);
     program.write("plan.toml", plan);
     let read = program.run(&["read", "--plan", "plan.toml", "--log", &log, "0..", "-o", "raw"]);

@@ -159,7 +159,8 @@ fn the_example_of_a_plan_seals_a_log_and_why_makes_no_directory() {
         .map(|text| if text.starts_with("store = \"file:///") { line.as_str() } else { text })
         .collect();
     let plan = program.write("plan.toml", plan.join("\n").replace("\"1m\"", "\"0s\""));
-    let (log, plan) = (program.path("log"), plan.to_str().unwrap().to_owned());
+    let log = program.path("log");
+    let plan = plan.to_str().unwrap().to_owned();
     let log = log.to_str().unwrap();
     assert_eq!(program.run_with(&["log", "append", "--log", log, "--create"], "a\nb\n").code, 0);
     let why = program.run(&["seal", "--log", log, "--plan", &plan, "--why"]);

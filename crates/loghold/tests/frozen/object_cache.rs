@@ -35,7 +35,8 @@ async fn a_program_reads_through_a_cache_with_copies() {
     bucket.put(&Path::from("a"), "rows".into()).await.unwrap();
 
     let mut options = CacheOptions::default();
-    (options.bytes_max, options.free_bytes_min) = (1 << 20, 0);
+    options.bytes_max = 1 << 20;
+    options.free_bytes_min = 0;
     let cache = Cache::open(&home.path().join("cache"), options).unwrap();
     let store = CachedStore::new(&cache, "memory://bucket", bucket)
         .with_copies(Arc::new(Directory(copies)))

@@ -79,7 +79,8 @@ impl Directory<'_> {
         for _ in 0..=self.random.below(4) {
             self.finish_row(index);
             self.rows += 1;
-            let (n, file) = (self.rows, &mut self.files[index]);
+            let n = self.rows;
+            let file = &mut self.files[index];
             let padding = "x".repeat(if self.random.below(4) == 0 { 700 } else { 1 });
             let mut line = if file.is_csv() {
                 format!("{n},{padding},{END}\n")
@@ -113,7 +114,8 @@ impl Directory<'_> {
     fn compress(&mut self, index: usize) {
         let file = &mut self.files[index];
         if !file.path.contains(".zst") {
-            let (plain, packed) = (file.path.clone(), format!("{}.zst", file.path));
+            let plain = file.path.clone();
+            let packed = format!("{}.zst", file.path);
             self.server.write(&packed, zstd::encode_all(self.server.read(&plain).as_bytes(), 1).unwrap());
             self.server.remove(&plain);
             file.path = packed;

@@ -37,7 +37,9 @@ fn follow_hint(server: &TestServer, note: &str, choice: usize) {
 #[test]
 fn the_usual_spellings_of_dates_get_their_types_by_every_way_in() {
     let server = TestServer::start("");
-    let (day, minute, second) = ("2019-03-31", "2019-03-31 13:12:00", "2019-03-31 13:12:04");
+    let day = "2019-03-31";
+    let minute = "2019-03-31 13:12:00";
+    let second = "2019-03-31 13:12:04";
     let spellings = [
         ("2019-03-31 13:12", minute),
         ("2019-03-31T13:12", minute),

@@ -153,7 +153,8 @@ fn commits_survive_a_lost_timeline_and_its_repair() {
     let mut server = with_three_batches(UNSEALED, 3);
     server.kafka().commit("g", &[(0, 2), (1, 3), (2, 1)], "note");
     server.terminate();
-    let (intact, offsets) = (log_bytes(&server), server.read(OFFSETS_FILE));
+    let intact = log_bytes(&server);
+    let offsets = server.read(OFFSETS_FILE);
     zero_through_fork(&server, 3);
     server.restart(UNSEALED);
     assert_eq!(server.kafka().committed_with_metadata("g", 3), noted([2, 3, 1]));

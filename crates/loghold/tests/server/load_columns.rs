@@ -195,7 +195,8 @@ fn an_export_in_any_format_leaves_no_copy_of_a_dropped_value() {
     server.pipe(foreign, "append foreign").exit(0);
     assert_eq!(server.records("foreign"), [foreign.as_bytes()]);
     for format in ["csv", "json", "jsonl", "parquet"] {
-        let (file, stream) = (format!("a.{format}"), format!("from_{format}"));
+        let file = format!("a.{format}");
+        let stream = format!("from_{format}");
         server.write(
             &file,
             server.run(&format!("query -o {format} 'SELECT * FROM old ORDER BY id'")).raw_stdout,

@@ -71,7 +71,8 @@ fn a_token_reads_only_its_tables_and_a_reload_applies_to_open_connections() {
     assert_contains(server.try_postgres(WRITER).unwrap_err(), "42501 permission denied: SQL needs");
     assert_contains(server.log(), "a PostgreSQL client at 127.0.0.1 was rejected: password");
 
-    let (mut idle, mut cursor) = (server.postgres(READER), server.postgres(READER));
+    let mut idle = server.postgres(READER);
+    let mut cursor = server.postgres(READER);
     assert_contains(idle.error("SELECT * FROM c"), "42P01 ");
     cursor.rows("BEGIN");
     cursor.parse("", "SELECT n FROM b ORDER BY n");
@@ -228,7 +229,8 @@ fn half_sent_queries_take_no_memory_from_appends() {
     let text = vec![b' '; 40_000];
     let head = b"POST /v1/query HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000000\r\n\r\n";
     let stall = |_| {
-        let (mut postgres, mut http) = (server.postgres(""), server.connect());
+        let mut postgres = server.postgres("");
+        let mut http = server.connect();
         postgres.send_bytes(&[&b"Q"[..], &1_000_000_u32.to_be_bytes(), &text].concat());
         http.write_all(&[&head[..], &text].concat()).unwrap();
         (postgres, http)
@@ -243,7 +245,8 @@ fn half_sent_queries_take_no_memory_from_appends() {
 #[test]
 fn shutdown_tells_idle_and_busy_clients() {
     let mut server = TestServer::start("--postgres 0");
-    let (idle, mut busy) = (server.postgres(""), server.postgres(""));
+    let idle = server.postgres("");
+    let mut busy = server.postgres("");
     busy.begin(ENDLESS);
     wait_for_running_queries(&server, 1);
     server.terminate();

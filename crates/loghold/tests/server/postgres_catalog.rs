@@ -14,7 +14,8 @@ fn nothing_reveals_a_table_that_only_the_previous_client_of_the_engine_may_read(
     server.restart("--postgres 0 --http-token tokens --queries 1");
     server.post("events", r#"{"n":1}"#).token(ADMIN).expect(201);
     server.post("secrets", r#"{"secret_pay":1}"#).token(ADMIN).expect(201);
-    let (mut admin, mut reader) = (server.postgres(ADMIN), server.postgres(READER));
+    let mut admin = server.postgres(ADMIN);
+    let mut reader = server.postgres(READER);
     let oid = admin.rows("SELECT 'secrets'::regclass::oid").concat().concat();
 
     let tables = ["pg_class", "pg_attribute", "pg_tables"].map(str::to_owned);

@@ -35,7 +35,8 @@ fn half_read_results_free_their_engine_and_go_on_from_memory_or_disk() {
 fn the_end_of_a_transaction_or_a_connection_frees_its_results() {
     host::needs_linux!("/proc");
     let server = TestServer::start("--postgres 0");
-    let (mut committed, disconnected) = (open_cursor(&server, 3000), open_cursor(&server, 1_000_000_000));
+    let mut committed = open_cursor(&server, 3000);
+    let disconnected = open_cursor(&server, 1_000_000_000);
     wait_until("both results spill", || spill_files(&server) == 2);
     drop(disconnected);
     committed.rows("COMMIT");
@@ -111,7 +112,8 @@ fn open_query(server: &TestServer, sql: &str) -> PostgresClient {
 
 /// Reads the other rows in parts, and checks that none is lost. Returns the number of all rows, and the error.
 fn read_in_order(client: &mut PostgresClient) -> (usize, Option<String>) {
-    let (mut count, text) = (1, "x".repeat(1000));
+    let mut count = 1;
+    let text = "x".repeat(1000);
     loop {
         let part = client.fetch("cursor", 300);
         for row in &part.rows {

@@ -18,7 +18,9 @@ fn assert_column(server: &TestServer, (oid, name): (u32, &str), values: &[&str])
 
 #[test]
 fn a_column_becomes_numeric_with_the_first_value_beyond_64_bits() {
-    let (small, largest, beyond) = ("9007199254740993", "9223372036854775807", "9223372036854775808");
+    let small = "9007199254740993";
+    let largest = "9223372036854775807";
+    let beyond = "9223372036854775808";
     let sealing = format!("--postgres 0 {SEAL_AT_ONCE}");
     let mut server = TestServer::start(&sealing);
     server.seal("t", r#"{"other":1}"#);

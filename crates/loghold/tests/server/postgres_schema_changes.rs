@@ -55,8 +55,9 @@ fn a_binary_copy_of_a_widened_column_fails_until_the_client_reads_its_type_again
 #[test]
 fn the_connections_of_one_client_share_what_they_know() {
     let server = start();
-    let (mut reader, mut pooled, mut stranger) =
-        (server.postgres(""), server.postgres(""), server.postgres(""));
+    let mut reader = server.postgres("");
+    let mut pooled = server.postgres("");
+    let mut stranger = server.postgres("");
     stranger.rows("SET application_name = another");
     reader.rows(TYPES);
     server.append("sales", r#"{"id":2,"total":19.99}"#);

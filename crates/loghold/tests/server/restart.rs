@@ -15,7 +15,8 @@ fn every_acknowledged_record_survives_kills_during_appends() {
     for round in 1..=3 {
         std::thread::scope(|scope| {
             for producer in 0..3 {
-                let (server, acknowledged) = (&server, &acknowledged);
+                let server = &server;
+                let acknowledged = &acknowledged;
                 scope.spawn(move || {
                     for sequence in 0..10_000 {
                         let n = format!("r{round}-p{producer}-{sequence}");

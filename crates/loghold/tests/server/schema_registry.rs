@@ -76,8 +76,8 @@ fn an_index_may_have_the_name_of_a_path_of_the_registry() {
 #[test]
 fn the_rights_on_a_stream_cover_its_subjects_and_no_others() {
     let mut server = TestServer::start("");
-    let (own, foreign) =
-        (server.register("t-value", &long("n")), server.register("hr-value", &long("salary")));
+    let own = server.register("t-value", &long("n"));
+    let foreign = server.register("hr-value", &long("salary"));
     server.kafka().create_topic(1, "delete");
     server.write("tokens", format!("{ADMIN}\n{PRODUCER} append=t\n"));
     server.restart("--http-token tokens");

@@ -74,7 +74,8 @@ fn positions_continue_across_batches() {
         )
     };
     let csv = |sql: &str| server.query(sql).header("Accept", "text/csv").expect(200).text();
-    let (sql, reference) = (query("rank()"), query("count(*)"));
+    let sql = query("rank()");
+    let reference = query("count(*)");
     assert!(csv(&sql).lines().skip(1).eq(csv(&reference).lines().skip(1)));
     assert_contains(plan(&server, &sql), "PositionWindowExec");
     assert_contains(plan(&server, &reference), "BoundedWindowAggExec");

@@ -125,7 +125,8 @@ impl CachedStore {
     /// object that is known to be small, and else for whole blocks, because only those are kept.
     async fn request(&self, location: &Path, options: &GetOptions) -> GetOptions {
         let known = self.known().get(location).and_then(|object| object.history.newest().cloned());
-        let (mut range, mut head) = (options.range.as_ref(), options.head);
+        let mut range = options.range.as_ref();
+        let mut head = options.head;
         // The bytes of a version without a tag have to come with this answer, because no later one can be matched to it.
         if let Some(known) = known.filter(|known| !head && known.meta.e_tag.is_some()) {
             let size = known.meta.size;
@@ -155,7 +156,9 @@ impl CachedStore {
     /// Asks the store, and records its answer. `is_shown` says that the reader only learns the length now, and
     /// will read with later requests.
     async fn ask(&self, location: &Path, request: GetOptions, is_shown: bool) -> Result<Told> {
-        let (asked, has_range, mut has_bytes) = (self.now(), request.range.is_some(), !request.head);
+        let asked = self.now();
+        let has_range = request.range.is_some();
+        let mut has_bytes = !request.head;
         let mut answer = self.source.ask(location, request).await;
         // Azure does not support requests for the last bytes, and all stores refuse a range beyond the end.
         if let Some(Err(error @ (Error::NotSupported { .. } | Error::Generic { .. }))) = &answer
@@ -227,14 +230,16 @@ impl CachedStore {
     /// Reads all of a version into the cache, and waits for that for a limited time. Returns the version that was
     /// fetched, which is a newer one if the object was just replaced.
     async fn prefetched(&self, meta: &ObjectMeta, answer: Option<GetResult>) -> Option<Version> {
-        let (store, meta) = (self.clone(), meta.clone());
+        let store = self.clone();
+        let meta = meta.clone();
         // It goes on after that time, because the next reader would begin the same download again.
         let fetch = tokio::spawn(async move { store.fetch_whole(&meta, answer).await });
         tokio::time::timeout(PREFETCH_TIME_MAX, fetch).await.ok()?.ok()?
     }
 
     async fn fetch_whole(&self, meta: &ObjectMeta, answer: Option<GetResult>) -> Option<Version> {
-        let (copy, all) = (self.find_copy(meta).await, 0..meta.size);
+        let copy = self.find_copy(meta).await;
+        let all = 0..meta.size;
         let answer = answer.filter(|answer| answer.range == all);
         if let Some(entry) = copy.entry().filter(|_| answer.is_none()) {
             while entry.fetches.wait_for(&all).await == Waited::AWhile {}
@@ -351,7 +356,8 @@ impl CachedStore {
                 known.refuse(&location, now.saturating_sub(ago));
                 continue;
             }
-            let (confirmed, version) = (now.saturating_sub(ago), noted.version(location.clone()));
+            let confirmed = now.saturating_sub(ago);
+            let version = noted.version(location.clone());
             let object = known.wanted(&location, confirmed);
             object.noted = Some((confirmed, state_of(version.as_ref())));
             object.history.recall(

@@ -66,7 +66,8 @@ impl CachedStore {
                     return Ok(version);
                 }
                 Some(Choice::Wait(time)) => {
-                    (told.answer, told.turn) = (None, None);
+                    told.answer = None;
+                    told.turn = None;
                     tokio::time::sleep(time).await;
                     now = self.now().max(now + time);
                 }
@@ -105,9 +106,11 @@ impl CachedStore {
                 Some(copy) => copy,
                 None => self.find_copy(&version.meta).await,
             };
-            let (buffers, size) = (&self.cache.shared.buffers, version.meta.size);
+            let buffers = &self.cache.shared.buffers;
+            let size = version.meta.size;
             let last = |len| {
-                let (copy, buffers) = (copy.clone(), buffers.clone());
+                let copy = copy.clone();
+                let buffers = buffers.clone();
                 spawn_blocking(move || last_bytes(&copy, &buffers, size, len))
             };
             self.note_bounds(version, PartBounds::read(size, last).await?);
@@ -132,7 +135,8 @@ impl CachedStore {
 
     /// Returns the last bytes of a version. `None` if it has been replaced already.
     async fn fetch_last(&self, version: &Arc<Version>, len: u64) -> Result<Option<Bytes>> {
-        let (size, copy) = (version.meta.size, self.copy(version).await);
+        let size = version.meta.size;
+        let copy = self.copy(version).await;
         let pieces =
             read(&self.cache, &self.source, (version, copy), size - len..size, None, Purpose::default())
                 .await;

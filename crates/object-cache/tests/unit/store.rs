@@ -37,7 +37,8 @@ impl Copies for Directory {
 
     fn meta(&self, location: &Path) -> Option<ObjectMeta> {
         let size = self.0.open_file(location.as_ref().as_ref()).ok()?.len().ok()?;
-        let (location, last_modified) = (location.clone(), chrono::DateTime::UNIX_EPOCH);
+        let location = location.clone();
+        let last_modified = chrono::DateTime::UNIX_EPOCH;
         Some(ObjectMeta { location, last_modified, size, e_tag: Some("here".into()), version: None })
     }
 }
@@ -131,7 +132,8 @@ impl Served {
 
 #[tokio::test]
 async fn a_range_gets_the_old_version_only_by_its_name_or_when_the_object_is_gone() {
-    let (served, location) = (Served::new(Duration::ZERO), Path::from("a"));
+    let served = Served::new(Duration::ZERO);
+    let location = Path::from("a");
     served.put(1, 500_000).await;
     let if_match = served.store.head(&location).await.unwrap().e_tag;
     assert_eq!(served.read(400_000..500_000).await.unwrap(), 1);
@@ -194,8 +196,10 @@ fn table(rows: u16) -> (Bytes, Range<u64>) {
 
 #[tokio::test]
 async fn a_footer_that_arrives_after_the_change_still_protects_its_queries() {
-    let (served, location) = (Served::in_pieces(Duration::ZERO, 64 << 10), Path::from("a"));
-    let ((old, column), (new, _)) = (table(50_000), table(50_001));
+    let served = Served::in_pieces(Duration::ZERO, 64 << 10);
+    let location = Path::from("a");
+    let (old, column) = table(50_000);
+    let (new, _) = table(50_001);
     served.bucket.put(&location, old.clone().into()).await.unwrap();
     let begun = served.store.get(&location).await.unwrap();
     served.bucket.put(&location, new.clone().into()).await.unwrap();

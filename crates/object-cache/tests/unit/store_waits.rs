@@ -5,7 +5,8 @@ use super::*;
 #[tokio::test(start_paused = true)]
 async fn a_reader_fetches_for_itself_only_if_the_other_one_has_paused_for_a_second() {
     for (pause, fetches) in [(Duration::from_millis(400), 1), (Duration::from_secs(9), 2)] {
-        let (served, location) = (Served::in_pieces(Duration::from_millis(900), 64 << 10), Path::from("a"));
+        let served = Served::in_pieces(Duration::from_millis(900), 64 << 10);
+        let location = Path::from("a");
         served.put(7, 8 << 20).await;
         served.store.head(&location).await.unwrap();
         let pausing = async {
@@ -36,7 +37,8 @@ async fn a_reader_waits_for_another_fetch_only_if_its_bytes_come_soon_and_save_a
         (0..16 * MIB, 12 * MIB, 15 * MIB..16 * MIB, true),
     ];
     for (first, read_bytes, second, is_waiting) in cases {
-        let (served, location) = (Served::in_pieces(Duration::from_millis(10), 64 << 10), Path::from("a"));
+        let served = Served::in_pieces(Duration::from_millis(10), 64 << 10);
+        let location = Path::from("a");
         served.put(7, 16 << 20).await;
         served.store.head(&location).await.unwrap();
         let options = GetOptions { range: Some(first.clone().into()), ..GetOptions::default() };
@@ -53,17 +55,19 @@ async fn a_reader_waits_for_another_fetch_only_if_its_bytes_come_soon_and_save_a
 
 #[tokio::test(start_paused = true)]
 async fn a_request_ends_although_the_object_changes_faster_than_its_footer_comes() {
-    let (served, location) = (Served::new(Duration::from_millis(900)), Path::from("a"));
+    let served = Served::new(Duration::from_millis(900));
+    let location = Path::from("a");
     let (file, column) = table(1_000);
     served.bucket.put(&location, file.clone().into()).await.unwrap();
     served.store.get(&location).await.unwrap().bytes().await.unwrap();
-    let (began, step) = (served.store.now(), Duration::from_millis(500));
+    let began = served.store.now();
+    let step = Duration::from_millis(500);
     let changing = async {
         for _ in 0..120 {
             served.clock.advance(step);
             served.bucket.put(&location, file.clone().into()).await.unwrap();
-            let (found, now) =
-                (Version::of(&served.bucket.get(&location).await.unwrap()), served.store.now());
+            let found = Version::of(&served.bucket.get(&location).await.unwrap());
+            let now = served.store.now();
             served.store.known().wanted(&location, now).history.record(found, true, now, now);
             tokio::time::sleep(step).await;
         }
@@ -101,7 +105,8 @@ async fn a_small_object_is_downloaded_once_whatever_begins_meanwhile() {
     const LEN: usize = 3 << 20;
     let last = GetOptions { range: Some(GetRange::Suffix(100)), ..GetOptions::default() };
     for second in [last, GetOptions { head: true, ..GetOptions::default() }, GetOptions::default()] {
-        let (served, location) = (Served::in_pieces(Duration::ZERO, 64 << 10), Path::from("a"));
+        let served = Served::in_pieces(Duration::ZERO, 64 << 10);
+        let location = Path::from("a");
         served.put(7, LEN).await;
         let begun = served.store.get(&location).await.unwrap();
         served.clock.advance(Duration::from_millis(300));

@@ -123,7 +123,8 @@ impl Connection {
     pub(super) fn bind(&mut self, bind: Bind) -> Result<(), SqlError> {
         let statement_name = bind.statement_name.as_deref().unwrap_or_default();
         let mut statement = self.prepared.statement(statement_name)?.clone();
-        let (supplied, required) = (bind.parameters.len(), statement.parameter_count());
+        let supplied = bind.parameters.len();
+        let required = statement.parameter_count();
         if supplied != required {
             let message = format!(
                 "bind message supplies {supplied} parameters, but prepared statement \"{statement_name}\" \
@@ -306,7 +307,8 @@ pub(super) fn cannot_run(portal: &str) -> SqlError {
 
 fn decode_parameters(bind: &Bind) -> Result<Vec<PostgresParameter>, SqlError> {
     let formats = decode_formats(&bind.parameter_format_codes)?;
-    let (format_count, count) = (formats.len(), bind.parameters.len());
+    let format_count = formats.len();
+    let count = bind.parameters.len();
     if format_count > 1 && format_count != count {
         let message = format!("bind message has {format_count} parameter formats but {count} parameters");
         return Err(SqlError::new(PROTOCOL_VIOLATION, message));

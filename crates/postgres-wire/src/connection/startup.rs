@@ -115,7 +115,8 @@ impl Connection {
     }
 
     fn start_login(&mut self, version: u32, body: &[u8]) -> Result<(), SqlError> {
-        let (major, minor) = (version >> 16, version & 0xffff);
+        let major = version >> 16;
+        let minor = version & 0xffff;
         if major != 3 {
             let message = format!("unsupported frontend protocol {major}.{minor}: server supports 3.0");
             return Err(SqlError::new(FEATURE_NOT_SUPPORTED, message));

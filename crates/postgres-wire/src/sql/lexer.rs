@@ -79,8 +79,10 @@ pub(crate) fn copied_queries(sql: &str) -> Vec<Range<usize>> {
         return Vec::new();
     }
     let mut ranges = Vec::new();
-    let (mut depth, mut end) = (1_usize, 0);
-    let (mut query_start, mut part_start) = (None, None);
+    let mut depth = 1_usize;
+    let mut end = 0;
+    let mut query_start = None;
+    let mut part_start = None;
     while let Some(token) = next() {
         query_start.get_or_insert(token.start);
         if depth > 1 {

@@ -167,7 +167,8 @@ pub(crate) fn error(code: &str) -> QueryError {
 /// The fake engine. A result has one column `n`, with the numbers from 1 to the end of a `generate_series`, or else 1.
 /// The words `nope`, `1/0`, `torn` and `garbled` make it fail in various ways.
 fn run_query(query: &Query, column_type: u32) -> FakeResult {
-    let (sql, request) = (&query.sql, context(query));
+    let sql = &query.sql;
+    let request = context(query);
     let is_held = sql.contains("held");
     let failed = |error| FakeResult { is_held, bytes: Bytes::new(), end: Some(Err(error)) };
     if let Some((before, _)) = sql.split_once("nope") {
@@ -303,8 +304,11 @@ fn read_details(tag: u8, body: &mut &[u8]) -> Vec<String> {
             text(take(body, value_bytes))
         })),
         b'T' => details.extend((0..number(body, 2)).map(|_| {
-            let (name, _origin, type_oid) = (string(body), take(body, 6), number(body, 4));
-            let (_size_and_modifier, format) = (take(body, 6), number(body, 2));
+            let name = string(body);
+            let _origin = take(body, 6);
+            let type_oid = number(body, 4);
+            let _size_and_modifier = take(body, 6);
+            let format = number(body, 2);
             format!("{name}:{type_oid}{}", if format == 1 { ":binary" } else { "" })
         })),
         b'E' | b'N' => {

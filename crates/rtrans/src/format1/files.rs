@@ -186,7 +186,8 @@ pub(crate) fn last_used_slot(file: &File, slots_max: u64, stride: u32) -> Result
 
 /// Returns the first blank slot of a file whose blank slots are all at its end.
 fn first_blank(file: &File, slots: u64, stride: u32) -> Result<u64, Error> {
-    let (mut low, mut high) = (0, slots);
+    let mut low = 0;
+    let mut high = slots;
     let mut slot = vec![0; stride as usize];
     while low < high {
         let middle = low.midpoint(high);

@@ -281,7 +281,8 @@ impl SegmentSet {
             count = count.saturating_add(1);
         }
         let first = TransId::new(from).ok_or_else(|| beyond_numbers(from))?;
-        let (times, frames) = (Times::default(), Arc::new(frames));
+        let times = Times::default();
+        let frames = Arc::new(frames);
         Ok((count > 0).then_some(RecordBatch { first, count, times, frames, start: 0 }))
     }
 

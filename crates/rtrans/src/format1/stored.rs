@@ -147,7 +147,8 @@ impl Form {
             return Err(wrong(format!("the record's header says transid {}, not {id}", head.transid)));
         }
         if head.checksum != entry.checksum {
-            let (in_data, in_index) = (head.checksum, entry.checksum);
+            let in_data = head.checksum;
+            let in_index = entry.checksum;
             return Err(wrong(format!(
                 "the record's header says checksum {in_data:08x}, the index says {in_index:08x}"
             )));
@@ -212,7 +213,8 @@ pub(crate) fn recognise(files: &Files, parameters: &Parameters, dirs: &Dirs) -> 
     let first = geometry.id_of(slot).unwrap_or(0);
     let wide = u64::from(RUBY_ENTRY_BYTES);
     let own = u64::from(parameters.size_per_index);
-    let (found, found_wide) = (matches(&head, first, own), matches(&head, first, wide));
+    let found = matches(&head, first, own);
+    let found_wide = matches(&head, first, wide);
     // If there is only one entry, the length of the file decides.
     let is_wide_file = len.is_multiple_of(wide) && len.checked_rem(own).is_none_or(|rest| rest != 0);
     if found > found_wide || (found == found_wide && own != wide && !is_wide_file) {

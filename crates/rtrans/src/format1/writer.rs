@@ -45,7 +45,8 @@ pub(super) struct Cursor {
 
 impl Writer {
     pub(super) fn new(segments: Arc<SegmentSet>, cursor: Cursor) -> Writer {
-        let (data, index) = (WriteBuffer::default(), WriteBuffer::default());
+        let data = WriteBuffer::default();
+        let index = WriteBuffer::default();
         let mut handles = Handles::new(&segments.files.disk, &segments.form);
         if let Some(dir) = cursor.dir {
             handles.mark_unsynced(dir);
@@ -84,7 +85,8 @@ impl Writer {
     pub(crate) fn rest(&mut self) {
         self.handles.rest();
         self.segments.files.forget_all();
-        (self.data, self.index) = (WriteBuffer::default(), WriteBuffer::default());
+        self.data = WriteBuffer::default();
+        self.index = WriteBuffer::default();
     }
 
     /// Opens the files again that were being written.

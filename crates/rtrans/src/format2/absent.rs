@@ -45,7 +45,8 @@ pub(super) fn is_stand_in(map: &Map) -> bool {
 
 /// Returns the length of a data file, and whether it is absent.
 pub(super) fn measure(disk: &Disk, path: &Path) -> Result<(u64, bool), Error> {
-    let (len, mut bytes) = (disk.stat(path)?.len, [0; STAND_IN_BYTES]);
+    let len = disk.stat(path)?.len;
+    let mut bytes = [0; STAND_IN_BYTES];
     if len == STAND_IN_BYTES as u64 {
         disk.open_file(path)?.read_exact_at(&mut bytes, 0)?;
     }

@@ -133,7 +133,8 @@ impl Files<'_, '_> {
         if lost.is_empty() && later.is_some_and(|later| later.first > self.first) {
             self.compare_index(segment)?;
         }
-        let (from, end) = (segment.head.first.max(self.first), segment.next().min(end));
+        let from = segment.head.first.max(self.first);
+        let end = segment.next().min(end);
         let lost: u64 = lost.iter().map(|lost| lost.end.min(end).saturating_sub(lost.start.max(from))).sum();
         self.audit.findings.files += 1;
         self.audit.count_records(end.saturating_sub(from).saturating_sub(lost), segment.map.len())

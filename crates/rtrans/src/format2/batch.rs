@@ -201,7 +201,8 @@ pub(crate) fn open<'a>(
     let frames: Cow<'_, [u8]> = match head.codec()? {
         Codec::None => frames.into(),
         codec => {
-            let (raw_len, packed) = (u32_at(frames, 0)?, frames.get(PACKED_HEAD_BYTES..)?);
+            let raw_len = u32_at(frames, 0)?;
+            let packed = frames.get(PACKED_HEAD_BYTES..)?;
             let crc = crc32_of(&[&generation.to_le_bytes(), &raw_len.to_le_bytes(), packed]);
             if crc != u32_at(frames, 4)? || raw_len as usize > raw_bytes_max {
                 return None;
@@ -219,8 +220,10 @@ fn verify(head: &BatchHead, frames: &[u8]) -> Option<(Vec<u32>, Vec<u32>)> {
         return None;
     }
     let count = usize::try_from(head.next() - head.first).ok()?;
-    let (mut offsets, mut types) = (Vec::with_capacity(count), Vec::with_capacity(count));
-    let (mut at, mut sum) = (0, 0);
+    let mut offsets = Vec::with_capacity(count);
+    let mut types = Vec::with_capacity(count);
+    let mut at = 0;
+    let mut sum = 0;
     while let Some(frame) = FrameHead::read(frames.get(at..)?) {
         offsets.push(u32::try_from(at).ok()?);
         types.push(frame.type_no);
@@ -275,14 +278,16 @@ fn find_frames(head: &BatchHead, frames: &[u8]) -> (Vec<u32>, Vec<u32>, Option<u
     if head.count as usize > frames.len() / FRAME_HEAD_BYTES {
         return (offsets, types, None);
     }
-    let (mut at, mut id) = (0, head.first);
+    let mut at = 0;
+    let mut id = head.first;
     let mut search = None;
     while id < head.next() {
         if let Some((frame, after)) = frames.get(at..).and_then(|rest| read_frame(rest, id)) {
             offsets.push(u32::try_from(at).unwrap_or(HOLE));
             types.push(frame.type_no);
             sum = sum.map(|sum| digest(sum, frame.check));
-            (at, id) = (frames.len().saturating_sub(after.len()), id.saturating_add(1));
+            at = frames.len().saturating_sub(after.len());
+            id = id.saturating_add(1);
             continue;
         }
         sum = None;
@@ -293,7 +298,8 @@ fn find_frames(head: &BatchHead, frames: &[u8]) -> (Vec<u32>, Vec<u32>, Option<u
         let lost = usize::try_from(next.saturating_sub(id)).unwrap_or(0);
         offsets.resize(offsets.len().saturating_add(lost), HOLE);
         types.resize(offsets.len(), 0);
-        (at, id) = (place, next);
+        at = place;
+        id = next;
     }
     (offsets, types, sum)
 }

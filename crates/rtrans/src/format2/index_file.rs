@@ -254,7 +254,8 @@ impl IndexFile {
     /// A group of offsets contains the number of its first record's batch. The batch in question is that one,
     /// or one of the next few.
     pub(crate) fn batch_of(&self, ordinal: u32) -> io::Result<Option<usize>> {
-        let (mut low, mut high) = (0, self.head.batches);
+        let mut low = 0;
+        let mut high = self.head.batches;
         if high == 0 {
             return Ok(None);
         }

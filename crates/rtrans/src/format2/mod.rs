@@ -83,7 +83,8 @@ mod tests {
 
     #[test]
     fn the_example_in_the_format_document_is_what_is_written() {
-        let (written, documented) = (example(), bytes_in_document());
+        let written = example();
+        let documented = bytes_in_document();
         let dump: Vec<String> = written
             .chunks(16)
             .enumerate()

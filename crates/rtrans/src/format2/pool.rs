@@ -275,7 +275,8 @@ impl SegmentPool {
     /// Renames an old file for its new use. Its head contains the old number, so it does not belong to the
     /// log until it is written. Its old batches do not match the new generation.
     fn reuse(&self, old: u64, number: u64) -> Result<File, Error> {
-        let (from, to) = (data_path(&self.parameters, old), data_path(&self.parameters, number));
+        let from = data_path(&self.parameters, old);
+        let to = data_path(&self.parameters, number);
         if self.disk.open_file(&from)?.has_other_names()? {
             // A copy of the log by hard links contains the file, and must not change.
             if_there(self.disk.remove_file(&from))?;
@@ -298,8 +299,8 @@ impl SegmentPool {
         let path = data_path(&self.parameters, number);
         // A file that has not the usual length also needs whole blocks, because only these can be written past
         // the page cache. See `rewrite_at`.
-        let (usual, whole) =
-            (self.parameters.max_size_data_file, len.next_multiple_of(File::BLOCK_BYTES as u64));
+        let usual = self.parameters.max_size_data_file;
+        let whole = len.next_multiple_of(File::BLOCK_BYTES as u64);
         let len = if len > usual { whole } else { whole.min(usual) };
         self.make_dir(&path)?;
         if_there(self.disk.remove_file(&path))?;

@@ -244,7 +244,8 @@ impl Reading<'_> {
                 let beyond = self.search_beyond(&mut walk, later)?;
                 if expected.seq > self.durable_upto {
                     if !is_last || !beyond.heads.is_empty() {
-                        let (path, offset) = (segment.path.clone(), expected.position);
+                        let path = segment.path.clone();
+                        let offset = expected.position;
                         let bytes = beyond.end.saturating_sub(offset);
                         self.found.recovery.torn = Some(Torn { path, offset, bytes });
                         self.found.stale = beyond.heads;
@@ -260,7 +261,8 @@ impl Reading<'_> {
                 self.note_lost(at, expected.next, walk.at.next);
                 segment.grow(|growing| {
                     growing.push_hole(walk.at.next);
-                    (growing.end, growing.next_seq) = (narrow(walk.at.position), walk.at.seq);
+                    growing.end = narrow(walk.at.position);
+                    growing.next_seq = walk.at.seq;
                 });
                 break;
             };
@@ -345,8 +347,8 @@ impl Reading<'_> {
         };
         self.note_lost(self.missing(number), tail.first.max(1), tail.durable_next.max(1));
         self.found.state.first = tail.first;
-        (self.found.at.next, self.found.at.seq) =
-            (tail.durable_next.max(1), tail.durable_seq.saturating_add(1));
+        self.found.at.next = tail.durable_next.max(1);
+        self.found.at.seq = tail.durable_seq.saturating_add(1);
     }
 
     /// Notes records that are in no file although they were not trimmed, because a file between two others is

@@ -212,7 +212,8 @@ impl Segment {
         }
         let appended_at = Some(time_of(batch.appended_at));
         if let Some((frame, _)) = read_frame(near, id) {
-            let (type_no, bytes) = (TypeNo(frame.type_no), frame.payload.to_vec());
+            let type_no = TypeNo(frame.type_no);
+            let bytes = frame.payload.to_vec();
             return Ok(Record { id: trans_id, type_no, appended_at, bytes });
         }
         let start = u64::from(offset) + FRAME_HEAD_BYTES as u64;
@@ -293,7 +294,8 @@ impl Segment {
     /// `None` for a record that is compressed or lost.
     pub(crate) fn peek(&self, id: u64) -> Option<Peeked> {
         let (ordinal, table, mut head) = (self.ordinal(id), self.table(), [0; FRAME_HEAD_BYTES]);
-        let (offset, (_, batch)) = (table.offset(ordinal).ok()??, table.batch_of(ordinal).ok()??);
+        let offset = table.offset(ordinal).ok()??;
+        let (_, batch) = table.batch_of(ordinal).ok()??;
         drop(table);
         (offset != HOLE && self.is_copied(&mut head, offset.into()).ok()?).then_some(())?;
         let appended_at = Some(time_of(batch.appended_at));
@@ -308,7 +310,8 @@ impl Segment {
         bytes_max: usize,
         mut bytes: Vec<u8>,
     ) -> Result<Option<RecordBatch>, Error> {
-        let (mut id, mut filled) = (from, 0usize);
+        let mut id = from;
+        let mut filled = 0usize;
         let mut times = Times::default();
         for piece in pieces {
             let room = bytes_max.saturating_sub(filled);
@@ -340,7 +343,10 @@ impl Segment {
     /// they take, and the id after the last of them.
     fn copy_frames(&self, into: &mut [u8], at: u64, first: u64, count: u32) -> Result<(usize, u64), Error> {
         let end = first.saturating_add(u64::from(count));
-        let (mut copied, mut verified, mut id, mut joined) = (0usize, 0usize, first, Vec::new());
+        let mut copied = 0usize;
+        let mut verified = 0usize;
+        let mut id = first;
+        let mut joined = Vec::new();
         while id < end && copied < into.len() {
             let upto = copied.saturating_add(STEP_BYTES).min(into.len());
             let piece = into.get_mut(copied..upto).unwrap_or_default();
@@ -350,7 +356,8 @@ impl Segment {
             copied = upto;
             let rest = into.get(verified..copied).unwrap_or_default();
             let (len, next) = verify_frames(rest, id..end, &mut joined);
-            (verified, id) = (verified + len, next);
+            verified += len;
+            id = next;
             if !is_cut(rest.split_at(len).1) {
                 break;
             }

@@ -329,7 +329,8 @@ impl SegmentSet {
                 && self.lacks(own)
             {
                 if later.head.created_at < micros {
-                    (from, search.first) = (later.head.first, None);
+                    from = later.head.first;
+                    search.first = None;
                     continue;
                 }
                 if own.head.created_at >= micros {
@@ -400,7 +401,8 @@ impl SegmentSet {
     /// to the next file.
     #[cold]
     fn whole_gap(&self, error: Error, segment: &Segment, id: u64, end: u64) -> Error {
-        let (first, upto) = (segment.next(), end.min(self.bounds().1));
+        let first = segment.next();
+        let upto = end.min(self.bounds().1);
         match error {
             Error::Corrupt(_) if id >= first && id < upto => segment.damaged(
                 first,

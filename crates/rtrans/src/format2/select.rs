@@ -22,7 +22,8 @@ impl Segment {
         let Range { start: from, end } = ids;
         let (mut spots, mut next) = {
             let table = self.table();
-            let (first, upto) = (self.ordinal(from), self.ordinal(end));
+            let first = self.ordinal(from);
+            let upto = self.ordinal(end);
             let (spots, next) = table.find(types, (first, upto), SPOTS_MAX)?;
             (spots, if next < upto { self.id(next) } else { end })
         };
@@ -43,7 +44,8 @@ impl Segment {
             if let Some(((frame, _), id)) = frame.zip(TransId::new(id)) {
                 if types.contains(&frame.type_no) {
                     let payload = place.start.saturating_add(FRAME_HEAD_BYTES)..place.end;
-                    let (type_no, appended_at) = (TypeNo(frame.type_no), Some(time_of(spot.appended_at)));
+                    let type_no = TypeNo(frame.type_no);
+                    let appended_at = Some(time_of(spot.appended_at));
                     found.rows.push(Row { id, type_no, appended_at, bytes: payload });
                 }
                 continue;

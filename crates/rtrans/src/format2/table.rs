@@ -90,7 +90,8 @@ impl Table {
     pub(crate) fn pieces(&self, ordinal: u32, end: u32, limit: u32) -> Result<Vec<Piece>, Error> {
         let mut pieces = Vec::new();
         let mut offset = self.offset(ordinal)?.unwrap_or(HOLE);
-        let (mut from, mut found) = (ordinal, self.batch_of(ordinal)?);
+        let mut from = ordinal;
+        let mut found = self.batch_of(ordinal)?;
         while let Some((number, batch)) = found {
             let next = self.batch(number.saturating_add(1))?;
             let upto = next.map_or_else(|| self.count(), |next| next.ordinal).min(end);
@@ -98,7 +99,8 @@ impl Table {
             let stop = next.map_or_else(|| self.end(), |next| next.offset);
             let count = upto.saturating_sub(from);
             pieces.push(Piece { offset, end: stop, count, appended_at: batch.appended_at });
-            (from, offset) = (upto, stop.saturating_add(BATCH_HEAD));
+            from = upto;
+            offset = stop.saturating_add(BATCH_HEAD);
             found = next
                 .filter(|next| next.offset < limit && next.ordinal < end)
                 .map(|next| (number.saturating_add(1), next));
@@ -229,7 +231,8 @@ impl Growing {
         }
         self.push_hole(head.next());
         let after = head.after(offset, self.block);
-        (self.end, self.next_seq) = (narrow(after.position), after.seq);
+        self.end = narrow(after.position);
+        self.next_seq = after.seq;
     }
 
     /// Notes that the records after the last one in the table, up to the one before `upto`, are lost. A hole

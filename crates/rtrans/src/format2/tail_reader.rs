@@ -142,7 +142,8 @@ impl TailReader {
     fn begin_timeline(&mut self) {
         let known = self.segments.timelines.current();
         if self.state.timelines.current() == known {
-            let (timeline, after) = (known.saturating_add(1), self.at.next.saturating_sub(1));
+            let timeline = known.saturating_add(1);
+            let after = self.at.next.saturating_sub(1);
             self.state.apply(&Control::Fork(Fork { timeline, after, is_rollback: true }));
         }
     }
@@ -162,7 +163,8 @@ impl TailReader {
         let has_forked = self.state.timelines.current() != self.segments.timelines.current();
         let mut report = if has_forked { Report::read(&self.segments.disk) } else { before };
         report.tail = report.tail.filter(|tail| self.is_of(tail));
-        let (segments, found) = (&self.segments, self.at.next);
+        let segments = &self.segments;
+        let found = self.at.next;
         let durable_seq = report.tail.map_or(0, |tail| tail.durable_seq);
         let reached = self.horizon.reach(report, found, |_| sync_after(segments, durable_seq));
         let next = reached.clone().unwrap_or(report.confirmed()).max(segments.bounds().1).min(found);
@@ -181,7 +183,8 @@ impl TailReader {
     fn start_over(&mut self) -> Result<(), Error> {
         let found = self.find()?;
         self.segment = found.slots.last().and_then(|slot| slot.get()).cloned();
-        (self.at, self.state) = (found.at, found.state);
+        self.at = found.at;
+        self.state = found.state;
         if self.at.next < self.segments.bounds().1 {
             self.begin_timeline();
         }

@@ -132,7 +132,8 @@ pub(crate) struct Walk<'a> {
 impl Segment {
     /// Returns a walk that begins with the first batch of the file.
     pub(crate) fn walk(&self) -> Walk<'_> {
-        let (head, block) = (&self.head, self.data_blk_size);
+        let head = &self.head;
+        let block = self.data_blk_size;
         Walk {
             segment: self,
             block: block.into(),
@@ -182,7 +183,8 @@ impl Walk<'_> {
     /// Returns the position after the last byte before `end` that is not zero. If there is none, this is
     /// where the walk ended.
     fn end_of_bytes(&mut self, end: u64) -> Result<u64, Error> {
-        let (start, mut end) = (self.at.position, end);
+        let start = self.at.position;
+        let mut end = end;
         while end > start {
             let from = end.saturating_sub(WINDOW_BYTES).max(start);
             let last = self.bytes(from, end.saturating_sub(from))?.iter().rposition(|byte| *byte != 0);
@@ -324,7 +326,8 @@ impl Walk<'_> {
             // If the read fails half way, nothing in the buffer counts.
             self.window_len = 0;
             self.segment.map.read_exact_at(self.window.get_mut(..wanted).unwrap_or_default(), position)?;
-            (self.window_at, self.window_len) = (position, wanted);
+            self.window_at = position;
+            self.window_len = wanted;
         }
         let start = usize::try_from(position.saturating_sub(self.window_at)).unwrap_or(usize::MAX);
         let end = start.saturating_add(usize::try_from(len).unwrap_or(usize::MAX));
@@ -378,7 +381,8 @@ pub(crate) fn walk_in_parts<T>(
     walk: impl FnOnce(Walk<'_>) -> T,
 ) -> T {
     let mut whole = segment.walk();
-    let (start, block) = (whole.at.position, whole.block.max(1));
+    let start = whole.at.position;
+    let block = whole.block.max(1);
     let part_bytes = upto.saturating_sub(start) / parts.max(1) / block * block;
     thread::scope(|scope| {
         for part in 1..parts {

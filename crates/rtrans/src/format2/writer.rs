@@ -405,7 +405,8 @@ impl Writer {
                 instead: "create a new log",
             });
         }
-        let (before, timeline) = (self.state.clone(), self.state.timelines.next(self.opened_at));
+        let before = self.state.clone();
+        let timeline = self.state.timelines.next(self.opened_at);
         self.state.apply(&Control::Fork(Fork { timeline, after: 0, is_rollback: false }));
         self.state.apply(&Control::First(first));
         if let Err(error) = self.rotate(first, 0) {
@@ -544,7 +545,8 @@ impl Writer {
         let number = active.segment.head.number.saturating_add(1);
         let is_asked = self.jobs.iter().any(|job| matches!(job, BackgroundJob::Prepare { .. }));
         if self.is_half_full(0) && !is_asked && !self.pool.is_prepared(number) {
-            let (len, is_zeroed) = (self.next_file_bytes(0), self.syncs >= SYNCS_TO_ZERO);
+            let len = self.next_file_bytes(0);
+            let is_zeroed = self.syncs >= SYNCS_TO_ZERO;
             self.jobs.push(BackgroundJob::Prepare { number, len, is_zeroed });
         }
     }

@@ -32,7 +32,8 @@ impl Commit {
     pub(super) fn end_thread(&self) {
         let mut queue = self.queue();
         queue.is_closed = true;
-        let (commit_thread, started) = (queue.commit_thread.take(), queue.started.take());
+        let commit_thread = queue.commit_thread.take();
+        let started = queue.started.take();
         drop(queue);
         if let Some(commit_thread) = commit_thread {
             commit_thread.unpark();
@@ -49,18 +50,21 @@ impl Commit {
         let scheduling = self.options.scheduling.apply_here();
         // The log's own clock may stand still.
         let clock = Clock::system();
-        let (mut idle_max, mut slept) = (idle_max, Duration::ZERO);
+        let mut idle_max = idle_max;
+        let mut slept = Duration::ZERO;
         loop {
             let mut queue = self.queue();
             queue.metrics.scheduling = scheduling;
             if queue.has_tickets() {
-                (idle_max, slept) = (idle_max.max(IDLE_MAX), Duration::ZERO);
+                idle_max = idle_max.max(IDLE_MAX);
+                slept = Duration::ZERO;
                 if queue.is_free() {
                     self.lead(queue);
                     continue;
                 }
             } else if queue.is_closed || slept >= idle_max && self.options.threads == Threads::Own {
-                (queue.has_thread, queue.commit_thread) = (false, None);
+                queue.has_thread = false;
+                queue.commit_thread = None;
                 return;
             }
             queue.has_thread = true;

@@ -162,7 +162,8 @@ impl Queue {
         if self.turn == Turn::Exclusive && !entry.is_of_consumers() {
             return Ok(false);
         }
-        let (bytes, bytes_max) = (entry.bytes(), options.in_flight_bytes_max);
+        let bytes = entry.bytes();
+        let bytes_max = options.in_flight_bytes_max;
         // An entry that is larger than the limit is accepted when nothing else is in flight.
         if bytes > 0 && self.bytes > 0 && self.bytes.saturating_add(bytes) > bytes_max {
             return match options.when_full {

@@ -163,7 +163,9 @@ impl Commit {
         let (settled, failure) = (Settled::of(store.state()), self.failure());
         let mut queue = self.queue();
         (queue.epoch, queue.first) = (store.state().epoch, store.state().first);
-        (queue.store, queue.settled, queue.failure) = (Some(store), settled, failure);
+        queue.store = Some(store);
+        queue.settled = settled;
+        queue.failure = failure;
         // Entries that came during the work fail with it.
         let failed = queue.failure.clone().map(|error| (queue.fail(&error, false), error));
         queue.renumber();

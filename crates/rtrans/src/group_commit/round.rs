@@ -192,7 +192,8 @@ mod tests {
 
     #[test]
     fn a_future_that_finds_no_room_is_woken_at_once() {
-        let (signal, sleeper) = (Signal::default(), Arc::new(Sleeper::default()));
+        let signal = Signal::default();
+        let sleeper = Arc::new(Sleeper::default());
         signal.wakers.lock().unwrap().resize(WAKERS_MAX, Waker::noop().clone());
         assert!(!signal.register(&Waker::from(Arc::clone(&sleeper)), || false));
         assert!(sleeper.0.load(Ordering::Relaxed));

@@ -13,7 +13,8 @@ pub(crate) struct Settled {
 
 impl Settled {
     pub(crate) fn of(state: &LogState) -> Settled {
-        let (positions, timelines) = (state.positions.clone(), state.timelines.clone());
+        let positions = state.positions.clone();
+        let timelines = state.timelines.clone();
         Settled { state: LogState { positions, timelines, ..LogState::default() }, written: Vec::new() }
     }
 

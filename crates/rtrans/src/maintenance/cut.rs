@@ -53,7 +53,8 @@ impl Log {
     /// # Errors
     /// [`Error::Unsupported`] in format 1, and the errors of [`Log::sync`].
     pub fn cut(&self, from: u64) -> Result<Cut, Error> {
-        let (set, commit) = (files_of(self.reader())?, &self.inner.commit);
+        let set = files_of(self.reader())?;
+        let commit = &self.inner.commit;
         let durable = |store: &Store| {
             let tail = store.tail();
             (tail.durable_seq == set.batches_written()).then(|| (tail, set.line()))
@@ -70,7 +71,8 @@ impl Log {
                 Some(_) if slot.head.number < from => None,
                 Some(later) => set.written(slot, later.head.first)?,
             };
-            let (number, head) = (slot.head.number, slot.head.encode().to_vec());
+            let number = slot.head.number;
+            let head = slot.head.encode().to_vec();
             files.push(CutFile { number, head, path: set.path_of(slot), written });
         }
         let next = TransId::new(tail.next).unwrap_or(TransId::FIRST);

@@ -119,7 +119,8 @@ fn append(
     to: &Log,
     imported: &mut Imported,
 ) -> Result<(), Error> {
-    let (mut timeline, mut bytes) = (0, 0usize);
+    let mut timeline = 0;
+    let mut bytes = 0usize;
     let begin = |timeline| {
         let batch = Batch::new().level(Level::Os);
         if timeline > 0 { batch.timeline(timeline) } else { batch }
@@ -137,7 +138,8 @@ fn append(
         let its = places.map_or(0, |places| places.place(record.id).timeline());
         if its != timeline || (bytes > 0 && bytes.saturating_add(record.bytes.len()) > BATCH_BYTES) {
             imported.append(&batch, to)?;
-            (timeline, bytes) = (its, 0);
+            timeline = its;
+            bytes = 0;
             batch = begin(timeline);
         }
         batch = batch.push(record.type_no, record.bytes);

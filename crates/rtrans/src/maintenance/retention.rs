@@ -229,7 +229,8 @@ impl Log {
             });
         };
         let line = files_in_line.line();
-        let (mut bytes, mut first) = (0u64, None);
+        let mut bytes = 0u64;
+        let mut first = None;
         // The last file is always kept. A file with one large record is larger than the others.
         for slot in line.iter().rev() {
             bytes = bytes.saturating_add(files_in_line.bytes_of(slot)?);

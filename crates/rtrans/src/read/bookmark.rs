@@ -112,7 +112,8 @@ impl Bookmark {
 
     /// Stores that the consumer begins at the first record that is left, and returns that record.
     fn note_beginning(&self) -> TransId {
-        let (first, disk) = (self.reader.first_id(), self.reader.segments.disk());
+        let first = self.reader.first_id();
+        let disk = self.reader.segments.disk();
         // Positions have to work on a full disk. Without the file, a restart before the first commit reports a trim
         // that took nothing from the consumer.
         drop(self.reader.with_name(&self.lock, || beginnings::write(disk, &self.name, first)));

@@ -94,7 +94,8 @@ impl Reader {
     /// [`Error::Locked`] while another consumer uses the name, in this process or in another one. [`Error::BadName`].
     /// The error from [`Log::failure`](crate::Log::failure) if this process was the writer.
     pub fn consumer(&self, name: &str) -> Result<Consumer, Error> {
-        let (name, disk) = (ConsumerName::new(name)?, self.segments.disk());
+        let name = ConsumerName::new(name)?;
+        let disk = self.segments.disk();
         self.expect_open()?;
         let lock = self.take_name(&name)?;
         let (mut position, was) = opening_position(self, &name, &lock)?;
@@ -106,7 +107,8 @@ impl Reader {
             // If a forced trim has passed its beginning since, its first read reports that.
             None => beginnings::read(disk, &name)?.min(self.first_id()),
         };
-        let (reader, is_noted) = (self.clone(), !is_new);
+        let reader = self.clone();
+        let is_noted = !is_new;
         Ok(Consumer {
             bookmark: Bookmark {
                 name,
@@ -136,7 +138,8 @@ impl Reader {
     /// # Errors
     /// The errors of [`Reader::consumer`].
     pub fn remove_consumer(&self, name: &str) -> Result<bool, Error> {
-        let (name, disk) = (ConsumerName::new(name)?, self.segments.disk());
+        let name = ConsumerName::new(name)?;
+        let disk = self.segments.disk();
         self.refresh()?;
         if !positions::all(disk, &self.state()?)?.contains_key(&name) {
             return Ok(false);
@@ -233,7 +236,8 @@ impl Consumer {
         look: Look,
     ) -> Result<Vec<Record>, Error> {
         let mut records: Vec<Record> = Vec::new();
-        let (mut bytes, mut next) = (0usize, first);
+        let mut bytes = 0usize;
+        let mut next = first;
         loop {
             match next {
                 Ok(Some(record)) => {
@@ -380,7 +384,8 @@ impl Consumer {
     }
 
     fn adopt(&mut self, (bookmark, written): Written) -> Result<(), Error> {
-        (self.bookmark, self.errand) = (bookmark, None);
+        self.bookmark = bookmark;
+        self.errand = None;
         self.restart();
         written
     }
@@ -401,8 +406,8 @@ impl Drop for Consumer {
         let pending = self.last_commit.take().filter(|queued| queued.round.outcome.get().is_none());
         #[cfg(feature = "async")]
         let worker = self.worker.as_ref().filter(|_| pending.is_some() || self.errand.is_some());
-        let (pending, lock) =
-            (pending.zip(self.bookmark.reader.commit().cloned()), Arc::clone(&self.bookmark.lock));
+        let pending = pending.zip(self.bookmark.reader.commit().cloned());
+        let lock = Arc::clone(&self.bookmark.lock);
         let leave = move || {
             if let Some((queued, commit)) = pending {
                 // A caller that needs the outcome has the ticket.

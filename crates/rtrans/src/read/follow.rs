@@ -179,7 +179,9 @@ impl Follow {
                 }
                 continue;
             }
-            let (reader, next, timeline) = (self.reader.clone(), self.next, self.timeline());
+            let reader = self.reader.clone();
+            let next = self.next;
+            let timeline = self.timeline();
             let is_there = move || has_moved(&reader, next, timeline);
             ready!(self.lookout.get_or_insert_with(Lookout::new).poll_wait(context, &self.reader, is_there))?;
             if !self.has_news() {

@@ -35,14 +35,16 @@ impl Lookout {
         is_there: impl Fn() -> bool + Send + 'static,
     ) -> Poll<Result<(), Error>> {
         let waiting = self.waiting.get_or_insert_with(|| {
-            let (reader, mut watch) = (reader.clone(), self.watch.take());
+            let reader = reader.clone();
+            let mut watch = self.watch.take();
             Errand::start(&self.worker, move || {
                 let waited = wait(&reader, &mut watch, is_there);
                 (watch, waited)
             })
         });
         let (watch, waited) = ready!(Pin::new(waiting).poll(context));
-        (self.watch, self.waiting) = (watch, None);
+        self.watch = watch;
+        self.waiting = None;
         Poll::Ready(waited)
     }
 }
@@ -50,7 +52,8 @@ impl Lookout {
 impl Drop for Lookout {
     /// Leaves the watch to the thread, because the system takes some milliseconds to end one.
     fn drop(&mut self) {
-        let (watch, waiting) = (self.watch.take(), self.waiting.take());
+        let watch = self.watch.take();
+        let waiting = self.waiting.take();
         if watch.is_some() || waiting.is_some() {
             self.worker.put(move || drop((watch, waiting)));
         }

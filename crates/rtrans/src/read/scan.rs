@@ -167,7 +167,8 @@ impl Scan {
                 return Some(self.batches.expect_open().inspect_err(|_| self.found.clear()).map(|()| record));
             }
             self.found.clear();
-            let (types, found) = (&self.types, &mut self.found);
+            let types = &self.types;
+            let found = &mut self.found;
             let select = |reader: &Reader, ids| reader.segments.select(types, ids, found);
             match self.batches.read_with_retry(select)? {
                 Ok(next) => self.batches.next = next,

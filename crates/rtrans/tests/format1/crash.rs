@@ -128,7 +128,8 @@ fn a_power_cut_while_directories_that_cannot_be_moved_are_trimmed_leaves_the_res
     let of_image = || Done { is_of_image: true, ..fresh() };
     let sim = SimDisk::new(0);
     scenario(&sim, &mut of_image()).unwrap();
-    let (calls, moved) = (sim.calls(), calls_of_the_scenario());
+    let calls = sim.calls();
+    let moved = calls_of_the_scenario();
     assert!(read_all(&reopen(&sim, &small(), 0).segments).first().is_some_and(|(id, _)| *id == 13));
     assert!(calls > moved, "the directories were not moved");
     // Starts before the trim.

@@ -154,7 +154,9 @@ fn check_foreign(layout: &str, geometry: usize, compress: usize, seeds: (u64, u6
     let what = format!("layout {layout}, geometry {geometry}, compressed {compress}, {count} records");
     let place = tempfile::tempdir().unwrap();
     let path = place.path().to_str().unwrap();
-    let (geometry, compress, count) = (geometry.to_string(), compress.to_string(), count.to_string());
+    let geometry = geometry.to_string();
+    let compress = compress.to_string();
+    let count = count.to_string();
     let seeds = format!("{}-{}", seeds.0, seeds.1);
     let said = python("log1_writer.py", &[path, layout, &geometry, &compress, &seeds, &count]);
     let lists = lists(&said);

@@ -14,7 +14,8 @@ fn geometry(per_file: u32, files: u32) -> Geometry {
 
 /// Returns the id of the record in this slot. Before it there are whole directories, whole files and slots.
 fn id_at(slot: Slot, per_file: u32, files: u32) -> u128 {
-    let (per_file, files) = (u128::from(per_file), u128::from(files));
+    let per_file = u128::from(per_file);
+    let files = u128::from(files);
     let whole_dirs = u128::from(slot.dir) * files * per_file;
     whole_dirs + u128::from(slot.file) * per_file + u128::from(slot.number) + 1
 }

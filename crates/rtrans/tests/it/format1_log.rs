@@ -137,7 +137,9 @@ fn what_a_killed_writer_has_written_is_durable_when_the_log_was_opened_again() {
 
 #[test]
 fn a_log_is_copied_into_one_of_the_other_format_with_its_types_and_order() {
-    let (one, two, back) = (SimDisk::new(1), SimDisk::new(2), SimDisk::new(3));
+    let one = SimDisk::new(1);
+    let two = SimDisk::new(2);
+    let back = SimDisk::new(3);
     let log = open(&one.disk()).unwrap();
     fill(&log, 20);
     let to = Log::open_on(&two.disk(), &Clock::system(), Options::default()).unwrap();
@@ -153,7 +155,8 @@ fn a_log_is_copied_into_one_of_the_other_format_with_its_types_and_order() {
 
 #[test]
 fn a_copy_of_a_damaged_log_lacks_the_damaged_record_and_says_so() {
-    let (one, two) = (SimDisk::new(1), SimDisk::new(2));
+    let one = SimDisk::new(1);
+    let two = SimDisk::new(2);
     let log = open(&one.disk()).unwrap();
     fill(&log, 12);
     one.rot(Path::new("0/data.1"), 14, 3).unwrap();
@@ -170,7 +173,8 @@ fn a_log_of_the_original_program_is_copied_and_never_appended_to() {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/external/log1_writer.py");
     for layout in ["ruby", "untyped"] {
         let place = tempfile::tempdir().unwrap();
-        let (old, new) = (place.path().join("old"), place.path().join("new"));
+        let old = place.path().join("old");
+        let new = place.path().join("new");
         // Creates the directory.
         drop(Disk::open(&old).unwrap());
         let arguments = [layout, "1", "1", "5", "40"];

@@ -161,7 +161,8 @@ fn sendable<F: Future + Send>(future: F) -> F {
 fn no_call_of_a_task_waits_for_a_sync_that_is_under_way() {
     let sim = SimDisk::new(6);
     let log = open(&sim, Threads::Own);
-    let (mut known, mut new) = (log.consumer("known").unwrap(), log.consumer("new").unwrap());
+    let mut known = log.consumer("known").unwrap();
+    let mut new = log.consumer("new").unwrap();
     log.append(TypeNo(1), b"one").unwrap();
     known.commit(id(1)).unwrap();
     log.append(TypeNo(1), b"two").unwrap();
@@ -214,7 +215,8 @@ fn a_task_waits_for_the_end_of_a_rollback_and_its_position_does_not() {
     let mut consumer = log.consumer("c").unwrap();
     log.append_batch(&Batch::new().push(TypeNo(1), b"one").push(TypeNo(1), b"two")).unwrap();
     assert_eq!(consumer.next_batch(9).unwrap().len(), 2);
-    let (held, batch) = (sim.hold_syncs(), Batch::new().push(TypeNo(1), b"other"));
+    let held = sim.hold_syncs();
+    let batch = Batch::new().push(TypeNo(1), b"other");
     thread::scope(|scope| {
         scope.spawn(|| log.truncate_after(Some(id(1))).unwrap());
         assert!(held.wait_for_one(PATIENCE));
@@ -234,12 +236,14 @@ fn a_task_waits_for_room_in_a_full_queue() {
     let options = Options { batch_bytes_max: 4096, in_flight_bytes_max: 8192, ..Options::default() };
     let log = Log::open_on(&sim.disk(), &Clock::system(), options).unwrap();
     log.append(TypeNo(1), b"one").unwrap();
-    let (held, batch) = (sim.hold_syncs(), Batch::new().push(TypeNo(1), &[7; 5000]));
+    let held = sim.hold_syncs();
+    let batch = Batch::new().push(TypeNo(1), &[7; 5000]);
     drop(block_on(log.enqueue(&batch)).unwrap());
     assert!(held.wait_for_one(PATIENCE));
     drop(block_on(log.enqueue(&batch)).unwrap());
     assert!(is_pending(pin!(log.enqueue(&batch))));
-    let (mut queued, mut held) = (pin!(log.enqueue(&batch)), Some(held));
+    let mut queued = pin!(log.enqueue(&batch));
+    let mut held = Some(held);
     // Syncs continue only after the future has asked to be woken.
     let ticket = block_on(poll_fn(|context| {
         let polled = queued.as_mut().poll(context);
@@ -332,11 +336,13 @@ fn waiting_tasks_get_the_failure_of_the_log() {
     let sim = SimDisk::new(11);
     let log = open(&sim, Threads::Own);
     log.append(TypeNo(1), b"one").unwrap();
-    let (mut consumer, mut follow) = (log.consumer("c").unwrap(), log.follow(id(2)));
+    let mut consumer = log.consumer("c").unwrap();
+    let mut follow = log.follow(id(2));
     assert_eq!(block_on(consumer.batch(9)).unwrap().len(), 1);
     let mut next = || block_on(poll_fn(|context| Pin::new(&mut follow).poll_next(context)));
     thread::scope(|scope| {
-        let (consuming, following) = (scope.spawn(|| block_on(consumer.batch(9))), scope.spawn(&mut next));
+        let consuming = scope.spawn(|| block_on(consumer.batch(9)));
+        let following = scope.spawn(&mut next);
         sim.fail_sync_next();
         drop(log.append_async(TypeNo(1), b"lost").unwrap());
         assert!(matches!(consuming.join().unwrap(), Err(Error::Poisoned(_))));
@@ -370,7 +376,8 @@ fn a_consumer_of_another_writer_leaves_its_syncs_to_a_thread() {
     let log = open(&sim, Threads::Own);
     log.append(TypeNo(1), b"one").unwrap();
     let reader = Reader::open_on(&sim.disk()).unwrap();
-    let (mut reading, mut saving) = (reader.consumer("reading").unwrap(), reader.consumer("saving").unwrap());
+    let mut reading = reader.consumer("reading").unwrap();
+    let mut saving = reader.consumer("saving").unwrap();
     let held = sim.hold_syncs();
     assert!(is_pending(pin!(reading.batch(9))) && is_pending(pin!(saving.save(id(1)))));
     drop((saving, held));

@@ -114,7 +114,8 @@ fn a_large_file_is_recovered_by_several_threads_as_by_one() {
         let found: Vec<_> = log.scan(..).map(|record| record.map(|record| record.id).ok()).collect();
         (log.recovery().damaged.clone(), found)
     };
-    let (together, alone) = (recovered(Threads::Own), recovered(Threads::None));
+    let together = recovered(Threads::Own);
+    let alone = recovered(Threads::None);
     assert_eq!((together.0.len(), together.1.iter().flatten().count()), (2, 538));
     assert_eq!(together, alone);
 }

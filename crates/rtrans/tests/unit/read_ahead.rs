@@ -96,7 +96,9 @@ fn help_changes_nothing_about_damage() {
 #[test]
 fn what_others_found_counts_in_its_own_place_only() {
     let batch = |offset| {
-        let (seq, first, appended_at) = (offset, offset, 0);
+        let seq = offset;
+        let first = offset;
+        let appended_at = 0;
         let head =
             BatchHead { flags: 0, seq, first, appended_at, body_len: 0, count: 0, digest: 0, durable_lag: 0 };
         FoundBatch { offset, head, offsets: Vec::new(), types: Vec::new(), controls: Vec::new() }

@@ -17,7 +17,8 @@ fn compressed_records_are_selected_about_as_many_as_are_asked_for() {
     for _ in 0..RECORDS {
         log.append_at(Level::Os, TypeNo(1), &vec![7; RECORD_BYTES]).expect("the record is appended");
     }
-    let (mut next, mut count) = (1, 0);
+    let mut next = 1;
+    let mut count = 0;
     let mut selected = Selected::default();
     while next <= RECORDS {
         selected.clear();

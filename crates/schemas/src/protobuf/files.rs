@@ -69,7 +69,9 @@ fn from_text(name: &str, text: &str) -> Result<File, Error> {
 
 /// Checks a part of a descriptor before the library resolves it. `prefix_len` is that of the names around it.
 fn ensure_within_limits(part: &DynamicMessage, prefix_len: usize) -> Result<(), String> {
-    let (mut name_len, mut depth, mut inner) = (prefix_len, 0, Vec::new());
+    let mut name_len = prefix_len;
+    let mut depth = 0;
+    let mut inner = Vec::new();
     for (field, value) in part.fields() {
         match (field.name(), value) {
             ("name" | "package", Value::String(name)) => name_len += name.len(),

@@ -103,7 +103,8 @@ impl FieldIds {
     /// Reads the shape of the chain's last records, unless it is known.
     fn follow_shape(&mut self, chain: &ManifestChain) -> Result<(), Error> {
         if let Some(last) = chain.last_live().filter(|last| Some(&last.chunk) != self.shaped_by.as_ref()) {
-            (self.shaped, self.shaped_by) = (Shaped::of(chain.store(), last)?, Some(last.chunk.clone()));
+            self.shaped = Shaped::of(chain.store(), last)?;
+            self.shaped_by = Some(last.chunk.clone());
         }
         Ok(())
     }
@@ -111,7 +112,8 @@ impl FieldIds {
     /// Takes the shape of the chunk with this id if that is the chain's last one, so that it need not be read.
     pub(crate) fn remember_shape(&mut self, chain: &ManifestChain, chunk: &str, shaped: Option<&Shaped>) {
         if chain.last_live().is_some_and(|last| last.chunk == chunk) {
-            (self.shaped, self.shaped_by) = (shaped.cloned(), Some(chunk.to_owned()));
+            self.shaped = shaped.cloned();
+            self.shaped_by = Some(chunk.to_owned());
         }
     }
 
@@ -191,7 +193,9 @@ impl FieldIds {
         let known = self.tables.get(file).map(Vec::as_slice).unwrap_or_default();
         for field in schema.fields() {
             let Some(id) = field.metadata().get(PARQUET_FIELD_ID_META_KEY) else { continue };
-            let (name, kind, path) = (field.name(), type_name(field.data_type()), chunk.object_name(file));
+            let name = field.name();
+            let kind = type_name(field.data_type());
+            let path = chunk.object_name(file);
             let Some(column) = known.iter().find(|column| column.name == *name) else {
                 let what =
                     format!("it is missing: {path} has the column {name}, which no other object lists");
@@ -270,7 +274,9 @@ impl FieldIds {
             if !follows || !self.tables.iter().all(|(table, known)| continues(known, tables.get(table))) {
                 return Err(Error::damaged(name, "it does not follow the one before"));
             }
-            (self.known, self.types, self.tables) = (self.known + 1, types, tables);
+            self.known += 1;
+            self.types = types;
+            self.tables = tables;
         }
     }
 
@@ -308,7 +314,8 @@ impl FieldIds {
             wanted.iter().any(|(file, schema)| file == table && schema.column_with_name(column).is_some())
         };
         self.read_types(chain, is_wanted)?;
-        let (mut tables, mut is_new) = (self.tables.clone(), false);
+        let mut tables = self.tables.clone();
+        let mut is_new = false;
         for (table, schema) in wanted {
             let known = tables.entry(table.clone()).or_default();
             for field in schema.fields() {

@@ -86,11 +86,13 @@ impl Front {
 
     /// Returns what a manifest says about the file that ends with `rest`.
     pub(crate) fn entry(&self, rest: &[u8], kind: FileKind, rows: u64) -> FileEntry {
-        let (mut blake3, mut sha256) = (self.blake3.clone(), self.sha256.clone());
+        let mut blake3 = self.blake3.clone();
+        let mut sha256 = self.sha256.clone();
         blake3.update(rest);
         sha256.update(rest);
-        let (bytes, blake3, sha256) =
-            (blake3.count(), blake3.finalize().to_string(), hex::encode(sha256.finish()));
+        let bytes = blake3.count();
+        let blake3 = blake3.finalize().to_string();
+        let sha256 = hex::encode(sha256.finish());
         FileEntry { blake3, bytes, kind, rows, sha256 }
     }
 

@@ -101,7 +101,8 @@ fn unpacked(column: Option<&Column>, of: &DataType, len: usize) -> Result<ArrayR
         (None, _) => Ok(new_null_array(of, len)),
         (Some(Column::Dense(array)), _) => converted(array, of),
         (Some(Column::Sparse(nulls, values)), _) => {
-            let (mut all, mut taken) = (MutableArrayData::try_new(vec![values], true, len)?, 0);
+            let mut all = MutableArrayData::try_new(vec![values], true, len)?;
+            let mut taken = 0;
             for (start, end) in nulls.valid_slices() {
                 all.try_extend_nulls(start - all.len())?;
                 all.try_extend(0, taken, taken + end - start)?;

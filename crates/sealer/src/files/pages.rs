@@ -73,8 +73,10 @@ impl<R: ChunkReader + 'static> RowGroups for Groups<R> {
 
 impl<R: ChunkReader + 'static> Column<R> {
     fn pages_in(&self, group: &RowGroupMetaData) -> Result<Box<dyn PageReader>> {
-        let (Column(groups, place), rows) = (self, usize::try_from(group.num_rows())?);
-        let (file, column) = (Arc::clone(&groups.file), group.column(*place));
+        let Column(groups, place) = self;
+        let rows = usize::try_from(group.num_rows())?;
+        let file = Arc::clone(&groups.file);
+        let column = group.column(*place);
         if !matches!(column.compression(), Compression::ZSTD(_)) {
             return Ok(Box::new(SerializedPageReader::new(file, column, rows, None)?));
         }

@@ -201,7 +201,8 @@ impl Portions {
 
     /// Returns the remaining rows.
     fn take(&mut self) -> Result<RecordBatch, ArrowError> {
-        (self.rows, self.bytes) = (0, 0);
+        self.rows = 0;
+        self.bytes = 0;
         let waiting = mem::take(&mut self.waiting);
         // The schema of the rows has no column numbers. Arrow treats a list with a number as another type.
         let schema = waiting.first().map_or_else(|| SchemaRef::clone(&self.schema), RecordBatch::schema);
@@ -273,7 +274,8 @@ pub(crate) fn reader_of_shape(name: &str, bytes: Bytes) -> Result<(ParquetRecord
         ParquetMetaDataReader::new().parse_and_finish(&bytes).map_err(|error| unread(name, error))?;
     let memory =
         bytes.len() + footer.memory_size() + footer.row_groups().iter().map(pages_bytes).max().unwrap_or(0);
-    let (rows, groups) = (batch_rows(&footer), 0..footer.num_row_groups());
+    let rows = batch_rows(&footer);
+    let groups = 0..footer.num_row_groups();
     Ok((
         pages::reader(bytes, (Arc::new(footer), groups), rows, None).map_err(|error| unread(name, error))?,
         memory,
@@ -318,7 +320,8 @@ pub(crate) fn batch_rows(footer: &ParquetMetaData) -> usize {
 fn rows_at_a_time(group: &RowGroupMetaData) -> Option<usize> {
     let count = |number: i64| usize::try_from(number).unwrap_or_default();
     let rows = Some(count(group.num_rows())).filter(|rows| *rows > 0)?;
-    let (mut bytes, mut items) = (0_usize, 0_usize);
+    let mut bytes = 0_usize;
+    let mut items = 0_usize;
     for column in group.columns() {
         if column.column_type() == Type::BYTE_ARRAY {
             let own = column.unencoded_byte_array_data_bytes().unwrap_or(column.uncompressed_size());

@@ -197,7 +197,8 @@ struct Differing {
 /// Returns the columns whose first rows a dictionary would only make larger.
 fn columns_that_differ(first: &RecordBatch) -> Result<Vec<Differing>, ParquetError> {
     let with_dictionaries = |has| WriterProperties::builder().set_dictionary_enabled(has);
-    let (listed, plain) = (draft(first, with_dictionaries(true))?, draft(first, with_dictionaries(false))?);
+    let listed = draft(first, with_dictionaries(true))?;
+    let plain = draft(first, with_dictionaries(false))?;
     let differing =
         columns(&listed).zip(columns(&plain)).enumerate().filter_map(|(place, (listed, plain))| {
             // Texts profit from a dictionary even if few of them repeat, numbers only if half of them do.
@@ -298,8 +299,8 @@ mod tests {
 
     #[test]
     fn texts_that_are_named_as_ids_get_a_bloom_filter_unless_the_file_is_short() {
-        let (text, number): (ArrayRef, ArrayRef) =
-            (Arc::new(StringArray::from(vec!["a"])), Arc::new(Int64Array::from(vec![1])));
+        let text: ArrayRef = Arc::new(StringArray::from(vec!["a"]));
+        let number: ArrayRef = Arc::new(Int64Array::from(vec![1]));
         let columns = [
             ("id", &text, true),
             ("trace_id", &text, true),

@@ -62,7 +62,8 @@ fn column_range(metadata: &ParquetMetaData, column: &TableColumn) -> Option<Colu
             continue;
         }
         let single = |value: Option<&[u8]>| single_value(&column.kind, statistics.physical_type(), value?);
-        let (low, high) = (single(statistics.min_bytes_opt())?, single(statistics.max_bytes_opt())?);
+        let low = single(statistics.min_bytes_opt())?;
+        let high = single(statistics.max_bytes_opt())?;
         let (least, greatest) = range.unwrap_or_else(|| (low.clone(), high.clone()));
         let is_less = |one: &[u8], other: &[u8]| order(&column.kind, one, other).map(Ordering::is_lt);
         range = Some((

@@ -114,7 +114,8 @@ impl Scratch {
     }
 
     pub(crate) fn keep(&self, bytes: &[u8]) -> io::Result<Blob> {
-        let (room, len) = (Arc::clone(&self.files), bytes.len() as u64);
+        let room = Arc::clone(&self.files);
+        let len = bytes.len() as u64;
         let fits = room.memory_bytes.fetch_add(len, Ordering::Relaxed) + len <= room.memory_bytes_max;
         if fits || room.disk.is_none() {
             // The caller's buffer may be much larger than its content, and the budget would not notice.
@@ -127,7 +128,8 @@ impl Scratch {
 
     /// Fails if there is no disk.
     pub(crate) fn keep_on_disk(&self, bytes: &[u8]) -> io::Result<Blob> {
-        let (room, len) = (Arc::clone(&self.files), bytes.len() as u64);
+        let room = Arc::clone(&self.files);
+        let len = bytes.len() as u64;
         let disk = self.files.disk.as_ref().ok_or(io::ErrorKind::Unsupported)?;
         room.disk_bytes.fetch_add(len, Ordering::Relaxed);
         let name = PathBuf::from(room.written.fetch_add(1, Ordering::Relaxed).to_string());
@@ -158,7 +160,8 @@ impl Blob {
     /// Reads a range, which must lie within the file.
     pub(crate) fn read(&self, range: Range<u64>) -> io::Result<Bytes> {
         let index = |offset| usize::try_from(offset).map_err(io::Error::other);
-        let (start, end) = (index(range.start)?, index(range.end)?);
+        let start = index(range.start)?;
+        let end = index(range.end)?;
         match (&self.0.content, &self.0.room.disk) {
             (Content::InMemory(bytes), _) => Ok(bytes.slice(start..end)),
             (Content::OnDisk(name), Some(disk)) => {

@@ -89,8 +89,10 @@ impl Shaped {
         let (((mut front, rest), shaped, result), share) = scratch.work(job, |work| {
             let mut schema = None;
             for _ in 0..2 {
-                let (rows, is_final) = (Rows::new(Shape::clone(&self.shape)), schema.is_some());
-                let (file, (encoder, is_stale, encoder_bytes, read_bytes)) = (&self.file, Default::default());
+                let rows = Rows::new(Shape::clone(&self.shape));
+                let is_final = schema.is_some();
+                let file = &self.file;
+                let (encoder, is_stale, encoder_bytes, read_bytes) = Default::default();
                 let mut filling = Filling {
                     file,
                     work,
@@ -189,7 +191,8 @@ impl Filling<'_, '_> {
         let schema = self.schema.get_or_insert_with(|| rows.schema());
         self.is_stale |= !self.is_final && schema != rows.schema_ref();
         if self.is_stale {
-            (self.encoder, self.encoder_bytes) = (None, 0);
+            self.encoder = None;
+            self.encoder_bytes = 0;
             return Ok(());
         }
         let encoder = self.encoder.get_or_insert_with(|| {
@@ -257,7 +260,8 @@ pub(crate) fn made_by_pin(chain: &ManifestChain) -> Vec<&Manifest> {
 /// Returns the chunks as they were before the pin that is under way, and those that it has made. `None` if the chain lacks
 /// one of them.
 fn before_pin(chain: &ManifestChain) -> Option<(Vec<&Manifest>, Vec<&Manifest>)> {
-    let (mut ahead, present) = (chain.live(), chain.last_live().and_then(generation));
+    let mut ahead = chain.live();
+    let present = chain.last_live().and_then(generation);
     // If a chunk was published twice, the first counts, so that the search only leads back.
     let by_id: HashMap<&String, &Manifest> =
         chain.manifests().iter().rev().map(|chunk| (&chunk.chunk, chunk)).collect();

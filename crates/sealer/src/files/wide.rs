@@ -59,7 +59,8 @@ impl WideWriter {
             self.end_group()?;
         }
         let rows = Packed::of(rows)?;
-        (self.rows, self.bytes) = (self.rows + rows.rows, self.bytes + rows.bytes);
+        self.rows = self.rows + rows.rows;
+        self.bytes = self.bytes + rows.bytes;
         self.waiting.push(rows);
         if self.bytes >= GROUP_BYTES { self.end_group() } else { Ok(()) }
     }

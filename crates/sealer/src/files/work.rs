@@ -150,7 +150,8 @@ mod tests {
     #[test]
     fn a_job_that_lacks_memory_gives_its_own_back_and_begins_again() {
         let room = MemoryPool::new(100 << 20, 4 << 20);
-        let (scratch, other) = (Scratch::in_memory(0).within(&room), room.reserve_blocking(60 << 20));
+        let scratch = Scratch::in_memory(0).within(&room);
+        let other = room.reserve_blocking(60 << 20);
         std::thread::scope(|scope| {
             let job = scope.spawn(|| {
                 let mut tries = 0;

@@ -49,14 +49,18 @@ impl Description<'_> {
     }
 
     pub(crate) fn manifest(&self, block: &[&Manifest], digest: String) -> Made {
-        let (mut entries, mut files, mut rows) = (Rows::default(), 0, 0);
+        let mut entries = Rows::default();
+        let mut files = 0;
+        let mut rows = 0;
         for chunk in block {
             if let Some(entry) = chunk.files.get(self.file).filter(|entry| entry.rows > 0) {
                 self.write(&mut entries, chunk, entry);
-                (files, rows) = (files + 1, rows + entry.rows);
+                files += 1;
+                rows = rows + entry.rows;
             }
         }
-        let (schema, id) = (self.schema.json.to_string(), self.schema.id.to_string());
+        let schema = self.schema.json.to_string();
+        let id = self.schema.id.to_string();
         let metadata = [
             ("schema", schema.as_str()),
             ("schema-id", &id),
@@ -145,7 +149,8 @@ pub(crate) fn list(manifests: &[(String, &Made)], (snapshot, sequence): (i64, u6
         // No partitions.
         list.number(0);
     }
-    let (snapshot, sequence) = (snapshot.to_string(), sequence.to_string());
+    let snapshot = snapshot.to_string();
+    let sequence = sequence.to_string();
     let metadata = [
         ("snapshot-id", snapshot.as_str()),
         ("parent-snapshot-id", "null"),

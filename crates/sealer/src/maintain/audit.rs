@@ -48,7 +48,8 @@ pub fn audit(store: &Store, depth: Depth, progress: &mut dyn FnMut(u64, u64)) ->
     if let Some(field_ids) = &field_ids {
         problems.note(field_ids.expect_no_later(store))?;
     }
-    let (mut done, bytes) = (0, found.chunks.iter().map(Manifest::bytes).sum());
+    let mut done = 0;
+    let bytes = found.chunks.iter().map(Manifest::bytes).sum();
     for chunk in &found.chunks {
         problems.note(Shaped::of(store, chunk))?;
         let field_ids = field_ids.as_ref().filter(|_| generation(chunk).is_none());
@@ -88,7 +89,8 @@ fn check_footer(
     field_ids: Option<&FieldIds>,
 ) -> Result<(), Error> {
     let footer = footer(store, chunk, file)?;
-    let (rows, schema) = (rows_of(&footer), schema_of(&chunk.object_name(file), &footer)?);
+    let rows = rows_of(&footer);
+    let schema = schema_of(&chunk.object_name(file), &footer)?;
     if chunk.files.get(file).is_some_and(|entry| entry.rows != rows) {
         store.read_file(chunk, file)?;
         return Err(misstated(chunk, file, &counted(rows, "row")));

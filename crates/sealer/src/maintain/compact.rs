@@ -96,7 +96,8 @@ fn groups(chain: &ManifestChain, compaction: Compaction) -> Result<Vec<Group>, E
     let limits = if chain.epoch() > 0 { Limits::read(chain.store())? } else { Limits::NONE };
     let Limits { bytes_max, span_ms_max } = limits.at_most(compaction.bytes_max);
     let (mut runs, mut appended) = (Vec::<Vec<&Manifest>>::new(), Appended::default());
-    let (mut bytes, mut start_ms) = (0_u64, 0);
+    let mut bytes = 0_u64;
+    let mut start_ms = 0;
     for chunk in chain.live() {
         let times = if span_ms_max < u64::MAX { appended.of(chain, chunk)? } else { None };
         let [first_ms, last_ms] = times.unwrap_or_default();
@@ -109,7 +110,8 @@ fn groups(chain: &ManifestChain, compaction: Compaction) -> Result<Vec<Group>, E
             run.push(chunk);
         } else {
             runs.push(vec![chunk]);
-            (bytes, start_ms) = (0, first_ms);
+            bytes = 0;
+            start_ms = first_ms;
         }
         bytes = bytes.saturating_add(chunk.bytes());
     }

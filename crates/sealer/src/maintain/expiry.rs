@@ -53,7 +53,9 @@ impl Expirer {
         let Some(age) = upkeep.age_max() else {
             return self.keep_time(chain, clock).map(|()| by_size);
         };
-        let (wall_ms, now, pause_max) = (unix_ms(clock.wall()), clock.monotonic(), (age / 10).max(PAUSE_MIN));
+        let wall_ms = unix_ms(clock.wall());
+        let now = clock.monotonic();
+        let pause_max = (age / 10).max(PAUSE_MIN);
         // When each chunk expires, up to the first one that stays by the machine's clock.
         let (mut ends, mut in_future) = (Vec::new(), 0);
         for chunk in
@@ -78,7 +80,8 @@ impl Expirer {
         let next = ends.get(by_age).map(|end| Duration::from_millis(end.saturating_sub(wall_ms)));
         let late_by = Duration::from_millis(wall_ms.saturating_sub(steady_ms));
         self.late_by = (next == Some(Duration::ZERO) && late_by > PAUSE_MIN).then_some(late_by);
-        (self.has_no_note, self.look_at) = (false, Some(now + next.unwrap_or(NOTE_EVERY).min(NOTE_EVERY)));
+        self.has_no_note = false;
+        self.look_at = Some(now + next.unwrap_or(NOTE_EVERY).min(NOTE_EVERY));
         Ok(by_size.max(by_age))
     }
 
@@ -93,7 +96,8 @@ impl Expirer {
                 self.time.advance(chain.store(), clock, PAUSE_MIN)?;
             }
         }
-        (self.late_by, self.look_at) = (None, (!self.has_no_note).then(|| now + NOTE_EVERY));
+        self.late_by = None;
+        self.look_at = (!self.has_no_note).then(|| now + NOTE_EVERY);
         Ok(())
     }
 }
@@ -105,10 +109,8 @@ pub(crate) fn rows_beyond(
     appended: &mut Appended,
 ) -> Result<u64, Error> {
     let live = chain.live();
-    let (mut count, oldest) = (
-        beyond_size(&live, upkeep),
-        upkeep.age_max().map(|age| unix_ms(clock.wall()).saturating_sub(millis(age))),
-    );
+    let mut count = beyond_size(&live, upkeep);
+    let oldest = upkeep.age_max().map(|age| unix_ms(clock.wall()).saturating_sub(millis(age)));
     for (place, chunk) in live.iter().enumerate().filter(|_| oldest.is_some()) {
         if appended.of(chain, chunk)?.is_some_and(|[first, last]| Some(first.min(last)) <= oldest) {
             count = count.max(place + 1);

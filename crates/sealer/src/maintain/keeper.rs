@@ -97,7 +97,8 @@ impl Keeper {
     pub fn new(plan: Plan, upkeep: Upkeep, store: &Store, clock: &Clock) -> Keeper {
         let (scratch, is_checked, graces, expirer, expired_at, appended, apart, pin, gone) =
             Default::default();
-        let (chain, clock) = (ManifestChain::of(store), clock.clone());
+        let chain = ManifestChain::of(store);
+        let clock = clock.clone();
         Keeper {
             plan,
             upkeep,
@@ -133,7 +134,8 @@ impl Keeper {
     /// Takes another grace, or other bounds.
     pub fn configure(&mut self, upkeep: &Upkeep) {
         if self.upkeep != *upkeep {
-            (self.upkeep, self.expired_at) = (upkeep.clone(), None);
+            self.upkeep = upkeep.clone();
+            self.expired_at = None;
         }
     }
 
@@ -266,7 +268,8 @@ impl Keeper {
     }
 
     fn try_step(&mut self) -> Result<Kept, Error> {
-        let (mut kept, grace) = (Kept::default(), self.upkeep.grace);
+        let mut kept = Kept::default();
+        let grace = self.upkeep.grace;
         if !self.is_checked {
             return Ok(kept);
         }
@@ -274,10 +277,13 @@ impl Keeper {
         let swept = self.graces.sweep(&self.chain, self.clock.monotonic(), grace);
         let mut next_at = Some(self.clock.monotonic() + PIN_EVERY);
         if !self.waits_for_pin()? {
-            let (expired, merged) = (self.end_epoch_if_due(), self.merge());
-            (kept.expired, next_at) = (expired?, self.next_epoch_at());
+            let expired = self.end_epoch_if_due();
+            let merged = self.merge();
+            kept.expired = expired?;
+            next_at = self.next_epoch_at();
             if let Some(merged) = merged? {
-                (kept.merged, next_at) = (merged, Some(Duration::ZERO));
+                kept.merged = merged;
+                next_at = Some(Duration::ZERO);
             }
         }
         let next_at = next_at.into_iter().chain(self.graces.end_of(0, grace)).min();
@@ -290,7 +296,8 @@ impl Keeper {
 
     /// Returns whether a pin is being applied. One that was given up would stop all upkeep for ever.
     fn waits_for_pin(&mut self) -> Result<bool, Error> {
-        let (now, known) = (self.clock.monotonic(), self.pin.take());
+        let now = self.clock.monotonic();
+        let known = self.pin.take();
         if !is_pin_under_way(&self.chain) {
             return Ok(false);
         }
@@ -369,7 +376,9 @@ impl Keeper {
 
     fn due_merge(&mut self) -> Result<Option<Merge>, Error> {
         let limits = Limits::of(&self.upkeep).at_most(CHUNK_BYTES_MAX);
-        let (chain, live, mut failure) = (&self.chain, self.chain.live(), None);
+        let chain = &self.chain;
+        let live = self.chain.live();
+        let mut failure = None;
         let pieces =
             live.iter().zip([None].into_iter().chain(live.iter().map(Some))).map_while(|(chunk, before)| {
                 let times =
@@ -427,7 +436,9 @@ impl Keeper {
         if let Some(last) = records.last().filter(|last| **last > sealed) {
             return Err(Error::plan("records", format!("record {last} is not sealed")));
         }
-        let (mut rest, mut rows, mut races) = (records, 0, 0);
+        let mut rest = records;
+        let mut rows = 0;
+        let mut races = 0;
         while let Some(chunk) = rest.first().and_then(|first| self.chain.live_from(*first, 0)).cloned() {
             let (own, later) = rest.split_at(rest.partition_point(|record| *record <= chunk.last_transid));
             let is_gone = self.gone.get(&chunk.chunk).is_some_and(|gone| gone == own);
@@ -489,7 +500,9 @@ impl Keeper {
 
     /// Writes a chunk again without some rows, and returns how many it had. `None` if another writer was first.
     fn rewrite(&mut self, chunk: Manifest, without: Without<'_>) -> Result<Option<u64>, Error> {
-        let (id, rows, chunks) = (chunk.chunk.clone(), rows_in([&chunk]), vec![chunk]);
+        let id = chunk.chunk.clone();
+        let rows = rows_in([&chunk]);
+        let chunks = vec![chunk];
         let summary = self.appended.of_merge(&self.chain, &chunks)?;
         let Some(run) = Run::split(&self.chain, chunks)?.pop() else { return Ok(None) };
         let (id, rows) = match run.rewrite((&self.plan, &self.scratch), &mut self.chain, without, summary)? {

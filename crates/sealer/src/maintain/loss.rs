@@ -67,8 +67,8 @@ impl Loss {
     }
 
     fn among(store: &Store, chunks: Vec<&Manifest>) -> Result<Loss, Error> {
-        let (mut loss, mut bytes_left) =
-            (Loss::default(), chunks.iter().map(|chunk| chunk.bytes()).sum::<u64>());
+        let mut loss = Loss::default();
+        let mut bytes_left = chunks.iter().map(|chunk| chunk.bytes()).sum::<u64>();
         for chunk in chunks {
             let mut tables = chunk.files.keys().filter(|file| file.ends_with(".parquet"));
             let checked = if bytes_left <= VERIFIED_BYTES_MAX {

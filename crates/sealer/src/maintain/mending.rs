@@ -105,7 +105,8 @@ impl<'a> Mender<'a> {
     /// # Errors
     /// Those of the store and the log. The call can be repeated.
     pub fn fill_gaps(&mut self) -> Result<u64, Error> {
-        let (mut from, mut rows) = (0, 0);
+        let mut from = 0;
+        let mut rows = 0;
         while let Some(before) = self.chain.live_from(from, 0).cloned()
             && let Some(after) = self.chain.live_from(before.last_transid + 1, 0).cloned()
         {
@@ -241,7 +242,8 @@ impl<'a> Mender<'a> {
                 read => return Ok(read?.map(|shaped| (shaped, is_final))),
             }
         }
-        let (table, shape) = (self.plan.auto_table(), Arc::new(self.plan.first_shape()));
+        let table = self.plan.auto_table();
+        let shape = Arc::new(self.plan.first_shape());
         let new = table.zip(generation(chunk));
         Ok(new.map(|(table, generation)| (Shaped { file: table.file.clone(), generation, shape }, false)))
     }

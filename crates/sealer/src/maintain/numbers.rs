@@ -64,7 +64,8 @@ pub fn first_in_step(
     store: &Store,
     [in_log, in_store]: [TransId; 2],
 ) -> Result<TransId, Error> {
-    let (mut chain, mut first) = (ManifestChain::of(store), in_log);
+    let mut chain = ManifestChain::of(store);
+    let mut first = in_log;
     chain.refresh()?;
     let id_of = |number: TransId| {
         let id = TransId::new((number.get() + in_log.get()).checked_sub(in_store.get())?);
@@ -72,7 +73,8 @@ pub fn first_in_step(
     };
     for chunk in shown_chunks(&chain)?.into_iter().rev() {
         let Some(shaped) = Shaped::of(store, chunk)? else { break };
-        let (mut in_step_from, mut is_whole) = (None, true);
+        let mut in_step_from = None;
+        let mut is_whole = true;
         for rows in shaped.records(store.read_file(chunk, &shaped.file)?)? {
             for row in rows?.iter().filter(|row| row.id < in_store) {
                 let record = id_of(row.id).and_then(|id| log.read(id).ok()?);

@@ -103,7 +103,8 @@ impl Run {
                 is_bounded: false,
             }]);
         }
-        let (field_ids, mut runs) = (FieldIds::of(chain)?, Vec::<Run>::new());
+        let field_ids = FieldIds::of(chain)?;
+        let mut runs = Vec::<Run>::new();
         for chunk in chunks {
             let mut own = Columns::new();
             for name in chunk.files.keys() {
@@ -144,7 +145,8 @@ impl Run {
         else {
             return Ok(Rewritten::Overtaken);
         };
-        let (first_block, first_transid) = (first.first_block, first.first_transid);
+        let first_block = first.first_block;
+        let first_transid = first.first_transid;
         let mut manifest = Manifest { first_block, first_transid, gaps: gaps(&self.chunks), ..last.clone() };
         let mut sieve = Sieve { without, left_out: 0 };
         let files = scratch.work(Job::Merge(first_transid), |work| {
@@ -200,8 +202,10 @@ impl Run {
         let shaped = shaped.ok_or_else(|| {
             Error::damaged(&manifest.path, "it has an inferred schema, but a manifest of version 1")
         })?;
-        let (file, schema) = (&shaped.file, shaped.shape.file_schema());
-        let (is_wide, front) = (is_wide(&schema), Front::new(Some(work.scratch.clone())));
+        let file = &shaped.file;
+        let schema = shaped.shape.file_schema();
+        let is_wide = is_wide(&schema);
+        let front = Front::new(Some(work.scratch.clone()));
         let mut encoder = Encoder::of_shape(file, SchemaRef::clone(&schema)).with_front(front);
         if is_worth_a_filter(rows_in(&self.chunks), self.chunks.iter().map(Manifest::bytes).sum()) {
             encoder = encoder.with_filter();

@@ -49,7 +49,8 @@ impl SteadyTime {
         clock: &Clock,
         pause_max: Duration,
     ) -> Result<u64, Error> {
-        let (wall_ms, now) = (unix_ms(clock.wall()), clock.monotonic());
+        let wall_ms = unix_ms(clock.wall());
+        let now = clock.monotonic();
         let stored = store.place().get(NOTE, NOTE_BYTES_MAX)?;
         let steady_ms = match stored.and_then(|bytes| serde_json::from_slice::<Note>(&bytes).ok()) {
             None => wall_ms,

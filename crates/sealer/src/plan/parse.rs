@@ -26,7 +26,8 @@ const TABLES_MAX: usize = 62;
 
 pub(super) fn parse(text: &str) -> Result<(Plan, Option<Upkeep>), Error> {
     let mut written: WrittenPlan = toml::from_str(text).map_err(|error| unread(text, &error))?;
-    let (upkeep, plan) = (written.upkeep.take().map(WrittenUpkeep::check).transpose()?, written.check()?);
+    let upkeep = written.upkeep.take().map(WrittenUpkeep::check).transpose()?;
+    let plan = written.check()?;
     if upkeep.is_some() && plan.layout == Layout::Sqd {
         return Err(Error::plan(
             "upkeep",
@@ -272,7 +273,8 @@ fn zone(text: &str) -> Result<FixedOffset, Error> {
 }
 
 fn parent(written: &WrittenParent) -> Result<Parent, Error> {
-    let (hash, parent) = (path("parent.hash", &written.hash)?, path("parent.parent", &written.parent)?);
+    let hash = path("parent.hash", &written.hash)?;
+    let parent = path("parent.parent", &written.parent)?;
     Ok(Parent { type_no: written.r#type, hash, parent })
 }
 

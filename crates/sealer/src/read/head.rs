@@ -241,9 +241,12 @@ fn measure(plan: &Plan, log: &Reader, first: TransId, last: TransId) -> Result<(
 /// Returns the run of parts with these sizes that ends last, and is worth merging.
 fn run_to_merge(sizes: &[u64]) -> Option<Range<usize>> {
     (MERGED_MIN..=sizes.len()).rev().find_map(|end| {
-        let (mut all, mut largest, mut found) = (0, 0, None);
+        let mut all = 0;
+        let mut largest = 0;
+        let mut found = None;
         for (start, size) in sizes.iter().enumerate().take(end).rev() {
-            (all, largest) = (all + size, largest.max(*size));
+            all += size;
+            largest = largest.max(*size);
             if all > PART_BYTES_MAX {
                 break;
             }

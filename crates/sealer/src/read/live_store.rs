@@ -63,10 +63,14 @@ impl LiveStore {
         sealed: &Store,
         log: Reader,
     ) -> LiveStore {
-        let (scratch, clock) = (Scratch::in_memory(MEMORY_BYTES_MAX), Clock::system());
-        let (objects, layout, sealed) = (Objects::new(&scratch, &clock), plan.layout, sealed.clone());
+        let scratch = Scratch::in_memory(MEMORY_BYTES_MAX);
+        let clock = Clock::system();
+        let objects = Objects::new(&scratch, &clock);
+        let layout = plan.layout;
+        let sealed = sealed.clone();
         let tables = move || LiveTables::new(plan.clone(), &sealed, &scratch, &clock);
-        let (state, kept) = (Mutex::new((log, tables())), objects.clone());
+        let state = Mutex::new((log, tables()));
+        let kept = objects.clone();
         let snapshots = move || {
             let mut state = locked(&state);
             // A backup may have been put in the log's place.

@@ -228,7 +228,8 @@ impl LiveTables {
         log.refresh()?;
         let next = log.next_id();
         let resume = ResumePoint::to_read(&self.plan, &mut tables.chain, origin, log)?;
-        let (chain, first) = (&tables.chain, log.first_id());
+        let chain = &tables.chain;
+        let first = log.first_id();
         if let Some(resume) = resume.filter(|resume| resume.in_log < first) {
             return Err(Halt::TrimmedUnsealed { next: resume.in_log, first }.into());
         }
@@ -242,8 +243,8 @@ impl LiveTables {
         let mut sealed = tables.dataset()?;
         let mut field_ids: FieldIds = tables.field_ids();
         field_ids.foresee(&tables.chain, &self.plan)?;
-        (sealed.tables, sealed.name) =
-            (Arc::new(field_ids.tables.clone()), Some(self.plan.dataset.as_str().into()));
+        sealed.tables = Arc::new(field_ids.tables.clone());
+        sealed.name = Some(self.plan.dataset.as_str().into());
         sealed.shaped.clone_from(&field_ids.shaped);
         let witness = resume.and_then(|resume| log.read(resume.in_log.previous()?).ok()?);
         let witness =

@@ -66,10 +66,12 @@ impl Dataset {
 
     fn read_newest(&self, work: &mut Work<'_>, store: &Store, count: usize) -> Result<NewestRows, Error> {
         let Some(shaped) = &self.shaped else { return Ok(NewestRows::default()) };
-        let (file, schema) = (&shaped.file, Arc::new(Schema::new(shaped.shape.table_fields())));
+        let file = &shaped.file;
+        let schema = Arc::new(Schema::new(shaped.shape.table_fields()));
         let has_rows = |chunk: &&Manifest| chunk.files.get(file).is_some_and(|entry| entry.rows > 0);
         let unsealed = self.head.iter().rev().flat_map(|part| &part.files).filter(|(name, _)| name == file);
-        let (mut unsealed, mut chunks) = (unsealed, self.chunks.iter().rev().filter(has_rows));
+        let mut unsealed = unsealed;
+        let mut chunks = self.chunks.iter().rev().filter(has_rows);
         let mut newest = NewestRows::default();
         while let Some(wanted) = count.checked_sub(newest.rows.len()).filter(|wanted| *wanted > 0) {
             let mut earlier = if let Some((_, blob)) = unsealed.next() {
@@ -102,8 +104,9 @@ fn last_rows(
     (schema, wanted): (&SchemaRef, usize),
     read: impl Fn(Range<u64>) -> Result<RowGroup, Error>,
 ) -> Result<NewestRows, Error> {
-    let (at_a_time, footer, mut newest) =
-        (batch_rows(&footer).min(wanted), Arc::new(footer), NewestRows::default());
+    let at_a_time = batch_rows(&footer).min(wanted);
+    let footer = Arc::new(footer);
+    let mut newest = NewestRows::default();
     for (number, group) in footer.row_groups().iter().enumerate().rev() {
         let all = usize::try_from(group.num_rows()).unwrap_or(0);
         let count = wanted.saturating_sub(newest.rows.len()).min(all);
@@ -141,8 +144,8 @@ impl NewestRows {
             return (0..rows.num_rows()).try_for_each(|row| self.insert(place, &rows.slice(row, 1), schema));
         }
         let columns = rows.columns().iter().map(shortened).collect::<Result<_, _>>()?;
-        let (rows, mut leaves) =
-            (conform(&RecordBatch::try_new(rows.schema(), columns)?, schema)?, Vec::new());
+        let rows = conform(&RecordBatch::try_new(rows.schema(), columns)?, schema)?;
+        let mut leaves = Vec::new();
         find_leaves("", (rows.schema_ref().fields(), rows.columns()), &mut leaves);
         let cells = |row| leaves.iter().map(|(_, column)| cell(column, row)).collect();
         self.rows.splice(place..place, (0..rows.num_rows()).rev().map(cells));
@@ -169,7 +172,8 @@ fn shortened(column: &ArrayRef) -> Result<ArrayRef, ArrowError> {
             Arc::new(StructArray::try_new(fields.clone(), columns, nulls)?)
         }
         DataType::List(field) => {
-            let (list, mut left) = (column.as_list::<i32>(), CELL_CHARACTERS_MAX);
+            let list = column.as_list::<i32>();
+            let mut left = CELL_CHARACTERS_MAX;
             let lengths = list.offsets().lengths().map(|len| {
                 let kept = len.min(left);
                 left -= kept;

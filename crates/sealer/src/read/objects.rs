@@ -85,7 +85,8 @@ impl Objects {
     }
 
     fn keep(&self, url: String, blob: Blob) {
-        let (made_at, named_at) = (self.clock.wall(), self.clock.monotonic());
+        let made_at = self.clock.wall();
+        let named_at = self.clock.monotonic();
         let new = Kept { blob, made_at, named_at };
         locked(&self.kept).entry(url).or_insert_with(|| new.clone()).named_at = named_at;
     }
@@ -153,10 +154,12 @@ impl Kept {
         options.check_preconditions(&meta)?;
         let range = options.range.as_ref().map_or(Ok(0..meta.size), |range| range.as_range(meta.size));
         let range = range.map_err(|error| failed(error.into()))?;
-        let (blob, wanted) = (self.blob, if options.head { 0..0 } else { range.clone() });
+        let blob = self.blob;
+        let wanted = if options.head { 0..0 } else { range.clone() };
         let payload = GetResultPayload::Stream(if blob.is_on_disk() {
             let read = move |start: u64| {
-                let (blob, piece) = (blob.clone(), start..wanted.end.min(start + PIECE_BYTES as u64));
+                let blob = blob.clone();
+                let piece = start..wanted.end.min(start + PIECE_BYTES as u64);
                 async move {
                     spawn_blocking(move || blob.read(piece)).await?.map_err(|error| failed(error.into()))
                 }

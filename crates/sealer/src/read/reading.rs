@@ -105,7 +105,8 @@ impl Covered {
         });
         self.last = self.last.map(|last| last.min(from.saturating_sub(1)));
         if self.first.is_some_and(|first| first >= from) {
-            (self.first, self.last) = (None, None);
+            self.first = None;
+            self.last = None;
         }
     }
 }
@@ -201,7 +202,8 @@ impl Reading {
                 }
                 Phase::Chunk(rows, last) => {
                     let Some(line) = rows.next()? else {
-                        (self.next, self.phase) = (last.next(), Phase::Between);
+                        self.next = last.next();
+                        self.phase = Phase::Between;
                         continue;
                     };
                     line
@@ -229,7 +231,8 @@ impl Reading {
     /// Finds the next record in a chunk or in the log. Returns `false` if it does not exist yet, or is beyond
     /// the range.
     fn look_up(&mut self, timeout: Duration) -> Result<bool, Error> {
-        let (start, next) = (self.wanted.start, self.next.get());
+        let start = self.wanted.start;
+        let next = self.next.get();
         // The store is only asked for new chunks after the known ones were read.
         if self.chain.live_from(next, start).is_none() {
             self.chain.refresh()?;
@@ -262,7 +265,8 @@ impl Reading {
             self.next = self.next.max(TransId::new(wanted).unwrap_or(TransId::FIRST));
         }
         log.refresh()?;
-        let (known, began) = (self.chain.next_sequence(), log.moment());
+        let known = self.chain.next_sequence();
+        let began = log.moment();
         let resume = ResumePoint::to_read(plan, &mut self.chain, &mut self.origin, log)?;
         if self.chain.next_sequence() != known {
             // The next record may be in one of the new chunks.

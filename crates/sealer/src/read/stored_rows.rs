@@ -44,7 +44,8 @@ impl ChunkRows {
     /// them.
     pub(crate) fn open(store: &Store, manifest: &Manifest) -> Result<ChunkRows, Error> {
         if let Some(shaped) = Shaped::of(store, manifest)? {
-            let (first_block, first_id) = (manifest.first_block, manifest.first_transid);
+            let first_block = manifest.first_block;
+            let first_id = manifest.first_transid;
             let line = move |record: Record| {
                 Ok(Line::Record {
                     block: first_block.saturating_add(record.id.get().saturating_sub(first_id)),

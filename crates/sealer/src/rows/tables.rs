@@ -88,7 +88,9 @@ impl<'a> Tables<'a> {
     /// also kept whole.
     pub(crate) fn push(&mut self, row: Row<'_>) -> TableSet {
         let mut reasons: Vec<String> = row.placed.misfit.iter().cloned().collect();
-        let (mut is_wanted, mut is_kept, mut fitted) = (false, false, TableSet::default());
+        let mut is_wanted = false;
+        let mut is_kept = false;
+        let mut fitted = TableSet::default();
         let nothing = self.nothing_found(row);
         for (number, (table, filling)) in self.filling.iter_mut().enumerate() {
             if !table.wants(row) {
@@ -275,7 +277,8 @@ impl<'a> Filling<'a> {
 
     /// Takes the rows out of the table.
     fn take(&mut self) -> Result<Filled, Error> {
-        (self.rows, self.bytes) = (0, 0);
+        self.rows = 0;
+        self.bytes = 0;
         let columns = self.columns.iter_mut().zip(self.schema.fields());
         let columns: Result<_, _> =
             columns.map(|(cells, field)| cells.take(field.data_type()).map(make_array)).collect();

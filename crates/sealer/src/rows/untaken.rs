@@ -64,7 +64,8 @@ impl Untaken {
             None => Some(self.others.get_or_insert(once)),
         };
         if let Some(count) = count.filter(|count| count.last != id) {
-            (count.records, count.last) = (count.records + 1, id);
+            count.records += 1;
+            count.last = id;
         }
     }
 }
@@ -79,7 +80,8 @@ impl fmt::Display for Untaken {
         for (place, alike) in all.chunk_by(|(_, one), (_, other)| one == other).enumerate() {
             let Some((_, UntakenCount { records, first, .. })) = alike.first() else { continue };
             let names = alike.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
-            let (comma, records) = (if place == 0 { "" } else { "," }, counted(*records, "record"));
+            let comma = if place == 0 { "" } else { "," };
+            let records = counted(*records, "record");
             write!(f, "{comma} {names} (in {records}, first in record {first})")?;
         }
         Ok(())

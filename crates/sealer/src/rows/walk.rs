@@ -265,7 +265,8 @@ impl Walk {
         if let Some(expected) = &self.last_hash
             && !expected.eq_ignore_ascii_case(parent)
         {
-            let (expected, found) = (expected.clone(), parent.to_owned());
+            let expected = expected.clone();
+            let found = parent.to_owned();
             return Err(Halt::ParentDiffers { block, id, expected, found });
         }
         self.last_hash = Some(hash.to_owned());
@@ -299,7 +300,8 @@ mod tests {
 
     fn walk(plan: &Plan, payloads: &[&str]) -> Result<Vec<(u64, bool)>, Halt> {
         let mut walk = Walk::new(plan.first_block, None);
-        let (keys, mut placed) = (keys(plan), Vec::new());
+        let keys = keys(plan);
+        let mut placed = Vec::new();
         for (id, payload) in (1..).filter_map(TransId::new).zip(payloads) {
             let document = document(plan, &keys, 0, payload.as_bytes());
             let step = walk.step(plan, id, 0, &document)?;
@@ -333,7 +335,8 @@ mod tests {
     #[test]
     fn a_lenient_walk_loses_one_late_record_and_all_records_after_a_broken_link() {
         let plan = plan("{ field = 'n' }");
-        let (keys, mut walk) = (keys(&plan), Walk::new(0, None).lenient());
+        let keys = keys(&plan);
+        let mut walk = Walk::new(0, None).lenient();
         let payloads = [
             r#"{"n":7}"#,
             r#"{"n":6}"#,
@@ -360,7 +363,8 @@ mod tests {
     #[test]
     fn a_block_that_comes_again_is_a_misfit_and_records_that_name_its_hash_are_not() {
         let plan = Plan { late: Late::Reject, ..plan("{ field = 'n' }") };
-        let (block, transaction) = (r#"{"n":7,"h":"a","p":"x"}"#, r#"{"n":7,"h":"a","tx":1}"#);
+        let block = r#"{"n":7,"h":"a","p":"x"}"#;
+        let transaction = r#"{"n":7,"h":"a","tx":1}"#;
         let placed = walk(&plan, &[block, transaction, block, r#"{"n":8,"h":"b","p":"a"}"#]);
         assert_eq!(placed, Ok(vec![(7, false), (7, false), (7, true), (8, false)]));
     }

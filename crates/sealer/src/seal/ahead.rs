@@ -52,8 +52,11 @@ impl Ahead {
         }
         let mut field_ids = field_ids.clone();
         field_ids.shaped.as_mut()?.shape = Arc::clone(made.walk.shape.as_ref()?);
-        let (head, plan, log, scratch, clock) =
-            (made.manifest.clone(), plan.clone(), log.clone(), scratch.clone(), clock.clone());
+        let head = made.manifest.clone();
+        let plan = plan.clone();
+        let log = log.clone();
+        let scratch = scratch.clone();
+        let clock = clock.clone();
         let ground = ground_of(&Base { head: Some(&head), top: None, resume }, &field_ids);
         let work = move || {
             let base = Base { head: Some(&head), top: None, resume };

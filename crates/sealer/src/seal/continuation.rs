@@ -69,7 +69,9 @@ pub fn continue_store(
     chain.refresh()?;
     expect_dataset(plan, &chain)?;
     register(log, &plan.consumer, Role::Sealer)?;
-    let (mut is_changed, mut is_noted, mut lost) = (false, false, None);
+    let mut is_changed = false;
+    let mut is_noted = false;
+    let mut lost = None;
     for _ in 0..RACES_MAX {
         // The position is read first, so that a sealer that runs does not seem to be ahead of the store.
         let position = log.consumer_status(&plan.consumer)?.and_then(|status| status.position);
@@ -120,7 +122,8 @@ pub fn continue_store(
                 return Ok(Continued { is_changed, lost, first_late, ..continued(head, log, next) });
             }
         }
-        (is_changed, is_noted) = (true, true);
+        is_changed = true;
+        is_noted = true;
     }
     let what = "a sealer of another log is still adding chunks to the store: stop it first".to_owned();
     Err(Error::Store { what, is_transient: true })
@@ -171,7 +174,8 @@ fn first_late(
     next: TransId,
 ) -> Result<Option<TransId>, Error> {
     let Some(head) = head.filter(|_| plan.numbering != Numbering::OnePerBlock) else { return Ok(None) };
-    let (first, sealed) = (next_named(plan, log, next.get()..log.next_id().get())?, head.last_block);
+    let first = next_named(plan, log, next.get()..log.next_id().get())?;
+    let sealed = head.last_block;
     match first.filter(|(_, block)| *block <= sealed) {
         Some((id, block)) if plan.late == Late::Stop => {
             let what =

@@ -141,17 +141,22 @@ fn rewrite(
 ) -> Result<(), Error> {
     Arc::make_mut(&mut shaped.shape).forget_counts();
     shaped.generation = chain.live().into_iter().filter_map(generation).max().unwrap_or(0) + 1;
-    let (mut next, mut races, mut epoch) = (0, 0, None);
+    let mut next = 0;
+    let mut races = 0;
+    let mut epoch = None;
     if let Some(made) = last_made(chain)
         && let Some(after) = Shaped::of(chain.store(), made)?
         && after.shape.pins() == shaped.shape.pins()
     {
-        (next, shaped, epoch) = (made.last_transid + 1, after, Some(chain.epoch()));
+        next = made.last_transid + 1;
+        shaped = after;
+        epoch = Some(chain.epoch());
     }
     while let Some(chunk) =
         chain.live_from(next, 0).filter(|chunk| generation(chunk) < Some(shaped.generation))
     {
-        let (chunk, store) = (chunk.clone(), chain.store());
+        let chunk = chunk.clone();
+        let store = chain.store();
         let Some(own) = Shaped::of(store, &chunk)? else { break };
         Arc::make_mut(&mut shaped.shape).inherit_drops(&own.shape, chunk.last_transid);
         let job = (scratch, Job::Pin(chunk.first_transid));
@@ -162,7 +167,9 @@ fn rewrite(
         // A later epoch may have taken back the chunks before this one.
         draft.only_in_epoch = epoch;
         if draft.replace(plan, chain, slice::from_ref(&chunk))?.is_some() {
-            (next, shaped, epoch) = (chunk.last_transid + 1, after, epoch.or(Some(chain.epoch())));
+            next = chunk.last_transid + 1;
+            shaped = after;
+            epoch = epoch.or(Some(chain.epoch()));
         } else if epoch.is_some_and(|epoch| epoch != chain.epoch()) {
             break;
         } else if races == RACES_MAX {
@@ -194,8 +201,8 @@ fn draft(
     ((front, rows), shaped): (Encoded, &Shaped),
 ) -> Result<Draft, Error> {
     assert_eq!(rows.1, rows_in(chunk, shaped), "a pin keeps every row");
-    let (mut manifest, summary) =
-        (chunk.clone(), chain.summary(chunk).map(|summary| Summary::clone(summary)));
+    let mut manifest = chunk.clone();
+    let summary = chain.summary(chunk).map(|summary| Summary::clone(summary));
     let files = with_shape(&mut manifest, &front, rows, shaped);
     set_id_and_path(plan, &mut manifest, 0)?;
     Ok(Draft::new(manifest, files, summary).with_front(front))

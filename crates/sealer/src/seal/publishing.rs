@@ -49,7 +49,9 @@ impl Draft {
     /// Makes it the next manifest of a chain. Writes its files and reads them back, unless that was done in this
     /// epoch. Returns false if a new epoch came in the way.
     pub(crate) fn write_files(&mut self, plan: &Plan, chain: &mut ManifestChain) -> Result<bool, Error> {
-        let (epoch, store, manifest) = (chain.epoch(), chain.store().clone(), &mut self.manifest);
+        let epoch = chain.epoch();
+        let store = chain.store().clone();
+        let manifest = &mut self.manifest;
         chain.link(manifest);
         if self.written == Some((epoch, manifest.path.clone())) {
             return Ok(true);

@@ -79,7 +79,9 @@ impl ResumePoint {
         hash: &str,
         log: &Reader,
     ) -> Result<Option<ResumePoint>, Error> {
-        let (same, compared, first) = (ResumePoint::same(head), compare_log(head, log), log.first_id());
+        let same = ResumePoint::same(head);
+        let compared = compare_log(head, log);
+        let first = log.first_id();
         let is_trimmed = match compared {
             Ok(()) if first <= same.in_log => return Ok(Some(same)),
             // Nothing was compared, because the log begins later.
@@ -221,7 +223,8 @@ fn first_after(plan: &Plan, log: &Reader, block: u64) -> Result<Option<TransId>,
         }
         return Ok(None);
     }
-    let (mut low, mut high) = (first.get(), last.get() + 1);
+    let mut low = first.get();
+    let mut high = last.get() + 1;
     let mut found = None;
     while low < high {
         let middle = low + (high - low) / 2;

@@ -137,7 +137,8 @@ impl Scout {
     fn stride(&mut self, plan: &Plan, log: &Reader) -> Result<bool, Error> {
         let first = self.first;
         for batch in log.batches(first..) {
-            let (mut read, mut next) = (self.read, first);
+            let mut read = self.read;
+            let mut next = first;
             for record in batch.map_err(|error| trimmed(first, error))?.records() {
                 read.add(record.bytes.len(), record.appended_at);
                 next = record.id.next();
@@ -145,7 +146,8 @@ impl Scout {
             if plan.cut.is_full(&read) || !self.is_confirmed(next) {
                 break;
             }
-            (self.read, self.next) = (read, next);
+            self.read = read;
+            self.next = next;
         }
         let passed = (first.get()..self.next.get()).rev().filter_map(TransId::new);
         for id in passed.take(UNNAMED_MAX) {
@@ -180,7 +182,9 @@ impl Scout {
                 if is_each_final {
                     self.walk.step(plan, record.id, record.type_no.0, &Ok(Json::Null))?;
                     self.read.add(record.bytes.len(), record.appended_at);
-                    (self.whole, self.whole_last, self.next) = (self.read, Some(record.id), record.id.next());
+                    self.whole = self.read;
+                    self.whole_last = Some(record.id);
+                    self.next = record.id.next();
                 } else {
                     self.add(plan, record)?;
                     self.take_final(plan, mark);
@@ -244,7 +248,8 @@ impl Scout {
             if !is_final {
                 break;
             }
-            (self.whole, self.whole_last) = (size, Some(last));
+            self.whole = size;
+            self.whole_last = Some(last);
             self.blocks.pop_front();
         }
     }

@@ -224,7 +224,8 @@ impl Sealer {
         let end = std::mem::replace(&mut self.end, self.reader.last());
         self.scout = None;
         let sealed = self.seal_all();
-        (self.end, self.scout) = (end, None);
+        self.end = end;
+        self.scout = None;
         sealed
     }
 
@@ -331,7 +332,8 @@ impl Sealer {
         let found = scout.find_end(&self.plan, &self.reader, mark, &self.clock)?;
         let Some(last) = found else {
             let records = scout.whole.records;
-            (self.scout, self.stepped_at) = (Some(scout), Some(self.clock.monotonic()));
+            self.scout = Some(scout);
+            self.stepped_at = Some(self.clock.monotonic());
             return Ok(Step::Waiting { records });
         };
         field_ids.begin_shape(&self.chain, &self.plan).map_err(|error| unless_removed(&self.chain, error))?;
@@ -368,10 +370,12 @@ impl Sealer {
         let made =
             made.map_or_else(|| make(&self.plan, &field_ids, &self.reader, &base, last, &self.scratch), Ok)?;
         let ahead = (is_reader && !self.is_store_near()).then(|| {
-            let (log, host) = ((&self.reader, self.began), (&self.scratch, &self.clock));
+            let log = (&self.reader, self.began);
+            let host = (&self.scratch, &self.clock);
             Ahead::after((&made, scout.whole), (&self.plan, &field_ids, resume), log, host)
         });
-        (self.field_ids, self.ahead) = (Some(field_ids), ahead.flatten());
+        self.field_ids = Some(field_ids);
+        self.ahead = ahead.flatten();
         self.publish(made, resume)
     }
 
@@ -613,7 +617,8 @@ impl Sealer {
     /// Checks, just before the commit point, that the log still contains the records of the chunk.
     fn compare_made(&self, manifest: &Manifest, last: Place, resume: ResumePoint) -> Result<(), Error> {
         self.reader.expect_kept(last.id, self.began)?;
-        let (id, likeness) = (last.id, self.reader.look(last)?);
+        let id = last.id;
+        let likeness = self.reader.look(last)?;
         let digest = |record: Record| record_digest(resume.to_store(id), record.type_no, &record.bytes);
         let read = self.reader.read(id);
         if read.is_err() && likeness == Likeness::Same && is_given_up(&self.reader, id..=id) {

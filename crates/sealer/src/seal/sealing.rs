@@ -82,7 +82,9 @@ impl Base<'_> {
     /// Returns the same for the records up to `last`. Those before the first one that names a block belong to
     /// that block.
     pub(crate) fn walk_to(&self, plan: &Plan, log: &Reader, last: TransId) -> Result<Walk, Error> {
-        let (mut walk, first, keys) = (self.walk(plan), self.next(), keys_to_walk(plan));
+        let mut walk = self.walk(plan);
+        let first = self.next();
+        let keys = keys_to_walk(plan);
         if plan.numbering == Numbering::OnePerBlock {
             return Ok(walk);
         }
@@ -124,7 +126,8 @@ pub(crate) fn make_from(
     last: TransId,
     (scratch, job): (&Scratch, fn(u64) -> Job),
 ) -> Result<Made, Error> {
-    let (place, first) = (log.place(last), base.resume.to_store(base.next()).get());
+    let place = log.place(last);
+    let first = base.resume.to_store(base.next()).get();
     if let Some(shaped) = &field_ids.shaped {
         let mut shape = walk.shape.take().unwrap_or_else(|| Arc::clone(&shaped.shape));
         if !shape.has_newest_rule() {
@@ -183,7 +186,8 @@ pub(crate) fn fill(
     }
     let keys = keys(plan);
     let mut tables = Tables::new(plan, types, &keys);
-    let (taken, mut untaken) = (Taken::new(plan, &keys), Untaken::default());
+    let taken = Taken::new(plan, &keys);
+    let mut untaken = Untaken::default();
     let mut times = Times::default();
     let mut hand_over = |filled: Filled| {
         times.add(&filled);
@@ -215,9 +219,12 @@ fn each_row(
     last: TransId,
     each: &mut dyn FnMut(Row<'_>) -> Result<(), Error>,
 ) -> Result<Manifest, Error> {
-    let (first, keys) = (base.next(), keys(plan));
+    let first = base.next();
+    let keys = keys(plan);
     let mut blocks: Option<(u64, u64)> = None;
-    let (mut gaps, mut last_record, mut next) = (Vec::new(), None, first);
+    let mut gaps = Vec::new();
+    let mut last_record = None;
+    let mut next = first;
     for stretch in stretches((plan, log), log.batches(first..=last).in_passing(), last.next()) {
         let stretch = stretch.map_err(|error| trimmed(first, error))?;
         for record in stretch.records() {

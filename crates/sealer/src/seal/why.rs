@@ -63,7 +63,8 @@ pub fn unplaced(plan: &Plan, log: &Reader, sealed: Option<&Manifest>) -> Result<
 pub fn why(plan: &Plan, log: &Reader, store: &Store, clock: &Clock) -> Result<Why, Error> {
     // The position is read first, so that a sealer that runs does not seem to be ahead of the store.
     let position = log.consumer_status(&plan.consumer)?.and_then(|consumer| consumer.position);
-    let (mut chain, mut origin) = (ManifestChain::of(store), Origin::default());
+    let mut chain = ManifestChain::of(store);
+    let mut origin = Origin::default();
     chain.refresh()?;
     let checked = check_compatibility(plan, &mut chain, &mut origin, log, position);
     let resume = checked.clone().ok().flatten();

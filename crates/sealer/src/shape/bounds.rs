@@ -57,8 +57,8 @@ fn leave_out(column: Option<&Node>, value: &mut Json<'_>, cells_left: &mut usize
             }
         }
         Json::List(_) if may_be(Kind::List) && !is_void(value) => {
-            let (mut sketch, mut new_left) =
-                (column.map(Sketch::of).unwrap_or_default(), DEPTH_MAX * LEAVES_MAX);
+            let mut sketch = column.map(Sketch::of).unwrap_or_default();
+            let mut new_left = DEPTH_MAX * LEAVES_MAX;
             sketch.add(value, DEPTH_MAX, &mut new_left);
             let cells = if new_left == 0 { items_in(value) * LEAVES_MAX } else { sketch.cells() };
             match cells_left.checked_sub(cells) {

@@ -193,7 +193,9 @@ impl Node {
         }
         let (double, is_exact) = number.double().filter(|_| self.kind == Kind::Double || self.has_twin)?;
         if self.has_twin {
-            (self.kind, self.has_twin, self.widened_at) = (Kind::Double, false, Some(record));
+            self.kind = Kind::Double;
+            self.has_twin = false;
+            self.widened_at = Some(record);
         }
         Some((Cell::F64(double), is_exact))
     }

@@ -33,7 +33,8 @@ fn keep_last_of_equal_keys(value: &mut Json<'_>) -> bool {
             if entries.len() <= FEW_KEYS && !has_equal_keys(entries) {
                 return found;
             }
-            let (all, mut places) = (entries.len(), HashMap::with_capacity(entries.len()));
+            let all = entries.len();
+            let mut places = HashMap::with_capacity(entries.len());
             for (key, item) in mem::take(entries) {
                 let place = *places.entry(key.clone()).or_insert(entries.len());
                 match entries.get_mut(place) {

@@ -29,7 +29,8 @@ impl Shape {
     /// Returns what a pin from [`Pin::dropped`] would do to this table.
     pub fn effect_of_drop(&self, pin: &Pin) -> DropEffect {
         let columns: Vec<String> = self.columns_dropped_by(pin).iter().map(|path| text(path)).collect();
-        let (path, places) = (pin.path(), self.places_without_columns(pin));
+        let path = pin.path();
+        let places = self.places_without_columns(pin);
         let old_values = match self.pin_on(&pin.path) {
             _ if !columns.is_empty() => {
                 format!("removed with the column {}", columns.join(" and the column "))
@@ -61,7 +62,8 @@ impl Shape {
         let mut places: Vec<String> =
             system.map(|name| format!("the system column {name}")).into_iter().collect();
         let dotted = |path: &[String]| keys_of(path).collect::<Vec<_>>().join(".");
-        let (own, prefix) = (dotted(&pin.path), dotted(&pin.path) + ".");
+        let own = dotted(&pin.path);
+        let prefix = dotted(&pin.path) + ".";
         let is_longer = |column: &&Vec<String>| {
             let parent = column.split_last().map_or_else(String::new, |(_, parent)| dotted(parent));
             dotted(column).starts_with(&prefix) && parent.len() < own.len()

@@ -158,7 +158,8 @@ impl Filter {
     /// This and the next method return the splices that remove what is dropped.
     fn document(&self, json: &[u8]) -> Vec<Splice> {
         let find = |json: &[u8]| {
-            let (whole, mut splices) = (simdutf8::basic::from_utf8(json).ok()?, Vec::new());
+            let whole = simdutf8::basic::from_utf8(json).ok()?;
+            let mut splices = Vec::new();
             let value = whole.strip_prefix('\u{feff}').unwrap_or(whole).trim_ascii_start();
             self.value(whole, value, &mut splices).map(|()| splices)
         };
@@ -203,7 +204,8 @@ impl Filter {
     }
 
     fn object(&self, whole: &str, json: &str, splices: &mut Vec<Splice>) -> Option<()> {
-        let (mut end, mut has_kept) = (offset_in(whole, json) + 1, false);
+        let mut end = offset_in(whole, json) + 1;
+        let mut has_kept = false;
         Json::each_entry(json, |key, value| {
             // An entry begins with the comma before its key.
             let start = std::mem::replace(&mut end, offset_in(whole, value) + value.len());

@@ -50,7 +50,8 @@ impl Shape {
             Pin::of(path, choice.clone()).ok()
         });
         let note = |pin: Pin| {
-            let (path, format) = (pin.path(), pin.type_text());
+            let path = pin.path();
+            let format = pin.type_text();
             let command =
                 format!("{} {} {}", pin_command(stream, &path), shell_word(&path), shell_word(&format));
             let purpose = match (pin.parser(), pin.time_unit()) {

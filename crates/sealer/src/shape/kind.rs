@@ -74,7 +74,8 @@ impl FromStr for Kind {
         let decimal = || {
             let numbers = name.strip_prefix("decimal(")?.strip_suffix(')')?;
             let (digits, scale) = numbers.split_once(',').unwrap_or((numbers, "0"));
-            let (digits, scale) = (digits.parse().ok()?, scale.parse().ok()?);
+            let digits = digits.parse().ok()?;
+            let scale = scale.parse().ok()?;
             ((1..=DIGITS_MAX).contains(&digits) && scale <= digits).then_some(Kind::Decimal(digits, scale))
         };
         let named = NAMES.iter().chain(&OTHER_NAMES).find(|(known, _)| *known == name);

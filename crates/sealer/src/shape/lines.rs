@@ -17,7 +17,8 @@ pub(super) fn repaired(record: &[u8]) -> Option<Vec<u8>> {
     if record.len() > PARSED_BYTES_MAX || !matches!(start.first(), Some(b'{' | b'[' | b'"')) {
         return None;
     }
-    let (mut bytes, mut at) = (String::from_utf8_lossy(record).into_owned().into_bytes(), 0);
+    let mut bytes = String::from_utf8_lossy(record).into_owned().into_bytes();
+    let mut at = 0;
     while let Some(found) = bytes.get(at..).and_then(|rest| memchr::memchr(b'\\', rest)) {
         at += found;
         at += match (escaped(&bytes, at), escaped(&bytes, at + 6)) {
@@ -41,7 +42,8 @@ fn escaped(bytes: &[u8], at: usize) -> Option<u32> {
 /// Moves the splices of what [`repaired`] or [`as_text`] made of a record to the record itself.
 pub(super) fn relocate_to_record(splices: &mut [Splice], record: &[u8]) {
     let pieces = record.utf8_chunks().flat_map(|chunk| {
-        let (valid, invalid) = (chunk.valid().len(), chunk.invalid().len());
+        let valid = chunk.valid().len();
+        let invalid = chunk.invalid().len();
         [(valid, valid), (if invalid == 0 { 0 } else { char::REPLACEMENT_CHARACTER.len_utf8() }, invalid)]
     });
     Splice::relocate(splices, 0, pieces);

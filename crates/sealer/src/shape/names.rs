@@ -63,8 +63,8 @@ pub(super) fn new_name<'a>(
     has_rule_2: bool,
 ) -> String {
     let system = TAKEN_AT_TOP.into_iter().filter(|_| is_at_top).map(str::to_owned);
-    let (plain, taken): (_, Vec<String>) =
-        (plain_name(key), others.map(str::to_lowercase).chain(system).collect());
+    let plain = plain_name(key);
+    let taken: Vec<String> = others.map(str::to_lowercase).chain(system).collect();
     // ClickHouse refuses a whole table that has a field `null` in a struct. SQL finds this one by the same name.
     let plain = if plain == "null" && !is_at_top && has_rule_2 { "Null".to_owned() } else { plain };
     let numbered = (2..=taken.len() + 2).map(|number| format!("{plain}_{number}"));

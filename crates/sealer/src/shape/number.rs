@@ -40,13 +40,15 @@ impl<'a> Number<'a> {
         let (mantissa, power) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
         let far = if power.starts_with('-') { i32::MIN } else { i32::MAX };
         let fraction = mantissa.split_once('.').map_or(0, |(_, fraction)| fraction.len());
-        let (mut digits, mut zeros) = (Some(0_i128), 0_u32);
+        let mut digits = Some(0_i128);
+        let mut zeros = 0_u32;
         for digit in mantissa.bytes().filter(u8::is_ascii_digit).map(|digit| i128::from(digit - b'0')) {
             zeros = zeros.saturating_add(1);
             if digit != 0 {
                 let shifted =
                     |digits: i128| if digits == 0 { Some(0) } else { digits.checked_mul(ten_to(zeros)?) };
-                (digits, zeros) = (digits.and_then(shifted).and_then(|digits| digits.checked_add(digit)), 0);
+                digits = digits.and_then(shifted).and_then(|digits| digits.checked_add(digit));
+                zeros = 0;
             }
         }
         let exponent = i64::from(power.parse().unwrap_or(far)) + i64::from(zeros);
@@ -65,7 +67,8 @@ impl<'a> Number<'a> {
     /// Returns it times ten to the power of `scale`, without the fraction, and whether there was none.
     #[inline]
     pub(super) fn cut(self, scale: i64) -> Option<(i128, bool)> {
-        let (digits, power) = (self.digits?, self.exponent + scale);
+        let digits = self.digits?;
+        let power = self.exponent + scale;
         if power == 0 || digits == 0 {
             return Some((digits, true));
         }
@@ -109,6 +112,7 @@ fn ten_to(power: u32) -> Option<i128> {
 pub(super) fn decimal_text(units: i128, scale: usize) -> String {
     let digits = format!("{:0width$}", units.unsigned_abs(), width = scale + 1);
     let (whole, fraction) = digits.split_at(digits.len() - scale);
-    let (sign, fraction) = (if units < 0 { "-" } else { "" }, fraction.trim_end_matches('0'));
+    let sign = if units < 0 { "-" } else { "" };
+    let fraction = fraction.trim_end_matches('0');
     format!("{sign}{whole}{}{fraction}", if fraction.is_empty() { "" } else { "." })
 }

@@ -28,7 +28,8 @@ impl Shape {
         let mut node = &shown.root;
         for (depth, step) in pin.path.iter().enumerate() {
             if node.kind != if step == ITEMS { Kind::List } else { Kind::Struct } {
-                let (above, kind) = (path_text(pin.path.iter().take(depth).map(String::as_str)), node.kind);
+                let above = path_text(pin.path.iter().take(depth).map(String::as_str));
+                let kind = node.kind;
                 let way = if kind == Kind::Json {
                     format!(": a query finds its keys with {above}->>'KEY'")
                 } else {
@@ -56,7 +57,8 @@ impl Shape {
             let keys = dropped.keys_within(pin.parent_of_fields());
             keys.iter().any(|key| parsers.iter().flatten().any(|parser| parser.may_have(key)))
         })?;
-        let (dropped, path) = (dropped.path(), pin.path());
+        let dropped = dropped.path();
+        let path = pin.path();
         Some(format!(
             "the dropped column {dropped} depends on how {path} is parsed: pin {dropped} as auto first, and drop it \
              again afterwards"

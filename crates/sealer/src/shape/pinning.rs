@@ -172,8 +172,11 @@ impl Shape {
             };
             node = field;
         }
-        let (kind, format) = (pin.kind(), pin.time_format().cloned());
-        let (decimal_mark, zone, unit) = (pin.decimal_mark(), pin.time_zone(), pin.time_unit());
+        let kind = pin.kind();
+        let format = pin.time_format().cloned();
+        let decimal_mark = pin.decimal_mark();
+        let zone = pin.time_zone();
+        let unit = pin.time_unit();
         let is_same = node.kind == kind
             && node.format == format
             && node.decimal_mark == decimal_mark
@@ -186,10 +189,13 @@ impl Shape {
         }
         if is_same && kind != Kind::Struct {
             // Files need not have a twin that is never shown.
-            (node.has_twin, node.is_pinned, node.is_guessed) = (false, true, false);
+            node.has_twin = false;
+            node.is_pinned = true;
+            node.is_guessed = false;
             return node.tally.misfits.times > 0;
         }
-        (self.last_id, self.changes) = (self.last_id + 2, self.changes + 1);
+        self.last_id += 2;
+        self.changes += 1;
         let keeps_form = node.format.is_none() && format.is_none() && zone.is_none() && unit.is_none();
         let names = (node.key.as_str(), node.name.clone());
         *node = Node {

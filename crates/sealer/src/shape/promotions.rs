@@ -15,7 +15,8 @@ impl Kind {
             return self;
         }
         if let Some(((whole, scale), (other_whole, other_scale))) = self.digits().zip(other.digits()) {
-            let (whole, scale) = (whole.max(other_whole), scale.max(other_scale));
+            let whole = whole.max(other_whole);
+            let scale = scale.max(other_scale);
             return match whole + scale {
                 _ if self == Kind::Long && other_scale == 0 && other_whole < whole => self,
                 digits @ ..=DIGITS_MAX => Kind::Decimal(digits, scale),

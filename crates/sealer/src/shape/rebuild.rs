@@ -129,8 +129,9 @@ fn value(node: &Node, column: &ArrayRef, at: usize, notes: Notes<'_>) -> Option<
         }
         (Kind::Struct, _) => object(node, column.as_struct().columns(), at, notes),
         (Kind::List, _) => {
-            let (field, items, parts) =
-                (node.fields.first()?, column.as_list::<i32>().value(at), by_key(notes)?);
+            let field = node.fields.first()?;
+            let items = column.as_list::<i32>().value(at);
+            let parts = by_key(notes)?;
             let item = |place: usize| {
                 value(
                     field,
@@ -152,7 +153,8 @@ fn value(node: &Node, column: &ArrayRef, at: usize, notes: Notes<'_>) -> Option<
 }
 
 fn object(node: &Node, columns: &[ArrayRef], at: usize, notes: Notes<'_>) -> Option<String> {
-    let (mut parts, mut entries) = (by_key(notes)?, Vec::new());
+    let mut parts = by_key(notes)?;
+    let mut entries = Vec::new();
     for (field, column) in node.fields.iter().zip(columns) {
         let found = value(field, column, at, parts.remove(field.key.as_str()).unwrap_or_default());
         entries.extend(found.map(|found| format!("{}:{found}", quoted(&field.key))));

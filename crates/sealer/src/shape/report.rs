@@ -55,7 +55,8 @@ impl Shape {
         }
         let mut columns = Vec::new();
         visit(&sorted.root, &mut Vec::new(), &mut |way, node| {
-            let (keys, tally) = (|| way.iter().map(|node| node.key.as_str()), &node.tally);
+            let keys = || way.iter().map(|node| node.key.as_str());
+            let tally = &node.tally;
             columns.push(ShapedColumn {
                 path: path_text(keys()),
                 name: path_text(way.iter().map(|node| if node.key == ITEMS { ITEMS } else { &node.name })),
@@ -114,8 +115,8 @@ impl Shape {
         let may_be_unused = |pin: &&Pin| {
             !(pin.is_dropped() || (pin.parses_lines() && has_parsed_lines) || optional.contains(pin))
         };
-        let (mut unused, leaves): (Vec<_>, _) =
-            (self.pins.iter().filter(may_be_unused).collect(), self.root.leaves());
+        let mut unused: Vec<_> = self.pins.iter().filter(may_be_unused).collect();
+        let leaves = self.root.leaves();
         notes.extend(self.notes_on_keys((stream, ""), &self.root, leaves));
         visit(&self.root, &mut Vec::new(), &mut |way, node| {
             let keys = || way.iter().map(|node| node.key.as_str());

@@ -235,7 +235,9 @@ impl Rows {
         }
         let late_names = self.shape.late_names();
         let Shape { changes, last_id, pins, unread, repaired, framed, trial, root, .. } = &mut self.shape;
-        let (leaves, items, objects) = (&mut self.leaves, &mut self.items, &mut self.objects);
+        let leaves = &mut self.leaves;
+        let items = &mut self.items;
+        let objects = &mut self.objects;
         let mut fold = Fold {
             record: id,
             earlier: self.earlier.as_ref().map(|shape| &shape.root),
@@ -364,10 +366,8 @@ impl Rows {
     /// Takes the rows out, with the columns that a file has under the present shape.
     pub(crate) fn take(&mut self) -> Result<RecordBatch, ArrowError> {
         let mut columns = Vec::new();
-        let (types, sent) = (
-            self.shape.has_types.then_some(&mut self.types),
-            self.shape.has_envelopes.then_some(&mut self.sent),
-        );
+        let types = self.shape.has_types.then_some(&mut self.types);
+        let sent = self.shape.has_envelopes.then_some(&mut self.sent);
         let placed = self.shape.partitions.is_some().then_some(&mut self.placed);
         let system = self.system.iter_mut().chain(types).chain(sent.into_iter().flatten());
         let system = system
@@ -380,7 +380,10 @@ impl Rows {
         }
         let root = &self.shape.root;
         columns.extend(self.root.take_fields(root, &root.own_fields(View::File), self.len)?);
-        (self.len, self.bytes, self.items, self.objects) = (0, 0, 0, 0);
+        self.len = 0;
+        self.bytes = 0;
+        self.items = 0;
+        self.objects = 0;
         RecordBatch::try_new(self.shape.file_schema(), columns)
     }
 }

@@ -29,7 +29,8 @@ pub(super) fn unframed(value: &[u8]) -> Option<(u32, &[u8])> {
 
 /// Returns an object, in which a repeated name is a repeated key.
 fn headers_as_json(envelope: &Envelope<'_>) -> String {
-    let (text, mut json) = (|bytes| quoted(&Envelope::text_of(bytes)), String::new());
+    let text = |bytes| quoted(&Envelope::text_of(bytes));
+    let mut json = String::new();
     for (name, value) in &envelope.headers {
         let before = if json.is_empty() { '{' } else { ',' };
         let _cannot_fail =

@@ -14,7 +14,8 @@ use crate::values::json::{Bounds, Json};
 
 /// Folds records, and takes the rows out wherever `cuts` says so. Returns them with the last shape's columns.
 fn fold(shape: Shape, records: &[String], cuts: &mut dyn FnMut() -> bool) -> (Shape, RecordBatch) {
-    let (mut rows, mut batches) = (Rows::new(shape), Vec::new());
+    let mut rows = Rows::new(shape);
+    let mut batches = Vec::new();
     for (id, bytes) in (1..).zip(records) {
         let id = TransId::new(id).unwrap();
         rows.add(RecordRef { id, type_no: TypeNo(0), appended_at: None, bytes: bytes.as_bytes() });
@@ -121,7 +122,8 @@ fn random_object(random: &mut Random, values: &[&str], count: u64, depth: u64) -
 
 #[test]
 fn random_records_come_back_from_their_rows_whatever_the_cuts_and_the_pins() {
-    let (all, mut widenings): (Vec<&str>, usize) = (VALUES.split_whitespace().collect(), 0);
+    let all: Vec<&str> = VALUES.split_whitespace().collect();
+    let mut widenings: usize = 0;
     let seeds = repetitions(80, 400);
     for seed in 0..seeds {
         let mut random = Random::new(seed);
@@ -250,7 +252,8 @@ fn the_lists_of_a_record_share_a_bound_on_their_cells() {
         assert_eq!(canonical(&rebuilt(&shape, &rows)[0]), canonical(record));
         ["xs", "ys"].map(|name| types(&shape).split(' ').any(|column| column == format!("{name}:json")))
     };
-    let (most, half) = ((1 << 20) / 64, (1 << 19) / 64);
+    let most = (1 << 20) / 64;
+    let half = (1 << 19) / 64;
     assert_eq!(is_json(&format!(r#"{{"xs":{}}}"#, list(most))), [false, false]);
     assert_eq!(is_json(&format!(r#"{{"xs":{}}}"#, list(most + 1))), [true, false]);
     assert_eq!(is_json(&format!(r#"{{"xs":{},"ys":{}}}"#, list(half), list(half))), [false, false]);
@@ -326,8 +329,9 @@ fn an_envelope_has_columns_of_its_own_and_comes_back_whole() {
 
 /// Returns a record of the kind that `model` chooses, with other values, and now and then other keys.
 fn similar_value(model: &mut Random, random: &mut Random, values: &[&str], depth: u64) -> String {
-    let (kind, count, usual) =
-        (model.below(if depth < 3 { 6 } else { 1 }), 1 + model.below(3), pick(model, values));
+    let kind = model.below(if depth < 3 { 6 } else { 1 });
+    let count = 1 + model.below(3);
+    let usual = pick(model, values);
     let blank = if random.below(8) == 0 { " " } else { "" };
     let value = if depth == 0 || kind == 5 {
         let first = usize::try_from(model.below(9)).unwrap();
@@ -355,8 +359,8 @@ fn similar_value(model: &mut Random, random: &mut Random, values: &[&str], depth
 fn a_usual_record_makes_the_row_that_the_general_way_makes() {
     let more =
         "-0.0 123456789012345 1234567890123456 0.000001234 -12.50 01 1. - nul tru 1e \"\\ud800\" \"é\" false";
-    let (all, mut usual): (Vec<&str>, usize) =
-        (VALUES.split_whitespace().chain(more.split(' ')).collect(), 0);
+    let all: Vec<&str> = VALUES.split_whitespace().chain(more.split(' ')).collect();
+    let mut usual: usize = 0;
     let seeds = repetitions(300, 1500);
     for seed in 0..seeds {
         let mut random = Random::new(seed);
@@ -482,11 +486,9 @@ fn a_note_names_the_cause_of_each_refused_key_and_its_pin() {
     let mut records: Vec<_> = (0..515).map(|n| format!(r#"{{"r":{{"k{n}":1}}}}"#)).collect();
     records.push(r#"{"r":{"a/b":1},"7":1}"#.to_owned());
     let (shape, _) = fold(Shape::new(&[]), &records, &mut || false);
-    let (data, mend) = (
-        "because the key looks like an id, a day or a path; the first is in record 516",
-        "to give one of these keys a column: loghold stream pin s r.KEY text; \
-         to have all its keys in one column: loghold stream pin s r json",
-    );
+    let data = "because the key looks like an id, a day or a path; the first is in record 516";
+    let mend = "to give one of these keys a column: loghold stream pin s r.KEY text; \
+         to have all its keys in one column: loghold stream pin s r json";
     let wanted = [
         format!(
             "1 value at the top level went into _rest, {data}; to give one of these keys a column: loghold stream pin s KEY text"
@@ -541,10 +543,11 @@ fn a_stamp_and_the_frame_of_a_registry_get_columns_and_a_key_keeps_the_name_that
     ];
     let stamps = [None, Some((2, 40)), Some((0, 1)), Some((2, 41))]
         .map(|own| own.map(|(partition, count)| Stamp { partition, count }));
-    let (mut rows, mut records) = (Rows::new(Shape::new(&[])), Vec::new());
+    let mut rows = Rows::new(Shape::new(&[]));
+    let mut records = Vec::new();
     for ((id, value), stamp) in (1..).zip(values).zip(stamps) {
-        let (envelope, mut bytes) =
-            (Envelope { value: Some(value), stamp, ..Envelope::default() }, Vec::new());
+        let envelope = Envelope { value: Some(value), stamp, ..Envelope::default() };
+        let mut bytes = Vec::new();
         envelope.write(&mut bytes);
         rows.add(RecordRef {
             id: TransId::new(id).unwrap(),

@@ -116,7 +116,9 @@ impl<'a> Time<'a> {
             Some(_) => return None,
         };
         let [hour, minute, second] = numbers(text.get(11..)?, [2, 2, 2], b':')?;
-        let (mut zone, mut digits, mut nanos) = (text.get(19..)?, 0, 0);
+        let mut zone = text.get(19..)?;
+        let mut digits = 0;
+        let mut nanos = 0;
         if let Some(rest) = zone.strip_prefix('.') {
             digits = rest.bytes().take_while(u8::is_ascii_digit).count();
             let missing = u32::try_from(9_usize.checked_sub(digits)?).ok()?;
@@ -287,7 +289,9 @@ fn time_of_day(bytes: &[u8], digits: usize) -> Option<(i64, &[u8])> {
             .try_fold(0, |sum, byte| byte.is_ascii_digit().then(|| 10 * sum + i64::from(byte - b'0')))
     };
     let (&[h0, h1, b':', m0, m1, b':', s0, s1], rest) = bytes.split_first_chunk()? else { return None };
-    let (hour, minute, second) = (number(&[h0, h1])?, number(&[m0, m1])?, number(&[s0, s1])?);
+    let hour = number(&[h0, h1])?;
+    let minute = number(&[m0, m1])?;
+    let second = number(&[s0, s1])?;
     let (fraction, rest) =
         if digits == 0 { rest } else { rest.strip_prefix(b".")? }.split_at_checked(digits)?;
     let nanos = 10_i64.pow(9_u32.checked_sub(digits.try_into().ok()?)?) * number(fraction)?;
@@ -315,7 +319,8 @@ pub(super) fn offset(zone: &str) -> Option<i64> {
 
 /// Reads numbers of these lengths at the beginning of a text, with a separator between them.
 fn numbers<const N: usize>(text: &str, lengths: [usize; N], separator: u8) -> Option<[u32; N]> {
-    let (mut bytes, mut found) = (text.bytes(), [0; N]);
+    let mut bytes = text.bytes();
+    let mut found = [0; N];
     for (place, (number, length)) in found.iter_mut().zip(lengths).enumerate() {
         if place > 0 && bytes.next()? != separator {
             return None;
@@ -341,9 +346,11 @@ mod tests {
             "9999-12-31T22:59:59.999999-01",
         ];
         for first in firsts {
-            let (Time { form, micros, .. }, mut day) = (Time::of_text(first).unwrap(), LastDay::default());
+            let Time { form, micros, .. } = Time::of_text(first).unwrap();
+            let mut day = LastDay::default();
             for (at, new) in (0..=first.len()).flat_map(|at| (' '..='z').map(move |new| (at, new))) {
-                let ((start, rest), after) = (first.split_at(at), first.get(at + 1..).unwrap_or_default());
+                let (start, rest) = first.split_at(at);
+                let after = first.get(at + 1..).unwrap_or_default();
                 for text in
                     [format!("{start}{new}{rest}"), format!("{start}{new}{after}"), format!("{start}{after}")]
                 {

@@ -127,7 +127,8 @@ impl Reading<'_> {
 
     fn word(&mut self) -> Option<()> {
         let word = run(self.rest, u8::is_ascii_alphabetic);
-        let (is_short, rest) = (word.len() == 3, self.rest.get(word.len()..)?);
+        let is_short = word.len() == 3;
+        let rest = self.rest.get(word.len()..)?;
         let written_as = if let Ok(month) = word.parse::<Month>() {
             set(&mut self.month, month.number_from_month())?;
             if is_short { "%b" } else { "%B" }
@@ -142,10 +143,12 @@ impl Reading<'_> {
     }
 
     fn clock(&mut self, hour_len: usize) -> Option<()> {
-        let (hour_at, mut hour) =
-            (self.pattern.len(), self.take(hour_len, if hour_len == 1 { "%-H" } else { "%H" })?);
+        let hour_at = self.pattern.len();
+        let mut hour = self.take(hour_len, if hour_len == 1 { "%-H" } else { "%H" })?;
         let has_colons = self.keep_mark(b":");
-        let (minute, mut second, mut micros) = (self.take(2, "%M")?, 0, 0);
+        let minute = self.take(2, "%M")?;
+        let mut second = 0;
+        let mut micros = 0;
         if !has_colons || self.keep_mark(b":") {
             second = self.take(2, "%S")?;
             if self.keep_mark(b".,") {

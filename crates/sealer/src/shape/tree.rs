@@ -250,7 +250,8 @@ impl Shape {
         if self.rule < RULE {
             let leaves = self.root.leaves();
             close(&mut self.root, leaves);
-            (self.rule, self.rule_2_from) = (RULE, record);
+            self.rule = RULE;
+            self.rule_2_from = record;
         }
     }
 

@@ -18,7 +18,8 @@ impl Shape {
         if self.pins.is_empty() {
             return Cow::Borrowed(self);
         }
-        let (mut shown, mut last_id) = (self.clone(), UNREAL);
+        let mut shown = self.clone();
+        let mut last_id = UNREAL;
         let is_crowded = self.root.leaves() >= NESTED_LEAVES_MAX;
         // Two columns of one name would make the table unreadable, so such a pin waits for its first value.
         let is_taken = |step: &String| {
@@ -38,7 +39,8 @@ impl Shape {
             // ClickHouse remembers columns by their version, so other columns need another one.
             let digest = blake3::hash(format!("{} {:?}", self.changes, self.pins).as_bytes());
             let number = digest.as_bytes().first_chunk().map_or(0, |bytes| u32::from_le_bytes(*bytes));
-            (shown.last_id, shown.changes) = (last_id, UNREAL + (number >> 2));
+            shown.last_id = last_id;
+            shown.changes = UNREAL + (number >> 2);
         }
         Cow::Owned(shown)
     }

@@ -76,7 +76,8 @@ impl Cells {
     }
 
     fn add_items(&mut self, list: Vec<Cell<'_>>) -> i128 {
-        let (items, len) = (self.items.get_or_insert_default(), list.len());
+        let items = self.items.get_or_insert_default();
+        let len = list.len();
         for item in list {
             items.push(item);
         }

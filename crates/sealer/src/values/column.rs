@@ -213,7 +213,8 @@ impl Column {
     pub(crate) fn of_type(name: String, of: Type, from: JsonPath, required: Option<bool>) -> Column {
         let kind = if let Type::Simple(kind) = of { kind } else { ColumnKind::Utf8 };
         let is_optional = required != Some(true);
-        let (encoding, zone) = (Encoding::default(), None);
+        let encoding = Encoding::default();
+        let zone = None;
         Column {
             name,
             kind,
@@ -401,7 +402,8 @@ mod tests {
 
     #[test]
     fn numbers_keep_all_their_digits_or_do_not_fit() {
-        let (wei, price) = (Decimal { precision: 38, scale: 0 }, Decimal { precision: 10, scale: 8 });
+        let wei = Decimal { precision: 38, scale: 0 };
+        let price = Decimal { precision: 10, scale: 8 };
         for (decimal, json, units) in [
             (wei, "58750003716598352816469", Some(58_750_003_716_598_352_816_469)),
             (wei, "\"20000000000000000001\"", Some(20_000_000_000_000_000_001)),

@@ -63,14 +63,16 @@ impl<'a> Json<'a> {
     pub(crate) fn parse_leniently(bytes: &'a [u8], bounds: Bounds) -> Option<(Json<'a>, bool)> {
         let text = simdutf8::basic::from_utf8(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)).ok()?;
         let mut scan = Scan { left: bounds, ..Scan::lenient(text) };
-        let (mut document, (first, at)) = (Json::Null, scan.next(0)?);
+        let mut document = Json::Null;
+        let (first, at) = scan.next(0)?;
         let end = scan.value(first, at, Some(&mut document))?;
         scan.next(end).is_none().then_some((document, scan.has_no_number?))
     }
 
     /// Reads the text, the number, true or false that begins at an index, and returns where it ends.
     pub(crate) fn single_at(text: &'a str, at: usize) -> Option<(Json<'a>, usize)> {
-        let (mut scan, mut value) = (Scan::lenient(text), Json::Null);
+        let mut scan = Scan::lenient(text);
+        let mut value = Json::Null;
         let first = scan.byte(at).filter(|first| !matches!(first, b'{' | b'['))?;
         let end = scan.value(first, at + 1, Some(&mut value))?;
         (value != Json::Null).then_some((value, end))
@@ -207,7 +209,9 @@ struct Scan<'a> {
 
 impl<'a> Scan<'a> {
     fn lenient(text: &'a str) -> Scan<'a> {
-        let (unescaped, has_no_number, left) = (None, Some(false), Bounds::NONE);
+        let unescaped = None;
+        let has_no_number = Some(false);
+        let left = Bounds::NONE;
         Scan { text, depth: 0, unescaped, has_no_number, left, is_spent: false, is_in_list: false }
     }
 
@@ -226,14 +230,16 @@ impl<'a> Scan<'a> {
 
     /// Reads a list or an object that is in no list. If it has too many values, it is read again without building them.
     fn within_bounds(&mut self, first: u8, at: usize, place: &mut Json<'a>) -> Option<usize> {
-        let (left, depth) = (self.left, self.depth);
+        let left = self.left;
+        let depth = self.depth;
         self.is_in_list = first == b'[';
         let built = if first == b'[' { self.list(at, Some(place)) } else { self.object(at, Some(place)) };
         self.is_in_list = false;
         if built.is_some() || !std::mem::take(&mut self.is_spent) || (depth == 0 && first == b'{') {
             return built;
         }
-        (self.left, self.depth) = (left, depth);
+        self.left = left;
+        self.depth = depth;
         let end = self.value(first, at, None)?;
         *place = Json::Unbuilt(compacted(self.text.get(at - 1..end)?).into());
         Some(end)
@@ -305,9 +311,10 @@ impl<'a> Scan<'a> {
 
     /// Reads an object, and keeps only the values of these keys.
     fn fields(&mut self, at: usize, keys: &'a Keys, document: &mut Json<'a>) -> Option<usize> {
-        let (wants_names, keys) = (matches!(keys, Keys::TheseAndNames(_)), keys.named());
-        let (mut values, mut next) =
-            (Vec::with_capacity(keys.len() + usize::from(wants_names) * NAMES_USUAL), 0);
+        let wants_names = matches!(keys, Keys::TheseAndNames(_));
+        let keys = keys.named();
+        let mut values = Vec::with_capacity(keys.len() + usize::from(wants_names) * NAMES_USUAL);
+        let mut next = 0;
         values.resize_with(keys.len(), || Json::Null);
         let end = self.items(at, b'}', |scan, first, at| {
             let (key, first, at) = scan.key(first, at)?;
@@ -641,10 +648,12 @@ mod tests {
             let places = places.collect::<Vec<_>>();
             let context = format!("seed {seed}: {}", String::from_utf8_lossy(&bytes));
             let keys = Keys::of(&places);
-            let (whole, part) = (Json::parse(&bytes), Json::parse_keys(&bytes, &keys));
+            let whole = Json::parse(&bytes);
+            let part = Json::parse_keys(&bytes, &keys);
             match serde_json::from_slice::<Value>(&bytes) {
                 Ok(expected) => {
-                    let (whole, part) = (whole.expect(&context), part.expect(&context));
+                    let whole = whole.expect(&context);
+                    let part = part.expect(&context);
                     assert_eq!(
                         serde_json::from_str::<Value>(&whole.to_string()).unwrap(),
                         expected,

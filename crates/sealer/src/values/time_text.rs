@@ -190,7 +190,8 @@ mod tests {
     #[test]
     fn the_quick_way_reads_a_time_as_the_other_does_or_leaves_it() {
         let seed = std::env::var("LOGHOLD_SEED").map_or(1, |seed| seed.parse().unwrap());
-        let (mut dice, mut read) = (Random::new(seed), 0);
+        let mut dice = Random::new(seed);
+        let mut read = 0;
         for _ in 0..20_000 {
             let places = usize::try_from(dice.below(11)).unwrap();
             let part = format!(".{:011}", dice.below(100_000_000_000));

@@ -251,7 +251,8 @@ fn time(value: &Json<'_>, unit: TimeUnit, spelling: Spelling) -> Result<i64, Adv
             (cut_max > 0 || nanos % unit == 0).then(|| nanos.div_euclid(unit))
         }
         TextTime::None => {
-            let (more, less) = (kept.saturating_sub(given), given.saturating_sub(kept));
+            let more = kept.saturating_sub(given);
+            let less = given.saturating_sub(kept);
             let cut = |digits| Some(units(value, more + digits)?.div_euclid(power(digits)));
             (0..=cut_max).find_map(cut).map(|units| units.div_euclid(power(less)))
         }
@@ -523,7 +524,8 @@ mod tests {
         let mut dice = Random::new(seed);
         for _ in 0..20_000 {
             let digits = (u128::from(dice.next()) << 62 | u128::from(dice.next() >> 2)) >> dice.below(126);
-            let (places, zeros) = (dice.below(25), dice.below(4));
+            let places = dice.below(25);
+            let zeros = dice.below(4);
             let mut text = format!("{digits:040}{:0<1$}", "", usize::try_from(zeros).unwrap());
             // Moves the point to the left, and adds the exponent that undoes this.
             let moved = dice.below(40);

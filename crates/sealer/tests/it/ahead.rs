@@ -43,8 +43,8 @@ fn append(log: &Log, names: &str) {
 /// Returns a sealer that has sealed one chunk and made the second, and the jobs that end from now on.
 fn one_ahead(world: &World, log: &Log) -> (Sealer, Receiver<String>) {
     let (sender, jobs) = sync_channel(16);
-    let (source, scratch) =
-        (Source::Reader(log.reader().clone()), Scratch::default().guarded_by(Arc::new(Jobs(sender))));
+    let source = Source::Reader(log.reader().clone());
+    let scratch = Scratch::default().guarded_by(Arc::new(Jobs(sender)));
     let sealer = Sealer::open_on(plan(2), source, &world.memory.store(), &world.time.clock()).unwrap();
     let mut sealer = sealer.trusting_store().with_scratch(&scratch);
     assert!(matches!(sealer.step(), Ok(Step::Sealed(_))));
@@ -94,8 +94,10 @@ fn a_chunk_whose_records_were_rolled_back_is_made_again() {
 
 #[test]
 fn a_chunk_is_made_again_if_another_sealer_has_moved_its_beginning() {
-    let (world, other) = (World::new(1), World::new(1));
-    let (log, copy) = (world.log(), other.log());
+    let world = World::new(1);
+    let other = World::new(1);
+    let log = world.log();
+    let copy = other.log();
     append(&log, "abcd");
     append(&copy, "abc");
     let (sealer, _) = one_ahead(&world, &log);

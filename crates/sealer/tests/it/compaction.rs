@@ -19,7 +19,8 @@ fn filled(world: &World, plan: &sealer::Plan, chunks: u8) -> rtrans::Log {
 
 #[test]
 fn small_chunks_become_one_and_the_line_stays_the_same() {
-    let (world, plan) = (World::new(1), plan("[cut]\nrecords = 2"));
+    let world = World::new(1);
+    let plan = plan("[cut]\nrecords = 2");
     let log = filled(&world, &plan, 5);
     let before = world.read(&plan, None, 0..100);
     let names = world.memory.names();
@@ -62,7 +63,8 @@ fn a_compaction_that_fails_at_any_call_changes_nothing_that_is_read() {
 
 #[test]
 fn chunks_that_expire_during_a_compaction_are_skipped_and_later_ones_are_merged() {
-    let (world, plan) = (World::new(1), plan("[cut]\nrecords = 2"));
+    let world = World::new(1);
+    let plan = plan("[cut]\nrecords = 2");
     drop(filled(&world, &plan, 8));
     let store = world.memory.store();
     let mut chain = ManifestChain::of(&store);
@@ -89,7 +91,8 @@ fn chunks_that_expire_during_a_compaction_are_skipped_and_later_ones_are_merged(
 fn a_table_without_rows_keeps_its_file_in_the_merged_chunk() {
     let table = |name, number| format!("[[table]]\nfile = '{name}'\ntype = {number}\ncolumns = 'raw'\n");
     let tables = table("full.parquet", 1) + &table("empty.parquet", 2);
-    let (world, plan) = (World::new(1), plan_with("[cut]\nrecords = 2", &tables));
+    let world = World::new(1);
+    let plan = plan_with("[cut]\nrecords = 2", &tables);
     drop(filled(&world, &plan, 3));
     let written = compact(&plan, &world.memory.store(), ALL).unwrap();
     let rows = |name: &str| written[0].files.get(name).map(|file| file.rows);

@@ -35,7 +35,8 @@ fn table(world: &World, plan: &Plan, log: &Log) -> String {
 
 fn go_on(world: &World, plan: &Plan, log: &Log, from: u64, accepts_loss: bool) -> Result<Continued, Error> {
     let mut how = Continuation::default();
-    (how.from, how.accepts_loss) = (TransId::new(from), accepts_loss);
+    how.from = TransId::new(from);
+    how.accepts_loss = accepts_loss;
     continue_store(plan, log.reader(), &world.memory.store(), how)
 }
 
@@ -59,8 +60,10 @@ fn sealed(plan: &Plan) -> (World, Log) {
 fn only_the_log_that_was_named_continues_the_store() {
     let plan = plan("[cut]\nrecords = 2");
     let (world, old) = sealed(&plan);
-    let (new, third) = (beside(&world, 2), beside(&world, 3));
-    let (log, stranger) = (new.log(), third.log());
+    let new = beside(&world, 2);
+    let third = beside(&world, 3);
+    let log = new.log();
+    let stranger = third.log();
     assert_eq!(table(&world, &plan, &log), "a b c d", "an empty log hides nothing");
     append(&log, "x y z");
     append(&stranger, "p");
@@ -129,7 +132,8 @@ fn a_person_says_whether_a_log_that_looks_alike_has_the_same_records() {
 #[test]
 fn the_note_of_a_sealer_that_lost_does_not_let_its_log_in() {
     let plan = plan("[cut]\nrecords = 2");
-    let (world, other) = (World::new(1), beside(&World::new(1), 2));
+    let world = World::new(1);
+    let other = beside(&World::new(1), 2);
     let logs = [world.log(), other.log()];
     append(&logs[0], "a alive");
     append(&logs[1], "x alive y");
@@ -156,7 +160,8 @@ fn records_that_were_trimmed_by_force_are_given_up_only_on_request() {
 
 #[test]
 fn a_log_that_was_emptied_before_its_first_chunk_is_sealed_from_its_next_record() {
-    let (world, plan) = (World::new(1), plan("[cut]\nrecords = 2"));
+    let world = World::new(1);
+    let plan = plan("[cut]\nrecords = 2");
     let log = world.log();
     append(&log, "a b c");
     log.trim_before(log.next_id()).unwrap();
@@ -168,7 +173,8 @@ fn a_log_that_was_emptied_before_its_first_chunk_is_sealed_from_its_next_record(
 
 #[test]
 fn only_records_that_a_relay_has_confirmed_are_sealed() {
-    let (world, plan) = (World::new(1), plan("[cut]\nrecords = 2"));
+    let world = World::new(1);
+    let plan = plan("[cut]\nrecords = 2");
     let log = world.log();
     append(&log, "a b c d e f");
     let mut relay = open_consumer(log.reader(), "any-name", Role::Relay).unwrap();
@@ -184,7 +190,8 @@ fn only_records_that_a_relay_has_confirmed_are_sealed() {
 
 #[test]
 fn a_log_without_timelines_is_known_by_a_record() {
-    let (world, plan) = (World::new(1), plan("[cut]\nrecords = 2"));
+    let world = World::new(1);
+    let plan = plan("[cut]\nrecords = 2");
     let parameters = Some(Parameters::format_1());
     let [old, new] = [1, 2].map(|seed| {
         let options = Options { parameters, threads: Threads::None, ..Options::default() };
@@ -205,7 +212,8 @@ fn a_log_without_timelines_is_known_by_a_record() {
 fn a_log_whose_blocks_are_sealed_already_does_not_continue_in_silence() {
     let stops = plan("numbering = { field = 'n' }");
     let world = World::new(1);
-    let (old, new) = (world.log(), beside(&world, 2).log());
+    let old = world.log();
+    let new = beside(&world, 2).log();
     append(&old, r#"{"n":1} {"n":2} {"n":3}"#);
     world.sealer(&stops, &old).to_end().seal_all().unwrap();
     append(&new, r#"{"n":2,"again":true} {"n":4}"#);

@@ -49,7 +49,8 @@ impl Walk {
     fn append(&mut self) {
         let block = self.model.last().map_or(5, |(_, _, block)| block + 1 + self.dice.below(3));
         for _ in 0..=self.dice.below(3) {
-            let (type_no, noise) = (u32::try_from(self.dice.below(3)).unwrap(), self.dice.below(1 << 40));
+            let type_no = u32::try_from(self.dice.below(3)).unwrap();
+            let noise = self.dice.below(1 << 40);
             let payload = match self.dice.below(8) {
                 0 => format!("broken {noise}"),
                 _ => format!("{{\"n\":{block},\"x\":{noise}}}"),
@@ -153,7 +154,8 @@ impl Walk {
         let blocks: Vec<_> = lines.iter().filter_map(Line::block).collect();
         assert!(blocks.is_sorted(), "seed {}", self.seed);
         if !self.has_fields {
-            let (a, b) = (5 + self.dice.below(40), 5 + self.dice.below(40));
+            let a = 5 + self.dice.below(40);
+            let b = 5 + self.dice.below(40);
             let some = self.world.read(&self.plan, Some(self.log().reader()), a..b);
             let range = |bound: u64| usize::try_from(bound - 5).unwrap().min(expected.len());
             assert_eq!(records(&some), expected[range(a)..range(b).max(range(a))], "seed {}", self.seed);
@@ -174,7 +176,9 @@ fn any_walk_of_appends_forks_seals_crashes_trims_and_compactions_reads_as_the_li
     // The walks come in dozens.
     let dozens = repetitions(1, 5);
     let seeds = named.map_or(0..12 * dozens as u64, |seed: u64| seed..seed + 1);
-    let (mut chunks, mut compactions, mut trimmed) = (0, 0, 0);
+    let mut chunks = 0;
+    let mut compactions = 0;
+    let mut trimmed = 0;
     for seed in seeds {
         let mut walk = Walk::new(seed);
         for _ in 0..STEPS {

@@ -29,7 +29,9 @@ fn every_later_record_comes_back_whatever_its_number_its_keys_and_its_types() {
         r#"{"number":"none","amount":{"cents":5}}"#,
         "[1,2]",
     ];
-    let (plan, world, all) = (plan_for(&first), World::new(1), [&first[..], &later].concat());
+    let plan = plan_for(&first);
+    let world = World::new(1);
+    let all = [&first[..], &later].concat();
     let log = world.log();
     for payload in &all {
         log.append(TypeNo(0), payload.as_bytes()).unwrap();

@@ -51,7 +51,8 @@ fn records_that_are_sealed_and_trimmed_while_they_are_read_are_given_once() {
 
 #[test]
 fn a_follower_sees_what_comes_and_what_was_rolled_back() {
-    let (world, plan) = (World::new(1), plan("finality = { lag = 2 }\n[cut]\nrecords = 1"));
+    let world = World::new(1);
+    let plan = plan("finality = { lag = 2 }\n[cut]\nrecords = 1");
     let log = world.log();
     let mut sealer = world.sealer(&plan, &log);
     let mut reading = reading(&world, &plan, &log, 0..100);
@@ -72,7 +73,8 @@ fn a_follower_sees_what_comes_and_what_was_rolled_back() {
 
 #[test]
 fn what_was_trimmed_before_it_was_sealed_is_told_as_lost() {
-    let (world, plan) = (World::new(1), plan("[cut]\nrecords = 100"));
+    let world = World::new(1);
+    let plan = plan("[cut]\nrecords = 100");
     let log = world.log();
     for number in 0..9_u8 {
         log.append(TypeNo(1), &[number]).unwrap();

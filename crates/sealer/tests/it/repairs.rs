@@ -82,9 +82,11 @@ fn missing_columns_are_never_written_anew() {
         for number in lost {
             world.memory.remove(&name(number)).unwrap();
         }
-        let (names, first) = (world.memory.names(), name(&lost[0]));
+        let names = world.memory.names();
+        let first = name(&lost[0]);
         append(&log, 2);
-        let (store, next) = (world.memory.store(), with_columns(&["a", "c"]));
+        let store = world.memory.store();
+        let next = with_columns(&["a", "c"]);
         assert_eq!(damaged(world.sealer(&next, &log).step()), first);
         assert_eq!(damaged(compact(&next, &store, ALL)), first);
         assert_eq!(damaged(SealedTables::of(&store).look()), first);

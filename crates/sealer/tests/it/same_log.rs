@@ -129,10 +129,12 @@ fn a_record_that_took_the_place_of_an_equal_one_was_not_sealed() {
 
 #[tokio::test]
 async fn a_live_table_changes_with_a_rollback_that_ends_in_an_equal_record() {
-    let (world, plan) = (World::new(1), plan("[cut]\nrecords = 9"));
+    let world = World::new(1);
+    let plan = plan("[cut]\nrecords = 9");
     let log = world.log();
     let objects = Arc::new(InMemory::new());
-    let (nowhere, store) = (Path::default(), world.memory.store());
+    let nowhere = Path::default();
+    let store = world.memory.store();
     let live = LiveStore::new(objects, nowhere, plan, &store, log.reader().clone());
     let mut seen = Vec::new();
     for first in [b"old", b"new"] {

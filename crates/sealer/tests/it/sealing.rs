@@ -14,7 +14,8 @@ fn id(number: u64) -> TransId {
 
 #[test]
 fn a_chunk_ends_with_the_record_that_fills_it_and_the_rest_waits() {
-    let (world, plan) = (World::new(1), plan("[cut]\nrecords = 3"));
+    let world = World::new(1);
+    let plan = plan("[cut]\nrecords = 3");
     let log = world.log();
     for number in 0..7_u32 {
         log.append(TypeNo(number), &number.to_le_bytes()).unwrap();
@@ -33,7 +34,8 @@ fn a_chunk_ends_with_the_record_that_fills_it_and_the_rest_waits() {
 
 #[test]
 fn the_age_of_the_first_record_ends_a_chunk() {
-    let (world, plan) = (World::new(1), plan("[cut]\nage = '10m'"));
+    let world = World::new(1);
+    let plan = plan("[cut]\nage = '10m'");
     let log = world.log();
     log.append(TypeNo(1), b"a").unwrap();
     let mut sealer = world.sealer(&plan, &log);
@@ -93,7 +95,8 @@ fn a_chunk_of_many_rows_holds_each_once_however_they_were_appended() {
 
 #[test]
 fn what_is_not_final_is_not_sealed_and_what_is_sealed_is_final() {
-    let (world, plan) = (World::new(1), plan("finality = { lag = 2 }\n[cut]\nrecords = 1"));
+    let world = World::new(1);
+    let plan = plan("finality = { lag = 2 }\n[cut]\nrecords = 1");
     let log = world.log();
     for _ in 0..5 {
         log.append(TypeNo(1), b"a").unwrap();
@@ -114,7 +117,8 @@ fn what_is_not_final_is_not_sealed_and_what_is_sealed_is_final() {
 
 #[test]
 fn only_what_the_mark_says_is_sealed() {
-    let (world, plan) = (World::new(1), plan("finality = 'mark'\n[cut]\nage = '0s'"));
+    let world = World::new(1);
+    let plan = plan("finality = 'mark'\n[cut]\nage = '0s'");
     let log = world.log();
     for _ in 0..5 {
         log.append(TypeNo(1), b"a").unwrap();
@@ -128,8 +132,8 @@ fn only_what_the_mark_says_is_sealed() {
 
 #[test]
 fn blocks_are_not_divided_and_holes_are_told() {
-    let (world, plan) =
-        (World::new(1), plan("numbering = { field = 'n' }\nfinality = { lag = 1 }\n[cut]\nrecords = 2"));
+    let world = World::new(1);
+    let plan = plan("numbering = { field = 'n' }\nfinality = { lag = 1 }\n[cut]\nrecords = 2");
     let log = world.log();
     for number in [1, 1, 1, 5, 9, 9, 12] {
         log.append(TypeNo(1), format!("{{\"n\":{number}}}").as_bytes()).unwrap();
@@ -143,7 +147,8 @@ fn blocks_are_not_divided_and_holes_are_told() {
 #[test]
 fn a_block_with_another_parent_stops_the_line_until_it_is_rolled_back() {
     let linked = "finality = { lag = 0 }\nparent = { hash = 'h', parent = 'p' }\n[cut]\nrecords = 1";
-    let (world, plan) = (World::new(1), plan(linked));
+    let world = World::new(1);
+    let plan = plan(linked);
     let log = world.log();
     log.append(TypeNo(1), br#"{"h":"a","p":"0"}"#).unwrap();
     let mut sealer = world.sealer(&plan, &log);
@@ -162,8 +167,10 @@ fn a_block_with_another_parent_stops_the_line_until_it_is_rolled_back() {
 #[test]
 fn another_log_is_not_sealed_behind_what_was_sealed() {
     let plan = plan("[cut]\nrecords = 2");
-    let (world, other) = (World::new(1), World::new(2));
-    let (log, stranger) = (world.log(), other.log());
+    let world = World::new(1);
+    let other = World::new(2);
+    let log = world.log();
+    let stranger = other.log();
     for _ in 0..4 {
         log.append(TypeNo(1), b"a").unwrap();
         stranger.append(TypeNo(1), b"b").unwrap();
@@ -176,7 +183,8 @@ fn another_log_is_not_sealed_behind_what_was_sealed() {
 
 #[test]
 fn a_store_that_lost_its_manifests_stops_the_line() {
-    let (world, plan) = (World::new(1), plan("[cut]\nrecords = 1"));
+    let world = World::new(1);
+    let plan = plan("[cut]\nrecords = 1");
     let log = world.log();
     log.append(TypeNo(1), b"a").unwrap();
     world.sealer(&plan, &log).seal_all().unwrap();
@@ -208,7 +216,8 @@ fn every_call_of_the_store_may_fail_or_lose_its_answer_and_each_record_is_sealed
                 (0..4_u8).map(|n| (u64::from(n) + 1, 1, vec![n])).collect::<Vec<_>>()
             );
             // Two chunks, their manifests, and the numbers of columns.
-            let (names, notes) = (world.memory.sealed_names(), world.memory.notes());
+            let names = world.memory.sealed_names();
+            let notes = world.memory.notes();
             assert_eq!(names.len(), 5, "{wrong:?} at {calls}: {names:?}");
             // The note for the first chunk stays where its removal failed.
             assert!((1..=2).contains(&notes.len()), "{wrong:?} at {calls}: {notes:?}");
@@ -229,7 +238,8 @@ fn a_second_sealer_of_the_same_records_repeats_or_goes_on_behind() {
     for number in 0..9_u8 {
         log.append(TypeNo(1), &[number]).unwrap();
     }
-    let (mut one, mut two) = (world.sealer(&first, &log), world.sealer(&second, &log));
+    let mut one = world.sealer(&first, &log);
+    let mut two = world.sealer(&second, &log);
     assert!(matches!(one.step().unwrap(), Step::Sealed(_)));
     assert!(matches!(two.step().unwrap(), Step::Sealed(chunk) if chunk.first_transid == 3));
     assert!(matches!(one.step().unwrap(), Step::Sealed(chunk) if chunk.first_transid == 6));
@@ -238,7 +248,8 @@ fn a_second_sealer_of_the_same_records_repeats_or_goes_on_behind() {
 
 #[test]
 fn what_another_consumer_has_not_seen_is_not_trimmed() {
-    let (world, plan) = (World::new(1), plan("retain = 'unsealed'\n[cut]\nrecords = 2"));
+    let world = World::new(1);
+    let plan = plan("retain = 'unsealed'\n[cut]\nrecords = 2");
     let log = world.log();
     for number in 0..6_u8 {
         log.append(TypeNo(1), &[number]).unwrap();
@@ -252,7 +263,8 @@ fn what_another_consumer_has_not_seen_is_not_trimmed() {
 
 #[test]
 fn damaged_files_are_noticed_before_the_manifest_is_written() {
-    let (world, plan) = (World::new(1), plan("[cut]\nrecords = 1"));
+    let world = World::new(1);
+    let plan = plan("[cut]\nrecords = 1");
     let log = world.log();
     log.append(TypeNo(1), b"a").unwrap();
     let mut sealer = world.sealer(&plan, &log);
@@ -272,7 +284,8 @@ fn in_the_layout_of_sqd_blocks_come_last_and_directories_hold_a_thousand_chunks(
     let text = "layout = 'sqd'\nfirst_block = 7\nparent = { hash = 'h', parent = 'p' }\n[cut]\nrecords = 2";
     let tables = "[[table]]\nfile = 'blocks.parquet'\ncolumns = [{ name = 'h', type = 'utf8' }]\n\
                   [[table]]\nfile = 'records.parquet'\ncolumns = 'raw'\n";
-    let (world, plan) = (World::new(1), plan_with(text, tables));
+    let world = World::new(1);
+    let plan = plan_with(text, tables);
     let log = world.log();
     for (hash, parent) in [("0xaaaaaaaaa1", "0"), ("0xbbbbbbbbb2", "0xaaaaaaaaa1")] {
         log.append(TypeNo(1), format!(r#"{{"h":"{hash}","p":"{parent}"}}"#).as_bytes()).unwrap();
@@ -291,7 +304,8 @@ fn in_the_layout_of_sqd_blocks_come_last_and_directories_hold_a_thousand_chunks(
 
 #[test]
 fn a_file_that_the_store_garbles_gets_no_manifest_and_nothing_is_trimmed() {
-    let (world, plan) = (World::new(1), plan("retain = 'unsealed'\n[cut]\nrecords = 1"));
+    let world = World::new(1);
+    let plan = plan("retain = 'unsealed'\n[cut]\nrecords = 1");
     let log = world.log();
     log.append(TypeNo(1), b"a").unwrap();
     let mut sealer = world.sealer(&plan, &log);
@@ -307,8 +321,10 @@ fn a_file_that_the_store_garbles_gets_no_manifest_and_nothing_is_trimmed() {
 
 #[test]
 fn a_sealer_that_comes_second_says_so_and_goes_on_behind_the_first() {
-    let (first, second) = (World::new(1), World::new(2));
-    let (more, fewer) = (plan("[cut]\nrecords = 3"), plan("retain = 'unsealed'\n[cut]\nrecords = 2"));
+    let first = World::new(1);
+    let second = World::new(2);
+    let more = plan("[cut]\nrecords = 3");
+    let fewer = plan("retain = 'unsealed'\n[cut]\nrecords = 2");
     let logs = [first.log(), second.log()];
     for number in 0..5_u8 {
         for log in &logs {
@@ -330,7 +346,8 @@ fn a_sealer_that_comes_second_says_so_and_goes_on_behind_the_first() {
 #[test]
 fn a_rollback_between_two_steps_is_noticed_before_a_block_is_divided() {
     let text = "numbering = { field = 'n' }\nfinality = { lag = 2 }\n[cut]\nrecords = 2";
-    let (world, plan) = (World::new(1), plan(text));
+    let world = World::new(1);
+    let plan = plan(text);
     let log = world.log();
     let append = |number: u64| log.append(TypeNo(1), format!("{{\"n\":{number}}}").as_bytes()).unwrap();
     for number in [1, 2, 3] {
@@ -350,7 +367,8 @@ fn a_rollback_between_two_steps_is_noticed_before_a_block_is_divided() {
 #[test]
 fn why_says_how_far_sealing_is_and_what_stops_it_beside_a_sealer() {
     let parent = "parent = { hash = 'h', parent = 'p' }\nfinality = { lag = 1 }\n[cut]\nrecords = 2";
-    let (world, plan) = (World::new(1), plan(parent));
+    let world = World::new(1);
+    let plan = plan(parent);
     let log = world.log();
     let why = || sealer::why(&plan, log.reader(), &world.memory.store(), &world.time.clock()).unwrap();
     assert_eq!((why().state, why().unsealed), (SealState::Waiting, 0));
@@ -379,7 +397,8 @@ fn columns_that_a_program_builds_or_changes_are_sealed_as_it_says() {
 
     let mut plan = plan_with("", "[[table]]\nfile = 't.parquet'\ncolumns = [{ name = 'a', type = 'date' }]");
     let Columns::Typed(columns) = &mut plan.tables[0].columns else { panic!("the table is typed") };
-    (columns[0].kind, columns[0].is_optional) = (ColumnKind::I64, false);
+    columns[0].kind = ColumnKind::I64;
+    columns[0].is_optional = false;
     columns.push(Column::new("b", ColumnKind::Bool, JsonPath::new("inner.b").unwrap()));
     let world = World::new(1);
     let log = world.log();

@@ -52,7 +52,8 @@ fn zip(dataset: &Dataset) -> (String, u64) {
 #[test]
 fn the_shape_and_the_records_are_the_same_unsealed_sealed_and_merged() {
     let (world, log) = with_orders(1);
-    let (plan, store) = (auto(2, ""), world.memory.store());
+    let plan = auto(2, "");
+    let store = world.memory.store();
     let live = LiveTables::new(plan.clone(), &store, &Scratch::in_memory(1 << 20), &world.time.clock());
     let unsealed = live.snapshot(log.reader()).unwrap();
     // Each chunk has a sealer of its own, which knows only what the store says.
@@ -69,7 +70,9 @@ fn the_shape_and_the_records_are_the_same_unsealed_sealed_and_merged() {
 #[test]
 fn a_chunk_that_ends_within_a_part_of_the_head_leaves_no_work_for_the_next_query() {
     let world = World::new(3);
-    let (log, plan, padding) = (world.log(), auto(3, ""), "x".repeat(20 << 10));
+    let log = world.log();
+    let plan = auto(3, "");
+    let padding = "x".repeat(20 << 10);
     let live = LiveTables::new(
         plan.clone(),
         &world.memory.store(),
@@ -91,7 +94,9 @@ fn a_chunk_that_ends_within_a_part_of_the_head_leaves_no_work_for_the_next_query
 #[test]
 fn between_quick_chunks_the_parts_of_the_head_are_merged_only_if_there_are_very_many() {
     let world = World::new(6);
-    let (log, store, scratch) = (world.log(), world.memory.store(), Scratch::in_memory(64 << 20));
+    let log = world.log();
+    let store = world.memory.store();
+    let scratch = Scratch::in_memory(64 << 20);
     let live = LiveTables::new(auto(1_000, ""), &store, &scratch, &world.time.clock());
     // Eight of these are too large for a query to merge.
     let record = format!(r#"{{"p":"{}"}}"#, "x".repeat(140 << 10));
@@ -112,7 +117,9 @@ fn between_quick_chunks_the_parts_of_the_head_are_merged_only_if_there_are_very_
 
 #[test]
 fn a_long_merged_file_waits_on_a_disk_and_comes_whole_into_a_directory_and_a_bucket() {
-    let (world, mut dice, plan) = (World::new(4), Random::new(4), auto(8_500, ""));
+    let world = World::new(4);
+    let mut dice = Random::new(4);
+    let plan = auto(8_500, "");
     let log = world.log();
     let texts: Vec<_> = (0..16 * 8_500)
         .map(|_| format!(r#"{{"n":"x{:x}{:x}{:x}"}}"#, dice.next(), dice.next(), dice.next()))
@@ -125,18 +132,19 @@ fn a_long_merged_file_waits_on_a_disk_and_comes_whole_into_a_directory_and_a_buc
     }
     let directory = Store::on_disk("file:///nowhere", &SimDisk::new(5).disk()).unwrap();
     for (store, consumer) in [(directory, "one"), (world.memory.store(), "other")] {
-        let (plan, clock, spare) =
-            (Plan { consumer: consumer.to_owned(), ..plan.clone() }, world.time.clock(), SimDisk::new(6));
+        let plan = Plan { consumer: consumer.to_owned(), ..plan.clone() };
+        let clock = world.time.clock();
+        let spare = SimDisk::new(6);
         spare.capacity(2 << 30);
         let sealer = Sealer::open_on(plan.clone(), Source::Writer(log.clone()), &store, &clock).unwrap();
         sealer.trusting_store().seal_all().unwrap();
         let scratch = Scratch::on_disk(spare.disk(), 0).unwrap();
-        let (mut keeper, calls) =
-            (Keeper::new(plan, Upkeep::default(), &store, &clock).with_scratch(&scratch), spare.calls());
+        let mut keeper = Keeper::new(plan, Upkeep::default(), &store, &clock).with_scratch(&scratch);
+        let calls = spare.calls();
         let merged = (0..3).find_map(|_| keeper.step().unwrap().merged).unwrap();
         assert!(spare.calls() > calls + 3 && spare.files().unwrap().is_empty(), "{:?}", spare.trace());
-        let (entry, bytes) =
-            (&merged.files["records.parquet"], store.read_file(&merged, "records.parquet").unwrap());
+        let entry = &merged.files["records.parquet"];
+        let bytes = store.read_file(&merged, "records.parquet").unwrap();
         assert_eq!(
             (entry.rows, &entry.sha256),
             (texts.len() as u64, &hex::encode(ring::digest::digest(&ring::digest::SHA256, &bytes)))
@@ -148,7 +156,8 @@ fn a_long_merged_file_waits_on_a_disk_and_comes_whole_into_a_directory_and_a_buc
 #[test]
 fn a_key_that_comes_after_thousands_of_rows_of_a_chunk_gets_its_column() {
     let world = World::new(2);
-    let (log, mut batch) = (world.log(), rtrans::Batch::new());
+    let log = world.log();
+    let mut batch = rtrans::Batch::new();
     for _ in 0..9000 {
         batch = batch.push(TypeNo(0), br#"{"n":1}"#);
     }
@@ -160,7 +169,8 @@ fn a_key_that_comes_after_thousands_of_rows_of_a_chunk_gets_its_column() {
 
 #[test]
 fn a_pin_changes_the_whole_table_or_nothing_wherever_the_store_fails() {
-    let (mut has_failed_halfway, pinned) = (false, auto(2, "zip = 'text'"));
+    let mut has_failed_halfway = false;
+    let pinned = auto(2, "zip = 'text'");
     for calls in 0.. {
         let (world, log) = with_orders(3);
         world.sealer(&auto(2, ""), &log).seal_all().unwrap();
@@ -229,7 +239,8 @@ fn a_pin_goes_on_where_a_failure_has_stopped_it_and_makes_the_same_table() {
 #[test]
 fn another_pin_does_not_go_on_with_the_chunks_of_an_interrupted_one() {
     let (world, log) = with_many_chunks();
-    let (before, mut sealer) = (stored(&world), world.sealer(&auto(1, "zip = 'json'"), &log));
+    let before = stored(&world);
+    let mut sealer = world.sealer(&auto(1, "zip = 'json'"), &log);
     while world.memory.store().manifest(45).unwrap().is_none() {
         world.memory.go_wrong(40, Wrong::Off);
         sealer.step().unwrap_err();
@@ -246,7 +257,9 @@ fn another_pin_does_not_go_on_with_the_chunks_of_an_interrupted_one() {
 #[test]
 fn an_erasure_goes_on_where_a_failure_has_stopped_it() {
     let (world, _log) = with_many_chunks();
-    let (store, clock, before) = (world.memory.store(), world.time.clock(), stored(&world));
+    let store = world.memory.store();
+    let clock = world.time.clock();
+    let before = stored(&world);
     let mut keeper = Keeper::new(auto(1, ""), Upkeep::default(), &store, &clock);
     keeper.last_sealed().unwrap();
     let records: Vec<u64> = (1..40).collect();
@@ -283,15 +296,17 @@ fn a_store_keeps_the_kind_of_columns_that_it_began_with() {
 #[test]
 fn a_table_that_was_kept_up_through_seals_rollbacks_and_pins_equals_one_that_is_read_anew() {
     for seed in 0..repetitions(3, 12) {
-        let (world, mut random) = (World::new(seed), Random::new(seed));
-        let (log, store, scratch) = (world.log(), world.memory.store(), Scratch::in_memory(64 << 20));
+        let world = World::new(seed);
+        let mut random = Random::new(seed);
+        let log = world.log();
+        let store = world.memory.store();
+        let scratch = Scratch::in_memory(64 << 20);
         let open = || LiveTables::new(auto(7, ""), &store, &scratch, &world.time.clock());
-        let (live, padding) = (open(), "x".repeat(6 << 10));
+        let live = open();
+        let padding = "x".repeat(6 << 10);
         for _ in 0..60 {
-            let (key, value) = (
-                random.below(6),
-                ["1", "0.5", "\"a\"", "{\"b\":1}"][usize::try_from(random.below(4)).unwrap()],
-            );
+            let key = random.below(6);
+            let value = ["1", "0.5", "\"a\"", "{\"b\":1}"][usize::try_from(random.below(4)).unwrap()];
             match random.below(12) {
                 0 => drop(world.sealer(&auto(7, ""), &log).step().unwrap()),
                 1 => drop(world.sealer(&auto(7, &format!("k{key} = 'text'")), &log).step().unwrap()),
@@ -304,7 +319,8 @@ fn a_table_that_was_kept_up_through_seals_rollbacks_and_pins_equals_one_that_is_
                 }
             }
             live.refresh(log.reader()).unwrap();
-            let (kept, anew) = (live.snapshot(log.reader()).unwrap(), open().snapshot(log.reader()).unwrap());
+            let kept = live.snapshot(log.reader()).unwrap();
+            let anew = open().snapshot(log.reader()).unwrap();
             assert_eq!(
                 (kept.shape(), kept.rows("records")),
                 (anew.shape(), log.next_id().get() - 1),

@@ -31,7 +31,8 @@ fn rows(world: &World, plan: &Plan, column: &str) -> Vec<(u64, String, Value)> {
 
 #[test]
 fn a_record_that_names_no_block_belongs_to_the_first_one_that_is_named() {
-    let (world, plan) = (World::new(1), plan_with(BY_N, NUMBERS));
+    let world = World::new(1);
+    let plan = plan_with(BY_N, NUMBERS);
     let log = appended(&world, &["hello", r#"{"n":17000001}"#, r#"{"n":17000002}"#, r#"{"n":17000003}"#]);
     let chunks = world.sealer(&plan, &log).to_end().seal_all().unwrap();
     assert_eq!((chunks[0].first_block, chunks.last().unwrap().last_block), (17_000_001, 17_000_003));
@@ -66,7 +67,8 @@ fn late_records_stop_sealing_or_are_set_aside_as_the_plan_says() {
 #[test]
 fn a_linked_block_that_comes_once_more_is_set_aside_with_all_that_is_said_of_it() {
     let text = format!("late = 'reject'\nparent = {{ hash = 'h', parent = 'p' }}\n{BY_N}");
-    let (world, plan) = (World::new(1), plan_with(&text, NUMBERS));
+    let world = World::new(1);
+    let plan = plan_with(&text, NUMBERS);
     let log = appended(
         &world,
         &[
@@ -92,7 +94,8 @@ fn records_of_several_kinds_have_a_table_each_and_are_not_rejected_by_the_others
     let tables = "[[table]]\nwhere = { kind = 'block' }\nfile = 'blocks.parquet'\ncolumns = [{ name = 'hash', type = 'binary' }]\n\
                   [[table]]\nwhere = { kind = ['log', 'event'] }\nfile = 'logs.parquet'\n\
                   columns = [{ name = 'topics', type = 'list(binary)', required = true }]\n";
-    let (world, plan) = (World::new(1), plan_with("[cut]\nrecords = 9", tables));
+    let world = World::new(1);
+    let plan = plan_with("[cut]\nrecords = 9", tables);
     let payloads = [
         r#"{"kind":"block","hash":"0xaa"}"#,
         r#"{"kind":"log","topics":["0x01","0x02"]}"#,
@@ -148,7 +151,8 @@ fn a_first_chunk_is_questioned_before_anything_is_written() {
 
 #[test]
 fn a_log_that_was_trimmed_begins_where_it_begins() {
-    let (world, plan) = (World::new(1), plan_with("[cut]\nrecords = 2", NUMBERS));
+    let world = World::new(1);
+    let plan = plan_with("[cut]\nrecords = 2", NUMBERS);
     let log = appended(&world, &[r#"{"n":1}"#; 6]);
     log.trim_before(TransId::new(4).unwrap()).unwrap();
     for _ in 0..2 {
@@ -165,7 +169,8 @@ fn columns_may_come_and_go_and_compaction_keeps_them_all() {
     let table = |columns: &str| {
         plan_with("[cut]\nrecords = 1", &format!("[[table]]\nfile = 't.parquet'\ncolumns = [{columns}]\n"))
     };
-    let (world, a) = (World::new(1), "{ name = 'a', type = 'i64', required = true }");
+    let world = World::new(1);
+    let a = "{ name = 'a', type = 'i64', required = true }";
     let plans = [
         table(a),
         table("{ name = 'b', type = 'list(utf8)' }, { name = 'a', type = 'i64' }"),
@@ -211,15 +216,19 @@ fn a_column_keeps_its_type_and_its_spelling() {
 fn a_chunk_ends_where_it_does_when_each_record_is_looked_at() {
     let named = std::env::var("LOGHOLD_SEED").ok().and_then(|seed| seed.parse().ok());
     for seed in named.map_or(0..20, |seed: u64| seed..seed + 1) {
-        let (world, mut dice) = (World::new(seed), Random::new(seed));
-        let (log, mut block) = (world.log(), 5);
+        let world = World::new(seed);
+        let mut dice = Random::new(seed);
+        let log = world.log();
+        let mut block = 5;
         for _ in 0..dice.below(1_500) {
             block += dice.below(12) / 10;
             let padding = " ".repeat(usize::try_from(dice.below(300)).unwrap());
             let payload = if dice.once_in(9) { padding } else { format!("{{\"n\":{block}{padding}}}") };
             log.append(TypeNo(0), payload.as_bytes()).unwrap();
         }
-        let (lag, records, bytes) = (dice.below(3), 200 + dice.below(500), 50_000 + dice.below(60_000));
+        let lag = dice.below(3);
+        let records = 200 + dice.below(500);
+        let bytes = 50_000 + dice.below(60_000);
         log.sync().unwrap();
         let reader = Reader::open_on(&world.sim.disk()).unwrap();
         let chunks = [Source::Writer(log), Source::Reader(reader)].map(|source| {

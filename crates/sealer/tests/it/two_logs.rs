@@ -39,7 +39,8 @@ fn blocks(lines: &[Line]) -> Vec<(u64, u64)> {
 
 #[test]
 fn machines_with_numbers_of_their_own_seal_one_chain_in_turns() {
-    let (plan, machines) = (chain_plan(), machines());
+    let plan = chain_plan();
+    let machines = machines();
     let logs = [machines[0].log(), machines[1].log()];
     append(&logs[0], "one", 0..4);
     machines[0].sealer(&plan, &logs[0]).seal_all().unwrap();
@@ -64,7 +65,8 @@ fn machines_with_numbers_of_their_own_seal_one_chain_in_turns() {
 
 #[test]
 fn a_slower_log_waits_for_the_block_that_comes_next() {
-    let (plan, machines) = (chain_plan(), machines());
+    let plan = chain_plan();
+    let machines = machines();
     let logs = [machines[0].log(), machines[1].log()];
     append(&logs[0], "one", 0..10);
     machines[0].sealer(&plan, &logs[0]).seal_all().unwrap();
@@ -78,7 +80,8 @@ fn a_slower_log_waits_for_the_block_that_comes_next() {
 
 #[test]
 fn a_log_that_has_not_seen_a_reorganisation_goes_on_once_it_was_rolled_back() {
-    let (plan, machines) = (chain_plan(), machines());
+    let plan = chain_plan();
+    let machines = machines();
     let logs = [machines[0].log(), machines[1].log()];
     append(&logs[0], "one", 0..10);
     machines[0].sealer(&plan, &logs[0]).seal_all().unwrap();
@@ -113,7 +116,8 @@ fn a_log_that_has_not_seen_a_reorganisation_goes_on_once_it_was_rolled_back() {
 
 #[test]
 fn a_log_that_was_trimmed_goes_on_where_it_is_linked_and_is_told_where_it_is_not() {
-    let (plan, machines) = (chain_plan(), machines());
+    let plan = chain_plan();
+    let machines = machines();
     let logs = [machines[0].log(), machines[1].log()];
     append(&logs[0], "one", 0..10);
     machines[0].sealer(&plan, &logs[0]).seal_all().unwrap();

@@ -13,7 +13,8 @@ const ORDERS: &str = "[[table]]\nfile = 'orders.parquet'\n\
 /// Seals records as one chunk. Returns the untaken values, and the rejected records with their reasons.
 fn sealed(numbering: &str, tables: &str, payloads: &[&str]) -> (Untaken, Vec<(u64, String)>) {
     let text = format!("dataset = 'a'\nstore = 'file:///a'\nfinality = {{ lag = 0 }}\n{numbering}\n{tables}");
-    let (plan, world) = (Plan::parse(&text).unwrap(), World::new(1));
+    let plan = Plan::parse(&text).unwrap();
+    let world = World::new(1);
     let log = world.log();
     for payload in payloads {
         log.append(TypeNo(0), payload.as_bytes()).unwrap();

@@ -57,7 +57,8 @@ impl Memory {
 
     pub(crate) fn heal(&self) {
         let mut state = self.state.lock().unwrap();
-        (state.script, state.is_off) = (None, false);
+        state.script = None;
+        state.is_off = false;
     }
 
     /// Lets another writer create the next manifest first.

@@ -41,7 +41,8 @@ fn a_worker_that_serves_a_bucket_learns_by_one_request_what_a_plan_changes() {
     }
     let at_first = fleet.learn_holders().unwrap();
     assert!(at_first > 99, "{at_first} requests for the shares of all other workers");
-    let (mut asked, plans) = (0, 20);
+    let mut asked = 0;
+    let plans = 20;
     for _ in 0..plans {
         fleet.seal().unwrap();
         let for_itself = fleet.play().unwrap();

@@ -18,7 +18,8 @@ use crate::world::World;
 
 /// Seals step by step. The first sealer runs in the process that writes the log.
 pub(crate) fn sealer(world: &World, gate: &Gate, number: usize) {
-    let (plan, store) = (&world.plans[number], world.bucket.store_behind(gate));
+    let plan = &world.plans[number];
+    let store = world.bucket.store_behind(gate);
     let mut running: Option<(u64, Arc<Output>)> = None;
     while let Some(start) = gate.begin() {
         let before = world.before();
@@ -39,7 +40,8 @@ pub(crate) fn sealer(world: &World, gate: &Gate, number: usize) {
 }
 
 pub(crate) fn compactor(world: &World, gate: &Gate, number: usize) {
-    let (store, mut dice) = (world.bucket.store_behind(gate), Random::new(world.seed + number as u64));
+    let store = world.bucket.store_behind(gate);
+    let mut dice = Random::new(world.seed + number as u64);
     while gate.begin().is_some() {
         if world.state().is_calm {
             continue;
@@ -86,14 +88,16 @@ fn all_lines(reading: &mut Reading) -> Result<Vec<u64>, Error> {
 /// Lists the files of the table and reads them, as an engine does through `loghold serve`. The first of these
 /// reads a stream, which asks the store as rarely as it may. The second one uses the library without a stream.
 pub(crate) fn live_tables(world: &World, gate: &Gate, number: usize) {
-    let (store, mut dice) = (world.bucket.store_behind(gate), Random::new(world.seed));
+    let store = world.bucket.store_behind(gate);
+    let mut dice = Random::new(world.seed);
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let mut running: Option<(u64, LiveStore, Option<Arc<Output>>)> = None;
     while let Some(start) = gate.begin() {
         let before = world.before();
         running = running.filter(|(starts, ..)| start == Start::Warm && *starts == before.starts);
         let (_, live, output) = running.get_or_insert_with(|| {
-            let (objects, plan) = (Arc::clone(&world.bucket.listed), world.plans[0].clone());
+            let objects = Arc::clone(&world.bucket.listed);
+            let plan = world.plans[0].clone();
             if number == 1 {
                 return (
                     before.starts,
@@ -103,7 +107,8 @@ pub(crate) fn live_tables(world: &World, gate: &Gate, number: usize) {
             }
             let (stream, scratch) = stream_on(&world.state().image.sim, &world.time);
             let output = output_of(&stream, &plan, &store, SealingMode::External);
-            let (kept, asked) = (Objects::new(&scratch, &world.time.clock()), Arc::clone(&output));
+            let kept = Objects::new(&scratch, &world.time.clock());
+            let asked = Arc::clone(&output);
             let live = LiveStore::over(
                 (objects, "s3://joint"),
                 (Path::default(), plan.layout),

@@ -74,10 +74,11 @@ fn follow(world: &World, gate: &Gate, sim: &SimDisk, has_log: bool) -> Option<St
     let (runtime, hold) = open_hold(sim, &files);
     let chain = ManifestChain::of(&world.bucket.store_behind(gate));
     let hot_copy = has_log.then(|| HotCopy::of(world.reader(), CONSUMER).unwrap());
-    let (mut follower, starts) =
-        (Follower::new(&hold, following(), Some(chain), hot_copy), world.before().starts);
+    let mut follower = Follower::new(&hold, following(), Some(chain), hot_copy);
+    let starts = world.before().starts;
     loop {
-        let (before, dead) = (world.before(), world.bucket.sealed().dead.clone());
+        let before = world.before();
+        let dead = world.bucket.sealed().dead.clone();
         if before.starts != starts {
             return Some(Start::Cold);
         }

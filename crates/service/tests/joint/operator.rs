@@ -63,7 +63,8 @@ impl<'a> Operator<'a> {
     }
 
     fn append(&mut self) {
-        let (record, mut state) = (self.next_record(), self.world.state());
+        let record = self.next_record();
+        let mut state = self.world.state();
         let appended = change(&state.stream, Append::new(record)).unwrap();
         state.image.records.push(self.number);
         assert_eq!(appended.first, TransId::new(state.image.records.len() as u64));
@@ -75,10 +76,8 @@ impl<'a> Operator<'a> {
         if state.image.has_sealer {
             let trim = Trim { keep_records: Some(kept), seen_by_all: true, ..Trim::default() };
             let trimmed = change(&state.stream, trim).unwrap();
-            let (gone, sealed) = (
-                index(state.stream.reader().unwrap().first_id()),
-                self.world.bucket.sealed().records.clone(),
-            );
+            let gone = index(state.stream.reader().unwrap().first_id());
+            let sealed = self.world.bucket.sealed().records.clone();
             let is_sealed = state.image.records[..gone].iter().all(|record| sealed.contains(record));
             assert!(is_sealed, "records were trimmed before they were sealed");
             drop(state);
@@ -133,7 +132,8 @@ impl<'a> Operator<'a> {
     fn replace(&self, image: Image) {
         let mut state = self.world.state();
         state.image.sim.kill();
-        (state.image, state.continued_at) = (image, None);
+        state.image = image;
+        state.continued_at = None;
         drop(state);
         self.start();
     }
@@ -154,7 +154,8 @@ impl<'a> Operator<'a> {
     /// Cuts the power while an append waits for its sync. Whatever a reader got until then has to survive.
     fn cut_power(&mut self) {
         self.append();
-        let (record, other_process) = (self.next_record(), self.world.reader());
+        let record = self.next_record();
+        let other_process = self.world.reader();
         let (sim, stream) = {
             let state = self.world.state();
             (state.image.sim.clone(), state.stream.clone())
@@ -204,7 +205,8 @@ impl<'a> Operator<'a> {
             self.confirm();
         }
         self.continue_store();
-        let (plan, log) = (world.plans[1].clone(), Source::Reader(world.reader()));
+        let plan = world.plans[1].clone();
+        let log = Source::Reader(world.reader());
         let sealer = Sealer::open_on(plan, log, &world.bucket.store(), &world.time.clock()).unwrap();
         sealer.trusting_store().to_end().seal_all().unwrap();
         world.state().is_calm = true;

@@ -107,11 +107,13 @@ impl Turns {
         scope: &'scope Scope<'scope, '_>,
         work: impl FnOnce(&Gate) + Send + 'scope,
     ) {
-        let ((fates, its_fates), (its_stops, stops)) = (sync_channel(0), sync_channel(0));
+        let (fates, its_fates) = sync_channel(0);
+        let (its_stops, stops) = sync_channel(0);
         scope.spawn(move || {
             let _end = End(its_stops.clone());
-            let (fates, is_killed, is_hit) =
-                (Mutex::new(its_fates), AtomicBool::default(), AtomicBool::default());
+            let fates = Mutex::new(its_fates);
+            let is_killed = AtomicBool::default();
+            let is_hit = AtomicBool::default();
             work(&Gate(Arc::new(Shared { fates, stops: its_stops, is_killed, is_hit })));
         });
         let at = stops.recv().unwrap().expect("the process has failed");

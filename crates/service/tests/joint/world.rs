@@ -93,7 +93,8 @@ impl World {
             is_calm: false,
             counts: BTreeMap::new(),
         };
-        let (has_relay, has_hot_copy) = (dice.below(4) == 0, dice.below(3) == 0);
+        let has_relay = dice.below(4) == 0;
+        let has_hot_copy = dice.below(3) == 0;
         World {
             seed,
             bucket: Bucket::default(),
@@ -132,7 +133,8 @@ impl World {
     }
 
     pub(crate) fn before(&self) -> Before {
-        let (differed, sealed) = (self.differs(), self.bucket.sealed().records.len());
+        let differed = self.differs();
+        let sealed = self.bucket.sealed().records.len();
         let state = self.state();
         let State { starts, rollbacks, continuations, .. } = *state;
         Before { starts, rollbacks, continuations, differed, sealed, in_log: state.image.records.clone() }
@@ -141,7 +143,8 @@ impl World {
     /// Checks that an error has a cause: a fault that was made to happen, or a log with another history, which
     /// the error then has to name.
     pub(crate) fn expect_cause(&self, before: &Before, gate: &Gate, error: &dyn Display) {
-        let (now, error) = (self.before(), error.to_string());
+        let now = self.before();
+        let error = error.to_string();
         let has_differed = before.differed
             || now.differed
             || (now.continuations, now.rollbacks) != (before.continuations, before.rollbacks);
@@ -154,7 +157,8 @@ impl World {
 
     /// Checks the rows of a table: each record that was acknowledged before it was asked for is there once.
     pub(crate) fn expect_table(&self, before: &Before, rows: &[u64]) {
-        let (now, distinct) = (self.before(), BTreeSet::from_iter(rows));
+        let now = self.before();
+        let distinct = BTreeSet::from_iter(rows);
         assert_eq!(distinct.len(), rows.len(), "a record is in the table twice: {rows:?}");
         let is_same_log = (now.starts, now.rollbacks) == (before.starts, before.rollbacks);
         let in_log = if is_same_log { before.in_log.as_slice() } else { &[] };

@@ -150,7 +150,8 @@ impl Namespace {
         self.with_table(name, |namespace, name, dataset| {
             let schema = namespace.schema_of(&name, &dataset).unwrap_or_default();
             namespace.open_snapshot(&name, &dataset);
-            let (location, cache) = (namespace.location.clone(), namespace.cache_of(&name));
+            let location = namespace.location.clone();
+            let cache = namespace.cache_of(&name);
             Ok(Some(OpenTable { location, name, schema, dataset, cache }))
         })
         .await

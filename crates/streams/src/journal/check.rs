@@ -51,7 +51,8 @@ pub fn journal_gaps(store: &Store) -> Result<Vec<JournalGaps>, Error> {
     for store in journals(store)? {
         all.extend(stable(&store, |_, journal| {
             let has_gaps = journal.ensure_no_gaps().is_err();
-            let (namespace, objects) = (store.namespace().to_owned(), journal.gaps.clone());
+            let namespace = store.namespace().to_owned();
+            let objects = journal.gaps.clone();
             Ok(Vec::from_iter(has_gaps.then(|| JournalGaps { namespace, objects, end: journal.end() })))
         })?);
     }

@@ -83,7 +83,8 @@ impl EntryWriter {
         shared: &Arc<JournalContext>,
         writer: &Arc<Mutex<EntryWriter>>,
     ) -> Result<(), Error> {
-        let (shared, writer) = (Arc::clone(shared), Arc::clone(writer));
+        let shared = Arc::clone(shared);
+        let writer = Arc::clone(writer);
         std::thread::Builder::new().name("heartbeat".to_owned()).spawn(move || {
             while shared.progress.wait(HEARTBEAT_CHECK_INTERVAL, |state| state.stop_reason.clone()).is_none()
             {

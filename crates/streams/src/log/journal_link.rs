@@ -159,7 +159,8 @@ pub(crate) fn first_present(log: &Reader, from: TransId) -> TransId {
     if !log.is_absent(from) {
         return from;
     }
-    let (mut absent, mut present) = (from, log.next_id());
+    let mut absent = from;
+    let mut present = log.next_id();
     while let Some(middle) =
         TransId::new(absent.get().midpoint(present.get())).filter(|middle| *middle > absent)
     {

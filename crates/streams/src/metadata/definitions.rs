@@ -163,7 +163,8 @@ impl MetadataStore {
         file: &DefinitionFile,
         previous: &StoredDefinitions,
     ) -> Result<bool, Error> {
-        let (objects, bytes) = (self.store.place(), file.encode());
+        let objects = self.store.place();
+        let bytes = file.encode();
         let name = self.definitions_name(previous.numbers.last().map_or(1, |last| last + 1));
         // An existing object with the same bytes is from an earlier attempt whose response was lost.
         if objects.put_new(&name, bytes.clone().into())? == Created::Before

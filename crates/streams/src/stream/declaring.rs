@@ -124,7 +124,8 @@ impl NamedStream {
         }
         let (mut columns, mut has_new_pins) = (Vec::new(), false);
         state.update_metadata(|metadata, now_ms| {
-            let (requested, mut pins) = (metadata.pins(), pins.to_vec());
+            let requested = metadata.pins();
+            let mut pins = pins.to_vec();
             shape.position_guesses(&requested, &mut pins);
             columns = DeclaredColumn::all(shape, &requested, pins);
             let new = columns

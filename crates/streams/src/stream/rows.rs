@@ -47,7 +47,9 @@ pub(super) fn from_log_or_table(
 pub(super) fn has_same_content(record: &Record, row: &Record) -> bool {
     let [envelope, row_envelope] = [record, row].map(|record| {
         let mut envelope = Envelope::read(record.type_no, &record.bytes)?;
-        (envelope.value, envelope.decoded_value, envelope.keeps_sent_value) = (None, None, false);
+        envelope.value = None;
+        envelope.decoded_value = None;
+        envelope.keeps_sent_value = false;
         Some(envelope)
     });
     let [value, row_value] =

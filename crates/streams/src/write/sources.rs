@@ -149,7 +149,8 @@ impl LabelUpdate {
         }
         let earlier = sources.spans().filter(|span| Some(span.key) == self.inherited_from);
         let last = earlier.map(|span| span.last).max().unwrap_or(last);
-        let (key, count) = (self.key, self.inherited);
+        let key = self.key;
+        let count = self.inherited;
         Some(SourceSpan { key, start: 0, count, first: TransId::FIRST, last, is_doubtful: false })
     }
 }

@@ -241,7 +241,8 @@ async fn an_unasked_gzip_stream_is_valid() {
     assert_eq!(reply.body[..4], [0x1f, 0x8b, 8, 0]);
     let (mut plain, mut rest) = (Vec::new(), &reply.body[10..]);
     loop {
-        let (is_last, len) = (rest[0], usize::from(u16::from_le_bytes([rest[1], rest[2]])));
+        let is_last = rest[0];
+        let len = usize::from(u16::from_le_bytes([rest[1], rest[2]]));
         assert_eq!([!rest[1], !rest[2]], rest[3..5]);
         plain.extend_from_slice(&rest[5..5 + len]);
         rest = &rest[5 + len..];

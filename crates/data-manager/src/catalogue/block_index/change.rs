@@ -20,7 +20,8 @@ const SLOTS_MERGED_MAX: usize = SLOTS_MAX / 4 * 3;
 pub(super) fn insert(node: &mut Arc<Node>, ready_chunk: Arc<ReadyChunk>) -> Option<Orphan> {
     match Arc::make_mut(node) {
         Node::Leaf { longest, chunks } => {
-            let (first, sequence) = (ready_chunk.first, ready_chunk.sequence());
+            let first = ready_chunk.first;
+            let sequence = ready_chunk.sequence();
             let length = ready_chunk.end.saturating_sub(first);
             let at = place_of(chunks, first, sequence);
             let slot = Slot { first, item: ready_chunk };
@@ -53,11 +54,14 @@ fn insert_below(
     bounds: &mut ArrayVec<Bounds, SLOTS_MAX>,
     ready_chunk: Arc<ReadyChunk>,
 ) -> Option<Orphan> {
-    let (first, sequence, end) = (ready_chunk.first, ready_chunk.sequence(), ready_chunk.end);
+    let first = ready_chunk.first;
+    let sequence = ready_chunk.sequence();
+    let end = ready_chunk.end;
     let at = child_at(children, bounds, first, sequence);
     let (slot, bounds) = children.get_mut(at).zip(bounds.get_mut(at))?;
     if (first, sequence) < (slot.first, bounds.sequence) {
-        (slot.first, bounds.sequence) = (first, sequence);
+        slot.first = first;
+        bounds.sequence = sequence;
     }
     let orphan = insert(&mut slot.item, ready_chunk);
     bounds.end = if orphan.is_some() { slot.item.end() } else { bounds.end.max(end) };
@@ -96,7 +100,8 @@ fn merge(children: &mut Slots<Node>, bounds: &mut ArrayVec<Bounds, SLOTS_MAX>, a
     if left.item.len() + right.item.len() > SLOTS_MERGED_MAX {
         return false;
     }
-    let (right, right_bounds) = (children.remove(after), bounds.remove(after));
+    let right = children.remove(after);
+    let right_bounds = bounds.remove(after);
     if let Some((left, left_bounds)) = children.get_mut(at).zip(bounds.get_mut(at)) {
         left_bounds.end = left_bounds.end.max(right_bounds.end);
         absorb(Arc::make_mut(&mut left.item), Arc::unwrap_or_clone(right.item));

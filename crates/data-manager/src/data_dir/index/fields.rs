@@ -61,7 +61,8 @@ impl Fields<'_> {
 
     #[inline]
     pub(super) fn six_bytes(&mut self) -> Option<u64> {
-        let (low, high) = (self.u32()?, self.take().map(u16::from_le_bytes)?);
+        let low = self.u32()?;
+        let high = self.take().map(u16::from_le_bytes)?;
         Some(u64::from(high) << 32 | u64::from(low))
     }
 

@@ -127,11 +127,14 @@ fn read_record(bytes: &[u8], generation: u64) -> Option<(JournalEntry, usize)> {
 
 fn read_publishing(payload: &[u8]) -> Option<Record> {
     let mut fields = Fields(payload);
-    let (id, dataset_id) = (fields.take()?, fields.take()?);
+    let id = fields.take()?;
+    let dataset_id = fields.take()?;
     let block_range = block_range(fields.u64()?, fields.u64()?)?;
-    let (bytes, sequence) = (fields.u64()?, fields.u64()?);
+    let bytes = fields.u64()?;
+    let sequence = fields.u64()?;
     let NameSet { names, foreign_path } = read_text(fields.0, None)?;
-    let (names, foreign_path) = (names.into(), foreign_path.map(Into::into));
+    let names = names.into();
+    let foreign_path = foreign_path.map(Into::into);
     Some(Record { id, dataset_id, block_range, bytes, names, dir: 0, sequence, foreign_path })
 }
 

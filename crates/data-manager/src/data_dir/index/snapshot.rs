@@ -236,7 +236,8 @@ impl<'a> IndexSnapshot<'a> {
         let mut fields = Fields(bytes);
         let id = fields.take()?;
         let block_range = block_range(fields.u64()?, fields.u64()?)?;
-        let (bytes, sequence) = (fields.six_bytes()?, fields.six_bytes()?);
+        let bytes = fields.six_bytes()?;
+        let sequence = fields.six_bytes()?;
         let NameSet { names, foreign_path } = *self.name_sets.get(usize::try_from(fields.u32()?).ok()?)?;
         let order = (dataset_id, block_range.start, sequence);
         if last.is_some_and(|last| (last.dataset_id, last.block_range.start, last.sequence) >= order) {
@@ -303,7 +304,9 @@ impl Header {
         let records = datasets.iter().try_fold(0usize, |sum, (_, records)| sum.checked_add(*records))?;
         let name_sets = read_name_sets(names)?;
         let is_fitting = records == self.count && name_sets.len() == self.name_sets;
-        let (generation, count, page_sums) = (self.generation, self.count, sums.as_chunks().0);
+        let generation = self.generation;
+        let count = self.count;
+        let page_sums = sums.as_chunks().0;
         is_fitting.then_some(IndexSnapshot { generation, count, datasets, name_sets, page_sums, body })
     }
 }
@@ -312,7 +315,8 @@ fn read_datasets(table: &[u8]) -> Option<Vec<(DatasetId, usize)>> {
     let mut datasets = Vec::with_capacity(table.len() / DATASET_BYTES);
     for entry in table.as_chunks::<DATASET_BYTES>().0 {
         let mut fields = Fields(entry);
-        let (dataset_id, records) = (fields.take()?, usize::try_from(fields.u64()?).ok()?);
+        let dataset_id = fields.take()?;
+        let records = usize::try_from(fields.u64()?).ok()?;
         let is_in_order = datasets.last().is_none_or(|(last, _)| *last < dataset_id);
         if records == 0 || !is_in_order {
             return None;

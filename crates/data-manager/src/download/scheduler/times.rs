@@ -53,7 +53,8 @@ fn step_of(time: Duration) -> usize {
 }
 
 fn step_end(step: usize) -> Duration {
-    let (octave, quarter) = (step / 4, step % 4);
+    let octave = step / 4;
+    let quarter = step % 4;
     let quarters = if octave < 2 { 8 } else { 5 + quarter as u64 };
     Duration::from_millis((quarters << octave) / 4)
 }

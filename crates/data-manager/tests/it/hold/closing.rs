@@ -151,7 +151,8 @@ fn closing_ends_the_waits_of_tasks_before_a_slow_disk_has_answered() {
     let slowly = Verify { bytes_per_second_max: Some(1), ..Verify::default() };
     let mut verification = hold.verify(slowly).unwrap();
     let syncs = sim.hold_syncs();
-    let (mut ready, mut gone) = (pin!(hold.ready(DATASET, 0..99)), pin!(hold.gone(id(1))));
+    let mut ready = pin!(hold.ready(DATASET, 0..99));
+    let mut gone = pin!(hold.gone(id(1)));
     let mut lease = pin!(hold.lease_in_task("new", "", &pins, FOREVER));
     assert!((&mut ready).now_or_never().is_none() && (&mut gone).now_or_never().is_none());
     assert!((&mut lease).now_or_never().is_none() && syncs.wait_for_one(PATIENCE));
@@ -212,7 +213,8 @@ fn a_deletion_that_races_with_closing_lasts_if_it_was_accepted() {
 
 #[tokio::test(start_paused = true)]
 async fn staged_parts_that_are_deleted_just_before_closing_are_gone() {
-    let (dir, source) = (tempfile::tempdir().unwrap(), Scripted::new());
+    let dir = tempfile::tempdir().unwrap();
+    let source = Scripted::new();
     let hold = source.open(options(&dir));
     let mut watch = hold.watch();
     hold.download_chunk(source.chunk("host", 1, Manner::SilentAfter(10))).unwrap();
@@ -249,7 +251,8 @@ const PLACES: [Place; 6] = [
 fn end_in(place: Place, runtime: &Runtime, given: Option<&Handle>) {
     let sim = SimDisk::new(1);
     let hold = open_on(&sim, given.cloned());
-    let (clone, its_sim) = (hold.clone(), sim.clone());
+    let clone = hold.clone();
+    let its_sim = sim.clone();
     let closes = move || {
         clone.close();
         drop(open_on(&its_sim, None));
@@ -265,7 +268,8 @@ fn end_in(place: Place, runtime: &Runtime, given: Option<&Handle>) {
 
 #[test]
 fn a_hold_is_closed_and_dropped_in_any_runtime_and_has_then_released_its_directory() {
-    let (one_worker, one_thread) = (one_worker(), one_thread());
+    let one_worker = one_worker();
+    let one_thread = one_thread();
     for place in PLACES {
         for runtime in [&one_worker, &one_thread] {
             end_in(place, runtime, None);
@@ -354,7 +358,8 @@ fn a_hold_whose_runtime_has_ended_is_closed() {
 
 #[test]
 fn opening_right_after_a_drop_on_the_only_thread_says_how_to_wait_for_the_end() {
-    let (dir, runtime) = (tempfile::tempdir().unwrap(), one_thread());
+    let dir = tempfile::tempdir().unwrap();
+    let runtime = one_thread();
     drop(open(dir.path(), Some(runtime.handle().clone())));
     let error = Hold::open(Options::new(dir.path())).unwrap_err();
     assert!(error.kind() == ErrorKind::Locked && error.to_string().contains("close_in_task"), "{error}");

@@ -89,7 +89,8 @@ fn a_damaged_chunk_of_another_layout_is_found_by_verify_hidden_and_put_aside() {
         for (harm, spoil, words) in DAMAGES {
             let (world, dirs) = planted(layout);
             let hold = world.open();
-            let (bad, good) = (found(&hold, 100).unwrap(), found(&hold, 299).unwrap());
+            let bad = found(&hold, 100).unwrap();
+            let good = found(&hold, 299).unwrap();
             assert_eq!(lengths(&hold).without_digest, 2, "{harm}");
             let mut watch = hold.watch();
             spoil(&dirs[0]);
@@ -114,7 +115,8 @@ fn a_chunk_of_another_layout_that_lacks_files_is_hidden_until_they_are_back() {
         for (harm, spoil, words) in ABSENCES {
             let (world, dirs) = planted(layout);
             let hold = world.open();
-            let (bad, good) = (found(&hold, 100).unwrap(), found(&hold, 299).unwrap());
+            let bad = found(&hold, 100).unwrap();
+            let good = found(&hold, 299).unwrap();
             let mut watch = hold.watch();
             spoil(&dirs[0]);
             let report = hold.verify(Verify::default()).unwrap().wait().unwrap();

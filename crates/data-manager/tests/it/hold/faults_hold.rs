@@ -60,9 +60,11 @@ fn a_wait_ends_as_soon_as_nothing_will_come() {
     options.network = Network::Public;
     let hold = DataManagerImpl::open_with(options, Parts::default()).unwrap();
     let chunk = stock.chunk(&world.origin, Said::Size);
-    let (dataset, blocks) = (chunk.dataset_id, chunk.block_range.clone());
+    let dataset = chunk.dataset_id;
+    let blocks = chunk.block_range.clone();
     hold.download_chunk(chunk).unwrap();
-    let (began, time) = (Instant::now(), Duration::from_mins(5));
+    let began = Instant::now();
+    let time = Duration::from_mins(5);
     let by_range = hold.wait_ready(dataset, blocks.clone(), time).unwrap_err();
     let by_id = hold.wait_chunk(stock.id(), time).unwrap_err();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
@@ -113,7 +115,8 @@ fn no_more_chunks_are_in_flight_than_allowed_and_no_more_requests_are_open() {
     for each in &stock {
         hold.download_chunk(each.chunk(&world.origin, Said::Size)).unwrap();
     }
-    let (mut open, mut ready) = (0_i32, 0);
+    let mut open = 0_i32;
+    let mut ready = 0;
     expect_event(&mut watch, "all ready", |event| {
         match event {
             Event::Started(_) => open += 1,

@@ -204,12 +204,14 @@ fn mix(seed: u64, chunks: u32, shape: &Shape) {
 /// fewer details.
 fn with_mirror_and_starts(seed: u64, chunks: u32) {
     let mut dice = Dice { seed, rolled: 0 };
-    let ((cases, said), (others, said_of_others)) = (draw(&mut dice), draw(&mut dice));
+    let (cases, said) = draw(&mut dice);
+    let (others, said_of_others) = draw(&mut dice);
     let said: Vec<Said> = said.into_iter().filter(|said| said_of_others.contains(said)).collect();
     let faults = |cases: &[Case]| cases.iter().map(|case| case.fault.clone()).collect::<Vec<_>>();
     println!("LOGHOLD_SEED={seed}: {:?}, and the mirror {:?}", faults(&cases), faults(&others));
     let stock: Vec<Stock> = (1..=chunks).map(|number| Stock::new(number, SMALL.items)).collect();
-    let (world, mirror) = (stocked(&stock), stocked(&stock));
+    let world = stocked(&stock);
+    let mirror = stocked(&stock);
     for (world, cases) in [(&world, &cases), (&mirror, &others)] {
         for ((case, percent), seed) in cases.iter().zip(PERCENT).zip(seed..) {
             world.origin.add_fault("stock/", Plan::share(percent, seed, case.fault.clone()));

@@ -72,7 +72,8 @@ fn a_panic_in_a_source_is_counted_and_others_go_on_and_the_chunk_comes_once_it_i
     let parts = Parts { sources: vec![("panic".to_string(), registered)], ..Parts::default() };
     let mut options = world.options();
     // The limits are so low that the test would notice anything that a panic kept.
-    (options.limits.chunks_in_flight_max, options.limits.connections_max) = (2, 2);
+    options.limits.chunks_in_flight_max = 2;
+    options.limits.connections_max = 2;
     let hold = DataManagerImpl::open_with(options, parts).unwrap();
     for (number, place) in [(100, "call"), (101, "future"), (102, "body")] {
         let mut watch = hold.watch();

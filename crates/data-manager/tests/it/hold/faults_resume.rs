@@ -69,7 +69,8 @@ fn a_link_that_kills_connections_again_and_again_costs_two_percent() {
     hold.download_chunk(stock.chunk(&world.origin, Said::Nothing)).unwrap();
     hold.wait_chunk(stock.id(), PATIENCE).unwrap();
     assert_nothing_wrong(&hold, std::slice::from_ref(&stock));
-    let (sent, needed) = (world.origin.bytes_sent(), stock.bytes_in_all());
+    let sent = world.origin.bytes_sent();
+    let needed = stock.bytes_in_all();
     assert!(world.origin.connections() > 6, "the link did kill: {}", world.origin.connections());
     // Bytes that the kernel had accepted when the connection was reset count as sent.
     assert!(hold.totals().fetched_bytes <= needed * 102 / 100, "{}", hold.totals().fetched_bytes);

@@ -249,7 +249,8 @@ async fn a_mirror_that_is_silent_again_and_again_is_asked_beside_for_three_perce
     }
     let asks = source.asks();
     let beside = asks.iter().filter(|ask| ask.url.starts_with("sim://mirror/")).count();
-    let (beside, loaded) = (beside * LEN, 120 * LEN);
+    let beside = beside * LEN;
+    let loaded = 120 * LEN;
     assert!(beside > 8 << 20, "it is asked as long as that is paid for: {beside}");
     assert!(beside <= loaded * 3 / 100 + (16 << 20), "{beside} bytes of {loaded} were asked for twice");
     hold.close_in_task().await;

@@ -503,7 +503,8 @@ impl DataSource for Odd {
     fn fetch(&self, _: FetchRequest) -> BoxFuture<'_, Result<FetchResponse, SourceError>> {
         let broken = || Err(SourceError::new(SourceErrorKind::Transient, "broken off"));
         let number = self.asked.fetch_add(1, Ordering::Relaxed);
-        let (right, more) = (Bytes::from_static(ODD), Bytes::from(vec![b'x'; 1 << 20]));
+        let right = Bytes::from_static(ODD);
+        let more = Bytes::from(vec![b'x'; 1 << 20]);
         let (length, body): (_, Body) = match self.answers.get(number).copied().unwrap_or(Answer::Good) {
             Answer::BrokenOff => (Some(3_000), stream::iter([Ok(right.slice(..100)), broken()]).boxed()),
             Answer::TooMuch => (None, stream::iter([Ok(right), Ok(more), broken()]).boxed()),

@@ -120,7 +120,8 @@ fn a_deletion_that_was_noted_outlives_the_loss_of_the_snapshot() {
         // The deletion is in the journal after the snapshot or, if the hold was closed, in a new journal.
         for is_killed in [true, false] {
             let world = two_chunks();
-            let (root, copy) = (world.path().join("hold"), world.path().join("copy"));
+            let root = world.path().join("hold");
+            let copy = world.path().join("copy");
             let hold = world.open();
             let pin = hold.get_chunk(id(1)).expect("it is here");
             hold.delete_chunk(id(1));

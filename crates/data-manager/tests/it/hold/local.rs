@@ -160,7 +160,8 @@ fn a_source_that_is_not_a_regular_file_fails_at_once_and_can_be_requested_again(
 #[test]
 fn a_download_that_a_restart_interrupts_never_mixes_two_versions_of_its_source() {
     let dir = tempfile::tempdir().unwrap();
-    let (data, source) = (dir.path().join("data"), dir.path().join("source"));
+    let data = dir.path().join("data");
+    let source = dir.path().join("source");
     fs::write(&source, bytes_of(1, "file", 8 << 20)).unwrap();
     let mut options = Options::new(&data);
     options.local_files = true;

@@ -17,10 +17,15 @@ fn pins_hold_whatever_other_threads_delete_and_download() {
         println!("seed {seed}");
         let sim = SimDisk::new(seed);
         let hold = open(&sim);
-        let (all, halves): (Vec<u8>, u8) = ((0..CHUNKS).collect(), CHUNKS / 2);
-        let (found, is_over) = (AtomicU64::new(0), AtomicBool::new(false));
+        let all: Vec<u8> = (0..CHUNKS).collect();
+        let halves: u8 = CHUNKS / 2;
+        let found = AtomicU64::new(0);
+        let is_over = AtomicBool::new(false);
         let last: Vec<(u8, bool)> = std::thread::scope(|scope| {
-            let (hold, sim, found, is_over) = (&hold, &sim, &found, &is_over);
+            let hold = &hold;
+            let sim = &sim;
+            let found = &found;
+            let is_over = &is_over;
             for reader in 0..3 {
                 scope.spawn(move || {
                     found.fetch_add(read(hold, sim, is_over, seed * 100 + reader), Ordering::Relaxed)
@@ -58,7 +63,9 @@ fn the_last_pin_and_a_revival_race_for_a_chunk_and_it_stays_whole() {
     hold.wait_chunk(id(1), PATIENCE).unwrap();
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
-        let (hold, sim, is_over) = (&hold, &sim, &is_over);
+        let hold = &hold;
+        let sim = &sim;
+        let is_over = &is_over;
         for _ in 0..2 {
             scope.spawn(move || {
                 while !is_over.load(Ordering::Acquire) {
@@ -99,7 +106,8 @@ fn every_call_of_64_threads_returns_while_the_disk_holds_a_sync() {
     let (report, ends) = mpsc::sync_channel(CALLERS.into());
     std::thread::scope(|scope| {
         for caller in 0..CALLERS {
-            let (hold, report) = (&hold, report.clone());
+            let hold = &hold;
+            let report = report.clone();
             scope.spawn(move || {
                 for round in 0..50 {
                     let number = (caller + round) % (CHUNKS - 1);

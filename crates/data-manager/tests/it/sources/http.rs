@@ -240,7 +240,9 @@ async fn an_odd_answer_that_has_the_range_is_taken_for_what_it_is() {
         let server = Server::start(move |_| answer(status, &[ETAG, &header], body)).await;
         let request = FetchRequest { range: Some(4..6), ..first_four(at(&server, "/a")) };
         let response = fetch(request).await.expect(range);
-        let (offset, total, length) = (response.offset, response.total, response.length);
+        let offset = response.offset;
+        let total = response.total;
+        let length = response.length;
         let found = String::from_utf8(bytes(response).await.expect(range)).expect("digits");
         assert_eq!((offset, total, found.as_str()), expected, "{status} {range}");
         assert_eq!(length, Some(found.len() as u64), "{status} {range}");

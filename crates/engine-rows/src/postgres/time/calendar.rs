@@ -104,7 +104,8 @@ pub(super) fn add(mut instant: i64, interval: Interval, zone: Zone) -> Result<i6
 }
 
 fn add_months(local: i64, months: i32) -> Result<i64> {
-    let (date, count) = (date_of(local)?, Months::new(months.unsigned_abs()));
+    let date = date_of(local)?;
+    let count = Months::new(months.unsigned_abs());
     let moved = if months < 0 { date.checked_sub_months(count) } else { date.checked_add_months(count) };
     checked(midnight(moved.ok_or_else(|| out_of_range("timestamp"))?) + local.rem_euclid(DAY))
 }
@@ -125,7 +126,8 @@ pub(super) fn age(end: i64, start: i64) -> Result<Interval> {
     if end < start {
         return negate(age(start, end)?);
     }
-    let (later, earlier) = (date_of(end)?, date_of(start)?);
+    let later = date_of(end)?;
+    let earlier = date_of(start)?;
     let time = end.rem_euclid(DAY) - start.rem_euclid(DAY);
     let mut days = i64::from(later.day()) - i64::from(earlier.day()) + time.div_euclid(DAY);
     let mut months = month_number(later) - month_number(earlier);
@@ -224,7 +226,8 @@ pub(super) fn series(start: i64, end: i64, step: Interval, zone: Zone) -> Result
     if direction == 0 {
         return Err(sql_error("22023", "step size cannot equal zero"));
     }
-    let (mut times, mut time) = (Vec::new(), start);
+    let mut times = Vec::new();
+    let mut time = start;
     while if direction > 0 { time <= end } else { time >= end } {
         if times.len() == SERIES_LENGTH_MAX {
             let message = format!("a series of timestamps can have at most {SERIES_LENGTH_MAX} values");

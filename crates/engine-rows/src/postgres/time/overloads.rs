@@ -317,7 +317,8 @@ impl ScalarUDFImpl for Overloaded {
         let ([value], Some(constant)) = (arguments, constant.as_literal()) else {
             return Ok(PreimageResult::None);
         };
-        let (from, session) = (info.get_data_type(value)?, Zone::of_config(info.config_options())?);
+        let from = info.get_data_type(value)?;
+        let session = Zone::of_config(info.config_options())?;
         let zone = if Kind::of(&from) == Some(Kind::Instant) { session } else { Zone::UTC };
         let (bounds, zone) = match (self.short_name(), &from, constant) {
             (

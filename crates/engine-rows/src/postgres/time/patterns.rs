@@ -141,7 +141,8 @@ impl Scanned {
             let hint = "the pattern needs a year, and a field for each number, as in 'YYYY-MM-DD HH24:MI:SS'";
             rejected("22007", format!("\"{text}\" does not match the pattern"), hint)
         };
-        let (mut scanned, mut rest) = (Scanned::default(), text);
+        let mut scanned = Scanned::default();
+        let mut rest = text;
         for (position, item) in pattern.iter().enumerate() {
             rest = rest.trim_start();
             if rest.is_empty() {
@@ -183,7 +184,8 @@ impl Scanned {
             "MONTH" | "MON" => name(&MONTHS, length).inspect(|(month, _)| self.month = Some(*month)),
             "DAY" | "DY" => name(&DAYS, length),
             "AM" | "PM" => name(&["AM", "PM"], length).inspect(|(half, _)| {
-                (self.has_12_hours, self.is_afternoon) = (true, *half == 2);
+                self.has_12_hours = true;
+                self.is_afternoon = *half == 2;
             }),
             _ => return self.read_number(field, text, next),
         };

@@ -121,7 +121,8 @@ fn remove_later_sums(statement: &mut Statement, types: &[Option<PgType>]) -> Res
                     .filter_map(|side| uses.get(&untyped(side)?))
                     .any(|count| *count > 1) =>
             {
-                (*expr, has_removed) = (Expr::value(Value::Null), true);
+                *expr = Expr::value(Value::Null);
+                has_removed = true;
             }
             _ => {}
         }

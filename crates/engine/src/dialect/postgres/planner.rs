@@ -98,7 +98,8 @@ impl ExprPlanner for PostgresPlanner {
 
 /// Plans `NULLIF` of a narrow integer and another integer. Unlike `COALESCE`, it has the type of its first argument.
 fn nullif_of_integers(value: &Expr, other: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
-    let (value, other) = (operand(value.clone(), schema), operand(other.clone(), schema));
+    let value = operand(value.clone(), schema);
+    let other = operand(other.clone(), schema);
     let result_type = value.data_type.clone();
     if !matches!(result_type, DataType::Int16 | DataType::Int32) || !other.data_type.is_signed_integer() {
         return Ok(None);

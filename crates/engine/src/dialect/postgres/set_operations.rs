@@ -48,7 +48,8 @@ fn with_common_types([left, right]: [LogicalPlan; 2], op: SetOperator) -> Result
             .map(|column| Operand::new(Expr::Column(column), plan.schema()))
             .collect()
     };
-    let (left_columns, right_columns) = (columns(&left), columns(&right));
+    let left_columns = columns(&left);
+    let right_columns = columns(&right);
     if left_columns.len() != right_columns.len() {
         return Err(sql_error("42601", format!("each {op} query must have the same number of columns")));
     }

@@ -91,7 +91,8 @@ impl Decorrelate {
                 "use the outer row only in WHERE, without LIMIT, or write a plain join",
             ));
         }
-        let (outer, inner) = (join.left.schema(), subquery.subquery.schema());
+        let outer = join.left.schema();
+        let inner = subquery.subquery.schema();
         if join
             .filter
             .iter()

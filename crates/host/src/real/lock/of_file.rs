@@ -33,7 +33,9 @@ impl Held for FileLock {
         if let FileLock::Open { lock, path } = self
             && let Some(map) = lock.file.map()
         {
-            let (path, signature, pid) = (path.clone(), lock.signature.clone(), lock.file.pid.take());
+            let path = path.clone();
+            let signature = lock.signature.clone();
+            let pid = lock.file.pid.take();
             *self = FileLock::Resting { _lock: MappedLock { map: Some(map), path, signature, pid } };
         }
     }

@@ -68,8 +68,10 @@ pub(crate) fn run(arguments: &AppendArguments, settings: &Settings) -> CommandRe
     check_stdin_usage(arguments, &client.notes)?;
     runtime.block_on(client.preflight(name))?;
     let mut sent = AppendReport { stream: name, ..AppendReport::default() };
-    let (planner, handle, options, format) =
-        (client.clone(), runtime.handle().clone(), LoadOptions::new(arguments), settings.format);
+    let planner = client.clone();
+    let handle = runtime.handle().clone();
+    let options = LoadOptions::new(arguments);
+    let format = settings.format;
     let prepared =
         runtime.block_on(streams::blocking(move || Load::prepare(&planner, &handle, &options, format)));
     let prepared =
@@ -202,7 +204,8 @@ async fn send_batches(
     load: &Arc<Load>,
     sent: &mut AppendReport<'_>,
 ) -> CommandResult<()> {
-    let (bytes_total, names) = (load.bytes(), load.names());
+    let bytes_total = load.bytes();
+    let names = load.names();
     let batches = spawn_reader(Arc::clone(load))?;
     let mut meter = ProgressMeter::new(&client.notes, "appended").with_bar(bytes_total);
     // The random prefix of this run's idempotency keys.

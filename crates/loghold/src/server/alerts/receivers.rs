@@ -123,7 +123,8 @@ impl Outbox {
         for entry in self.entries.values_mut() {
             entry.is_announced = false;
         }
-        (self.error, self.failures) = (None, 0);
+        self.error = None;
+        self.failures = 0;
         self.generation += 1;
     }
 

@@ -109,8 +109,8 @@ impl BatchSchemas {
         };
         schemas.look_up(caller, &value_ids, OtherRegistry::Required).await?;
         // Binary keys often look framed, and must not make a topic depend on another server.
-        let (has_keys, has_values) =
-            (stream.has_schema_that(is_key_digest), stream.has_schema_that(|_| true));
+        let has_keys = stream.has_schema_that(is_key_digest);
+        let has_values = stream.has_schema_that(|_| true);
         let other = match (has_keys, has_values, value_ids.is_empty()) {
             (true, _, _) | (_, false, false) => OtherRegistry::Required,
             (false, true, _) => OtherRegistry::IfAvailable,
@@ -258,7 +258,8 @@ pub(super) async fn declare(caller: &Caller, stream: &NamedStream, used: UsedSch
         let columns =
             caller.run_blocking(move |_| variant.map(|variant| guesses(&known, Variant(variant)))).await;
         let change = DeclareSchema { digest: digest.clone(), columns: columns.unwrap_or_default() };
-        let (streams, name) = (caller.broker.streams.clone(), stream.name().to_owned());
+        let streams = caller.broker.streams.clone();
+        let name = stream.name().to_owned();
         let declaring = tokio::spawn(async move { streams.change(Target::Name(&name), change).await });
         if let Ok(Ok(Err(error))) = timeout(PROMOTION_WAIT, declaring).await {
             return Err(to_kafka_error(error));

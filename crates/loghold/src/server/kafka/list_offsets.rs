@@ -58,7 +58,8 @@ fn list_topic(caller: &Caller, name: &str, requests: &[(i32, i64)]) -> Vec<(i32,
     let epochs = topic.epochs();
     let list = |index: i32, timestamp: i64| {
         let partition = caller.validate_partition(&stream, topic.partitions, index)?;
-        let (offsets, ids) = (topic.offsets(partition), topic.ids());
+        let offsets = topic.offsets(partition);
+        let ids = topic.ids();
         let found = match timestamp {
             LATEST => OffsetMatch { timestamp: NO_TIMESTAMP, offset: offsets.end, id: ids.end },
             EARLIEST => OffsetMatch { timestamp: NO_TIMESTAMP, offset: offsets.start, id: ids.start },

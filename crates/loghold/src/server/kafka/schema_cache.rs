@@ -153,7 +153,8 @@ impl SchemaCache {
 
 /// Stores a copy in the background. Producers do not depend on it, so an unreachable store does not delay them.
 fn store_copy(streams: &Streams, key: String, copy: &StoredCopy) {
-    let (streams, value) = (streams.clone(), serde_json::to_value(copy).ok());
+    let streams = streams.clone();
+    let value = serde_json::to_value(copy).ok();
     let edit = move |_: &DefinitionMap| ((), vec![(key.clone(), value.clone())]);
     tokio::spawn(async move {
         if let Err(error) = streams.change(Target::All, EditDefinitions(edit)).await {

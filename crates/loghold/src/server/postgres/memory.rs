@@ -154,7 +154,8 @@ mod tests {
 
     #[test]
     fn a_token_at_its_share_leaves_room_for_its_own_results_and_for_other_tokens() {
-        let (budget, token) = (Budget::new(Budget::BYTES_MIN), Arc::default());
+        let budget = Budget::new(Budget::BYTES_MIN);
+        let token = Arc::default();
         let mut holders = Vec::new();
         for bytes in [1 << 20, 100 << 10, 17 << 10] {
             holders.extend(std::iter::from_fn(|| {

@@ -69,7 +69,8 @@ impl<Id: Copy + Ord> Results<Id> {
 
     fn deactivate(&mut self, id: Id) {
         if self.active == Some(id) {
-            (self.active, self.deadline) = (None, None);
+            self.active = None;
+            self.deadline = None;
         }
     }
 

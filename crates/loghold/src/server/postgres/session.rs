@@ -197,7 +197,8 @@ impl Session<'_> {
     }
 
     fn start(&mut self, result: ResultId, mut query: Query) -> Result<(), End> {
-        let (server, permissions) = (self.server, self.permissions()?);
+        let server = self.server;
+        let permissions = self.permissions()?;
         let files = server.current().s3.files();
         let mut tables = QueryTables::new(&server.streams, &server.catalog, files, Arc::clone(&permissions));
         if let Protocol::Postgres(request) = &mut query.protocol {
@@ -224,7 +225,8 @@ impl Session<'_> {
 
     /// Waits for more input. `message_bytes` is the size of the incomplete message.
     async fn read(&mut self, message_bytes: usize) -> Result<(), End> {
-        let (budget, protocol) = (&self.server.budget, &mut self.connection.protocol);
+        let budget = &self.server.budget;
+        let protocol = &mut self.connection.protocol;
         let result_bytes = protocol.suspended_bytes();
         let statement_bytes = protocol.held_bytes() - result_bytes
             + self.descriptions.as_deref().map_or(0, Descriptions::held_bytes);

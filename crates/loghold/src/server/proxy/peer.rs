@@ -76,7 +76,8 @@ pub(crate) async fn respond_to_challenge(streams: &Streams, token: String) -> He
 
 /// Fails unless the owner at `peer` uses the same store as this server, whose own namespace is `namespace`.
 pub(crate) async fn ensure_same_store(owner: &Owner, peer: &Upstream, namespace: &str) -> io::Result<()> {
-    let (writer, namespace) = (owner.clone(), namespace.to_owned());
+    let writer = owner.clone();
+    let namespace = namespace.to_owned();
     let challenge = blocking(move || writer.challenge(&namespace)).await.map_err(io::Error::other)?;
     let message = Message::Challenge(challenge.token.clone()).encode(owner);
     let response = timeout(MESSAGE_TIMEOUT, peer.probe(message)).await;

@@ -28,7 +28,8 @@ pub(super) async fn stream(
     progress_timeout: Duration,
     has_waiters: impl Fn() -> bool,
 ) -> Result<(), QueryError> {
-    let (mut waited, mut sent_bytes) = (Duration::ZERO, 0);
+    let mut waited = Duration::ZERO;
+    let mut sent_bytes = 0;
     loop {
         let asked_at = Instant::now();
         let next = timeout(progress_timeout.saturating_sub(waited), pieces.recv()).await;
@@ -38,7 +39,8 @@ pub(super) async fn stream(
         waited += asked_at.elapsed();
         sent_bytes += piece.len();
         if sent_bytes >= PROGRESS_BYTES {
-            (waited, sent_bytes) = (Duration::ZERO, 0);
+            waited = Duration::ZERO;
+            sent_bytes = 0;
         }
         while !piece.is_empty() {
             send(client, piece.split_to(piece.len().min(PROGRESS_BYTES)), &has_waiters).await?;

@@ -259,7 +259,8 @@ impl QueryPool {
             Ok(lease) => lease,
             Err(error) => return Some(Err(error)),
         };
-        let (pid, memory) = (lease.engine.id(), Arc::clone(&lease.memory));
+        let pid = lease.engine.id();
+        let memory = Arc::clone(&lease.memory);
         // Without `/proc`, wall time stands in for CPU time.
         let started_at = Instant::now();
         let cpu_time = || pid.and_then(engine_usage::cpu_time).unwrap_or_else(|| started_at.elapsed());

@@ -96,7 +96,9 @@ impl Turn<'_> {
         timeout: Duration,
         cpu_time: impl Fn() -> Duration,
     ) {
-        let (before, started_at, cpu_time_at_start) = (*usage, Instant::now(), cpu_time());
+        let before = *usage;
+        let started_at = Instant::now();
+        let cpu_time_at_start = cpu_time();
         loop {
             sleep(POLL_INTERVAL).await;
             let elapsed = started_at.elapsed();

@@ -173,7 +173,8 @@ impl Spool<'_> {
 
     /// Moves the start of `piece` to memory. Returns false if it does not fit.
     fn push_to_memory(&mut self, piece: &mut Bytes) -> bool {
-        let (len, mut memory) = (piece.len().min(PIECE_BYTES_MAX), Reservation::default());
+        let len = piece.len().min(PIECE_BYTES_MAX);
+        let mut memory = Reservation::default();
         // Half of the pool is left for what cannot spill.
         let fits = self.write_offset == 0
             && self.memory_bytes + len <= MEMORY_BYTES_MAX
@@ -227,7 +228,8 @@ impl Spool<'_> {
         let result = run_blocking(read).await;
         self.read_offset += len as u64;
         if result.is_err() || self.read_offset == self.write_offset {
-            (self.read_offset, self.write_offset) = (0, 0);
+            self.read_offset = 0;
+            self.write_offset = 0;
         }
         result
     }

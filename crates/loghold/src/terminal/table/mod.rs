@@ -260,9 +260,12 @@ impl Table {
     }
 
     fn write_field(&self, out: &mut dyn Write, name: &str, value: Option<&str>) -> io::Result<()> {
-        let (text, style, bold) = (cell_text(value), self.value_style(value), self.bold);
+        let text = cell_text(value);
+        let style = self.value_style(value);
+        let bold = self.bold;
         let indent = self.name_width + GAP;
-        let (text_width, width_beside) = (display_width(&text), self.width.saturating_sub(indent));
+        let text_width = display_width(&text);
+        let width_beside = self.width.saturating_sub(indent);
         // A value moves below its name if the full width saves breaking a stack trace's lines, or a URL or a number.
         let fits_below = !text.contains(' ') && INDENT + text_width <= self.width;
         let is_below = text_width > width_beside && (text.contains('\n') || fits_below);

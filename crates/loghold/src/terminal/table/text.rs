@@ -69,7 +69,9 @@ pub(super) fn wrap(text: &str, width: usize) -> Vec<&str> {
 
 /// Returns where a line has to break, or `None` if it fits. Prefers a space or a comma in the second half of `width`.
 fn find_break(line: &str, width: usize) -> Option<usize> {
-    let (mut used, mut after_word, mut previous) = (0, None, 0);
+    let mut used = 0;
+    let mut after_word = None;
+    let mut previous = 0;
     for (at, letter) in line.char_indices() {
         used += char_width(letter);
         // The first character always stays, so that wrapping makes progress.

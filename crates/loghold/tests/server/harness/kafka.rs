@@ -72,7 +72,8 @@ impl KafkaClient {
             body.extend(batch);
         });
         get_partitions(self.call(0, 3, &body), |response| {
-            let (code, offset) = (response.get_i16(), response.get_i64());
+            let code = response.get_i16();
+            let offset = response.get_i64();
             response.advance(8);
             if code == 0 { Ok(offset) } else { Err(code) }
         })
@@ -84,7 +85,8 @@ impl KafkaClient {
         put_partitions(&mut body, offsets, |body, offset| body.put_i64(*offset));
         body.put_i32(60_000);
         get_partitions(self.call(21, 1, &body).slice(4..), |response| {
-            let (start, code) = (response.get_i64(), response.get_i16());
+            let start = response.get_i64();
+            let code = response.get_i16();
             if code == 0 { Ok(start) } else { Err(code) }
         })
     }

@@ -26,7 +26,8 @@ impl Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let state = ProxyState { bytes_left: bytes.into(), completes_request, is_closed: false.into() };
         let proxy = Proxy { address: listener.local_addr().unwrap().to_string(), state: Arc::new(state) };
-        let (state, target) = (Arc::clone(&proxy.state), server.address().to_owned());
+        let state = Arc::clone(&proxy.state);
+        let target = server.address().to_owned();
         let accept = move || {
             for client in listener.incoming().flatten() {
                 // The port of a killed server may belong to another test by now.
@@ -35,8 +36,9 @@ impl Proxy {
                 }
                 let server = TcpStream::connect(&target).unwrap();
                 for (from, to, is_request) in [(&client, &server, true), (&server, &client, false)] {
-                    let (from, to, state) =
-                        (from.try_clone().unwrap(), to.try_clone().unwrap(), Arc::clone(&state));
+                    let from = from.try_clone().unwrap();
+                    let to = to.try_clone().unwrap();
+                    let state = Arc::clone(&state);
                     Builder::new().spawn(move || state.forward(from, to, is_request)).unwrap();
                 }
             }

@@ -21,7 +21,8 @@ const ENDINGS: [(&str, Ending); 3] = [
 
 /// Checks that waiting and later calls end with an error that has these words. The log has three records.
 fn expect_end(log: &Log, words: &str, end: impl FnOnce()) {
-    let (mut waiting, mut late) = (log.consumer("waiting").unwrap(), log.consumer("late").unwrap());
+    let mut waiting = log.consumer("waiting").unwrap();
+    let mut late = log.consumer("late").unwrap();
     assert_eq!(waiting.next_batch(9).unwrap().len(), 3);
     let expect = |call: &str, error: Option<Error>| {
         let is_right =
@@ -93,7 +94,8 @@ fn a_closed_log_can_be_opened_again_while_its_old_handles_live_and_write_nothing
         let sim = SimDisk::new(2);
         let old = open_with(&sim.disk(), &options);
         fill(&old, 25);
-        let (mut known, mut unnoted) = (old.consumer("known").unwrap(), old.consumer("unnoted").unwrap());
+        let mut known = old.consumer("known").unwrap();
+        let mut unnoted = old.consumer("unnoted").unwrap();
         known.commit(id(22)).unwrap();
         old.trim_before(id(21)).unwrap();
         if has_failed {
@@ -117,7 +119,8 @@ fn a_closed_log_can_be_opened_again_while_its_old_handles_live_and_write_nothing
 
 #[test]
 fn locks_end_at_once_while_another_thread_starts_programs() {
-    let (dir, is_done) = (tempfile::tempdir().unwrap(), AtomicBool::new(false));
+    let dir = tempfile::tempdir().unwrap();
+    let is_done = AtomicBool::new(false);
     let reopen = || {
         for _ in 0..40 {
             let log = Log::open(dir.path(), Options::default())?;
@@ -194,11 +197,14 @@ fn a_commit_that_found_no_room_does_not_stand_in_the_way_of_a_lower_one() {
 fn handles_are_shown_briefly_and_without_the_bytes_of_records() {
     let log = open(&SimDisk::new(5).disk());
     fill(&log, 50);
-    let (mut follow, mut scan, mut batches) =
-        (log.follow(id(1)), log.scan(..).types([TypeNo(1)]), log.batches(..));
+    let mut follow = log.follow(id(1));
+    let mut scan = log.scan(..).types([TypeNo(1)]);
+    let mut batches = log.batches(..);
     assert!(follow.next().is_some() && scan.next().is_some() && batches.next().is_some());
-    let (consumer, ticket) = (log.consumer("c").unwrap(), log.append_async(TypeNo(1), &[7; 999]).unwrap());
-    let (stop, reverse) = (follow.stop_handle(), log.scan_rev(..));
+    let consumer = log.consumer("c").unwrap();
+    let ticket = log.append_async(TypeNo(1), &[7; 999]).unwrap();
+    let stop = follow.stop_handle();
+    let reverse = log.scan_rev(..);
     let all: [&dyn std::fmt::Debug; 9] =
         [&log, log.reader(), &follow, &stop, &scan, &batches, &reverse, &consumer, &ticket];
     for shown in all.map(|handle| format!("{handle:?}")) {

@@ -122,7 +122,8 @@ fn no_commit_is_lost_however_often_the_log_was_rolled_back() {
 fn a_consumer_ahead_of_a_restored_log_goes_on_at_its_end() {
     in_both(|open| {
         for is_first in [true, false] {
-            let (full, restored) = (SimDisk::new(1).disk(), SimDisk::new(2).disk());
+            let full = SimDisk::new(1).disk();
+            let restored = SimDisk::new(2).disk();
             let log = open(&full);
             append(&log, "old", 1..=100);
             consumer(&full).commit(id(100)).unwrap();

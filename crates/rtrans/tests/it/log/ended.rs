@@ -131,14 +131,18 @@ impl Handles {
     fn new(disk: &Disk, options: &Options) -> Handles {
         let log = open_with(disk, options);
         fill(&log, 9);
-        let (mut consumer, unused) = (log.consumer("used").unwrap(), log.consumer("unused").unwrap());
+        let mut consumer = log.consumer("used").unwrap();
+        let unused = log.consumer("unused").unwrap();
         assert_eq!(consumer.next_batch(2).unwrap().len(), 2);
         consumer.commit(id(2)).unwrap();
-        let (mut follow, mut reverse) = (log.follow(id(1)), log.scan_rev(..));
+        let mut follow = log.follow(id(1));
+        let mut reverse = log.scan_rev(..);
         let mut scans = [log.scan(..), log.scan(..).types([TYPE])];
         assert!(follow.next().is_some() && reverse.next().is_some());
         assert!(scans.iter_mut().all(|scan| scan.next().is_some()));
-        let (reader, batches, place) = (log.reader().clone(), log.batches(..), tempfile::tempdir().unwrap());
+        let reader = log.reader().clone();
+        let batches = log.batches(..);
+        let place = tempfile::tempdir().unwrap();
         Handles { log, reader, consumer, unused, follow, scans, batches, reverse, place }
     }
 

@@ -47,7 +47,8 @@ fn a_follower_that_waits_in_vain_sleeps_once_and_for_all_of_its_time() {
     host::needs_linux!("/proc");
     let log = open_small(&SimDisk::new(1).disk());
     fill(&log, 10);
-    let (clock, time) = (Clock::system(), Duration::from_millis(1500));
+    let clock = Clock::system();
+    let time = Duration::from_millis(1500);
     let began = clock.monotonic();
     let (record, slept) = wait(&mut log.follow(id(11)), time);
     assert_eq!(record, None);

@@ -73,7 +73,8 @@ fn retention_by_size_keeps_the_last_files_and_one_in_any_case() {
         assert_eq!((trimmed.first, after.last()), (log.first(), Some(&300)));
         assert_eq!(after, before[before.len() - after.len()..], "{bytes_max} bytes");
         // About 30 records fill a file. The last file is not full.
-        let (least, most) = (28 * (files - 1), 34 * files);
+        let least = 28 * (files - 1);
+        let most = 34 * files;
         assert!((least..=most).contains(&after.len()), "{bytes_max} bytes: {} records", after.len());
     }
     let sim = SimDisk::new(4);

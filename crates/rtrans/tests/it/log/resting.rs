@@ -49,7 +49,8 @@ fn own_thread(sim: &SimDisk, log: &Log, ended: std::sync::mpsc::SyncSender<()>) 
             self.0.send(std::thread::current().id()).unwrap();
         }
     }
-    let ((sender, woken), held) = (sync_channel(1), sim.hold_syncs());
+    let (sender, woken) = sync_channel(1);
+    let held = sim.hold_syncs();
     let waker = Waker::from(std::sync::Arc::new(Witness(sender, ended)));
     let ticket = std::pin::pin!(log.append_async(TypeNo(1), b"x").unwrap());
     assert!(ticket.poll(&mut Context::from_waker(&waker)).is_pending());

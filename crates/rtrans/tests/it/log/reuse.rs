@@ -179,7 +179,8 @@ fn a_power_cut_at_any_call_while_files_are_used_again_brings_nothing_back_of_wha
     let begun = sim.calls();
     fill(&log, 150);
     let calls = sim.calls() - begun;
-    let (mut cut, mut tried) = (0, 0);
+    let mut cut = 0;
+    let mut tried = 0;
     for call in (1..=calls).step_by(repetitions(7, 1)) {
         tried += 1;
         for seed in 0..2 {

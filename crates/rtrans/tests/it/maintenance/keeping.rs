@@ -137,7 +137,8 @@ fn a_damaged_index_is_found_and_made_again_from_its_data() {
 /// A plan is made for a directory, so the files are copied to the real disk.
 fn plan_of(sim: &SimDisk, findings: &Findings) -> rtrans::Plan {
     let dir = tempfile::tempdir().unwrap();
-    let (from, to) = (sim.disk(), Disk::open(dir.path()).unwrap());
+    let from = sim.disk();
+    let to = Disk::open(dir.path()).unwrap();
     copy(&from, &to);
     plan_repair(dir.path(), findings).unwrap()
 }
@@ -147,7 +148,8 @@ fn copy(from: &Disk, to: &Disk) {
         if let Some(dir) = path.parent() {
             drop(to.create_dir(dir));
         }
-        let (source, target) = (from.open_file(&path).unwrap(), to.create_file(&path).unwrap());
+        let source = from.open_file(&path).unwrap();
+        let target = to.create_file(&path).unwrap();
         let mut bytes = vec![0; usize::try_from(source.len().unwrap()).unwrap()];
         source.read_exact_at(&mut bytes, 0).unwrap();
         target.write_all_at(&bytes, 0).unwrap();
@@ -263,7 +265,8 @@ fn a_log_that_is_written_is_not_repaired() {
 fn a_backup_holds_every_record_and_position_of_its_moment_and_goes_on_as_a_log() {
     for format in [1, 2] {
         let place = tempfile::tempdir().unwrap();
-        let (from, to) = (place.path().join("log"), place.path().join("copy"));
+        let from = place.path().join("log");
+        let to = place.path().join("copy");
         let log = filled(&Disk::open(&from).unwrap(), format, 200);
         log.consumer("sealer").unwrap().commit(id(50)).unwrap();
         let copied = log.backup(&to).unwrap();

@@ -210,7 +210,8 @@ fn a_changed_byte_in_a_compressed_batch_leaves_what_its_codec_can_still_make_of_
         let heads: Vec<_> =
             (80..bytes.len() - 2).step_by(8).filter(|at| &bytes[*at..at + 2] == b"LB").collect();
         // The first batch has no records.
-        let (start, end) = (heads[2] + HEAD_BYTES, heads[3]);
+        let start = heads[2] + HEAD_BYTES;
+        let end = heads[3];
         let costs: BTreeSet<_> = (start..end - 8)
             .step_by(5)
             .flat_map(|at| change_each(&files, (path, at..at + 1), &BTreeSet::new(), 60))

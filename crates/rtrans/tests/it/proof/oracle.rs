@@ -114,7 +114,8 @@ impl Oracle {
 
     /// Notes that all records so far must survive a power cut.
     pub(crate) fn settle(&mut self) {
-        (self.durable, self.written) = (self.rows.len(), self.rows.len());
+        self.durable = self.rows.len();
+        self.written = self.rows.len();
         self.atomic.clear();
     }
 

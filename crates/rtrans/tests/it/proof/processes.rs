@@ -128,7 +128,8 @@ impl Processes {
 
     /// Returns the backend's consumer, and opens it if necessary.
     fn consumer(&mut self, name: usize) -> &mut Consumer {
-        let (backend, sim) = (&mut self.backends[name], &self.sim);
+        let backend = &mut self.backends[name];
+        let sim = &self.sim;
         backend.consumer.get_or_insert_with(|| {
             backend.batch.clear();
             let reader = Reader::open_on(&sim.disk()).expect("there is a log");
@@ -261,7 +262,8 @@ impl Processes {
                 file.write_all_at(&bytes, 0).and_then(|()| disk.sync_all()).expect("there is room");
             }
         }
-        (self.sim, self.list) = (copy, list);
+        self.sim = copy;
+        self.list = list;
         if self.random.once_in(2) {
             drop(self.log());
         }

@@ -182,9 +182,12 @@ fn visitors_and_producers_do_not_keep_each_other_out() {
 fn visit_among_producers(seed: u64, threads: Threads) {
     let sim = SimDisk::new(seed);
     let log = open(&sim, threads);
-    let (is_over, visits) = (AtomicBool::new(false), AtomicU64::new(0));
+    let is_over = AtomicBool::new(false);
+    let visits = AtomicU64::new(0);
     thread::scope(|scope| {
-        let (log, is_over, visits) = (&log, &is_over, &visits);
+        let log = &log;
+        let is_over = &is_over;
+        let visits = &visits;
         for visitor in 0..3u64 {
             scope.spawn(move || {
                 let mut random = Random::new(seed * 10 + visitor);
@@ -223,7 +226,8 @@ fn visit_among_producers(seed: u64, threads: Threads) {
         assert!(appended.into_iter().all(|appended| appended.unwrap().len() == 100));
     });
     assert!(visits.load(Ordering::Relaxed) >= 3);
-    let (first, last) = (log.first(), log.last());
+    let first = log.first();
+    let last = log.last();
     let before: Vec<Vec<u8>> = log.scan(..).map(|record| record.unwrap().bytes).collect();
     log.sync().unwrap();
     sim.crash();
@@ -272,7 +276,8 @@ fn a_record_of_a_ticket_is_seen_at_once_by_the_thread_that_put_it() {
             let log = open(&sim, Threads::Own);
             let is_over = AtomicBool::new(false);
             thread::scope(|scope| {
-                let (log, is_over) = (&log, &is_over);
+                let log = &log;
+                let is_over = &is_over;
                 for _ in 0..3 {
                     scope.spawn(move || {
                         while !is_over.load(Ordering::Acquire) {

@@ -107,7 +107,9 @@ impl World {
         self.consumers.clear();
         self.tickets.clear();
         self.commits.clear();
-        (self.follow, self.reader, self.log) = (None, None, None);
+        self.follow = None;
+        self.reader = None;
+        self.log = None;
         self.is_poisoned = false;
     }
 

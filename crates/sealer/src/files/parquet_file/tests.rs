@@ -167,7 +167,8 @@ fn lengths(column: ArrayRef) -> (Vec<usize>, usize) {
 fn a_portion_ends_with_its_rows_or_with_its_bytes() {
     let numbers = UInt64Array::from_iter_values(0..20_000);
     assert_eq!(lengths(Arc::new(numbers)), (vec![PORTION_ROWS, PORTION_ROWS], 20_000 - 2 * PORTION_ROWS));
-    let (half, mut lists) = ("x".repeat(PORTION_BYTES / 2), ListBuilder::new(StringBuilder::new()));
+    let half = "x".repeat(PORTION_BYTES / 2);
+    let mut lists = ListBuilder::new(StringBuilder::new());
     let texts = ["", &half, "", &half, "", &half, ""];
     assert_eq!(lengths(Arc::new(StringArray::from(texts.to_vec()))), (vec![4], 3));
     for text in &texts {

@@ -40,8 +40,10 @@ impl Compact {
     fn object(&mut self, bytes: &[u8], mut at: usize, depth_left: usize) -> Option<usize> {
         let first = self.keys.len();
         loop {
-            let (start, colon) = (at + 1, text_end(bytes, at + 1)?);
-            let (key, others) = (bytes.get(start..colon)?, self.keys.get(first..)?);
+            let start = at + 1;
+            let colon = text_end(bytes, at + 1)?;
+            let key = bytes.get(start..colon)?;
+            let others = self.keys.get(first..)?;
             let is_same =
                 |(at, len): &(usize, usize)| *len == key.len() && bytes.get(*at..at + len) == Some(key);
             if *bytes.get(colon)? != b':' || others.len() == KEYS_MAX || others.iter().any(is_same) {

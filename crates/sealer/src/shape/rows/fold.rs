@@ -130,7 +130,8 @@ impl<'s> Fold<'s> {
         above: Option<&Path<'_>>,
         entries: Vec<(Cow<'a, str>, Json<'a>)>,
     ) -> Notes<'a> {
-        let (mut notes, mut expected) = (Notes::default(), 0);
+        let mut notes = Notes::default();
+        let mut expected = 0;
         for (key, value) in entries {
             // Most records have their keys in the order of the first.
             let is_expected = node.fields.get(expected).is_some_and(|field| field.key == key);
@@ -149,8 +150,9 @@ impl<'s> Fold<'s> {
         above: &Path<'_>,
         items: Vec<Json<'a>>,
     ) -> Notes<'a> {
-        let (mut notes, path, start) =
-            (Notes::default(), Path { step: ITEMS, above: Some(above) }, slot.items);
+        let mut notes = Notes::default();
+        let path = Path { step: ITEMS, above: Some(above) };
+        let start = slot.items;
         slot.put(at, Cell::Whole(items.len() as i128));
         slot.items += items.len();
         *self.items += items.len();
@@ -242,8 +244,10 @@ impl<'s> Fold<'s> {
         path: &Path<'_>,
         value: &Json<'_>,
     ) -> Option<usize> {
-        let (depth, is_in_struct) = (path.steps().count(), parent.kind == Kind::Struct);
-        let (is_at_top, is_shallow) = (depth == 1, depth == 2 && is_in_struct && self.has_rule_2);
+        let depth = path.steps().count();
+        let is_in_struct = parent.kind == Kind::Struct;
+        let is_at_top = depth == 1;
+        let is_shallow = depth == 2 && is_in_struct && self.has_rule_2;
         let pin = self.pins.iter().find(|pin| path.is(&pin.path) && !pin.is_dropped());
         let fields_max = if self.has_rule_2 { FIELDS_MAX } else { FIELDS_MAX_OF_RULE_1 };
         let is_full = if is_at_top {

@@ -87,7 +87,8 @@ impl<'s> Fold<'s> {
         mut fields: &[Field<'_>],
         may_repeat_keys: bool,
     ) -> Notes<'static> {
-        let (mut notes, mut expected) = (Notes::default(), 0);
+        let mut notes = Notes::default();
+        let mut expected = 0;
         while let Some((field, later)) = fields.split_first() {
             fields = later;
             // As in JSON, the last value of a key counts.
@@ -130,7 +131,8 @@ impl<'s> Fold<'s> {
         path: &Path<'_>,
         field: &Field<'_>,
     ) -> Option<usize> {
-        let (text, time) = (Json::Text("".into()), Json::Text("1970-01-01T00:00:00Z".into()));
+        let text = Json::Text("".into());
+        let time = Json::Text("1970-01-01T00:00:00Z".into());
         let first_value = match field.hint {
             Hint::Text => text,
             Hint::Integer => Json::Whole(0),

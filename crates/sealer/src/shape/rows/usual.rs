@@ -58,9 +58,11 @@ pub(super) struct Usual {
 impl Quoted {
     pub(super) fn new(key: &str) -> Quoted {
         let text = crate::shape::document::quoted(key);
-        let (mut head, mut mask) = ([0; 16], [0; 16]);
+        let mut head = [0; 16];
+        let mut mask = [0; 16];
         for ((head, mask), byte) in head.iter_mut().zip(&mut mask).zip(text.bytes()) {
-            (*head, *mask) = (byte, u8::MAX);
+            *head = byte;
+            *mask = u8::MAX;
         }
         Quoted { text, head: u128::from_le_bytes(head), mask: u128::from_le_bytes(mask) }
     }
@@ -86,7 +88,8 @@ impl Usual {
         }
         self.exact.clear();
         self.strangers.clear();
-        (self.items, self.objects) = (0, 0);
+        self.items = 0;
+        self.objects = 0;
         let mut read = || {
             let text = simdutf8::basic::from_utf8(bytes).ok()?;
             let start = next(text, 0).filter(|(first, _)| *first == b'{')?.1;
@@ -117,7 +120,10 @@ impl Usual {
         at: usize,
     ) -> Option<(usize, bool)> {
         self.serial += 1;
-        let (serial, mut place, mut has_value, mut start) = (self.serial, 0, false, next(text, from)?.1);
+        let serial = self.serial;
+        let mut place = 0;
+        let mut has_value = false;
+        let mut start = next(text, from)?.1;
         loop {
             // Most records have their keys in the order of the first.
             let rest = text.as_bytes().get(start..)?;
@@ -131,7 +137,8 @@ impl Usual {
             let colon = next(text, key_end).filter(|(byte, _)| *byte == b':')?.1;
             let (first, value_at) = next(text, colon + 1)?;
             let end = if let Some(found) = found {
-                let (field, cells) = (node.fields.get_mut(found)?, slot.fields.get_mut(found)?);
+                let field = node.fields.get_mut(found)?;
+                let cells = slot.fields.get_mut(found)?;
                 if std::mem::replace(&mut cells.serial, serial) == serial {
                     return None;
                 }
@@ -260,7 +267,8 @@ impl Usual {
         (node, slot): (&mut Node, &mut Slot),
         at: usize,
     ) -> Option<usize> {
-        let (item, cells) = (node.fields.first_mut()?, slot.fields.first_mut()?);
+        let item = node.fields.first_mut()?;
+        let cells = slot.fields.first_mut()?;
         for number in 0.. {
             let (first, start) = next(text, from)?;
             let end = if matches!(first, b'{' | b'[') {
@@ -400,7 +408,8 @@ fn short_number(bytes: &[u8], start: usize) -> Option<(usize, bool, u64, usize)>
     } else {
         point
     };
-    let (whole, scale) = (point - first, (end - point).saturating_sub(1));
+    let whole = point - first;
+    let scale = (end - point).saturating_sub(1);
     let is_sound = whole == 1 || (whole > 1 && bytes.get(first) != Some(&b'0'));
     let has_exponent = matches!(bytes.get(end), Some(b'e' | b'E'));
     (is_sound && !has_exponent && whole + scale <= DIGITS_MAX).then_some((end, is_negative, digits, scale))

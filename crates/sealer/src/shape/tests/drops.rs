@@ -134,7 +134,8 @@ fn a_drop_keeps_all_other_bytes_of_a_record() {
     let shape = Shape::new(&pins.map(|(path, kind)| Pin::parse(path, kind).unwrap()).collect::<Vec<_>>());
     let record = |bytes| rtrans::Record { id: TransId::FIRST, type_no: TypeNo(0), appended_at: None, bytes };
     for (before, removed, after) in cases {
-        let (sent, kept) = (record([before, removed, after].concat()), record([before, after].concat()));
+        let sent = record([before, removed, after].concat());
+        let kept = record([before, after].concat());
         let mut rows = Rows::new(shape.clone());
         rows.add(RecordRef { id: sent.id, type_no: sent.type_no, appended_at: None, bytes: &sent.bytes });
         let (rows, shape) = (rows.take().unwrap(), rows.into_shape());

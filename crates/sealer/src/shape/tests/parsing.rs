@@ -15,7 +15,8 @@ type Table = (Shape, RecordBatch);
 
 /// Applies a pin as the sealer does: the rows are rewritten only if the shape says so.
 pub(super) fn repin((mut shape, rows): Table, path: &str, kind: &str) -> Table {
-    let (pin, records) = (Pin::parse(path, kind).unwrap(), rebuilt(&shape, &rows));
+    let pin = Pin::parse(path, kind).unwrap();
+    let records = rebuilt(&shape, &rows);
     if shape.has_pin(&pin) || !shape.pin_after(&pin, records.len() as u64) {
         let rows = conform(&rows, &shape.file_schema()).unwrap();
         return (shape, rows);
@@ -164,7 +165,8 @@ fn any_sequence_of_pins_keeps_each_string_byte_for_byte() {
             "seed {seed}"
         );
         for _ in 0..6 {
-            let (path, kind) = (pick(&mut random, &PATHS), pick(&mut random, &KINDS));
+            let path = pick(&mut random, &PATHS);
+            let kind = pick(&mut random, &KINDS);
             if Pin::new(path, kind).is_ok() {
                 table = repin(table, path, kind);
             }
@@ -268,8 +270,8 @@ fn a_dropped_value_is_in_no_part_of_its_row() {
 #[test]
 fn a_value_in_an_envelope_is_dropped_and_the_rest_of_the_envelope_stays() {
     let record = |value: &[u8]| {
-        let (envelope, mut bytes) =
-            (Envelope { value: Some(value), key: Some(b"k"), ..Envelope::default() }, Vec::new());
+        let envelope = Envelope { value: Some(value), key: Some(b"k"), ..Envelope::default() };
+        let mut bytes = Vec::new();
         envelope.write(&mut bytes);
         rtrans::Record { id: TransId::FIRST, type_no: Envelope::TYPE, appended_at: None, bytes }
     };
@@ -305,7 +307,8 @@ fn a_column_that_is_accepted_again_gets_no_value_of_an_earlier_record() {
 
 #[test]
 fn a_shape_that_takes_back_a_half_made_drop_knows_which_rows_have_had_it() {
-    let (mut shape, half_made) = (Shape::new(&[]), Shape::new(&[Pin::dropped("pw").unwrap()]));
+    let mut shape = Shape::new(&[]);
+    let half_made = Shape::new(&[Pin::dropped("pw").unwrap()]);
     for last_record in [3, 5, 4] {
         shape.inherit_drops(&half_made, last_record);
     }

@@ -50,7 +50,8 @@ impl Site {
     }
 
     pub(super) fn expire_after(&mut self, age: Duration) {
-        (self.upkeep.expire, self.bucket.judge().age_max) = (vec![Expiry::Age(age)], age);
+        self.upkeep.expire = vec![Expiry::Age(age)];
+        self.bucket.judge().age_max = age;
     }
 
     /// Each sealer is a consumer of its own, and cuts chunks in its own way.
@@ -128,8 +129,9 @@ impl Site {
             self.time.advance(pause);
         }
         assert_eq!(audit(&store, Depth::Digests, &mut |_, _| {}).unwrap().problems, []);
-        let (chunks, manifests, iceberg) =
-            (self.bucket.names("chunks/"), self.bucket.names("manifests/0"), self.bucket.names("iceberg/"));
+        let chunks = self.bucket.names("chunks/");
+        let manifests = self.bucket.names("manifests/0");
+        let iceberg = self.bucket.names("iceberg/");
         let (objects, judge) = (self.bucket.objects.lock().unwrap(), self.bucket.judge());
         assert_eq!(judge.sealed(), judge.appended_at.len() as u64, "sealing has stopped");
         let live: BTreeSet<&str> = judge.truth.live().into_iter().map(|chunk| chunk.path.as_str()).collect();
@@ -171,7 +173,8 @@ fn expect_passing(gate: &Gate, error: &Error) {
 }
 
 pub(super) fn sealer(site: &Site, gate: &Gate, number: usize) {
-    let (store, mut running) = (site.bucket.store_behind(gate), None);
+    let store = site.bucket.store_behind(gate);
+    let mut running = None;
     while let Some(start) = gate.begin() {
         let pins = if number == 0 { site.pins() } else { "" };
         running.take_if(|(known, _)| start == Start::Cold || *known != pins);
@@ -187,7 +190,8 @@ pub(super) fn sealer(site: &Site, gate: &Gate, number: usize) {
 }
 
 pub(super) fn keeper(site: &Site, gate: &Gate, _: usize) {
-    let (store, mut running) = (site.bucket.store_behind(gate), None);
+    let store = site.bucket.store_behind(gate);
+    let mut running = None;
     while let Some(start) = gate.begin() {
         running.take_if(|_| start == Start::Cold);
         running
@@ -210,7 +214,8 @@ pub(super) fn compactor(site: &Site, gate: &Gate, _: usize) {
 }
 
 pub(super) fn eraser(site: &Site, gate: &Gate, _: usize) {
-    let (store, mut dice) = (site.bucket.store_behind(gate), Random::new(site.seed));
+    let store = site.bucket.store_behind(gate);
+    let mut dice = Random::new(site.seed);
     while gate.begin().is_some() {
         let sealed = site.bucket.judge().sealed();
         if sealed == 0 || site.is_calm() {
@@ -235,10 +240,11 @@ pub(super) fn query(site: &Site, gate: &Gate, _: usize) {
     let store = site.bucket.store_behind(gate);
     let (mut tables, mut dice) = (SealedTables::of(&store), Random::new(site.seed));
     while gate.begin().is_some() {
-        let (began, (sealed, erased)) = (site.now(), {
+        let began = site.now();
+        let (sealed, erased) = {
             let judge = site.bucket.judge();
             (judge.sealed(), judge.erased.clone())
-        });
+        };
         let end = began + if dice.below(30) == 0 { 4 * GRACE } else { Duration::ZERO };
         let files = tables.look().and_then(|table| {
             while site.now() < end && !site.is_calm() && gate.begin().is_some() {}
@@ -264,10 +270,8 @@ pub(super) fn query(site: &Site, gate: &Gate, _: usize) {
 }
 
 pub(super) fn follower(site: &Site, gate: &Gate, _: usize) {
-    let (sim, files) = (
-        SimDisk::new(site.seed),
-        Arc::new(Files { objects: Arc::clone(&site.bucket.objects), is_calm: true }),
-    );
+    let sim = SimDisk::new(site.seed);
+    let files = Arc::new(Files { objects: Arc::clone(&site.bucket.objects), is_calm: true });
     let mut start = gate.begin();
     while start.is_some() {
         let (runtime, hold) = open_hold(&sim, &files);

@@ -154,7 +154,8 @@ fn a_pin_that_nobody_finishes_is_taken_back_and_upkeep_goes_on() {
 fn the_rest_of_a_table_answers_after_its_loss_is_accepted() {
     for (columns, has_keeper) in [("auto", true), ("auto", false), ("raw", true), ("raw", false)] {
         let site = Site::of(1, columns);
-        let (store, clock) = (site.bucket.store(), site.time.clock());
+        let store = site.bucket.store();
+        let clock = site.time.clock();
         for _ in 0..6 {
             site.append();
             site.sealer(site.plan(0, ""), &store).seal_all().unwrap();
@@ -187,8 +188,10 @@ fn the_rest_of_a_table_answers_after_its_loss_is_accepted() {
 fn rows_expire_although_somebody_compacts_after_each_chunk() {
     for bound in [Expiry::Age(10 * DAY), Expiry::Bytes(20_000)] {
         let mut site = Site::of(1, "auto");
-        (site.upkeep.expire, site.bucket.judge().age_max) = (vec![bound], Duration::ZERO);
-        let (plan, store) = (site.plan(0, ""), site.bucket.store());
+        site.upkeep.expire = vec![bound];
+        site.bucket.judge().age_max = Duration::ZERO;
+        let plan = site.plan(0, "");
+        let store = site.bucket.store();
         let merge = || compact(&plan, &store, Compaction { bytes_max: 1 << 30, chunks_min: 2 }).unwrap();
         let mut keeper = site.keeper(&store);
         for _ in 0..20 {

@@ -47,7 +47,8 @@ fn run(seed: u64) -> BTreeMap<&'static str, u64> {
     let site = Site::new(seed, &mut dice);
     let stall_every = [6, 12, 30][usize::try_from(dice.below(3)).unwrap()];
     std::thread::scope(|scope| {
-        let (mut turns, mut stalled_until) = (Turns::default(), [0; ACTORS.len()]);
+        let mut turns = Turns::default();
+        let mut stalled_until = [0; ACTORS.len()];
         for (number, (actor, _)) in ACTORS.into_iter().enumerate() {
             let site = &site;
             turns.start(scope, move |gate| actor(site, gate, number % 2));

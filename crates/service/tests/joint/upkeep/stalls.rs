@@ -51,7 +51,8 @@ fn stall_after(requests: usize, chunks: usize, work: Work) -> bool {
         turns.finish(0);
         true
     });
-    let (rows, judge) = (site.rows(), site.bucket.judge());
+    let rows = site.rows();
+    let judge = site.bucket.judge();
     judge.expect_rows(&rows, (judge.sealed(), &judge.erased), GRACE);
     has_stalled
 }

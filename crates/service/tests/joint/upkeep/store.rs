@@ -115,7 +115,8 @@ impl Place for Bucket {
     }
 
     fn list_dated(&self, directory: &str) -> Result<Vec<Dated>, Error> {
-        let (names, times) = (self.list(directory, "")?, self.times.lock().unwrap());
+        let names = self.list(directory, "")?;
+        let times = self.times.lock().unwrap();
         Ok(names
             .into_iter()
             .map(|name| (name.clone(), times.get(&format!("{directory}/{name}")).copied()))

@@ -69,7 +69,8 @@ impl UnreadableRecords {
     fn find_offsets(&self, topic: &Topic) -> Result<Vec<IdSet>, Error> {
         let mut partitions = vec![IdSet::default(); topic.partitions as usize];
         for ids in &self.lost {
-            let (before, after) = (topic.entry_at(ids.start)?, topic.entry_at(ids.end)?);
+            let before = topic.entry_at(ids.start)?;
+            let after = topic.entry_at(ids.end)?;
             for (partition, offsets) in (0..).zip(&mut partitions) {
                 offsets.insert_range(before.offset(partition) + 1..after.offset(partition) + 1);
             }

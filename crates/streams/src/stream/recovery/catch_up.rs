@@ -41,7 +41,8 @@ struct Refill<'a> {
 
 impl NamedStream {
     pub(super) fn catch_up(&self, log: &Log, table: &TableHistory, prefix: Prefix) -> Result<(), Error> {
-        let (store, origin) = (table.chain.store(), &table.origin);
+        let store = table.chain.store();
+        let origin = &table.origin;
         let Some(head) = table.chain.head() else { return Ok(()) };
         let next = log.next_id();
         if next >= table.end {
@@ -135,7 +136,8 @@ impl Refill<'_> {
                 }
                 row => {
                     let row = row?;
-                    (unread, time) = (row.id.get() + 1, row.appended_at);
+                    unread = row.id.get() + 1;
+                    time = row.appended_at;
                     self.fill_up_to(row.id.get(), time)?;
                     self.push(row)?;
                 }
@@ -192,7 +194,8 @@ impl Refill<'_> {
                 free.remove(&id);
                 self.stamps.extend((partition > 0).then_some((id, Stamp { partition, count })));
             }
-            (*from, *next) = (id + 1, offset + 1);
+            *from = id + 1;
+            *next = offset + 1;
         };
         for row in rows {
             let row = match row {

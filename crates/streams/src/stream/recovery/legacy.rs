@@ -24,7 +24,8 @@ impl NamedStream {
     /// Deletes a copy that has not.
     pub(super) fn finish_log_replacement(&self) -> Result<(), Error> {
         let NamedStream { state, output, .. } = self;
-        let (dir, table) = (&state.node.dir, &state.table);
+        let dir = &state.node.dir;
+        let table = &state.table;
         let Some(erasures) = dir.replacement_erasures(table)? else { return dir.remove_next_log(table) };
         state.erasures.update(|requests| {
             *requests = erasures.into_iter().map(ErasureRequest::migrated).collect();

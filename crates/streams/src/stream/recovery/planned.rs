@@ -44,7 +44,8 @@ pub(super) fn extend_plan<'p>(
     original: Place,
     keyed: Option<KeyedAppend>,
 ) -> (&'p mut RecoveredRun, &'p mut PlannedAppend) {
-    let (timeline, id) = (original.timeline(), original.id.get());
+    let timeline = original.timeline();
+    let id = original.id.get();
     let continues_run = runs.last().is_some_and(|(run, appends)| {
         run.timeline == timeline
             && run.last < id

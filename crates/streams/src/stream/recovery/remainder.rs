@@ -71,7 +71,8 @@ impl NamedStream {
         else {
             return Ok(Some(Superseded::DivergedLog.into()));
         };
-        let (old, own) = (&diverged.log, &diverged.metadata.deletions);
+        let old = &diverged.log;
+        let own = &diverged.metadata.deletions;
         let sealer = sealer_position(old)?;
         let (prefix, mut incomplete) = common_prefix(&diverged, log, table)?;
         // Its erased ids become requests, because the table may still have their rows.
@@ -83,7 +84,8 @@ impl NamedStream {
 
         let has_lost_sealed = prefix.unsealed < old.first_id().min(sealer);
         if has_lost_sealed {
-            let (first, last) = (prefix.unsealed, old.first_id().get() - 1);
+            let first = prefix.unsealed;
+            let last = old.first_id().get() - 1;
             tracing::warn!(
                 stream = state.name,
                 "records {first} to {last} of this directory are in neither its log nor the table: they are lost, \

@@ -21,7 +21,8 @@ impl NamedStream {
         let mut has_moved = false;
         let mut delete = |&(partition, before): &(u32, Option<u64>)| {
             let range = topic.offsets(partition);
-            let (offset, end) = (before.unwrap_or(range.end), range.end);
+            let offset = before.unwrap_or(range.end);
+            let end = range.end;
             if offset > end {
                 return Err(AmbiguousId::BeyondEnd { offset, end }.into());
             }

@@ -344,7 +344,8 @@ impl NamedStream {
         // Offsets within lost records are estimates, so a commit moves to the first certain one.
         for ids in &unreadable.lost {
             if ids.end.get() > position_for(topic, stored) + 1 {
-                let (before, after) = (topic.entry_at(ids.start)?, topic.entry_at(ids.end)?);
+                let before = topic.entry_at(ids.start)?;
+                let after = topic.entry_at(ids.end)?;
                 stored.map_offsets(|partition, offset| {
                     if offset >= before.offset(partition) {
                         offset.max(after.offset(partition))

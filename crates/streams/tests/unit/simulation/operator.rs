@@ -129,7 +129,8 @@ impl Operator {
         self.hand_over_without_reading();
         assert!(self.has_absent_files());
         self.append(0, 0);
-        let (first, last) = (1, self.uids);
+        let first = 1;
+        let last = self.uids;
         self.restore_store(Some(false));
         assert!(self.rows[0].contains_key(&first) && self.rows[0].contains_key(&last));
     }

@@ -44,7 +44,8 @@ pub(super) fn store_of(client: &Arc<BucketClient>) -> Store {
 
 impl Command {
     pub(super) fn new(client: Arc<BucketClient>, disk: &SimDisk) -> Command {
-        let (if_claimed, after_failover) = (IfClaimed::Fail, IfClaimed::Fail);
+        let if_claimed = IfClaimed::Fail;
+        let after_failover = IfClaimed::Fail;
         Command {
             client,
             disk: disk.clone(),
@@ -56,7 +57,8 @@ impl Command {
     }
 
     pub(super) fn open_dir(&self) -> Result<StreamsDir, Error> {
-        let (open_folder, folder) = (self.disk.folders(), self.folder.clone());
+        let open_folder = self.disk.folders();
+        let folder = self.folder.clone();
         let root = if folder.as_os_str().is_empty() { self.disk.disk() } else { open_folder(&folder) };
         StreamsDir::open_on(root, Some(Arc::new(move |path: &Path| open_folder(&folder.join(path)))))
     }

@@ -48,7 +48,8 @@ impl ExprPlanner for ArrayPlanner {
             StringConcat if is_list(&raw.left) || is_list(&raw.right) => {}
             _ => return Ok(PlannerResult::Original(raw)),
         }
-        let (left, right) = (operand(raw.left, schema), operand(raw.right, schema));
+        let left = operand(raw.left, schema);
+        let right = operand(raw.right, schema);
         let is_element = |side: &Operand| !is_untyped(side) && !matches!(side.data_type, DataType::List(_));
         Ok(PlannerResult::Planned(match raw.op {
             AtArrow => search(left, right, true)?,

@@ -245,7 +245,8 @@ fn match_patterns(like: &Expr) -> Result<Option<Expr>> {
     let mut single = like.clone();
     let conditions = patterns.into_iter().map(|element| {
         if let Expr::Like { any, pattern, .. } | Expr::ILike { any, pattern, .. } = &mut single {
-            (*any, **pattern) = (false, element);
+            *any = false;
+            **pattern = element;
         }
         single.clone()
     });

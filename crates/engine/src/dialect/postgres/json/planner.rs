@@ -236,7 +236,8 @@ fn extract(value: Operand, mut steps: &[Operand], as_text: bool, schema: &DFSche
         // The steps continue in a column of JSON as they do in any text.
         is_field = !json::is_stored_json(field);
         is_normalized_or_json = is_field;
-        (value, steps) = (Operand::new(get_field(value.expr, field.name()), schema), rest);
+        value = Operand::new(get_field(value.expr, field.name()), schema);
+        steps = rest;
     }
     if is_field && as_text && steps.is_empty() && is_string(&value.data_type) {
         return Ok(value.expr);

@@ -144,7 +144,9 @@ fn interval_text(interval: &Interval) -> Option<&str> {
 /// Keeps an interval a literal, which the bound of a window frame must be.
 fn interval_literal(text: &str) -> Result<Expr> {
     let interval = parse_interval(text)?;
-    let (months, days, nanoseconds) = (interval.months, interval.days, interval.nanoseconds);
+    let months = interval.months;
+    let days = interval.days;
+    let nanoseconds = interval.nanoseconds;
     parse_expr(&format!("INTERVAL '{months} months {days} days {nanoseconds} nanoseconds'"))
 }
 

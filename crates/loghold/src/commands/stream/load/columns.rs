@@ -120,7 +120,8 @@ impl Columns {
         if types.is_empty() {
             return Ok(None);
         }
-        let (file, found) = (input.name(), self.match_header(csv_header(&types))?);
+        let file = input.name();
+        let found = self.match_header(csv_header(&types))?;
         rename_csv(&mut types, &found);
         self.match_path_values(input, &types.names().map(str::to_owned).collect::<Vec<_>>())?;
         // Each file is compared with the table by itself, because the dates of two files may contradict each other.

@@ -68,7 +68,8 @@ impl From<SourcesReport> for KnownFiles {
 
 impl KnownFiles {
     fn add(&mut self, entry: Entry) {
-        let (id, content) = (EntryId(self.entries.len()), entry.version.content);
+        let id = EntryId(self.entries.len());
+        let content = entry.version.content;
         self.by_content.entry(content).or_default().push(id);
         self.lengths_by_head.entry(content.head).or_default().insert(content.bytes);
         if let Some(label) = &entry.label {

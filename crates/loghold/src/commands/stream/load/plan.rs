@@ -161,7 +161,8 @@ fn hash(
 ) -> CommandResult<Vec<Option<Fingerprint>>> {
     let mut meter = ProgressMeter::new(notes, "hashed");
     let bytes_total = planned.iter().filter_map(|(input, _)| input.bytes()).sum();
-    let (mut bytes_done, mut files) = (0, Vec::new());
+    let mut bytes_done = 0;
+    let mut files = Vec::new();
     for (input, step) in planned {
         files.push(match input.fingerprint(known, options.resumes()) {
             Ok(file) => file,

@@ -153,7 +153,8 @@ impl<'a> Planner<'a> {
         surveyor: &mut Surveyor<'_>,
     ) -> CommandResult<Step> {
         let entry = self.known.get(id);
-        let (version, split) = (entry.version, self.splits.get(&entry.version.split).copied());
+        let version = entry.version;
+        let split = self.splits.get(&entry.version.split).copied();
         let is_whole = version.content.bytes == file.content.bytes;
         if let Some(split) = split.filter(|_| self.options.resumes()) {
             if let (InputFormat::Auto, Some(format)) = (self.options.format, split.format) {

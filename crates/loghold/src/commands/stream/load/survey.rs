@@ -81,7 +81,8 @@ impl Surveyor<'_> {
         };
         self.csv_types = ColumnTypes::default();
         let mut meter = ProgressMeter::new(self.notes, "checked");
-        let (bytes_total, mut bytes_reported) = (input.bytes(), 0);
+        let bytes_total = input.bytes();
+        let mut bytes_reported = 0;
         let mut on_record = |record: &[u8], bytes_read: u64| {
             survey.add(record, known, known_records);
             if std::mem::replace(&mut bytes_reported, bytes_read) != bytes_read {
@@ -141,7 +142,8 @@ impl Surveyor<'_> {
         let bytes_read = Cell::new(0);
         let records = input.records(input.hashed_bytes(&bytes_read)?, self.options);
         let mut records = records.map_err(|error| input.parse_error(&error))?;
-        let (format, header_bytes) = (records.format(), records.offset());
+        let format = records.format();
+        let header_bytes = records.offset();
         let is_csv = format == Format::Csv;
         if !is_csv {
             self.columns.match_path_values(input, &[])?;

@@ -36,7 +36,8 @@ impl Table {
 
     /// Says why its files are not its rows.
     pub(super) fn description(&self) -> String {
-        let (root, format) = (self.root.display(), self.format);
+        let root = self.root.display();
+        let format = self.format;
         format!(
             "{root} is a table in the {format} format, whose files may also contain deleted rows and \
              duplicates"

@@ -142,7 +142,8 @@ impl Trial {
     /// Returns the file of a record of the load, and its number there.
     fn place_of(&self, load: &Load, record: u64) -> Option<String> {
         let index = self.starts.partition_point(|(before, _)| *before < record).checked_sub(1)?;
-        let ((before, skipped), (input, _)) = (self.starts.get(index)?, load.planned.get(index)?);
+        let (before, skipped) = self.starts.get(index)?;
+        let (input, _) = load.planned.get(index)?;
         Some(format!("record {} of {}", record - before + skipped, input.name()))
     }
 
@@ -190,7 +191,8 @@ impl Trial {
             for note in &report.notes {
                 writeln!(out, "{}", escape_control(note))?;
             }
-            let (records, misfits) = (counted(report.records, "record"), counted(report.misfits, "value"));
+            let records = counted(report.records, "record");
+            let misfits = counted(report.misfits, "value");
             writeln!(
                 out,
                 "would append {records} to {}; {misfits} would not fit",
@@ -212,7 +214,8 @@ impl Trial {
         let mut reports: Vec<ColumnReport> = self.after.columns().into_iter().map(report).collect();
         for column in locked(&load.columns).plan.new_columns() {
             if reports.iter().all(|report| report.path != column.path) {
-                let (path, kind) = (column.path.clone(), column.kind.clone());
+                let path = column.path.clone();
+                let kind = column.kind.clone();
                 reports.push(ColumnReport {
                     name: path.clone(),
                     path,
@@ -229,7 +232,8 @@ impl Trial {
 
 fn fold(load: &Load, shape: &Shape, pins: &[Pin]) -> CommandResult<(Shape, Vec<(u64, u64)>)> {
     let mut run = DryRun::new(shape.clone(), pins);
-    let (mut records, mut starts) = (0, Vec::new());
+    let mut records = 0;
+    let mut starts = Vec::new();
     for (input, step) in &load.planned {
         starts.push((records, if let Step::Send { numbers, .. } = step { numbers.start } else { 0 }));
         // A pipe is read only when it is sent.

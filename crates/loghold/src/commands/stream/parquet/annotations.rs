@@ -64,7 +64,8 @@ pub(super) fn range_index(metadata: &FileMetaData, rows: u64) -> CommandResult<O
     if metadata.schema().get_fields().iter().any(|column| column.name() == index.name) {
         return Ok(None);
     }
-    let (span, step) = (i128::from(index.stop) - i128::from(index.start), i128::from(index.step));
+    let span = i128::from(index.stop) - i128::from(index.start);
+    let step = i128::from(index.step);
     let length = (span + step - step.signum()).checked_div(step).map(|length| length.max(0));
     if length == Some(rows.into()) {
         return Ok(Some(index));

@@ -173,7 +173,8 @@ impl Decoder {
         &self,
         mut on_batch: impl FnMut(&RecordBatch, u64) -> CommandResult<()>,
     ) -> CommandResult<()> {
-        let (mut rows_read, mut rows_expected) = (0_u64, 0_u64);
+        let mut rows_read = 0_u64;
+        let mut rows_expected = 0_u64;
         for (index, group) in self.metadata.metadata().row_groups().iter().enumerate() {
             if group.num_rows() == 0 {
                 continue;
@@ -318,7 +319,8 @@ fn ensure_readable(metadata: &ParquetMetaData) -> CommandResult<()> {
             _ => cfg!(feature = "engine"),
         };
         if !is_supported {
-            let (name, codec) = (column.column_path().string(), column.compression_codec());
+            let name = column.column_path().string();
+            let codec = column.compression_codec();
             return Err(CommandError::usage(format!(
                 "the column {name} is compressed with {codec:?}, which this build cannot read"
             ))

@@ -132,8 +132,10 @@ impl Export {
         (batch, row): (&RecordBatch, usize),
     ) -> Result<WholeUse, &'static str> {
         let has_any = |columns: &[usize]| columns.iter().any(|index| batch.column(*index).is_valid(row));
-        let (has_cells, has_envelope) = (has_any(&self.cells), has_any(&self.envelope));
-        let (record, line) = (WholeRecord(whole), bytes_at(batch, self.text, row));
+        let has_cells = has_any(&self.cells);
+        let has_envelope = has_any(&self.envelope);
+        let record = WholeRecord(whole);
+        let line = bytes_at(batch, self.text, row);
         let agrees = match (record.cells(has_envelope), line) {
             (RecordCells::Keys, _) if record.has_values_of(from_cells.as_bytes()) => {
                 return Ok(WholeUse::Record);

@@ -58,14 +58,16 @@ impl RecordBuilder {
         row: usize,
         caveats: &mut Caveats,
     ) -> Result<&'a [u8], String> {
-        let (mut originals, mut whole) = (Originals::default(), None);
+        let mut originals = Originals::default();
+        let mut whole = None;
         if let Some(export) = &self.export {
             originals = export.originals(batch, row)?;
             let non_object = originals.rest.take_if(|rest| !rest.starts_with('{'));
             whole = export.raw(batch, row).or(non_object.map(str::as_bytes));
         }
         self.record.clear();
-        let (is_export, source) = (self.export.is_some(), self.source.as_deref());
+        let is_export = self.export.is_some();
+        let source = self.source.as_deref();
         let mut writer =
             RowWriter { out: &mut self.record, caveats, bytes_max: self.record_bytes_max, is_export, source };
         let originals = OriginalsByKey::parse(originals).ok_or(

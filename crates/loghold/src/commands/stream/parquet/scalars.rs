@@ -266,7 +266,8 @@ fn write_float(value: f64, out: &mut String) -> Option<Caveat> {
 
 /// Converts an IEEE 754 half-precision number.
 fn from_half(bits: u16) -> f64 {
-    let (exponent, fraction) = (i32::from((bits >> 10) & 0x1f), bits & 0x3ff);
+    let exponent = i32::from((bits >> 10) & 0x1f);
+    let fraction = bits & 0x3ff;
     let magnitude = match (exponent, fraction) {
         (0, _) => f64::from(fraction) * 2_f64.powi(-24),
         (0x1f, 0) => f64::INFINITY,
@@ -305,10 +306,8 @@ fn write_decimal(value: Value<'_>, precision: u32, scale: u32, out: &mut String)
 
 /// Writes a duration in the unit of its column, with a fraction if that is coarser.
 fn write_duration(units: i64, digits: u32, shown_digits: u32, out: &mut String) -> Result<(), &'static str> {
-    let (units, scale) = (
-        i128::from(units) * 10_i128.pow(shown_digits.saturating_sub(digits)),
-        digits.saturating_sub(shown_digits),
-    );
+    let units = i128::from(units) * 10_i128.pow(shown_digits.saturating_sub(digits));
+    let scale = digits.saturating_sub(shown_digits);
     if units % 10_i128.pow(scale) == 0 {
         push(out, format_args!("{}", units / 10_i128.pow(scale)));
         return Ok(());
@@ -349,7 +348,8 @@ fn write_date(days: i128, out: &mut String) -> Option<Caveat> {
 }
 
 fn write_clock(units: u128, digits: u32, out: &mut String) {
-    let (seconds, fraction) = (units / 10_u128.pow(digits), units % 10_u128.pow(digits));
+    let seconds = units / 10_u128.pow(digits);
+    let fraction = units % 10_u128.pow(digits);
     push(out, format_args!("{:02}:{:02}:{:02}", seconds / 3600, seconds / 60 % 60, seconds % 60));
     if digits > 0 {
         push(out, format_args!(".{fraction:0width$}", width = digits as usize));
@@ -398,7 +398,8 @@ mod tests {
     #[test]
     fn timestamps_are_exact_before_1970_and_outside_the_range_of_nanoseconds() {
         let [millis, nanos] = [3, 9].map(|digits| Scalar::Timestamp { digits, is_utc: digits == 3 });
-        let (first, last) = (int96(1_721_426, 0), int96(5_373_484, 86_399_999_999_999));
+        let first = int96(1_721_426, 0);
+        let last = int96(5_373_484, 86_399_999_999_999);
         for (scalar, value, text, caveat) in [
             (millis, Value::Integer(-1), "1969-12-31T23:59:59.999Z", None),
             (nanos, Value::Bytes(&first), "0001-01-01T00:00:00.000000000", None),

@@ -170,7 +170,8 @@ impl SchemaBuilder<'_> {
         let mut taken = BTreeSet::new();
         let mut columns = Vec::new();
         for (index, (field, wanted)) in fields.iter().zip(&keys).enumerate() {
-            let (mut key, mut number) = (wanted.clone(), 1);
+            let mut key = wanted.clone();
+            let mut number = 1;
             // A system column of an export gives no key, so it does not compete with a user's key such as `_raw`.
             let is_system = self.source.is_some()
                 && parent.names.is_empty()
@@ -200,7 +201,8 @@ impl SchemaBuilder<'_> {
         let layout = match field.data_type() {
             DataType::Struct(fields) => Layout::Struct(self.fields(fields, &position)),
             DataType::List(items) => {
-                let (path, names) = (items_path(&position.path), items_path(&position.names));
+                let path = items_path(&position.path);
+                let names = items_path(&position.names);
                 Layout::List(Box::new(self.column(items, Position { path, names, ..position })))
             }
             DataType::Map(entries, _) => self.map(entries, &position),

@@ -61,7 +61,8 @@ pub(super) fn complete(
         Some((Token { kind: Kind::String, .. }, _)) => return (cursor, vec!["\t".to_owned()]),
         Some((_, None)) => return (cursor, Vec::new()),
         Some((token, Some(name))) => {
-            let (is_quoted, has_uppercase) = (token.is_open, name.contains(char::is_uppercase));
+            let is_quoted = token.is_open;
+            let has_uppercase = name.contains(char::is_uppercase);
             (token.start, Prefix { lowercase: name.to_lowercase(), is_quoted, has_uppercase })
         }
     };
@@ -90,7 +91,8 @@ fn candidates(
     let columns = columns_below(&qualifiers, references, schema);
     let columns = prefix.names(columns.iter().map(|column| column.name.as_str()));
     let keywords = |keywords| if qualifiers.is_empty() { prefix.keywords(keywords) } else { Vec::new() };
-    let (infix, others) = (keywords(INFIX_KEYWORDS), keywords(PREFIX_KEYWORDS));
+    let infix = keywords(INFIX_KEYWORDS);
+    let others = keywords(PREFIX_KEYWORDS);
     let follows_operand = before.last().is_some_and(|token| match token.kind {
         Kind::Word => {
             !is_keyword(token.text) || token.is_any(&["END", "NULL", "TRUE", "FALSE", "ASC", "DESC"])

@@ -96,7 +96,8 @@ mod tests {
         let padding = " ".repeat(20_000);
         std::thread::scope(|scope| {
             for writer in ["a", "b"] {
-                let (history, padding) = (&history, &padding);
+                let history = &history;
+                let padding = &padding;
                 scope.spawn(move || {
                     (0..40).for_each(|n| history.append(&format!("{writer}{n}{padding}")).unwrap());
                 });

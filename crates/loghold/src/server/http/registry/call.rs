@@ -155,7 +155,8 @@ impl Call {
     /// Applies `offset` and `limit`. A negative limit is none.
     pub(super) fn page<T>(&self, items: impl IntoIterator<Item = T>) -> Vec<T> {
         let number = |text: &Option<String>| text.as_ref().and_then(|text| text.parse().ok());
-        let (offset, limit) = (number(&self.params.offset), number(&self.params.limit));
+        let offset = number(&self.params.offset);
+        let limit = number(&self.params.limit);
         items.into_iter().skip(offset.unwrap_or(0)).take(limit.unwrap_or(usize::MAX)).collect()
     }
 

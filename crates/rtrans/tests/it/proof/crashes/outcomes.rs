@@ -83,10 +83,11 @@ fn try_each(name: &str, scene: &[Op], options: &Options) -> Tried {
             );
         }
         if all <= most {
-            (tried.whole_points, tried.whole_outcomes) =
-                (tried.whole_points + 1, tried.whole_outcomes + count);
+            tried.whole_points += 1;
+            tried.whole_outcomes += count;
         } else {
-            (tried.part_points, tried.part_outcomes) = (tried.part_points + 1, tried.part_outcomes + count);
+            tried.part_points += 1;
+            tried.part_outcomes += count;
         }
     }
     println!("{name}: {tried:?}");

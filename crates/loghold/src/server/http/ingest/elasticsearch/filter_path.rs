@@ -72,7 +72,8 @@ fn wildcard_match<P, T>(
     is_wildcard: impl Fn(&P) -> bool,
     matches: impl Fn(&P, &T) -> bool,
 ) -> bool {
-    let (mut in_pattern, mut in_sequence) = (0, 0);
+    let mut in_pattern = 0;
+    let mut in_sequence = 0;
     // Where to continue after a mismatch: after the last wildcard, which then covers one more element.
     let mut fallback = None;
     while let Some(element) = sequence.get(in_sequence) {
