@@ -39,7 +39,6 @@ pub(crate) fn run(arguments: &[String], root: &Path) -> Result<(), String> {
     // Each group of benchmarks is a package of its own, so that a run builds only what it measures.
     let manifest = root.join(match arguments.first().map(String::as_str) {
         Some("fleet") => "bench/fleet/Cargo.toml",
-        Some("joint") => "bench/joint/Cargo.toml",
         Some("log") => "bench/log/Cargo.toml",
         _ => "bench/Cargo.toml",
     });

@@ -1,7 +1,7 @@
-//! Starts the programs that the benchmarks need, and exchanges lines with them.
+//! Starts the programs that the benchmarks need, and reads their output.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::io::{BufRead, BufReader, Read};
+use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use crate::Outcome;
@@ -13,7 +13,6 @@ const LISTEN_TIME_MAX: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub struct Running {
     child: Child,
-    input: Option<ChildStdin>,
     output: Option<BufReader<ChildStdout>>,
 }
 
@@ -28,11 +27,6 @@ impl Running {
     /// Starts a program.
     pub fn start(mut command: Command) -> Outcome<Running> {
         Running::of(command.stdin(Stdio::null()).stdout(Stdio::piped()))
-    }
-
-    /// Starts a program that answers each line with a line.
-    pub fn asked(mut command: Command) -> Outcome<Running> {
-        Running::of(command.stdin(Stdio::piped()).stdout(Stdio::piped()))
     }
 
     /// Starts a server whose output is discarded, and waits until it accepts connections on a local port.
@@ -51,9 +45,8 @@ impl Running {
 
     fn of(command: &mut Command) -> Outcome<Running> {
         let mut child = command.spawn()?;
-        let input = child.stdin.take();
         let output = child.stdout.take().map(BufReader::new);
-        Ok(Running { child, input, output })
+        Ok(Running { child, output })
     }
 
     /// Returns the next line that it prints.
@@ -61,14 +54,6 @@ impl Running {
         let mut line = String::new();
         self.output.as_mut().ok_or("the child has no output")?.read_line(&mut line)?;
         Ok(line.trim().to_owned())
-    }
-
-    /// Sends it a line, and returns the line that it answers.
-    pub fn answer(&mut self, question: &str) -> Outcome<String> {
-        let input = self.input.as_mut().ok_or("the child is not asked")?;
-        writeln!(input, "{question}")?;
-        input.flush()?;
-        self.line()
     }
 
     /// Returns the rest of its output, after it has ended for whatever reason.
