@@ -41,6 +41,7 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
+
     let root = files::root();
     let outcome = match command {
         Command::Help => {
@@ -57,6 +58,7 @@ fn main() -> ExitCode {
         }
         Command::Bench(arguments) => bench::run(&arguments, &root),
     };
+
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(reason) => {

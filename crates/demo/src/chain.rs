@@ -62,6 +62,7 @@ impl Tables {
         self.blocks.push(format!(
 r#"{{"number":{number},"hash":"{hash_text}","parent_hash":"{parent_text}","gas_used":{gas},"transaction_count":{transactions}}}"#
 ));
+
         let mut noise = Noise(number.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
         for index in 0..transactions {
             let from = noise.next();
@@ -71,6 +72,7 @@ r#"{{"number":{number},"hash":"{hash_text}","parent_hash":"{parent_text}","gas_u
 r#"{{"block_number":{number},"index":{index},"hash":"0x{from:016x}{to:016x}{value:016x}{index:016x}","from":"0x{from:040x}","to":"0x{to:040x}","value":"{value}","gas_used":21000}}"#
 ));
         }
+
         for index in 0..logs {
             let address = noise.next();
             let topic = noise.next();
@@ -79,6 +81,7 @@ r#"{{"block_number":{number},"index":{index},"hash":"0x{from:016x}{to:016x}{valu
 r#"{{"block_number":{number},"log_index":{index},"address":"0x{address:040x}","topics":["0x{topic:064x}"],"data":"0x{data:064x}{topic:064x}"}}"#
 ));
         }
+
         for index in 0..traces {
             let from = noise.next();
             let to = noise.next();
@@ -87,6 +90,7 @@ r#"{{"block_number":{number},"log_index":{index},"address":"0x{address:040x}","t
 r#"{{"block_number":{number},"index":{index},"call":"delegate","from":"0x{from:040x}","to":"0x{to:040x}","gas":{gas},"input":"0x{to:016x}{from:016x}"}}"#
 ));
         }
+
         hash
     }
 }

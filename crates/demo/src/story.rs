@@ -172,6 +172,7 @@ impl Story<'_> {
         let files = chunks.iter().enumerate().skip(1).flat_map(|(number, chunk)| published(number, chunk));
         let started = self.runtime.block_on(Site::start(files.collect(), faults(&chunks)));
         let site = started.map_err(|error| Error::Io("starting the demo's web server", error))?;
+
         let descriptors = chunks
             .iter()
             .enumerate()
@@ -191,6 +192,7 @@ impl Story<'_> {
                     .collect(),
             })
             .collect();
+
         let sizes = || chunks.iter().map(DemoChunk::bytes);
         let proof = format!(
             "{} of {} to {}, {} in all, at http://{}/\nfailures: truncated bodies, a 503 with \

@@ -37,12 +37,14 @@ pub(crate) fn append_and_look(
     let log = Log::open(dir, Options::default())?;
     let append = |value: u64| log.append(TypeNo(1), format!("{{\"value\":{value}}}").as_bytes());
     (0..RECORDS).try_for_each(|value| append(value).map(drop))?;
+
     let client: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
     let plan = Plan::parse(PLAN)?;
     let store = Store::of_client("s3://demo", Arc::clone(&client))?;
     let source = Source::Writer(log.clone());
     let chunks = Sealer::open_on(plan.clone(), source, &store, clock)?.seal_all()?.len();
     let live = LiveStore::new(client, Key::default(), plan, &store, log.reader().clone());
+
     let rows = || -> Result<u64, Box<dyn Error>> {
         let dataset = runtime.block_on(live.dataset())?;
         let table = dataset.iceberg("readings", "s3://demo", &mut IcebergManifests::default());
@@ -51,6 +53,7 @@ pub(crate) fn append_and_look(
         });
         Ok(rows.ok_or("the table does not exist")?.parse()?)
     };
+
     let before = rows()?;
     append(RECORDS)?;
     let began = clock.monotonic();
@@ -58,6 +61,7 @@ pub(crate) fn append_and_look(
     let took = clock.monotonic().saturating_sub(began).as_secs_f64() * 1e3;
     let chunks = counted(chunks, "chunk");
     log.close()?;
+
     if after != before + 1 {
         return Err(format!("it had {before} rows, and {after} after one more").into());
     }

@@ -66,6 +66,7 @@ pub fn json_extract(
         }
         return json_extract(&take(values, keys, None)?, paths, syntax, mode);
     }
+
     let paths = match paths {
         ColumnarValue::Scalar(path) => path.to_array()?,
         ColumnarValue::Array(paths) => Arc::clone(paths),
@@ -83,6 +84,7 @@ pub fn json_extract(
         steps: Vec::new(),
     };
     let indexes_scalars = syntax == PathSyntax::Jsonb && paths.is_index;
+
     let mut results = StringBuilder::with_capacity(array.len(), 0);
     for row in 0..array.len() {
         let json = if values.is_text() { values.display(row) } else { values.json(row).map(Cow::Borrowed) };
@@ -98,6 +100,7 @@ pub fn json_extract(
             ExtractMode::Text => results.append_option(found.filter(|json| *json != "null").map(unquote)),
         }
     }
+
     Ok(Arc::new(results.finish()))
 }
 
@@ -156,10 +159,12 @@ fn parse_path(path: &str) -> Result<Vec<Step>> {
         };
         return Ok(pointer.split('/').map(step).collect());
     }
+
     let mut rest = match path.strip_prefix('$') {
         Some(rest) if rest.is_empty() || rest.starts_with(['.', '[']) => rest,
         _ => return Ok(vec![Step::from_key(path)]),
     };
+
     let mut steps = Vec::new();
     while !rest.is_empty() {
         let step = if let Some(quoted) = rest.strip_prefix(".\"") {
@@ -172,6 +177,7 @@ fn parse_path(path: &str) -> Result<Vec<Step>> {
         } else {
             None
         };
+
         let (step, after) = step.ok_or_else(|| {
             let message = format!("{path} is not a JSON path such as $.items[0].qty");
             DataFusionError::External(Box::new(QueryError::new(QueryErrorKind::Query, message)))

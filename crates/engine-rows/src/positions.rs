@@ -136,6 +136,7 @@ impl PositionWindow {
         if rows.is_empty() {
             return Ok(None);
         }
+
         let keys = partition_keys(self.window.as_ref(), batch)?;
         let partitions = evaluate_partition_ranges(batch.num_rows(), &keys)?;
         // Each row to output, with its partition.
@@ -145,6 +146,7 @@ impl PositionWindow {
                     .map(move |row| (row, partition))
             })
         };
+
         let mut columns = batch.slice(rows.start, rows.len()).columns().to_vec();
         for function in &mut self.functions {
             columns.push(match function {
@@ -179,6 +181,7 @@ impl PositionWindow {
                 }
             });
         }
+
         Ok(Some(RecordBatch::try_new(Arc::clone(&self.output_schema), columns)?))
     }
 }

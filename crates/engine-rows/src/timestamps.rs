@@ -46,6 +46,7 @@ fn count_units(unit: &str, times: &ArrayRef) -> Result<Int64Array> {
     let microseconds = |length: i64| -> Result<Int64Array> {
         Ok(times.as_primitive::<TimestampMicrosecondType>().unary(|time| time.div_euclid(length)))
     };
+
     match unit {
         "millennium" | "millenniums" | "millennia" | "mil" => years(1000),
         "century" | "centuries" | "cent" => years(100),

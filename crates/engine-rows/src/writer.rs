@@ -71,6 +71,7 @@ impl ResultWriter {
             .map(|column| cast(column, &without_views(column.data_type())))
             .collect::<Result<_, _>>()?;
         let batch = RecordBatch::try_new_with_options(Arc::clone(&self.schema), columns, &options)?;
+
         let bytes = match &mut self.output {
             Output::Arrow(writer) => {
                 writer.write(&batch)?;
@@ -99,6 +100,7 @@ impl ResultWriter {
                 bytes
             }
         };
+
         Ok(send(&mem::take(bytes))?)
     }
 

@@ -91,10 +91,12 @@ async fn register_for_postgres(
             Found::Nothing => {}
         }
     }
+
     let functions = dialect::catalog_functions(statement)?;
     if functions.is_empty() && system_tables.is_empty() {
         return Ok(());
     }
+
     let needs_tables = |function: &String| {
         catalog::needs_tables(function)
             || (function.starts_with("current_schema") && catalog::has_other_schemas(session))
@@ -103,6 +105,7 @@ async fn register_for_postgres(
     let list = if needs_list { list_tables(link).await? } else { TableList::default() };
     let setting_changes = context.state_ref().read().config().get_extension();
     let catalog = Arc::new(Catalog::for_postgres(session, list, setting_changes));
+
     catalog::functions(&catalog).for_each(|function| context.register_udf(function));
     for (name, table) in system_tables {
         context.register_table(
@@ -138,6 +141,7 @@ async fn find_on_search_path(
                 None => continue,
             }
         }
+
         let namespace = catalog::namespace_of(Some(&schema), name)?;
         match finder.try_find(namespace, relation, Semantics::Postgres).await? {
             // The dialect simplifies a statement by what it knows of the system table with this bare name.
@@ -154,6 +158,7 @@ async fn find_on_search_path(
             Err(_) => {}
         }
     }
+
     match missing_in_public {
         _ if relation.is_cte => Ok(Found::Nothing),
         Some(missing) => Err(finder.with_similar_names(missing, name).await),

@@ -48,6 +48,7 @@ impl FromStr for BatchPath {
                 "expected a path of up to {KEYS_MAX} keys, such as Records, data.items, streams[].values or \"a.b\""
             )
         };
+
         // Accept a path in jq syntax too, as in `.items[]`.
         let text = text.strip_prefix('.').unwrap_or(text);
         let mut keys = Vec::new();
@@ -62,6 +63,7 @@ impl FromStr for BatchPath {
                 return Err(invalid());
             }
             keys.push(key.to_owned());
+
             if after.is_empty() {
                 let nested_keys = keys.split_off(nested_from.unwrap_or(keys.len()));
                 return Ok(BatchPath { keys, nested_keys });
@@ -134,6 +136,7 @@ impl Unwrapper {
                 add_wrapper(&mut nested.other_fields, &self.other_fields);
             }
         };
+
         self.record.clear();
         match element {
             [open @ .., b'}'] => self.record.extend_from_slice(open.trim_ascii_end()),
@@ -143,6 +146,7 @@ impl Unwrapper {
         if !self.other_fields.is_empty() {
             add_wrapper(&mut self.record, &self.other_fields);
         }
+
         if self.record.len() > self.record_bytes_max {
             let limit = format_limit(self.record_bytes_max);
             return Err(Error::TooLarge(format!("an element of {} is larger than {limit}", self.path)));
@@ -177,6 +181,7 @@ fn extract_array<'a>(value: &'a [u8], path: &[String], others: &mut Vec<u8>) -> 
         }
         return Err("the value has another type".to_owned());
     };
+
     let mut found = None;
     let start = others.len();
     for entry in entries(value) {
@@ -197,6 +202,7 @@ fn extract_array<'a>(value: &'a [u8], path: &[String], others: &mut Vec<u8>) -> 
     if others.len() > start {
         others.push(b'}');
     }
+
     found.ok_or_else(|| {
         let short = entries(value).filter(|entry| entry.key.len() <= 64).take(KEYS_MAX);
         let keys: Vec<_> = short.map(|entry| String::from_utf8_lossy(entry.key)).collect();

@@ -323,6 +323,7 @@ impl ActionLine {
             r#"expected an action such as {"index":{"_index":"logs"}}, followed by its document on the next line"#
                 .to_owned()
         };
+
         let line = parse_single_object(line).map_err(|_| malformed())?;
         // In the JSON object of an action line, the action is the one member whose value is an object. Other members
         // are ignored, because winston-elasticsearch adds an `attempts` number to the line.
@@ -333,6 +334,7 @@ impl ActionLine {
         }
         let action =
             BulkAction::ALL.into_iter().find(|action| entry.has_key(action.name())).ok_or_else(malformed)?;
+
         let mut index = None;
         let mut id = None;
         let mut has_pipeline = false;
@@ -350,6 +352,7 @@ impl ActionLine {
             }
             has_pipeline |= part.has_key("pipeline") && !matches!(part.value, br#""_none""# | br#""""#);
         }
+
         let index = index
             .as_deref()
             .or(default_index)

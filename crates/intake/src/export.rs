@@ -69,6 +69,7 @@ impl Export {
     pub(crate) fn restore(&mut self, row: &[u8]) -> Result<&[u8], Error> {
         self.rows += 1;
         self.record.clear();
+
         let mut rest = None;
         let mut has_raw = false;
         let mut filled = BTreeSet::new();
@@ -83,6 +84,7 @@ impl Export {
                 }
             }
         }
+
         if let Some(rest) = rest.filter(|_| !filled.contains("_text")) {
             let is_of_null_cell = |entry: &Entry<'_>| {
                 key_of(entry).is_some_and(|key| self.columns.contains(&key) && !filled.contains(&key))
@@ -100,6 +102,7 @@ impl Export {
         } else if (has_raw || !row.starts_with(b"{")) && filled.is_empty() {
             return Err(self.refusal("it has no cell besides _raw"));
         }
+
         self.record.extend_from_slice(if self.record.is_empty() { b"{}" } else { b"}" });
         Ok(&self.record)
     }

@@ -23,6 +23,7 @@ pub(crate) fn object_len(bytes: &[u8]) -> Option<usize> {
     if *bytes.first()? != b'{' {
         return None;
     }
+
     loop {
         at = match *bytes.get(at)? {
             b'"' => string_end(bytes, at)?,
@@ -42,6 +43,7 @@ pub(crate) fn object_len(bytes: &[u8]) -> Option<usize> {
             b'n' => word(at, b"null")?,
             _ => number_end(bytes, at)?,
         };
+
         loop {
             match (stack & 1 == 1, bytes.get(at)) {
                 _ if stack == 1 => return Some(at),

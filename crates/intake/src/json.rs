@@ -51,6 +51,7 @@ impl JsonReader {
             Ok(false) => return window.check(0).map(|()| None),
             Err(error) => return Err(error),
         }
+
         window.begin_record();
         let line = window.line();
         let fast_path_len = object_len(window.buffered());
@@ -64,6 +65,7 @@ impl JsonReader {
             }
             skipped.map_err(|expected| syntax_error(window, expected))?;
         }
+
         let record = window.record();
         window.check(record.len())?;
         if !record.is_ascii()
@@ -73,6 +75,7 @@ impl JsonReader {
             let before = record.get(..error.valid_up_to()).unwrap_or_default();
             self.first_invalid_utf8_line = Some(line + memchr::memchr_iter(b'\n', before).count() as u64);
         }
+
         if self.state == ParserState::TopLevel {
             self.previous_end = Some(ValueEnd { line: window.line(), has_bracket: record.ends_with(b"}") });
         }

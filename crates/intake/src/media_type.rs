@@ -57,6 +57,7 @@ impl MediaType {
                 )));
             }
         };
+
         let mut charset = None;
         for (name, value) in parts.filter_map(|part| part.split_once('=')) {
             match (name.trim(), value.trim().trim_matches('"')) {
@@ -74,6 +75,7 @@ impl MediaType {
                 _ => {}
             }
         }
+
         Ok(MediaType::Text(DeclaredFormat { format, charset: charset.filter(|charset| *charset != UTF_8) }))
     }
 }

@@ -72,6 +72,7 @@ impl<'a> RecordReader<'a> {
             Some(compression) => peek(compression.reader(input)?)?,
             None => (head, input),
         };
+
         let charset = options.charset.map(|charset| charset.0).or(declared.charset);
         let input = match detect::encoding(&head).or(charset).filter(|encoding| *encoding != UTF_8) {
             Some(encoding) => Box::new(
@@ -79,6 +80,7 @@ impl<'a> RecordReader<'a> {
             ),
             None => input,
         };
+
         let mut window = Window::new(input, record_bytes_max);
         if window
             .fill_until(|head| head.len() >= MAGIC_BYTES || head.contains(&b'\n'))
@@ -92,6 +94,7 @@ impl<'a> RecordReader<'a> {
                 break;
             }
         }
+
         let reader = FormatReader::choose(&mut window, declared.format, options)?;
         let export = match &reader {
             FormatReader::Csv(csv) => csv.export(),
@@ -248,6 +251,7 @@ impl<'a> FormatReader<'a> {
             detect::ensure_text(window.buffered())?;
             return Ok(FormatReader::Json(JsonReader::default()));
         }
+
         let head = window.fill_until(detect::has_line);
         detect::ensure_text(head)?;
         let is_json = detect::is_json(head);

@@ -32,6 +32,7 @@ pub(crate) fn skip_value(window: &mut Window<'_>, closers: &mut Vec<u8>) -> Resu
             Some(b'N') => skip_literal(window, "NaN")?,
             _ => return Err("a value"),
         }
+
         loop {
             let Some(&closer) = closers.last() else { return Ok(()) };
             match skip_whitespace(window) {

@@ -83,6 +83,7 @@ impl Batch {
             return Err(ErrorCode::UnsupportedForMessageFormat
                 .with_message("records must use the message format of Kafka 0.11 or later"));
         }
+
         let mut header =
             bytes.get(..BATCH_HEADER_BYTES).ok_or_else(|| invalid_record("a batch is truncated"))?;
         let _base_offset = header.get_i64();
@@ -96,6 +97,7 @@ impl Batch {
         if u64::from(crc) != checksum(CrcAlgorithm::Crc32Iscsi, &bytes.slice(CRC_END..)) {
             return Err(ErrorCode::CorruptMessage.with_message("a batch does not match its checksum"));
         }
+
         let attributes = header.get_i16();
         let _last_offset_delta = header.get_i32();
         let first_time = header.get_i64();
@@ -103,6 +105,7 @@ impl Batch {
         if attributes & TRANSACTION_BITS != 0 {
             return Err(invalid_record("transactions are not supported"));
         }
+
         let id = header.get_i64();
         let epoch = header.get_i16();
         let sequence = header.get_i32();
@@ -116,6 +119,7 @@ impl Batch {
             .ok()
             .filter(|count| *count > 0)
             .ok_or_else(|| invalid_record("a batch has no records"))?;
+
         Ok(Batch {
             producer,
             count,

@@ -147,6 +147,7 @@ impl RequestDecoder {
             if !self.advance(Level::Resource) {
                 return Ok(());
             }
+
             self.parent_error = None;
             let (resource, wrapper): (Resource, _) =
                 self.decode_header(&resource_bytes, &[Field::new(1, "resource")])?;
@@ -156,6 +157,7 @@ impl RequestDecoder {
             resource.write(&mut ObjectWriter(&mut self.row_suffix));
             ObjectWriter(&mut self.row_suffix).string("resource_schema_url", &wrapper.schema_url);
             drop(resource);
+
             let resource_columns_len = self.row_suffix.len();
             let resource_error = self.parent_error.take();
             encoding.for_each_message(
@@ -165,6 +167,7 @@ impl RequestDecoder {
                     if !self.advance(Level::Scope) {
                         return Ok(());
                     }
+
                     self.parent_error.clone_from(&resource_error);
                     let (scope, wrapper): (Scope, _) = self.decode_header(
                         &scope_bytes,
@@ -174,6 +177,7 @@ impl RequestDecoder {
                     scope.write(&mut ObjectWriter(&mut self.row_suffix));
                     ObjectWriter(&mut self.row_suffix).string("scope_schema_url", &wrapper.schema_url);
                     drop(scope);
+
                     encoding.for_each_message(&scope_bytes, &[items], |_, item| {
                         if self.advance(Level::Item) { add(self, item) } else { Ok(()) }
                     })
@@ -247,6 +251,7 @@ impl RequestDecoder {
             self.reject(&error);
             return Ok(());
         }
+
         let item = match self.decode_item(item)?.and_then(validate) {
             Ok(item) => item,
             Err(error) => {
@@ -254,12 +259,14 @@ impl RequestDecoder {
                 return Ok(());
             }
         };
+
         self.ensure_memory(self.row_prefix.len() + self.row_suffix.len())?;
         let mut time = time(&item);
         if time == 0 && self.default_time > 0 {
             time = self.default_time;
             self.output.has_arrival_time = true;
         }
+
         let start = self.output.lines.len();
         let lines = &mut self.output.lines;
         lines.push(b'{');

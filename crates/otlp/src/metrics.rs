@@ -62,6 +62,7 @@ pub(crate) fn add_metric(decoder: &mut RequestDecoder, bytes: &Bytes) -> Result<
     let scope_prefix_len = decoder.row_prefix.len();
     let scope_suffix_len = decoder.row_suffix.len();
     let scope_error = decoder.parent_error.clone();
+
     let metric: Metric = decoder.unwrap_or_record_error(encoding.decode(bytes.clone()), "metric");
     decoder.ensure_memory(
         EXPANSION_FACTOR * (metric.name.len() + metric.description.len() + metric.unit.len()),
@@ -69,6 +70,7 @@ pub(crate) fn add_metric(decoder: &mut RequestDecoder, bytes: &Bytes) -> Result<
     ObjectWriter(&mut decoder.row_prefix).string("name", &metric.name);
     ObjectWriter(&mut decoder.row_prefix).string("unit", &metric.unit);
     ObjectWriter(&mut decoder.row_suffix).string("description", &metric.description);
+
     let mut metadata: Vec<KeyValue> = Vec::new();
     let mut metadata_bytes = 0;
     encoding.for_each_message(bytes, &[Field::new(12, "metadata")], |_, pair| {
@@ -81,6 +83,7 @@ pub(crate) fn add_metric(decoder: &mut RequestDecoder, bytes: &Bytes) -> Result<
     })?;
     ObjectWriter(&mut decoder.row_suffix).attributes("metadata", &metadata);
     drop(metadata);
+
     let metric_columns_len = decoder.row_prefix.len();
     encoding.for_each_message(bytes, &DATA_FIELDS, |kind, data_bytes| {
         let data: MetricData = decoder.unwrap_or_record_error(encoding.decode(data_bytes.clone()), "metric");
@@ -94,6 +97,7 @@ pub(crate) fn add_metric(decoder: &mut RequestDecoder, bytes: &Bytes) -> Result<
             _ => decoder.add_row(point, Ok, ExponentialPoint::time, ExponentialPoint::write),
         })
     })?;
+
     decoder.row_prefix.truncate(scope_prefix_len);
     decoder.row_suffix.truncate(scope_suffix_len);
     decoder.parent_error = scope_error;

@@ -34,12 +34,14 @@ const DATE_ORDERS: [(&str, &str); 8] = [
 pub fn normalize(name: &str, value: &str, session: &PostgresSession) -> Result<String, QueryError> {
     let Some(definition) = Definition::find(name) else { return Ok(value.to_owned()) };
     definition.ensure_changeable()?;
+
     let name = definition.name;
     let invalid = || error("22023", format!("invalid value for parameter \"{name}\": \"{value}\""));
     let unsupported = |hint: &str| {
         error("0A000", format!("unsupported value for parameter \"{name}\": \"{value}\"")).hint(hint)
     };
     let is_default = boolean(value).unwrap_or(value).eq_ignore_ascii_case(&definition.default);
+
     match name {
         "role" | "session_authorization" if value == session.user => Ok(value.to_owned()),
         "role" | "session_authorization" if is_default => Ok(definition.default.clone()),

@@ -233,6 +233,7 @@ impl Prepared {
         if self.portals.contains_key(name) {
             return Err(SqlError::new("42P03", format!("cursor \"{name}\" already exists")));
         }
+
         let values = binding.parameters.iter().filter_map(|parameter| parameter.value.as_ref());
         let size_bytes = size_of::<Portal>()
             + name.len()
@@ -248,6 +249,7 @@ impl Prepared {
             }
             self.ensure_space(size_bytes)?;
         }
+
         let statement_name = statement_name.to_owned();
         let portal = Portal {
             statement_name,

@@ -68,6 +68,7 @@ impl JsonSchema {
         };
         let connect_type = CONNECT_TYPES.iter().find(|(title, _)| Some(*title) == text("title"));
         let parameter = |name: &str| json.get("connect.parameters")?.get(name)?.as_str()?.parse().ok();
+
         match (names.as_slice(), json.get("properties"), json.get("items")) {
             (["integer"], ..) => Layout::of(connect_type.map_or("long", |(_, kind)| kind)),
             (["number"], ..) if let Some(scale) = parameter("scale") => {

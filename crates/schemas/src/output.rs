@@ -175,6 +175,7 @@ impl<'o> Output<'o> {
         if unscaled.len() > DECIMAL_BYTES_MAX || scale.unsigned_abs() > SCALE_MAX {
             return Err(DecodeError::Invalid("a decimal has too many digits"));
         }
+
         let mut buffer = itoa::Buffer::new();
         let large;
         let text = if unscaled.len() <= size_of::<i128>() {
@@ -184,6 +185,7 @@ impl<'o> Output<'o> {
             large = BigInt::from_signed_bytes_be(unscaled).to_string();
             &large
         };
+
         let (sign, digits) = text.split_at(usize::from(text.starts_with('-')));
         let zeros = usize::try_from(scale.unsigned_abs()).unwrap_or(0);
         self.ensure_room(text.len() + zeros)?;
@@ -193,6 +195,7 @@ impl<'o> Output<'o> {
             self.bytes.extend(std::iter::repeat_n(b'0', if digits == "0" { 0 } else { zeros }));
             return Ok(());
         }
+
         let (whole, fraction) = digits.split_at(digits.len().saturating_sub(zeros));
         self.raw(if whole.is_empty() { b"0" } else { whole.as_bytes() });
         let significant = fraction.trim_end_matches('0');

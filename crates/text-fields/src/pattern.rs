@@ -153,6 +153,7 @@ impl FromStr for Pattern {
         if text.len() > BYTES_MAX {
             return Err(format!("a pattern can have at most {BYTES_MAX} bytes"));
         }
+
         let mut pattern = Pattern { prefix: String::new(), placeholders: Vec::new() };
         let mut rest = text;
         while let Some(first) = rest.chars().next() {
@@ -165,6 +166,7 @@ impl FromStr for Pattern {
                 rest = rest.split_at(first.len_utf8()).1;
                 continue;
             };
+
             if let Some(last) = pattern.placeholders.last().filter(|last| last.literal.is_empty()) {
                 return Err(format!("the pattern needs some text between <{}> and <{name}>", last.name));
             }
@@ -174,6 +176,7 @@ impl FromStr for Pattern {
             pattern.placeholders.push(Placeholder { name: name.to_owned(), literal: String::new() });
             rest = after;
         }
+
         if pattern.keys().next().is_none() {
             return Err(format!(
                 "{text:?} is neither a known format (json, logfmt, access_log, syslog, cri) nor a pattern such as \

@@ -136,6 +136,7 @@ impl FromStr for TimeFormat {
         if text.len() > BYTES_MAX {
             return Err(format!("a time format can have at most {BYTES_MAX} bytes"));
         }
+
         // In Python and DuckDB, `%f` is the fraction of a second. In chrono it counts nanoseconds.
         let directives = text.replace(".%f", "%.f");
         let items = |directives: &str| {
@@ -145,6 +146,7 @@ impl FromStr for TimeFormat {
         // chrono can only read `%#z`.
         let read_items = items(&directives)?;
         let write_items = items(&directives.replace("%#z", "%z"))?;
+
         for item in &read_items {
             match item {
                 Item::Fixed(Fixed::TimezoneName) => {
@@ -156,6 +158,7 @@ impl FromStr for TimeFormat {
                 _ => {}
             }
         }
+
         let mut format = TimeFormat { text: text.to_owned(), read_items, write_items, has_zone: true };
         let sample = format.write(SAMPLE).filter(|sample| format.read(sample).is_some());
         let parsed = sample.and_then(|sample| format.parse(&sample)).ok_or_else(|| {

@@ -107,6 +107,7 @@ fn link() -> io::Result<()> {
             0.130 + 32.0 * 65_536.0 / 60e6 + 49.0 * (0.080 + 0.006_553_6),
         ),
     ] {
+
         let site = Site::new().file("file", Content::Generated { seed: 1, len }).link(Link::wan());
         let taken = runtime()?.block_on(async {
             let origin = Origin::start(site).await?;
@@ -120,6 +121,7 @@ fn link() -> io::Result<()> {
             }
             io::Result::Ok(begin.elapsed().as_secs_f64())
         })?;
+
         let off = 100.0 * (taken / expected_s - 1.0);
         println!("{name:<28} {taken:>9.3}s {expected_s:>9.3}s {off:>+7.1}%");
     }

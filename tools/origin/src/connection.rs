@@ -34,6 +34,7 @@ async fn converse(stream: &mut TcpStream, state: &State, number: u64) -> io::Res
     let mut player = Player::new(state, writer);
     let mut buffer = BytesMut::with_capacity(4096);
     let mut arrived = Duration::ZERO;
+
     let end = loop {
         let (script, entry) = match parse(&buffer) {
             Ok(None) => {
@@ -56,6 +57,7 @@ async fn converse(stream: &mut TcpStream, state: &State, number: u64) -> io::Res
             end => break end,
         }
     };
+
     if end == End::Close {
         player.writer.shutdown().await?;
     }

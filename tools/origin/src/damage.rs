@@ -167,6 +167,7 @@ fn body(source: &Content, range: Range<u64>, request: &Request, fault: &Fault) -
     let last_chunk = || Step::Frame(Bytes::from_static(b"0\r\n\r\n"));
     // The range lies within the source.
     let bytes_of = |range| source.part(range).unwrap_or_default();
+
     let (after, step) = match *fault {
         Fault::Long { extra } => {
             let filler = vec![b'x'; usize::try_from(extra).unwrap_or_default()];
@@ -207,6 +208,7 @@ fn body(source: &Content, range: Range<u64>, request: &Request, fault: &Fault) -
         Fault::ChangeAfter { bytes } => (bytes, Step::Change(request.entry.path.clone())),
         _ => return vec![Step::Body(range)],
     };
+
     let cut = cut(&range, after);
     vec![Step::Body(range.start..cut), step, Step::Body(cut..range.end)]
 }

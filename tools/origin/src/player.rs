@@ -54,6 +54,7 @@ impl<'a> Player<'a> {
         self.pace = self.pace(script.body_bytes_per_second);
         let begin = self.schedule.begin(&self.state.wire, arrived);
         self.until(begin).await;
+
         let mut source = script.source;
         for step in script.head.into_iter().chain(script.body) {
             match step {
@@ -84,6 +85,7 @@ impl<'a> Player<'a> {
                 }
             }
         }
+
         self.flush().await?;
         Ok(script.end)
     }

@@ -83,6 +83,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Option<(Request, usize)>, u16> {
         Ok(httparse::Status::Partial) | Err(httparse::Error::TooManyHeaders) => return Err(431),
         Err(_) => return Err(400),
     };
+
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let target = raw.path.unwrap_or_default();
     let (path, query) = target.split_once('?').map_or((target, None), |(path, query)| (path, Some(query)));
@@ -93,6 +94,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Option<(Request, usize)>, u16> {
         headers: raw.headers.iter().map(|header| (header.name.to_owned(), text(header.value))).collect(),
         ..LogEntry::default()
     };
+
     let wants_more = match entry.header("connection").map(str::to_ascii_lowercase).as_deref() {
         Some("close") => false,
         Some("keep-alive") => true,

@@ -88,6 +88,7 @@ pub(crate) fn run(parts: &[&Part], root: &Path) -> Result<(), String> {
     eprintln!("this takes about {} minutes", parts.iter().map(|part| part.minutes).sum::<u32>());
     let seed = std::env::var(SEED).unwrap_or_else(|_| (RandomState::new().hash_one(()) >> 32).to_string());
     eprintln!("{SEED}={seed}");
+
     if parts.iter().any(|part| part.gate() == Some(Gate::External)) {
         external::ensure_network_isolation()?;
     }
@@ -99,6 +100,7 @@ pub(crate) fn run(parts: &[&Part], root: &Path) -> Result<(), String> {
         let is_built = parts.iter().any(|part| part.gate().is_some() && !part.is_refused());
         is_built.then(|| Program::build(root, &target)).transpose()
     })?;
+
     let mut failed = Vec::new();
     for part in parts {
         if let Err(reason) = steps.run(part.name, || part.run(root, program.as_ref(), &toolbox, &seed)) {
@@ -106,6 +108,7 @@ pub(crate) fn run(parts: &[&Part], root: &Path) -> Result<(), String> {
             failed.push(part.name);
         }
     }
+
     eprint!("{}", steps.times());
     if !failed.is_empty() {
         return Err(format!("FAILED with {SEED}={seed}: {}", failed.join(", ")));
@@ -151,6 +154,7 @@ impl Part {
             command.args(["--profile", "prove", "--run-ignored=all", "-E", filter]);
             command
         };
+
         let mut command;
         match self.tests {
             _ if self.is_refused() => return Ok(Outcome::LeftOut("mounting requires root".to_owned())),
@@ -187,6 +191,7 @@ impl Part {
                 command.env("LOGHOLD_RELEASED_BINARY", release::build_program(root)?);
             }
         }
+
         command.envs(self.variables.iter().copied().chain([WHOLE]));
         command.envs([SEED, "PROPTEST_RNG_SEED", "SHUTTLE_RANDOM_SEED"].map(|name| (name, seed)));
         // A container may forbid things even to root. pytest skips those tests.

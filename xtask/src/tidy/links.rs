@@ -11,6 +11,7 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let pages: Vec<(&str, &str)> = tree.texts().filter(|(path, _)| is_page(path)).collect();
     let anchors: BTreeMap<&str, Vec<String>> =
         pages.iter().map(|(path, text)| (*path, anchors(text))).collect();
+
     let mut linked = BTreeSet::new();
     let mut findings = Vec::new();
     for (path, text) in &pages {
@@ -34,6 +35,7 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
             }
         }
     }
+
     for path in tree.files.keys().filter(|path| path.starts_with("docs/") && !linked.contains(*path)) {
         findings.push(Finding::file(path, "no page links to it, so nobody will find it"));
     }

@@ -96,6 +96,7 @@ pub(super) fn mask(text: &str) -> String {
         } else {
             (first.len_utf8(), first.len_utf8())
         };
+
         let (piece, after) = rest.split_at_checked(skipped).unwrap_or((rest, ""));
         if kept > 0 {
             masked.push(first);
@@ -105,6 +106,7 @@ pub(super) fn mask(text: &str) -> String {
             masked.push_str(if is_comment { " " } else { "\"\"" });
             masked.extend(piece.chars().filter(|character| *character == '\n'));
         }
+
         previous = if kept > 0 { first } else { ' ' };
         rest = after;
     }

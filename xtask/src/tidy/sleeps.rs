@@ -27,6 +27,7 @@ pub(super) fn check(sources: &RustSources, allowed: &[SleepingTest]) -> Vec<Find
                 Finding::at(&file.path, index, "a test must wait for an event instead of sleeping")
             })
             .collect();
+
         match allowed.iter().find(|entry| entry.file == file.path) {
             None => findings.extend(found),
             Some(entry) if found.is_empty() || entry.reason.is_empty() => {
@@ -38,6 +39,7 @@ pub(super) fn check(sources: &RustSources, allowed: &[SleepingTest]) -> Vec<Find
             Some(_) => {}
         }
     }
+
     for entry in allowed.iter().filter(|entry| !sources.files.iter().any(|file| file.path == entry.file)) {
         findings.push(Finding::file(entry.file, "is allowed to sleep, but does not exist"));
     }

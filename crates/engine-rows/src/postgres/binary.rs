@@ -128,6 +128,7 @@ fn encode_numeric(out: &mut Vec<u8>, start: usize) {
         out.truncate(start);
         return out.extend([0, 0, *sign, 0].into_iter().flat_map(u16::to_be_bytes));
     }
+
     let is_negative = text.starts_with(b"-");
     let integer_places = text.iter().take_while(|byte| **byte != b'.').count() - usize::from(is_negative);
     let places = text.iter().skip_while(|byte| **byte != b'.').skip(1).count();
@@ -135,6 +136,7 @@ fn encode_numeric(out: &mut Vec<u8>, start: usize) {
     // A digit has four decimal digits, counted from the decimal point.
     let mut filled = integer_places.next_multiple_of(4) - integer_places;
     let mut digit = 0_u16;
+
     out.resize(end + places.next_multiple_of(4) - places, b'0');
     let header = out.len();
     out.extend([0; 8]);
@@ -153,6 +155,7 @@ fn encode_numeric(out: &mut Vec<u8>, start: usize) {
         filled = 0;
         digit = 0;
     }
+
     while tail(out, header + 8).ends_with(&[0, 0]) {
         out.truncate(out.len() - 2);
     }

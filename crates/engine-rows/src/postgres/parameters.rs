@@ -122,6 +122,7 @@ fn decode_numeric(input: &mut &[u8], out: &mut Vec<u8>) -> Option<()> {
     let sign = u16::from_be_bytes(take(input)?);
     let places = i16::from_be_bytes(take(input)?);
     let digits: Vec<u16> = (0..count).map(|_| take(input).map(u16::from_be_bytes)).collect::<Option<_>>()?;
+
     if let Some((text, _)) = NUMERIC_SPECIALS.iter().find(|(_, special)| *special == sign) {
         out.extend_from_slice(text.as_bytes());
         return Some(());
@@ -133,6 +134,7 @@ fn decode_numeric(input: &mut &[u8], out: &mut Vec<u8>) -> Option<()> {
     {
         return None;
     }
+
     let digit = |power: i16| usize::try_from(weight - power).map_or(0, |index| u64::from(at(&digits, index)));
     if sign == NUMERIC_NEGATIVE {
         out.push(b'-');
@@ -141,6 +143,7 @@ fn decode_numeric(input: &mut &[u8], out: &mut Vec<u8>) -> Option<()> {
     for power in (0..weight).rev() {
         write_padded::<4>(digit(power), out);
     }
+
     if places > 0 {
         out.push(b'.');
         let end = out.len() + usize::from(places.unsigned_abs());

@@ -109,11 +109,13 @@ pub(super) fn translate(mut pattern: &str, flags: &str) -> Result<Translation> {
         embedded.chars().try_for_each(|flag| options.set(flag))?;
         pattern = rest;
     }
+
     let prefix = if options.ignores_case { "(?i)" } else { "" };
     if options.is_literal {
         let pattern = format!("{prefix}{}", regex::escape(pattern));
         return Ok(Translation { reversed: pattern.clone(), pattern, preference: Preference::Longest });
     }
+
     // For each quantifier and each `|`, whether it is greedy.
     let mut choices = Vec::new();
     // For each open group, and for the operand that has just ended, the index of its first choice.
@@ -124,6 +126,7 @@ pub(super) fn translate(mut pattern: &str, flags: &str) -> Result<Translation> {
     let mut parts = Vec::new();
     let mut chars = pattern.chars();
     let mut has_operand = false;
+
     while let Some(ch) = chars.next() {
         let is_bound = ch == '{' && chars.as_str().starts_with(|next: char| next.is_ascii_digit());
         if is_bound || "*+?".contains(ch) {
@@ -146,6 +149,7 @@ pub(super) fn translate(mut pattern: &str, flags: &str) -> Result<Translation> {
             has_operand = false;
             continue;
         }
+
         has_operand = !"(|^$".contains(ch);
         if ch == '(' {
             group_starts.push(choices.len());
@@ -157,6 +161,7 @@ pub(super) fn translate(mut pattern: &str, flags: &str) -> Result<Translation> {
         }
         parts.push(element(ch, &mut chars, &options.newlines)?);
     }
+
     let is_anchored = parts.last().is_some_and(|last| last == "$");
     let preference = match choices.first() {
         _ if is_overridden => Preference::Mixed,
@@ -329,6 +334,7 @@ pub(super) fn similar_to_regex(pattern: &str, escape: &str) -> Result<String> {
     if escape.chars().count() > 1 {
         return Err(sql_error("22025", "invalid escape string"));
     }
+
     let mut output = String::from("^(?:");
     let mut chars = pattern.chars();
     let mut open_brackets = 0_u32;
@@ -357,5 +363,6 @@ pub(super) fn similar_to_regex(pattern: &str, escape: &str) -> Result<String> {
             _ => output.push(ch),
         }
     }
+
     Ok(output + ")$")
 }

@@ -240,6 +240,7 @@ fn format_arguments<'a>(row: &Row<'a>) -> Result<Value<'a>> {
             rest = after;
             continue;
         }
+
         position += 1;
         if let (Some(number @ 1..), after) = leading_number(specifier)
             && let Some(after) = after.strip_prefix('$')
@@ -251,6 +252,7 @@ fn format_arguments<'a>(row: &Row<'a>) -> Result<Value<'a>> {
         if position >= row.count() {
             return Err(invalid_format("too few arguments for format()"));
         }
+
         let mut chars = after.chars();
         let text = match (chars.next(), row.optional_text(position)) {
             (Some('s'), argument) => argument.unwrap_or_default().to_owned(),
@@ -265,6 +267,7 @@ fn format_arguments<'a>(row: &Row<'a>) -> Result<Value<'a>> {
                 ));
             }
         };
+
         let padding = " ".repeat(bounded_count(width.unwrap_or(0) - length(&text), 1)?);
         output.extend(if specifier.starts_with('-') { [text, padding] } else { [padding, text] });
         rest = chars.as_str();

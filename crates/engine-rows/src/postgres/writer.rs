@@ -106,6 +106,7 @@ impl MessageWriter {
             }
             columns.push((column, *format));
         }
+
         let count = column_count(&self.fields)?;
         let tag = if self.copy.is_some() { b'd' } else { b'D' };
         for row in 0..batch.num_rows() {
@@ -121,6 +122,7 @@ impl MessageWriter {
                 }
             })?;
             self.rows += 1;
+
             if self.out.len() >= PAYLOAD_BYTES_MAX {
                 // Only whole frames are sent, unless the batch ends.
                 let whole = self.out.len() / PAYLOAD_BYTES_MAX * PAYLOAD_BYTES_MAX;

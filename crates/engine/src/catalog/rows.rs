@@ -41,6 +41,7 @@ impl<'c> Row<'c> {
             time_zone: None,
         };
         let tables = catalog.tables.iter().map(|it| Row { schema: Some(&it.schema), table: Some(it), ..row });
+
         match source {
             Source::None => Vec::new(),
             Source::One => vec![row],

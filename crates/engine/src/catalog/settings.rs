@@ -60,6 +60,7 @@ impl Catalog {
                 format!("the name and value of a parameter may have at most {SETTING_BYTES_MAX} bytes");
             return Err(sql_error("54000", message));
         }
+
         let name = canonical_name(name).map_err(external_error)?;
         let value = normalize(&name, value, &self.session).map_err(external_error)?;
         let Some(changes) = &self.setting_changes else {
@@ -69,6 +70,7 @@ impl Catalog {
             let message = "set_config cannot change a setting beside other outputs, or with a LIMIT";
             return Err(rejected("0A000", message, "call it in a SELECT of its own, or use SET"));
         };
+
         let mut changes = locked(&changes.0);
         // The second call would not see the first.
         if changes.iter().any(|(earlier, _)| earlier.trim_start_matches(LOCAL_PREFIX) == name) {
@@ -84,6 +86,7 @@ impl Catalog {
                 format!("a statement may call set_config at most {CHANGES_MAX} times"),
             ));
         }
+
         changes.push((if is_local { format!("{LOCAL_PREFIX}{name}") } else { name }, value.clone()));
         Ok(value)
     }

@@ -173,11 +173,13 @@ fn parse_declarations(text: &'static str) -> Option<Vec<SystemTable>> {
     for words in entries(text) {
         let ([qualified_name, oid, kind], declared) = words.split_first_chunk()?;
         let (schema, name) = qualified_name.split_once('.')?;
+
         let mut columns = Vec::new();
         for column in declared {
             let (name, type_name) = column.split_once(':')?;
             columns.push(SystemColumn { name, pg_type: *types.get(type_name)?, value: ColumnValue::Null });
         }
+
         let is_view = *kind == "v";
         if !is_view {
             let hidden: [_; HIDDEN_COLUMNS] = [
@@ -187,6 +189,7 @@ fn parse_declarations(text: &'static str) -> Option<Vec<SystemTable>> {
             ];
             columns.extend(hidden.map(|(name, value)| SystemColumn { name, pg_type: PgType::Oid, value }));
         }
+
         tables.push(SystemTable {
             schema,
             name,

@@ -177,6 +177,7 @@ impl Rewriter {
                 "quote a date, as in '2026-01-01', or count days from DATE '1970-01-01' with + and -",
             );
         }
+
         let whole = with_rounded_members(&from, to);
         if to.is_integer() && from.is_numeric() && !from.is_integer() {
             *input = round(vec![expr]);
@@ -322,11 +323,13 @@ impl Rewriter {
             "least" => Operator::Lt,
             _ => return Ok(None),
         };
+
         let operands: Vec<_> = call.args.iter().map(|argument| self.operand(argument)).collect();
         let Some((first, others)) = operands.split_first() else { return Ok(None) };
         for other in others {
             first.ensure_comparable(other)?;
         }
+
         let compare = |left: &Operand, right: &Operand| -> Result<Expr> {
             Ok(binary_expr(left.coerce_for_comparison(right)?, op, right.coerce_for_comparison(left)?))
         };
@@ -334,6 +337,7 @@ impl Rewriter {
         if has(INTERVAL) && call.args.iter().any(Expr::is_volatile) {
             return Err(volatile_operand_error(&format!("{} of intervals", call.name())));
         }
+
         match (op, others) {
             // The `nullif` kernel treats -0.0 and 0.0 as different.
             (Operator::Eq, [other])
@@ -357,6 +361,7 @@ impl Rewriter {
         if let ("arg_min" | "arg_max", [_, key]) = (call.func.name(), call.params.args.as_mut_slice()) {
             replace_by_key(key, &self.schema);
         }
+
         if let [value] = call.params.args.as_slice()
             && matches!(call.func.name(), "min" | "max")
             && self.has_type(value, &INTERVAL)
@@ -368,11 +373,13 @@ impl Rewriter {
             call.params.distinct = false;
             call.func = first_value_udaf();
         }
+
         if let [value] = call.params.args.as_slice()
             && let Some(function) = total_function_for(&call.func, &self.operand(value).data_type)
         {
             call.func = function;
         }
+
         self.rewrite_estimated_values(call.func.name(), &mut call.params.args);
         self.rewrite_sort_keys(&mut call.params.order_by);
         if call.params.distinct {
@@ -423,6 +430,7 @@ impl Rewriter {
         {
             replace_by_key(key, &self.schema);
         }
+
         if let (name @ ("lag" | "lead"), [value, _, default]) = (call.fun.name(), call.params.args.as_slice())
             && self.operand(value).data_type.is_integer()
             && matches!(default.as_literal(), Some(ScalarValue::Float64(Some(number))) if number.fract() != 0.0)
@@ -440,6 +448,7 @@ impl Rewriter {
                 "reverse the window's ORDER BY and its frame",
             ));
         }
+
         self.rewrite_estimated_values(call.fun.name(), &mut call.params.args);
         if call.params.distinct {
             self.rewrite_distinct_arguments(call.fun.name(), &mut call.params.args);

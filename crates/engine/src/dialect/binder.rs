@@ -319,6 +319,7 @@ impl Binder<'_> {
                 always.extend(self.grouped_output(key)?);
             }
         }
+
         let has =
             |unit: &[&Output], output: &Output| unit.iter().any(|it| it.final_name == output.final_name);
         let is_always = |output: &Output| units.first().is_some_and(|always| has(always, output));

@@ -95,6 +95,7 @@ impl ExprPlanner for CallPlanner {
             }
             _ => plan_by_first_argument(&raw, schema)?,
         };
+
         match planned {
             Some(planned) => Ok(PlannerResult::Planned(planned)),
             None if PLACEHOLDER_FUNCTIONS.contains(&raw.func.name()) => {
@@ -173,6 +174,7 @@ fn plan_by_first_argument(raw: &RawScalarExpr, schema: &DFSchema) -> Result<Opti
     let is_rewritten = PLACEHOLDER_FUNCTIONS.contains(&name)
         || ["character_length", "contains", "date_part", "to_timestamp"].contains(&name);
     let Some((first, rest)) = raw.args.split_first().filter(|_| is_rewritten) else { return Ok(None) };
+
     let data_type = first.get_type(schema)?;
     let value = first.clone();
     let milliseconds = DataType::Timestamp(TimeUnit::Millisecond, None);

@@ -104,6 +104,7 @@ impl Operand {
         if family == TypeFamily::Interval {
             return Ok(Some(lit(ScalarValue::IntervalMonthDayNano(Some(parse_interval(literal)?)))));
         }
+
         let text = with_seconds(literal);
         let data_type = match &other.data_type {
             DataType::Timestamp(_, zone) if is_distant(&text) => {
@@ -118,6 +119,7 @@ impl Operand {
         if is_valid {
             return Ok(Some(cast(lit(text), data_type)));
         }
+
         let hint = match (family, &other.expr) {
             (TypeFamily::DateTime, _) => "write it as '2026-01-01' or '2026-01-01 09:30:00'".to_owned(),
             (TypeFamily::Number, Expr::Column(column)) if column.relation.is_some() => format!(

@@ -53,6 +53,7 @@ impl ExprPlanner for DialectPlanner {
             ensure_condition(&raw.left, &raw.op)?;
             ensure_condition(&raw.right, &raw.op)?;
         }
+
         let compares = matches!(raw.op, Eq | NotEq | Lt | LtEq | Gt | GtEq);
         // Leave operators other than comparisons and arithmetic, such as `AND`, unchanged without inferring their
         // operand types. Inference walks the whole expression, which would be slow for a predicate with thousands of
@@ -60,11 +61,13 @@ impl ExprPlanner for DialectPlanner {
         if !compares && !matches!(raw.op, Plus | Minus | Multiply | Divide | DuckIntegerDivide | Modulo) {
             return Ok(PlannerResult::Original(raw));
         }
+
         let left = Operand::new(raw.left, schema);
         let right = Operand::new(raw.right, schema);
         if !compares && let Some(planned) = plan_temporal_arithmetic(&left, &raw.op, &right)? {
             return Ok(PlannerResult::Planned(planned));
         }
+
         let raw = if compares {
             RawBinaryExpr {
                 op: raw.op,
@@ -78,6 +81,7 @@ impl ExprPlanner for DialectPlanner {
                 right: right.coerce_for_arithmetic(&left),
             }
         };
+
         let types = [left.data_type, right.data_type];
         let are_integers = types.iter().all(DataType::is_integer);
         let has_huge_literal = [&raw.left, &raw.right]

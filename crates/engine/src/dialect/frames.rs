@@ -33,6 +33,7 @@ pub(super) fn rewrite_frame(call: &mut WindowFunction, schema: &DFSchema) -> Res
             }
         }
     }
+
     if !frame.is_ever_expanding() && call.fun.name() == "string_agg" {
         return Err(query_error(
             "string_agg takes no frame whose start moves",
@@ -48,6 +49,7 @@ pub(super) fn rewrite_frame(call: &mut WindowFunction, schema: &DFSchema) -> Res
             format!("write list_{name}(list_distinct(list(x) OVER (…)))"),
         ));
     }
+
     if let WindowFunctionDefinition::AggregateUDF(function) = &mut call.fun {
         let argument = params.args.first().and_then(|argument| argument.get_type(schema).ok());
         let argument = argument.unwrap_or(DataType::Null);
@@ -127,6 +129,7 @@ fn offset_for_key(offset: &str, key_type: &DataType, is_outward: bool) -> Result
             hint,
         ))
     };
+
     match key_type {
         DataType::Date32 if offset.parse::<u32>().is_ok() => Ok(format!("{offset} days")),
         // Date arithmetic drops the hours, so round to the days that the frame contains.

@@ -178,6 +178,7 @@ impl SelectPlanner {
         let name = names.first().map(|column| column.name.value.as_str());
         // The element has no qualifier in the plan, so its label must differ from all names and aliases.
         let label = format!("{}#element{}", name.unwrap_or(table), left.plan.schema().fields().len());
+
         let mut select = select_all(single_table(self.as_table(left.plan)))?;
         if scope.columns.is_empty() {
             select.projection.clear();
@@ -186,6 +187,7 @@ impl SelectPlanner {
         select.projection.push(SelectItem::ExprWithAlias { expr, alias: quoted(&label) });
         let rows = derived_table(query_of(SetExpr::Select(Box::new(select))), None);
         let plan = self.within(&scope, || context.plan(rows))?;
+
         let Ok(field) = plan.schema().field_with_unqualified_name(&label) else {
             let hint = "to get the fields of a struct, write SELECT name.*";
             return Err(query_error("unnest in FROM takes a list", hint));
@@ -196,6 +198,7 @@ impl SelectPlanner {
             is_whole_row: Semantics::of(&self.state) == Semantics::Postgres,
             ..Column::new(None, field)
         };
+
         let mut scope = Arc::unwrap_or_clone(scope);
         // The rows of `jsonb_each` have two columns.
         if let Some(fields) = entry_fields(field.data_type()) {
@@ -326,6 +329,7 @@ fn merge_keys(
         | Op::AsOf { constraint, .. } => (left_value, constraint),
         _ => return Ok(()),
     };
+
     let names: Vec<Ident> = match constraint {
         JoinConstraint::Using(names) => {
             names.iter().filter_map(|name| name.0.last()?.as_ident()).cloned().collect()
@@ -342,6 +346,7 @@ fn merge_keys(
         }
         JoinConstraint::On(_) | JoinConstraint::None => return Ok(()),
     };
+
     let mut equalities = Vec::new();
     for name in names {
         let (index, left_key) = hide_key(left, &name)?;
@@ -351,6 +356,7 @@ fn merge_keys(
         equalities.push(fill_template("$1 = $2", &sides)?);
         left.columns.insert(index, Column { table: None, value: fill_template(merged, &sides)?, ..left_key });
     }
+
     let and = |left, right| Expr::BinaryOp {
         left: Box::new(left),
         op: BinaryOperator::And,

@@ -114,6 +114,7 @@ fn group_by_keys(aggregate: Aggregate) -> Result<LogicalPlan> {
     if !grouping_set_to_exprlist(&aggregate.group_expr)?.into_iter().any(|key| has_key(key, &input)) {
         return Ok(LogicalPlan::Aggregate(aggregate));
     }
+
     let Aggregate { input: rows, mut group_expr, mut aggr_expr, schema, .. } = aggregate;
     if group_expr.iter().any(|key| matches!(key, Expr::GroupingSet(_))) {
         if schema.fields().iter().any(|field| JsonKind::of(field.data_type()).is_some()) {
@@ -125,6 +126,7 @@ fn group_by_keys(aggregate: Aggregate) -> Result<LogicalPlan> {
             "group by its seconds, as in epoch(x)",
         ));
     }
+
     let mut outputs: Vec<_> = schema.columns().into_iter().map(Expr::Column).collect();
     for (position, (key, output)) in group_expr.iter_mut().zip(&mut outputs).enumerate() {
         if has_key(key, &input) {
@@ -137,6 +139,7 @@ fn group_by_keys(aggregate: Aggregate) -> Result<LogicalPlan> {
                 Expr::Column(Column::new_unqualified(shown)).alias_qualified(table.cloned(), field.name());
         }
     }
+
     let groups = LogicalPlan::Aggregate(Aggregate::try_new(rows, group_expr, aggr_expr)?);
     Projection::try_new(outputs, Arc::new(groups)).map(LogicalPlan::Projection)
 }

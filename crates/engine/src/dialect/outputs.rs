@@ -101,6 +101,7 @@ pub(super) fn assign_names(outputs: &mut [Output], input: &DFSchema, semantics: 
     };
     let mut taken = names_from(Origin::Alias);
     let wildcard_names = names_from(Origin::Wildcard);
+
     // An implicit name gives way to an alias, and unless it has a qualifier, also to a wildcard.
     for output in outputs.iter_mut() {
         if output.origin == Origin::Path {
@@ -111,6 +112,7 @@ pub(super) fn assign_names(outputs: &mut [Output], input: &DFSchema, semantics: 
         }
     }
     taken.extend(wildcard_names);
+
     // Of the remaining duplicates, the first keeps its name. The columns of different tables may share one until the end.
     let mut named: HashMap<String, Vec<&Output>> = HashMap::new();
     for (index, output) in

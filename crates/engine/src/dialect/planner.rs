@@ -85,15 +85,18 @@ impl SelectPlanner {
             }
             return context.plan(derived_table(query, None));
         };
+
         let input = self.plan_from(mem::take(&mut select.from), context)?;
         let has_dependencies = !input.plan.schema().functional_dependencies().is_empty();
         let table = hide_dependencies(input.plan.clone())?.data;
         let schema = Arc::clone(table.schema());
         select.from = vec![single_table(self.as_table(table))];
+
         let scope = Arc::new(input.scope);
         let binder = self.binder(Arc::clone(&scope));
         let outputs = self.within(&scope, || binder.bind_select(select, order_by, &schema, context))?;
         let sort_keys = select_keys_beside_unnest(select, order_by)?;
+
         let is_grouped = !matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
         let second_attempt = (has_dependencies && is_grouped).then(|| query.clone());
         let mut plan = self.within(&scope, || context.plan(derived_table(query, None)));
@@ -105,6 +108,7 @@ impl SelectPlanner {
             select.from = vec![single_table(self.as_table(input.plan))];
             plan = self.within(&scope, || context.plan(derived_table(query, None)));
         }
+
         with_final_names(without_columns(plan?, &sort_keys)?, &outputs, semantics)
     }
 

@@ -75,6 +75,7 @@ impl Visitor for Resolver<'_> {
                 )));
             }
         };
+
         let cte_name = self.cte_name(name).filter(|_| namespace.is_none());
         let is_cte = cte_name.is_some();
         let bare_name = cte_name.unwrap_or_else(|| name.value.clone());
@@ -83,6 +84,7 @@ impl Visitor for Resolver<'_> {
             alias.get_or_insert_with(|| table_alias(name.clone()));
             qualified_name = format!("{namespace}.{bare_name}");
         }
+
         *full_name = ObjectName::from(Ident::with_quote_and_span('"', name.span, &qualified_name));
         self.found.push(Relation { qualified_name, namespace, name: bare_name, is_cte });
         Ok(())

@@ -14,6 +14,7 @@ pub(super) fn expand_shorthands(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWith
     // *`.
     let mut may_begin = vec![true];
     let mut rest = tokens.into_iter();
+
     while let Some(mut next) = rest.next() {
         let before = |back: usize| output.iter().nth_back(back).map_or(&Token::EOF, |token| &token.token);
         let mut added = Vec::new();
@@ -22,6 +23,7 @@ pub(super) fn expand_shorthands(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWith
         {
             added.push(Token::make_keyword("WHERE"));
         }
+
         match &mut next.token {
             // Any keyword may be a field name. The parser would read `votes.null` as NULL.
             Token::Word(word) if *before(0) == Token::Period => word.keyword = Keyword::NoKeyword,
@@ -45,6 +47,7 @@ pub(super) fn expand_shorthands(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWith
             }
             _ => {}
         }
+
         output.extend(added.into_iter().map(|token| TokenWithSpan::new(token, next.span)));
         output.push(next);
     }

@@ -66,6 +66,7 @@ pub(super) fn expand_interval(interval: &ast::Interval) -> Result<Option<ast::Ex
     {
         return Ok(None);
     }
+
     let unit = interval.leading_field.as_ref().map(ToString::to_string);
     // As in `DuckDB`, a computed or quoted amount keeps its fraction only with these units.
     let keeps_fraction = |unit: &str| unit.starts_with("SECOND") || unit.starts_with("MILLISECOND");

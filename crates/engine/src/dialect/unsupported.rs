@@ -150,6 +150,7 @@ impl Visitor for Checker {
             TableFactor::Unpivot { .. } => return reject(&[(true, "UNPIVOT", "write UNION ALL")]),
             _ => return Err(invalid_query("FROM takes tables, table functions, subqueries and joins")),
         };
+
         if has_sample {
             return Err(invalid_query("a table cannot be sampled: write WHERE random() < 0.1"));
         }

@@ -136,6 +136,7 @@ pub(crate) fn from_datafusion(error: &DataFusionError, sql: &str, functions: &[&
 fn convert(error: &DataFusionError, sql: &str, functions: &[&str]) -> QueryError {
     let span = error.diagnostic().and_then(|diagnostic| diagnostic.span);
     let position = span.map(|span| (span.start.line, span.start.column)).filter(|(line, _)| *line > 0);
+
     match error.find_root() {
         DataFusionError::External(inner)
             if let Some(UnknownNameError { error, name }) = inner.downcast_ref() =>

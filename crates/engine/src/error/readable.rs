@@ -47,6 +47,7 @@ pub(super) fn readable(message: &str) -> String {
     // Of nested errors, the innermost one has the reason.
     let mut rest = line.rsplit("Error during planning: ").next().unwrap_or(line);
     let mut output = String::new();
+
     while let Some(first) = rest.chars().next() {
         let length = rest.find(|ch: char| !ch.is_alphanumeric() && ch != '_').unwrap_or(rest.len());
         let (word, after) = rest.split_at(length.max(first.len_utf8()));
@@ -77,6 +78,7 @@ pub(super) fn readable(message: &str) -> String {
             _ => output.push_str(word),
         }
     }
+
     output.trim_end_matches([' ', '.', ',', ':', '(', '[']).to_owned()
 }
 

@@ -12,6 +12,7 @@ pub(super) fn syntax_error(error: &ParserError, sql: &str) -> QueryError {
     let (ParserError::TokenizerError(text) | ParserError::ParserError(text)) = error else {
         return QueryError::new(QueryErrorKind::Query, "the query is nested too deeply");
     };
+
     let tokens = tokenize(sql);
     // Detects `LIMIT a, b` from the tokens, because in a subquery the parser backtracks and reports an earlier
     // position.
@@ -23,6 +24,7 @@ pub(super) fn syntax_error(error: &ParserError, sql: &str) -> QueryError {
     if let Some(error) = asof_join_error(text, &tokens) {
         return error;
     }
+
     let (message, location) = text.rsplit_once(" at Line: ").unwrap_or((text, ""));
     let position = location
         .split_once(", Column: ")
@@ -31,6 +33,7 @@ pub(super) fn syntax_error(error: &ParserError, sql: &str) -> QueryError {
         Some(last) if message.ends_with("EOF") => Some((last.span.end.line, last.span.end.column)),
         _ => None,
     };
+
     let message = message
         .replace("Expected: end of statement, found: ", "the query cannot go on with ")
         .replace("Expected: ", "syntax error: expected ")

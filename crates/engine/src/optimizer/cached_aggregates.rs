@@ -115,6 +115,7 @@ impl CachedAggregateExec {
             && input.output_ordering().is_none()
             && !matches!(input.output_partitioning(), Partitioning::Hash(..));
         is_eligible.then_some(())?;
+
         let mut digest = session.clone();
         add_aggregate(&mut digest, aggregate)?;
         let mut operators = vec![Arc::clone(input)];
@@ -127,6 +128,7 @@ impl CachedAggregateExec {
             }
             node = below;
         }
+
         let scan = (Arc::clone(node) as Arc<dyn std::any::Any + Send + Sync>).downcast::<ScanExec>().ok()?;
         let keys = Arc::new(scan.cache_keys(digest)?);
         Some(CachedAggregateExec {

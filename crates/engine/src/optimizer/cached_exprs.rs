@@ -71,6 +71,7 @@ fn rewrite_aggregate(original: &AggregateExec) -> Result<Option<Arc<dyn Executio
     {
         return Ok(None);
     }
+
     let mut cacher = ExprCacher::new(input.schema());
     let (mut keys, mut functions, mut filters) = (Vec::new(), Vec::new(), Vec::new());
     for (key, name) in group_by.expr() {
@@ -85,6 +86,7 @@ fn rewrite_aggregate(original: &AggregateExec) -> Result<Option<Arc<dyn Executio
     if !cacher.has_rewritten() {
         return Ok(None);
     }
+
     let nulls = group_by.null_expr().to_vec();
     let sets = group_by.groups().to_vec();
     let rewritten: Arc<dyn ExecutionPlan> = Arc::new(AggregateExec::try_new(

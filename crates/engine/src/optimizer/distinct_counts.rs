@@ -40,6 +40,7 @@ impl OptimizerRule for DistinctCountsBySorting {
         {
             return Ok(Transformed::no(plan));
         }
+
         let mut input = Arc::clone(&aggregate.input);
         let mut calls = Vec::new();
         for call in &aggregate.aggr_expr {
@@ -59,6 +60,7 @@ impl OptimizerRule for DistinctCountsBySorting {
             })?;
             calls.push(name.restore(rewritten.data));
         }
+
         if Arc::ptr_eq(&input, &aggregate.input) {
             return Ok(Transformed::no(plan));
         }

@@ -89,6 +89,7 @@ struct Rewriter {
 impl Rewriter {
     fn order_calls(&mut self, aggregate: &Aggregate) -> Result<Option<Aggregate>> {
         let Some(input) = self.ordered(&aggregate.input)? else { return Ok(None) };
+
         // Without groups the rows arrive in order, unless they are sorted for another call. `first` and `last` need no sort.
         let requires_order = |call: &AggregateFunction| {
             !call.params.order_by.is_empty() && !PICKING.contains(&call.func.name())
@@ -102,6 +103,7 @@ impl Rewriter {
         if !aggregate.aggr_expr.iter().any(|call| has_call(call, needs_order)) {
             return Ok(None);
         }
+
         let order = input.sort_exprs()?;
         let mut calls = Vec::new();
         for call in &aggregate.aggr_expr {

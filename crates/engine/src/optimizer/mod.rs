@@ -51,6 +51,7 @@ pub(crate) fn with_rules(
     let mut builder = builder.with_statistics_registry(estimates).with_optimizer_rules(base.logical);
     let mut physical_rules = base.physical;
     physical_rules.insert(0, Arc::new(sort_limits::SeparateSortLimits));
+
     if mode == MemoryMode::LowMemory {
         builder = builder.with_optimizer_rule(Arc::new(distinct_counts::DistinctCountsBySorting));
         // This rule comes first, so that `DataFusion`'s rules add the sorts that its joins require.
@@ -66,11 +67,13 @@ pub(crate) fn with_rules(
         physical_rules.push(Arc::new(cached_exprs::CacheExprs));
         physical_rules.push(Arc::new(few_groups::AggregateFewGroups));
     }
+
     physical_rules.push(Arc::new(windows::StreamWindows));
     physical_rules.push(Arc::new(scans::ReplaceScans));
     if mode != MemoryMode::LowMemory {
         physical_rules.push(Arc::new(cached_aggregates::CacheAggregates));
     }
+
     builder
         .with_optimizer_rule(Arc::new(shared_percentiles::SharePercentiles))
         .with_optimizer_rule(Arc::new(utc_times::UtcArithmetic))

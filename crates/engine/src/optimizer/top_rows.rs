@@ -104,6 +104,7 @@ fn find_ranking(plan: &Plan, conditions: &[Comparison]) -> Option<Ranking> {
     if let Some(repartition) = plan.downcast_ref::<RepartitionExec>() {
         return find_ranking(repartition.input(), conditions);
     }
+
     let (functions, mut input) = match plan.downcast_ref::<BoundedWindowAggExec>() {
         Some(window) => (window.window_expr(), window.input()),
         None => plan.downcast_ref::<WindowAggExec>().map(|window| (window.window_expr(), window.input()))?,
@@ -114,11 +115,13 @@ fn find_ranking(plan: &Plan, conditions: &[Comparison]) -> Option<Ranking> {
         input = merge.input();
     }
     let sort = input.downcast_ref::<SortExec>().filter(|sort| sort.fetch().is_none())?;
+
     // A rank does not depend on later rows. Any other function must be the only one.
     let are_ranks = functions.iter().all(|function| RankKind::of(function.as_ref()).is_some());
     if !have_same_stable_keys(functions) || (!are_ranks && functions.len() > 1) {
         return None;
     }
+
     let schema = sort.schema();
     let mut ranking = functions.iter().zip(schema.fields().len()..).find_map(|(function, column)| {
         let mut bounds = conditions.iter().filter_map(|condition| condition.with_column(column));
@@ -127,6 +130,7 @@ fn find_ranking(plan: &Plan, conditions: &[Comparison]) -> Option<Ranking> {
             None => extreme_rows(function.as_ref(), bound).filter(|_| operator == Operator::Eq),
         })
     })?;
+
     if ranking.partition_by.is_empty() {
         ranking.partition_by.push(lit(true));
     }

@@ -40,6 +40,7 @@ impl OptimizerRule for UtcArithmetic {
         if !is_eligible {
             return Ok(Transformed::no(plan));
         }
+
         let schema = merge_schema(&plan.inputs());
         if !schema
             .fields()
@@ -48,6 +49,7 @@ impl OptimizerRule for UtcArithmetic {
         {
             return Ok(Transformed::no(plan));
         }
+
         let names = NamePreserver::new(&plan);
         plan.map_expressions(|expr| {
             let name = names.save(&expr);

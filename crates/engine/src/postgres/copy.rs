@@ -26,12 +26,14 @@ pub(super) fn parse_target(mut tokens: Tokens<'_>) -> Result<CopyOptions> {
         let hint = "write TO STDOUT; in psql, \\copy saves the rows to a local file";
         return Err(rejected("0A000", "COPY to a file or a program is not supported", hint));
     }
+
     tokens.take_word("WITH");
     let settings = match tokens.parenthesized()? {
         Some(list) => list.settings()?,
         None => legacy_settings(&mut tokens)?,
     };
     tokens.ensure_end()?;
+
     let mut options = CopyOptions(Vec::new());
     for setting in settings {
         if !CSV_OPTIONS.contains(&setting.name.as_str()) {
@@ -79,6 +81,7 @@ impl CopyOptions {
             "csv" => CSV_OPTIONS,
             _ => return Err(sql_error("22023", format!("COPY format \"{format}\" not recognized"))),
         };
+
         let has_header = self.get("header").map_or(Ok(false), Setting::is_on)?;
         let is_idle = |setting: &Setting| setting.name == "header" && !has_header;
         if let Some(setting) = self.0.iter().find(|it| !accepted.contains(&it.name.as_str()) && !is_idle(it))
@@ -88,6 +91,7 @@ impl CopyOptions {
         if !["utf8", "utf-8"].contains(&self.text("encoding", "utf8")?.to_lowercase().as_str()) {
             return Err(unsupported("COPY writes only the encoding UTF8"));
         }
+
         let lines = match format {
             "binary" => return Ok(CopyFormat::Binary),
             "csv" => LineFormat {

@@ -56,6 +56,7 @@ pub(super) fn ensure_unaffected(
         else {
             continue;
         };
+
         let is_text = |index: usize| formats.get(index).or(formats.first()) != Some(&ValueFormat::Binary);
         let is_output = fields
             .iter()
@@ -69,6 +70,7 @@ pub(super) fn ensure_unaffected(
                 format.is_printed_by(expr, schema)
             }
         };
+
         if is_output || has_expr(plan, &is_affected)? {
             let name = format.setting;
             let message = format!(

@@ -53,12 +53,14 @@ pub(crate) async fn run_query(
             Parameters::Values(values.collect::<Result<_>>()?)
         }
     };
+
     let context = session.context(&query.protocol, link)?;
     let may_change_settings = matches!(command, Command::Select) && only_changes_settings(&mut statement)?;
     let setting_changes = may_change_settings.then(Arc::<SettingChanges>::default);
     if let Some(changes) = &setting_changes {
         context.state_ref().write().config_mut().set_extension(Arc::clone(changes));
     }
+
     let plan = Box::pin(Plan::new(&context, statement, &mut parameters, link)).await?;
     let fields = match command {
         Command::Explain => explain::fields(),
@@ -67,6 +69,7 @@ pub(crate) async fn run_query(
     let PostgresAction::Execute { result_formats, .. } = &request.action else {
         return describe(&command, &fields, oids, &parameters, link);
     };
+
     let zone = &request.session.time_zone;
     let mut writer = match &command {
         Command::Copy(options) => {
@@ -91,6 +94,7 @@ pub(crate) async fn run_query(
             MessageWriter::for_rows(fields, result_formats, zone)?
         }
     };
+
     let listed = Arc::<ListedColumns>::default();
     context.state_ref().write().config_mut().set_extension(Arc::clone(&listed));
     let mut rows = plan.execute(&context).await?;
@@ -103,6 +107,7 @@ pub(crate) async fn run_query(
         }
         return Ok(link.send_result(&writer.finish(|rows| command.tag(rows))?)?);
     }
+
     while let Some(mut batch) = rows.try_next().await? {
         if let Command::Explain = command {
             batch = explain::lines(&batch)?;

@@ -114,6 +114,7 @@ impl Scheduler {
     async fn run(mut self, mut requests: mpsc::Receiver<Request>) {
         let Some(first) = requests.recv().await else { return };
         self.waiting.push_back(first.reply);
+
         loop {
             self.serve_waiting();
             self.start_units();
@@ -122,6 +123,7 @@ impl Scheduler {
             if needs_units {
                 self.examine_files();
             }
+
             let next_file = async {
                 match self.examined.front_mut().filter(|_| needs_units) {
                     Some((task, _)) => task.await,

@@ -89,6 +89,7 @@ impl Scan {
         let batch_rows = config.batch_size.unwrap_or_else(|| context.session_config().batch_size());
         let source = config.file_source().with_batch_size(batch_rows);
         let schema = Arc::clone(source.table_schema().table_schema());
+
         let predicate = source.filter();
         let conjuncts = predicate.iter().flat_map(split_conjunction).cloned();
         let (dynamic, mut fixed): (Vec<_>, Vec<_>) = conjuncts.partition(is_dynamic);
@@ -97,11 +98,13 @@ impl Scan {
                 fixed.push(Arc::clone(conjunct));
             }
         }
+
         let projection = source.projection().into_iter().flat_map(ProjectionExprs::expr_iter);
         let is_hidden = |conjunct: &&Expr| BoundsFilter::has_hidden_operand(conjunct, &schema);
         let page_bounds =
             fixed.iter().filter(is_hidden).filter_map(|it| BoundsFilter::new(it, &schema)).collect();
         let fixed = conjunction_opt(fixed);
+
         Scan {
             bounds: fixed.as_ref().and_then(|fixed| BoundsFilter::new(fixed, &schema)),
             page_bounds,

@@ -22,6 +22,7 @@ pub(super) fn search_for(condition: &Expr, schema: &Schema) -> Search {
         Some(value) => Needle { parts: vec![value], case: Case::Sensitive, schema }.search_in(text),
         None => Search::Unknown,
     };
+
     if let Some(binary) = condition.downcast_ref::<BinaryExpr>() {
         let sides = [binary.left(), binary.right()].into_iter();
         return match binary.op() {
@@ -31,6 +32,7 @@ pub(super) fn search_for(condition: &Expr, schema: &Schema) -> Search {
             _ => Search::Unknown,
         };
     }
+
     if let Some(like) = condition.downcast_ref::<LikeExpr>().filter(|like| !like.negated())
         && let Some(pattern) = string_literal(like.pattern())
     {
@@ -39,11 +41,13 @@ pub(super) fn search_for(condition: &Expr, schema: &Schema) -> Search {
         return Needle { parts: literals.iter().map(String::as_str).collect(), case, schema }
             .search_in(like.expr());
     }
+
     if let Some(list) =
         condition.downcast_ref::<InListExpr>().filter(|list| !list.negated() && !list.is_empty())
     {
         return Search::any(list.list().iter().map(|value| containing(list.expr(), value)));
     }
+
     match call_of(condition) {
         Some(("contains" | "starts_with" | "ends_with", [text, value])) => containing(text, value),
         Some(("array_has", [list, value])) if is_stored_list_of_strings(list, schema) => {

@@ -150,6 +150,7 @@ fn divide(
     if selected.is_empty() {
         return Vec::new();
     }
+
     let keys = scan.cache_keys.as_ref().map(|keys| keys.for_file(footer));
     let memory = scan.memory_by_group(footer);
     // The units do not depend on the selection, so that their keys stay the same while a time range moves.
@@ -165,6 +166,7 @@ fn divide(
         unit_rows += rows;
         unit_of_group.push(unit);
     }
+
     let mut units = Vec::new();
     for groups in selected.chunk_by(|one, next| unit_of_group.get(one.group) == unit_of_group.get(next.group))
     {
@@ -176,6 +178,7 @@ fn divide(
                 if is_whole { RowGroupAccess::Scan } else { RowGroupAccess::Selection(rows.clone()) },
             );
         }
+
         let indexes = access.row_group_indexes();
         let name = file.object_meta.location.to_string();
         units.push(Unit {

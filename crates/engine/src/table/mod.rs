@@ -159,12 +159,14 @@ impl TableProvider for ServerTable {
         let schema = Arc::new(self.schema.project(&indices)?);
         let field_ids: Vec<u32> =
             indices.iter().filter_map(|index| self.field_ids.get(*index).copied()).collect();
+
         let columns = DFSchema::try_from(Arc::clone(&schema))?;
         let condition = conjunction_opt(
             filters.iter().filter_map(|it| state.create_physical_expr(it.clone(), &columns).ok()),
         );
         let filtered =
             condition.as_ref().map(|condition| Leaf::all_in(condition, &schema)).unwrap_or_default();
+
         let mut files = self.files(&schema, &filtered).await?;
         let rows_in = |files: &[DataFile]| files.iter().map(|file| file.rows).sum::<u64>();
         let all_rows = rows_in(&files);
@@ -177,6 +179,7 @@ impl TableProvider for ServerTable {
         if files.is_empty() {
             return Ok(Arc::new(EmptyExec::new(schema)));
         }
+
         let table = Arc::new(self.source(state, condition, all_rows - rows)?);
         let readers = Readers(DefaultParquetFileReaderFactory::new(Arc::clone(&table.store) as _));
         let mut source = ParquetSource::new(Arc::clone(&schema))
@@ -185,6 +188,7 @@ impl TableProvider for ServerTable {
         if let Some(predicate) = limit_predicate {
             source = source.with_predicate(state.create_physical_expr(predicate, &columns)?);
         }
+
         let describe =
             |file| file_with_statistics(file, &schema, &field_ids).with_extension(Arc::clone(&table));
         let mut files: Vec<_> = files.into_iter().map(describe).collect();
@@ -200,6 +204,7 @@ impl TableProvider for ServerTable {
                 group.push(file);
             }
         }
+
         let ordering = record_ordering(&schema).filter(|_| self.is_ordered);
         let scan = FileScanConfigBuilder::new(ObjectStoreUrl::parse(STORE_URL)?, Arc::new(source))
             .with_file_groups(groups)

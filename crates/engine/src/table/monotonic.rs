@@ -53,6 +53,7 @@ fn step_of<'e>(expr: &'e Expr, schema: &Schema) -> Option<(&'e Expr, Step)> {
     let literal =
         |expr: &'e Expr| expr.downcast_ref::<Literal>().map(Literal::value).filter(|it| !it.is_null());
     let is_in_utc = |expr: &Expr| expr.data_type(schema).is_ok_and(|data_type| is_utc_timestamp(&data_type));
+
     if let Some(cast) = expr.downcast_ref::<CastExpr>() {
         let keeps_order = match cast.cast_type() {
             DataType::Interval(_) => matches!(cast.expr().data_type(schema), Ok(DataType::Duration(_))),
@@ -60,6 +61,7 @@ fn step_of<'e>(expr: &'e Expr, schema: &Schema) -> Option<(&'e Expr, Step)> {
         };
         return keeps_order.then_some((cast.expr(), Step::Increasing));
     }
+
     if let Some(binary) = expr.downcast_ref::<BinaryExpr>() {
         let left = binary.left();
         let right = binary.right();
@@ -76,6 +78,7 @@ fn step_of<'e>(expr: &'e Expr, schema: &Schema) -> Option<(&'e Expr, Step)> {
             _ => None,
         };
     }
+
     let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
     let is_epoch = |part| string_literal(part).is_some_and(|part| part.eq_ignore_ascii_case("epoch"));
     match (call.name(), call.args()) {

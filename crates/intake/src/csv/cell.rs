@@ -168,6 +168,7 @@ fn classify_number(text: &str) -> Option<CellKind> {
             CellKind::DecimalPoint
         });
     }
+
     let has_decimals = |decimal: char, thousands: char| {
         text.split_once(decimal).is_some_and(|(integer, fraction)| {
             is_digits(fraction)

@@ -116,6 +116,7 @@ impl Column {
             )
         };
         let before = evidence(self);
+
         if self.is_empty() {
             self.begins_with_iso_date =
                 text.get(..10).and_then(Date::parse).is_some_and(|date| date.is_rfc_3339);
@@ -124,6 +125,7 @@ impl Column {
         let kind = respell_number(text, written).map_or(written, |(_, kind)| kind);
         self.written_kinds.insert(written);
         self.respelled_kinds.insert(kind);
+
         let example = || Example { text: text.chars().take(SHOWN_CHARS_MAX).collect(), line, file: None };
         if !matches!(kind, Missing | Year | Integer | DecimalPoint) {
             self.first_irregular.get_or_insert_with(example);
@@ -137,6 +139,7 @@ impl Column {
         if self.numbers.has_exponent() {
             self.first_exponent.get_or_insert_with(example);
         }
+
         if let Some(date) = Some(text).filter(|_| kind == Text).and_then(Date::parse) {
             self.dates.observe(date);
             self.first_date.get_or_insert_with(example);
@@ -144,6 +147,7 @@ impl Column {
             self.other_cells += 1;
             self.first_other.get_or_insert_with(example);
         }
+
         before != evidence(self)
     }
 

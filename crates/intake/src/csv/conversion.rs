@@ -83,6 +83,7 @@ impl Conversion {
         if self == Conversion::AsWritten {
             return Converted::Unchanged;
         }
+
         let written = CellKind::classify(text);
         match self {
             _ if written == Missing => return Converted::Empty,

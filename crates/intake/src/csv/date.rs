@@ -165,6 +165,7 @@ impl Scanner<'_> {
             self.one_of(&[", ", " "])?;
             return Date::unambiguous(self.digits(4..=4)?.value, month, day.value);
         }
+
         let first = self.digits(1..=4).filter(|first| first.len != 3)?;
         let separator = self.one_of(&["-", "/", ".", " "])?;
         if first.len <= 2
@@ -177,6 +178,7 @@ impl Scanner<'_> {
         if has_weekday || separator == " " {
             return None;
         }
+
         let second = self.digits(1..=2)?;
         self.one_of(&[separator])?;
         if first.len == 4 {
@@ -191,6 +193,7 @@ impl Scanner<'_> {
                 .filter(|_| is_padded || separator != ".")?;
             return Some(Date { is_rfc_3339: is_padded && separator == "-", ..date });
         }
+
         let year = self.digits(2..=4).filter(|year| year.len != 3)?;
         let has_century = year.len == 4;
         // Versions such as `6.1.7601` and `1.2.10` are no dates. 9999 stands for an open end.

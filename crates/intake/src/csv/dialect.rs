@@ -95,6 +95,7 @@ impl Dialect {
         let has_first_table = are_titles_a_table(sample.get(..titles)?, &DELIMITERS);
         let preamble = preamble_rows(rest);
         let titles = titles + if preamble > 0 { preamble } else { usize::from(has_group_names(rest)) };
+
         let (header, below) = sample.get(titles..)?.split_first()?;
         let fitting = below.iter().filter(|row| row.cells.len() == header.cells.len()).count();
         let has_numbers =
@@ -109,6 +110,7 @@ impl Dialect {
             matching_rows: fitting,
             mismatching_rows: below.len() - fitting,
         };
+
         // Skip title rows only above a plausible header. Otherwise a single-column file would lose all rows before the
         // first one that contains a delimiter.
         let is_header = || {

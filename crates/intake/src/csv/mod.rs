@@ -109,12 +109,14 @@ impl CsvReader {
                 char::from(dialect.delimiter)
             )));
         }
+
         let mut rows = RowReader::new(dialect.delimiter, options.escape);
         let mut titles = Vec::new();
         for _ in 0..dialect.title_rows {
             rows.advance(window)?;
             titles.push(quoted_title(&rows, dialect.delimiter));
         }
+
         let is_utf8 = charset.is_some_and(|charset| charset.0 == UTF_8);
         let mut charset = if is_utf8 { Charset::Utf8 } else { Charset::Undetermined };
         let mut header = Vec::new();
@@ -128,6 +130,7 @@ impl CsvReader {
             ensure_header(&header, &dialect, rows.line)?;
         }
         rows.first_blank_row_line = None;
+
         let given = if options.columns.is_empty() { &header } else { &options.columns };
         let names = distinct_names(given);
         let export = Export::of_names(&names);
@@ -139,6 +142,7 @@ impl CsvReader {
             column.is_system = export.as_ref().is_some_and(|export| export.is_system(&column.name));
             columns.push(column);
         }
+
         Ok(CsvReader {
             rows,
             types: ColumnTypes::new(columns, dialect.delimiter),
@@ -193,6 +197,7 @@ impl CsvReader {
             if self.is_padded {
                 cells = cells.iter().map(|cell| cell.trim().to_owned().into()).collect();
             }
+
             let trimmed = cells.iter().map(|cell| cell.trim_start_matches('\u{feff}').trim());
             if self.header.len() > 1 && trimmed.eq(self.header.iter().map(String::as_str)) {
                 self.first_repeated_header_line.get_or_insert(line);
@@ -213,6 +218,7 @@ impl CsvReader {
             if is_lossy {
                 self.first_invalid_utf8_line.get_or_insert(line);
             }
+
             // An earlier pass has seen all rows of a complete survey.
             if !self.types.is_complete {
                 let position = observe(&mut self.types, &cells, window.record(), line);
@@ -223,6 +229,7 @@ impl CsvReader {
                 };
                 self.total_line = cells.first().is_some_and(is_total).then_some(line);
             }
+
             if JSON_BYTES_PER_BYTE * window.record().len() + self.overhead_bytes < unconverted_bytes {
                 return Ok(true);
             }
@@ -240,6 +247,7 @@ impl CsvReader {
             window.check(self.record.len())?;
             return Ok(true);
         }
+
         self.has_empty_line |= width == 1 && self.rows.follows_empty_line;
         self.types.is_complete = true;
         Ok(false)
@@ -258,6 +266,7 @@ impl CsvReader {
                     .to_owned(),
             );
         }
+
         if let Some(line) = self.first_invalid_utf8_line {
             warnings.push(invalid_utf8_warning(line));
         }
@@ -268,6 +277,7 @@ impl CsvReader {
                 column.name
             ));
         }
+
         if let Some(line) = self.rows.first_unquoted_line {
             warnings.push(format!("line {line} is the first with a stray quote, which is kept as text"));
         }
@@ -276,6 +286,7 @@ impl CsvReader {
                 "a quoted cell in line {line} spans lines that look like rows, and they are read as one record"
             ));
         }
+
         if let Some(line) = self.total_line {
             warnings.push(format!("line {line} looks like a total, but is loaded as an ordinary record"));
         }

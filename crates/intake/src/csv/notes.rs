@@ -78,6 +78,7 @@ fn date_note(column: &Column, locale: Locale, command: &dyn Fn(&str) -> String) 
             command(pin)
         )
     };
+
     match (&column.target, reading, &column.first_other) {
         // A number is a Unix time.
         (Target::Time { .. }, _, Some(other)) => {
@@ -131,6 +132,7 @@ fn number_note(column: &Column, locale: Locale, command: &dyn Fn(&str) -> String
         |decimal| if decimal == b'.' { (CommaOrThousands, "comma") } else { (PointOrThousands, "point") };
     let is_doubtful = column.is_doubtful(locale);
     let is_too_wide = column.numbers.wide_type().is_some_and(|kind| kind == "text");
+
     match (column.json_type(locale), &column.first_irregular) {
         _ if matches!(column.target, Target::Number(_))
             && let Some(cell) = &column.first_non_number =>

@@ -90,12 +90,14 @@ impl RowReader {
             self.count_lines(window);
             window.begin_record();
         }
+
         let mut written = 0;
         self.cell_count = 0;
         self.line = window.line();
         if self.delimiter == b'\t' && self.read_with_stray_quote(window)? {
             return Ok(has_line_end(window.record()) || !window.leaves_record_open());
         }
+
         loop {
             window.peek();
             window.check(0).map_err(|error| self.add_unclosed_quote_hint(error))?;
@@ -120,6 +122,7 @@ impl RowReader {
                 ReadRecordResult::End => return Ok(false),
             }
         }
+
         let error = self.quoting_error(window.record());
         if (error == Some(UNCLOSED_QUOTE) || !has_line_end(window.record())) && window.leaves_record_open() {
             return Ok(false);
@@ -127,6 +130,7 @@ impl RowReader {
         if let Some(message) = error {
             return Err(Error::Malformed(format!("line {}: {message}", self.line)));
         }
+
         self.count_lines(window);
         if window.line() > self.line + 1 && self.has_only_full_lines(window.record()) {
             self.first_suspect_quote_line.get_or_insert(self.line);
@@ -146,6 +150,7 @@ impl RowReader {
         if len >= TARGET_BUFFER_BYTES {
             return Ok(false);
         }
+
         if error == UNCLOSED_QUOTE {
             let head = window.fill_until(|head| {
                 let rest = after_line(head, len);
@@ -158,6 +163,7 @@ impl RowReader {
                 return Ok(false);
             }
         }
+
         window.check(len)?;
         // Also consume the line end, unless the input ends without one.
         window.advance(window.buffered().len().min(len + 1));
@@ -168,6 +174,7 @@ impl RowReader {
             self.bytes.get_mut(written..*end).unwrap_or_default().copy_from_slice(cell);
             written = *end;
         }
+
         self.cell_count = self.previous_cell_count;
         self.first_unquoted_line.get_or_insert(self.line);
         self.count_lines(window);
@@ -209,6 +216,7 @@ impl RowReader {
                 }
                 continue;
             }
+
             let (before, after) = loop {
                 let Some(mark) = marks.next() else { return Some(UNCLOSED_QUOTE) };
                 match row.split_at(mark) {
@@ -226,6 +234,7 @@ impl RowReader {
                 }
                 marks.next();
             };
+
             may_have_escapes |= self.escape.is_none() && before.ends_with(b"\\");
             let next = after.iter().find(|byte| **byte != b' ' || self.delimiter == b' ');
             if next.is_some_and(|byte| ![self.delimiter, b'\r', b'\n'].contains(byte)) {

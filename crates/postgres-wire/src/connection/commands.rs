@@ -77,6 +77,7 @@ impl Connection {
             }
             Command::NoEffect(tag) => tag,
         };
+
         self.output.send(&CommandComplete::new(tag.to_owned()));
         Ok(())
     }

@@ -160,6 +160,7 @@ impl Connection {
         if !matches!(route, Route::Engine | Route::Show(_)) {
             return Err(cannot_run(&fetching.cursor));
         }
+
         let unread_query = cursor.unread_query.take();
         match &mut cursor.state {
             PortalState::Open(result) if result.rows_read > fetching.rows.start => return Err(only_forward()),
@@ -188,6 +189,7 @@ impl Connection {
             }
             _ => {}
         }
+
         let (statement, result) = self.take_result(&fetching.cursor, &route)?;
         self.start_run(statement, result, Goal::Fetch(fetching));
         Ok(())

@@ -154,6 +154,7 @@ impl Connection {
         let statement = self.prepared.statement(&name)?.clone();
         let route = statement.route()?;
         let parameters = ParameterDescription::new(statement.parameter_types.clone());
+
         match &route {
             Route::Command(_) => {
                 self.output.send(&parameters);

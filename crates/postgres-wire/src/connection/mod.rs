@@ -236,10 +236,12 @@ impl Connection {
         if self.run.is_some() {
             return Ok(self.continue_run());
         }
+
         self.steps_since_yield = (self.steps_since_yield + 1) % STEPS_PER_YIELD;
         if self.steps_since_yield == 0 {
             return Ok(Some(Request::Yield));
         }
+
         if self.batch.is_some() {
             if let Err(error) = self.continue_batch() {
                 self.fail(&error);
@@ -250,6 +252,7 @@ impl Connection {
             self.dispatch(incoming);
             return Ok(None);
         }
+
         let Some(header) = Header::read(self.input.bytes()) else {
             return Ok(Some(Request::Read { message_bytes: 0 }));
         };

@@ -143,11 +143,13 @@ impl Connection {
             }
             return Ok(true);
         }
+
         if result.shape().is_none() {
             let Some(shape) = result.read_shape()? else { return Ok(false) };
             self.acknowledge_unchecked();
             self.accept_shape(statement, goal, shape)?;
         }
+
         match goal {
             Goal::Execute(_, rows) | Goal::Query(rows) => {
                 self.apply_changed_settings(result)?;

@@ -133,6 +133,7 @@ impl<'a> Lexer<'a> {
             }
             _ => (Kind::Symbol, Some(1)),
         };
+
         let what = if kind == Kind::QuotedName { "quoted identifier" } else { "quoted string" };
         let length = length.ok_or_else(|| self.unterminated(what))?;
         let token = Token { kind, text: &rest[..length], start: self.offset };

@@ -131,6 +131,7 @@ fn set(parser: &mut Parser<'_>) -> Result<Command, SqlError> {
     if !parser.is_at("session characteristics") && !parser.is_at("session authorization") {
         parser.accept("session");
     }
+
     if parser.accept("session characteristics as transaction") {
         return Ok(Command::Set(scope, transaction_modes(parser, "default_")?));
     }
@@ -141,6 +142,7 @@ fn set(parser: &mut Parser<'_>) -> Result<Command, SqlError> {
     if parser.accept("transaction") {
         return Ok(Command::Set(Scope::Transaction, transaction_modes(parser, "")?));
     }
+
     let (name, values) = if parser.accept("time zone") {
         ("timezone".to_owned(), time_zone(parser)?)
     } else if parser.accept("names") {

@@ -76,6 +76,7 @@ impl<'s> Inliner<'s> {
                 _ => return Ok(Schema::Ref { name: self.renamed(name) }),
             }
         }
+
         self.copied_bytes += serde_json::to_vec(schema).map_or(0, |json| json.len());
         let mut copy = schema.clone();
         match (&mut copy, schema) {

@@ -170,6 +170,7 @@ impl Builder {
         while let Some(inner @ (Value::Object(_) | Value::Array(_))) = json.get("type") {
             json = inner;
         }
+
         // A record may contain itself, so its place exists before its fields do.
         let id = self.plan.types.len();
         self.plan.types.push(Type::Null);
@@ -179,6 +180,7 @@ impl Builder {
             }
             self.named.insert(name.clone(), id);
         }
+
         let within = |key| json.get(key).unwrap_or(&Value::Null);
         let own = match schema {
             Schema::Record(record) => self.record(record, within("fields"))?,
@@ -192,6 +194,7 @@ impl Builder {
             }
             scalar => connect_type(scalar, json).unwrap_or_else(|| standard_type(scalar)),
         };
+
         if let (Type::Record(_), Some(name)) = (&own, schema.name()) {
             self.plan.record_names.insert(id, name.fullname(None));
         }

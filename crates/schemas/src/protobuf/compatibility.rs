@@ -34,6 +34,7 @@ fn ensure_reads_fields(read: &MessageDescriptor, written: &MessageDescriptor) ->
         |field: &FieldDescriptor| field.containing_oneof().is_some_and(|oneof| !oneof.is_synthetic());
     let refusal =
         |field: &FieldDescriptor, reason: &str| Err(format!("the field {} {reason}", field.full_name()));
+
     for old in written.fields() {
         match read.get_field(old.number()) {
             None if is_required(&old) => return refusal(&old, "is required, and the reader lacks it"),
@@ -46,11 +47,13 @@ fn ensure_reads_fields(read: &MessageDescriptor, written: &MessageDescriptor) ->
             _ => {}
         }
     }
+
     for new in read.fields().filter(is_required) {
         if !written.get_field(new.number()).is_some_and(|old| is_required(&old)) {
             return refusal(&new, "is required only by the reader");
         }
     }
+
     for oneof in read.oneofs() {
         let members = oneof.fields().filter_map(|new| written.get_field(new.number()));
         let origins: HashSet<String> = members

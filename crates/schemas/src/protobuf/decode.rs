@@ -251,6 +251,7 @@ impl<'d> Decoder<'d, '_> {
                 fields.find(|(_, own)| !own.is_empty()).or(message.fields.first().map(|field| (field, 0..0)));
             return set.map_or(Err(NO_MESSAGE), |(field, own)| self.field(field, own, depth));
         }
+
         let all = entries.clone();
         let values = [1, 2, 3, 4].map(|number| self.last(self.take(&mut entries, number)));
         let value = |number: u32| values.get(number as usize - 1).copied().unwrap_or(Wire::Bits(0));

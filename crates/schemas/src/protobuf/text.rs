@@ -80,6 +80,7 @@ fn field(field: &FieldDescriptor, label: &str) -> Vec<String> {
         }
         _ => type_name(&kind),
     };
+
     let proto = field.field_descriptor_proto();
     let mut options = Vec::new();
     if proto.default_value.is_some() {
@@ -92,6 +93,7 @@ fn field(field: &FieldDescriptor, label: &str) -> Vec<String> {
             r#"(confluent.field_meta) = {{ params: [{{ key: "precision", value: "{precision}" }}, {{ key: "scale", value: "{scale}" }}] }}"#
         ));
     }
+
     let options = if options.is_empty() { String::new() } else { format!(" [{}]", options.join(", ")) };
     vec![format!("{label}{type_name} {} = {number}{options};", field.name())]
 }

@@ -78,6 +78,7 @@ impl Registry<'_> {
         if let Some(version) = self.find(live, &candidate.guid, request.imported_id()) {
             return Ok((version, Vec::new()));
         }
+
         self.ensure_writable(subject)?;
         let mut edits = Vec::new();
         // The default level must not promise a check that is never made.
@@ -92,6 +93,7 @@ impl Registry<'_> {
                 return Err(RegistryError::new(INCOMPATIBLE, message));
             }
         }
+
         let id = self.id_for(&candidate, request.imported_id())?;
         let version = Version {
             subject: subject.to_owned(),

@@ -57,14 +57,17 @@ fn read(text: &str) -> Result<Option<Written>> {
         let hint = "write a distant date, such as '0001-01-01' or '9999-12-31'";
         return Err(rejected("0A000", "infinite dates and times are not supported", hint));
     }
+
     let Some(groups) = SYNTAX.as_ref().ok().and_then(|syntax| syntax.captures(text)) else { return Ok(None) };
     // Each part has two groups, one for each of its spellings.
     let part = |first: usize, second: usize| Some(groups.get(first).or_else(|| groups.get(second))?.as_str());
     let number = |first, second| part(first, second).and_then(|digits| digits.parse::<i64>().ok());
+
     let date = match (number(1, 4), number(2, 5), number(3, 6)) {
         (Some(year), Some(month), Some(day)) => Some(make_date(year, month, day)?),
         _ => None,
     };
+
     let time = match (number(7, 11), number(8, 12)) {
         (Some(hour), Some(minute)) => {
             let hour = match groups.get(15) {
@@ -78,6 +81,7 @@ fn read(text: &str) -> Result<Option<Written>> {
         _ if date.is_none() => return Ok(None),
         _ => None,
     };
+
     let zone = match groups.get(16).map(|zone| zone.as_str()) {
         Some(offset) if offset.starts_with(['+', '-']) => match parse_offset(offset) {
             Some(east) => Some(Zone::Fixed(east)),
@@ -91,5 +95,6 @@ fn read(text: &str) -> Result<Option<Written>> {
         Some(name) => Some(Zone::parse(name)?),
         None => None,
     };
+
     Ok(Some(Written { date, time, zone }))
 }

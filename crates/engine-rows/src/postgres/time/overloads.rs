@@ -219,6 +219,7 @@ impl Overloaded {
             session: Zone::of_config(into.config)?,
             session_name,
         };
+
         for (position, (parameter, argument)) in parameters.iter().zip(arguments).enumerate() {
             match (parameter, argument) {
                 (_, ColumnarValue::Scalar(value)) if value.is_null() => {
@@ -243,6 +244,7 @@ impl Overloaded {
                 _ => call.columns.push(parameter.prepare(&argument.to_array(rows)?)?),
             }
         }
+
         let result = kernel(&call)?;
         match result.as_primitive_opt::<Decimal128Type>() {
             Some(digits) => Ok(Arc::new(digits.clone().with_data_type(into.data_type.clone()))),

@@ -71,6 +71,7 @@ pub(super) fn parse_pattern(mut pattern: &str) -> Result<Vec<Item>> {
         if pattern.starts_with("TM") || pattern.starts_with("tm") {
             return Err(unsupported("TM"));
         }
+
         if let Some((keyword, case, rest)) = leading_keyword(pattern) {
             let ordinal = match rest.get(..2) {
                 Some("TH") => Some(Case::Upper),
@@ -82,6 +83,7 @@ pub(super) fn parse_pattern(mut pattern: &str) -> Result<Vec<Item>> {
             pattern = rest.get(if ordinal.is_some() { 2 } else { 0 }..).unwrap_or_default();
             continue;
         }
+
         let mut characters = pattern.chars();
         match characters.next() {
             Some('"') => {
@@ -205,6 +207,7 @@ impl Scanned {
             "YY" | "MM" | "DD" | "HH24" | "HH12" | "HH" | "MI" | "SS" | "TZH" | "TZM" => 2,
             other => return Err(unsupported(other)),
         };
+
         let unsigned = text.strip_prefix(['+', '-']).filter(|_| field.keyword == "TZH").unwrap_or(text);
         // A number has a fixed width only if digits may follow it.
         let is_fixed = field.is_padded
@@ -221,6 +224,7 @@ impl Scanned {
             return Ok(None);
         };
         let Ok(number) = digits.parse::<i32>().map(i64::from) else { return Ok(None) };
+
         match field.keyword {
             "YY" if length < 4 && number >= 100 => return Ok(None),
             "YY" if length < 4 => self.year = Some(number + if number < 70 { 2000 } else { 1900 }),

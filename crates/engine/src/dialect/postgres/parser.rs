@@ -277,6 +277,7 @@ fn simplify_tail(tokens: &mut Vec<TokenWithSpan>) {
     let is_word = |token: &Token, text: &str| matches!(token, Token::Word(word) if word.value == text);
     let Some(span) = back(0).map(|last| last.span) else { return };
     let previous_end = back(1).map_or(span.start, |previous| previous.span.end);
+
     let (count, replacement) = match tail {
         [schema, Token::Period, name @ Token::Word(_), Token::LParen] if is_word(schema, "pg_catalog") => {
             (4, vec![name.clone(), Token::LParen])
@@ -344,6 +345,7 @@ fn simplify_tail(tokens: &mut Vec<TokenWithSpan>) {
         [.., Token::Div, Token::Div] if previous_end == span.start => (2, vec![Token::DuckIntDiv]),
         _ => return,
     };
+
     let span = back(count - 1).map_or(span, |first| first.span.union(&span));
     tokens.truncate(tokens.len() - count);
     tokens.extend(replacement.into_iter().map(|token| TokenWithSpan::new(token, span)));

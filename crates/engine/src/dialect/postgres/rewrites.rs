@@ -229,6 +229,7 @@ fn cast(value: &mut Expr, data_type: &mut DataType) -> Result<Option<Expr>> {
     if matches!(value, Expr::Tuple(_)) {
         return Err(unsupported("a cast of a row value is not supported"));
     }
+
     let mut with = |modifiers: Vec<Expr>| {
         call_of(CAST, [take(value), string(target.name())].into_iter().chain(modifiers))
     };
@@ -295,11 +296,13 @@ fn rewrite_call(function: &mut Function) -> Result<Option<Expr>> {
     if name != written {
         function.name = Ident::new(name).into();
     }
+
     if !is_scalar_function(name) {
         check_offset(name, function)?;
         hide_constant_keys(function);
         return Ok(rewrite_aggregate(name, function));
     }
+
     if has_aggregate_clauses(function) {
         return Err(sql_error(
             "42809",
@@ -309,6 +312,7 @@ fn rewrite_call(function: &mut Function) -> Result<Option<Expr>> {
     let Some(arguments) = positional_arguments(function) else {
         return Err(sql_error("42883", format!("function {written} takes its arguments by position")));
     };
+
     let owned = arguments.iter().copied().cloned();
     Ok(Some(match (name, arguments.as_slice()) {
         ("if", [_, _, _]) => call("typed", [fill_template("CASE WHEN $1 THEN $2 ELSE $3 END", &arguments)?]),

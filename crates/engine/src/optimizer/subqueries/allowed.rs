@@ -73,6 +73,7 @@ fn check_node(plan: &LogicalPlan, kind: SubqueryKind) -> Result<Correlation> {
             "select only the aggregate, and filter or join in the outer query, as in WHERE (SELECT count(*) …) < n",
         ));
     }
+
     match plan {
         LogicalPlan::Filter(filter) => {
             let mut ranges = split_conjunction(&filter.predicate);

@@ -84,6 +84,7 @@ impl Decorrelate {
         if !is_correlated(&subquery.subquery) {
             return Ok(LogicalPlan::Join(join));
         }
+
         // The wrapped rule would drop the keys that an earlier pass has extracted.
         if !join.on.is_empty() {
             return Err(unsupported(
@@ -104,6 +105,7 @@ impl Decorrelate {
                 "give the inner table another alias",
             ));
         }
+
         self.prepare(&mut subquery, config)?;
         let table = match Arc::make_mut(&mut join.right) {
             LogicalPlan::SubqueryAlias(alias) => Arc::make_mut(&mut alias.input),

@@ -60,10 +60,12 @@ fn rewrite_comparison(original: Expr) -> Result<Transformed<Expr>> {
     if subquery.subquery.schema().fields().len() != 1 {
         return Ok(Transformed::no(original));
     }
+
     let comparison = binary_expr(Expr::clone(value), op, Expr::ScalarSubquery(subquery.clone()));
     if is_ungrouped_aggregate(&subquery.subquery) {
         return Ok(Transformed::yes(comparison));
     }
+
     let Some(having) = having_that_keeps_empty_group(&subquery.subquery) else {
         return Ok(Transformed::no(original));
     };

@@ -97,6 +97,7 @@ fn plan_call(operation: &str, first: Operand, others: &[Operand]) -> Result<Expr
     let length = |array| -> Result<Expr> { Ok(cast(array_length(with_own_type(array)?.0), Int32)) };
     let is_first = |dimension: &Operand| cast(dimension.expr.clone(), Int64).eq(lit(1_i64));
     let empty = |element: &DataType| lit(ScalarValue::List(ScalarValue::new_list_nullable(&[], element)));
+
     Ok(match (operation, others) {
         ("empty", []) => empty(&first.data_type),
         (ONE_DIMENSION, []) => element_type(&first).map(|_| first.expr)?,

@@ -90,6 +90,7 @@ impl Visitor for Rewriter {
             Expr::Function(function) => rewrite_call(function)?,
             _ => None,
         };
+
         if let Some(rewritten) = rewritten {
             *expr = rewritten;
         }

@@ -243,6 +243,7 @@ fn never_true(condition: Option<&Expr>) -> Result<Expr> {
     use BinaryOperator::{And, Or};
     let is_parameter =
         |expr: &Expr| matches!(expr, Expr::Value(it) if matches!(it.value, Value::Placeholder(_)));
+
     let mut result = Expr::value(Value::Boolean(false));
     let mut parts = Vec::from_iter(condition);
     while let Some(part) = parts.pop() {
@@ -264,6 +265,7 @@ fn never_true(condition: Option<&Expr>) -> Result<Expr> {
             Expr::Between { expr, low, high, .. } => vec![expr, low, high],
             _ => continue,
         };
+
         let is_plain = |operand: &&Expr| as_path(operand).is_some() || matches!(operand, Expr::Value(_));
         if operands.iter().all(is_plain) && operands.into_iter().any(is_parameter) {
             result = fill_template("$1 AND $2", &[&result, part])?;

@@ -123,6 +123,7 @@ impl Visitor for Rewriter {
             *expr = parse_expr(&format!("{name}()"))?;
             return Ok(());
         }
+
         match expr {
             Expr::Cast { expr: value, data_type, .. } if let Some(kind) = object_type(data_type) => {
                 *expr = fill_template(&format!("{}($1)", kind.name()), &[value])?;

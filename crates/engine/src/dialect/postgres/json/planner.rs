@@ -105,6 +105,7 @@ fn plan_call(operation: &str, arguments: &[Operand], schema: &DFSchema) -> Resul
     let strings = || DataType::new_list(Utf8, true);
     let text = |value: &Operand| json_text(value.clone());
     let keys = |keys: &Operand| as_array(keys.clone(), &Utf8);
+
     Ok(match (action, arguments) {
         // A name that might have been that of a table.
         ("name", [column]) => column.expr.clone(),
@@ -242,6 +243,7 @@ fn extract(value: Operand, mut steps: &[Operand], as_text: bool, schema: &DFSche
     if is_field && as_text && steps.is_empty() && is_string(&value.data_type) {
         return Ok(value.expr);
     }
+
     let mut text = if is_field { converted_text(value, kind)? } else { json_text(value)? };
     for step in steps {
         let step = match &step.data_type {
@@ -252,6 +254,7 @@ fn extract(value: Operand, mut steps: &[Operand], as_text: bool, schema: &DFSche
         };
         text = json_member(text, step, kind);
     }
+
     if !is_normalized_or_json {
         text = normalize(text);
     }

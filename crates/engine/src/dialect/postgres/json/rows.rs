@@ -49,6 +49,7 @@ pub(in crate::dialect) fn with_whole_row(
     else {
         return Ok(None);
     };
+
     let (kind, action) = mark.split_once('_').unwrap_or_default();
     if action == "name" && (!scope.has_table(table) || column(path)?.is_some()) {
         return Ok(None);
@@ -56,12 +57,14 @@ pub(in crate::dialect) fn with_whole_row(
     if !scope.has_table(table) {
         return Err(sql_error("42P01", format!("there is no table {} in this FROM", table.value)));
     }
+
     // The row of a function with one column is that column's value.
     if let Some(value) =
         scope.columns.iter().find(|column| column.is_whole_row && column.is_visible_in(Some(table)))
     {
         return Ok(Some(value.value.clone()));
     }
+
     let mut arguments = vec![string(&format!("{kind}_build_object"))];
     for column in scope.columns.iter().filter(|column| column.is_visible_in(Some(table)) && !column.is_system)
     {

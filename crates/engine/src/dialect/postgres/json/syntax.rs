@@ -124,6 +124,7 @@ fn rewrite_call(function: &mut Function) -> Result<Option<Expr>> {
         name => name,
     };
     let Some((kind, action)) = split_name(&name) else { return Ok(None) };
+
     if matches!(action, "agg" | "from") {
         mark_whole_row(function, kind);
     }
@@ -132,6 +133,7 @@ fn rewrite_call(function: &mut Function) -> Result<Option<Expr>> {
         sort_distinct_values(function)?;
         return Ok(Some(call(PLACEHOLDER, &name, &[&Expr::Function(function.clone())])));
     }
+
     let Some(arguments) = plain_arguments(function) else { return Ok(None) };
     Ok(Some(match (action, &arguments[..]) {
         ("from" | "typeof" | "array_length", [_]) | ("build_array" | "build_object", _) => {

@@ -108,6 +108,7 @@ fn rewrite_node(plan: LogicalPlan, rule: CastRule, zone: Zone) -> Result<Transfo
     if search != TreeNodeRecursion::Stop {
         return Ok(Transformed::no(plan));
     }
+
     let schema = merge_schema(&plan.inputs());
     let names = NamePreserver::new(&plan);
     let rewrite = |expr: Expr| {

@@ -160,6 +160,7 @@ fn rewrite_call(call: &mut Function) -> Result<Option<Expr>> {
             "{name} is not an aggregate, and takes no DISTINCT, ORDER BY, FILTER or OVER"
         )));
     }
+
     let mismatch = || sql_error("42883", format!("function {name} takes other arguments"));
     if name == "generate_series" {
         return expand("unnest($1)", &[&Expr::Function(call.clone())]).map(Some);
@@ -167,6 +168,7 @@ fn rewrite_call(call: &mut Function) -> Result<Option<Expr>> {
     if name == "make_interval" {
         return make_interval(call).ok_or_else(mismatch)?.map(Some);
     }
+
     let arguments = match call.args {
         FunctionArguments::None => Vec::new(),
         _ => positional_arguments(call).ok_or_else(mismatch)?,
@@ -179,6 +181,7 @@ fn rewrite_call(call: &mut Function) -> Result<Option<Expr>> {
     if let Some((_, part)) = DATE_PARTS.iter().find(|(known, _)| *known == name && arguments.len() == 1) {
         return expand(&format!("trunc(@date_part('{part}', $1))::BIGINT"), &arguments).map(Some);
     }
+
     if !RENAMED.contains(&name.as_str()) {
         return Err(mismatch());
     }
