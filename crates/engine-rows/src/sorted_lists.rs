@@ -69,7 +69,8 @@ impl SortedValues {
         };
         let keys: Vec<_> = keys.iter().zip(&self.order).map(sort_column).collect();
         let comparator = LexicographicalComparator::try_new(&keys)?;
-        let (mut indexes, mut rows) = (Vec::new(), Vec::new());
+        let mut indexes = Vec::new();
+        let mut rows = Vec::new();
         for (start, length) in lists.offsets().iter().zip(lists.offsets().lengths()) {
             rows.extend(start.as_usize()..start.as_usize() + length);
             rows.sort_by(|left, right| comparator.compare(*left, *right));

@@ -80,7 +80,8 @@ impl TopRows {
     }
 
     fn new_buffer(&self) -> Result<Buffer> {
-        let (mut fields, mut order) = (Vec::new(), Vec::new());
+        let mut fields = Vec::new();
+        let mut order = Vec::new();
         for key in &self.ranking.partition_by {
             fields.push(Field::new("", key.data_type(&self.schema)?, true));
         }

@@ -124,7 +124,8 @@ fn fields_that_are_left_out_take_room() {
     let fields: Vec<Value> = (0..400).map(|n| json!({ "name": format!("f{n}"), "type": "null" })).collect();
     let text = json!({ "type": "record", "name": "R", "fields": fields }).to_string();
     let schema = Schema::compile(&Source::new(Format::Avro, &text)).unwrap();
-    let (mut json, mut room) = (Vec::new(), 1000);
+    let mut json = Vec::new();
+    let mut room = 1000;
     schema.decode(Framed::find(b"\0\0\0\0\x01", None).unwrap(), Role::Value, &mut json, &mut room).unwrap();
     assert_eq!((json.as_slice(), room), (&b"{}"[..], 898));
 }

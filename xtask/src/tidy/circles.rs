@@ -94,7 +94,8 @@ fn resolve<'a, 'b>(
 
 /// Returns the files of a shortest circle through a module.
 fn circle<'a>(start: &Module<'a>, edges: &Edges<'a>) -> Option<Vec<&'a str>> {
-    let (mut ways, mut seen) = (vec![(start, Vec::new())], BTreeSet::new());
+    let mut ways = vec![(start, Vec::new())];
+    let mut seen = BTreeSet::new();
     while !ways.is_empty() {
         for (module, files) in std::mem::take(&mut ways) {
             for (next, file) in edges.get(module).into_iter().flatten() {

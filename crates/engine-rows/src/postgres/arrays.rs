@@ -101,7 +101,9 @@ fn select(
     values: &ArrayRef,
     rows: impl Iterator<Item = Option<impl Iterator<Item = usize>>>,
 ) -> Result<ArrayRef> {
-    let (mut positions, mut lengths, mut nulls) = (Vec::new(), Vec::new(), NullBufferBuilder::new(0));
+    let mut positions = Vec::new();
+    let mut lengths = Vec::new();
+    let mut nulls = NullBufferBuilder::new(0);
     for row in rows {
         let start = positions.len();
         nulls.append(row.is_some());

@@ -126,7 +126,9 @@ fn divisor(row: &Row<'_>) -> Result<i64> {
 
 fn greatest_common_divisor(mut first: Decimal, mut second: Decimal) -> Result<Decimal> {
     while second.digits != i256::ZERO {
-        (first, second) = (second, first.modulo(second)?);
+        let remainder = first.modulo(second)?;
+        first = second;
+        second = remainder;
     }
     Ok(Decimal { digits: first.digits.wrapping_abs(), ..first })
 }

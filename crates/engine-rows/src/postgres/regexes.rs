@@ -137,7 +137,8 @@ impl Compiled {
 
     /// Returns the first match, or all of them. Unlike in the `regex` crate, an empty match may follow another match.
     fn find<'a>(&self, text: &'a str, is_global: bool) -> Result<Vec<Found<'a>>> {
-        let (mut matches, mut start) = (Vec::new(), 0);
+        let mut matches = Vec::new();
+        let mut start = 0;
         let mut captures = self.first.create_captures();
         while start <= text.len() && (is_global || matches.is_empty()) {
             self.first.search_captures(&Input::new(text).range(start..), &mut captures);
@@ -203,7 +204,9 @@ fn all_matches<'a>(row: &Row<'a>) -> Result<Value<'a>> {
 
 fn replace<'a>(row: &Row<'a>) -> Result<Value<'a>> {
     let (regex, is_global) = compiled_with_global(row, row.text(3))?;
-    let (text, mut output, mut copied) = (row.text(0), String::new(), 0);
+    let text = row.text(0);
+    let mut output = String::new();
+    let mut copied = 0;
     for found in regex.find(text, is_global)? {
         output.extend(text.get(copied..found.range.start));
         copied = found.range.end;
@@ -221,7 +224,9 @@ fn replace<'a>(row: &Row<'a>) -> Result<Value<'a>> {
 
 /// An empty match does not split at either end of the text, nor directly after another match.
 fn split<'a>(row: &Row<'a>) -> Result<Value<'a>> {
-    let (text, mut parts, mut start) = (row.text(0), Vec::new(), 0);
+    let text = row.text(0);
+    let mut parts = Vec::new();
+    let mut start = 0;
     for Found { range, .. } in compiled(row.text(1), row.text(2))?.find(text, true)? {
         if range.start < text.len() && range.end > start {
             parts.push(text.get(start..range.start));

@@ -232,7 +232,9 @@ fn leading_number(text: &str) -> (Option<i64>, &str) {
 
 /// A specifier is `%[position$][-][width]type`.
 fn format_arguments<'a>(row: &Row<'a>) -> Result<Value<'a>> {
-    let (mut output, mut rest, mut position) = (String::new(), row.text(0), 0);
+    let mut output = String::new();
+    let mut rest = row.text(0);
+    let mut position = 0;
     while let Some((literal, mut specifier)) = rest.split_once('%') {
         output.push_str(literal);
         if let Some(after) = specifier.strip_prefix('%') {

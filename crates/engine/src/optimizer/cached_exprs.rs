@@ -73,7 +73,9 @@ fn rewrite_aggregate(original: &AggregateExec) -> Result<Option<Arc<dyn Executio
     }
 
     let mut cacher = ExprCacher::new(input.schema());
-    let (mut keys, mut functions, mut filters) = (Vec::new(), Vec::new(), Vec::new());
+    let mut keys = Vec::new();
+    let mut functions = Vec::new();
+    let mut filters = Vec::new();
     for (key, name) in group_by.expr() {
         keys.push((cacher.rewrite(key)?, name.clone()));
     }

@@ -43,7 +43,8 @@ impl OptimizerRule for SharePercentiles {
         let column = config.alias_generator().next("__percentiles");
         let mut outputs: Vec<_> = aggregate.schema.columns().into_iter().map(Expr::Column).collect();
         let first_call = outputs.len() - percentiles.len();
-        let (mut calls, mut fractions) = (Vec::new(), Vec::new());
+        let mut calls = Vec::new();
+        let mut fractions = Vec::new();
         for (index, (call, percentile)) in aggregate.aggr_expr.iter().zip(&percentiles).enumerate() {
             if let Some((input, fraction)) = percentile
                 && input == shared

@@ -255,7 +255,8 @@ fn a_name_in_a_directory_that_is_not_durable_is_not_durable_either() {
 
 #[test]
 fn names_survive_in_the_order_of_a_journal_or_in_none() {
-    let (mut prefixes, mut others) = (BTreeSet::new(), 0);
+    let mut prefixes = BTreeSet::new();
+    let mut others = 0;
     for seed in 0..SEEDS {
         let sim = SimDisk::new(seed);
         for name in ["0", "1", "2", "3"] {

@@ -113,7 +113,7 @@ impl Date {
     pub(super) fn write_rfc_3339(&self, is_month_first: bool, out: &mut Vec<u8>) -> std::io::Result<()> {
         let [year, mut month, mut day] = self.numbers;
         if is_month_first && matches!(self.format, Format::Numeric { .. }) {
-            (month, day) = (day, month);
+            std::mem::swap(&mut month, &mut day);
         }
         write!(out, "\"{year:04}-{month:02}-{day:02}")?;
         let Clock { seconds, fraction, offset_minutes } = self.clock;

@@ -239,7 +239,8 @@ async fn an_unasked_gzip_stream_is_valid() {
     let reply = struck(Fault::GzipEncoding, &[]).await;
     assert_eq!((reply.header("content-encoding"), reply.ended), (Some("gzip"), Ended::Complete));
     assert_eq!(reply.body[..4], [0x1f, 0x8b, 8, 0]);
-    let (mut plain, mut rest) = (Vec::new(), &reply.body[10..]);
+    let mut plain = Vec::new();
+    let mut rest = &reply.body[10..];
     loop {
         let is_last = rest[0];
         let len = usize::from(u16::from_le_bytes([rest[1], rest[2]]));

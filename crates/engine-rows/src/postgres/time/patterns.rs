@@ -232,7 +232,10 @@ impl Scanned {
             "MM" => self.month = Some(number),
             "DD" => self.day = Some(number),
             "HH24" => self.hour = number,
-            "HH12" | "HH" => (self.hour, self.has_12_hours) = (number, true),
+            "HH12" | "HH" => {
+                self.hour = number;
+                self.has_12_hours = true;
+            }
             "MI" => self.minute = number,
             "SS" if number < 60 => self.microseconds += number * SECOND,
             "TZH" if number < 16 => {
