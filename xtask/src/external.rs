@@ -22,11 +22,12 @@ const PYTEST: [&str; 8] = [
     "--durations-min=0",
 ];
 
-/// Three files at a time, because even the tests that work often wait for servers and disks. `conftest.py` sets
-/// their order.
+/// pytest's arguments for the CPU-bound tests: three files at a time, because even these often wait for servers and
+/// disks. `conftest.py` sets their order.
 pub(crate) const WORKING: [&str; 5] = ["-n", "3", "--dist", "loadfile", "--no-loadscope-reorder"];
 
-/// Tests that wait share nothing that takes long to make, so they are handed out one by one.
+/// pytest's arguments for the tests that mostly wait. They share no expensive fixtures, so they are distributed one
+/// by one.
 const WAITING: [&str; 6] = ["-n", "3", "--dist", "load", "--maxschedchunk", "1"];
 
 /// Returns the files with tests that the suite shortens.

@@ -44,7 +44,7 @@ impl Tree {
     }
 }
 
-/// Returns what `make` makes of the bytes of each file of the project.
+/// Reads each file of the project, and converts its bytes with `make`.
 fn read_all<T>(root: &Path, make: impl Fn(Vec<u8>) -> T) -> Result<BTreeMap<String, T>, String> {
     let listing = Command::new("git")
         .args(["ls-files", "--cached", "--others", "--exclude-standard", "-z"])

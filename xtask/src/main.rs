@@ -1,4 +1,4 @@
-//! The project's chores, run as `cargo xtask COMMAND`: test, package, tidy, prove, bench.
+//! The project's development tasks, run as `cargo xtask COMMAND`: test, package, tidy, prove, bench.
 //! Nothing in the product depends on this crate.
 
 use std::process::ExitCode;

@@ -1,4 +1,4 @@
-//! Installs Python packages with uv, which takes a fifth of pip's processor time.
+//! Installs Python packages with uv, which takes a fifth of pip's CPU time.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -38,7 +38,7 @@ impl Installer {
     /// Returns the same command for the interpreter of another virtual environment.
     pub(crate) fn install_for(&self, python: &Path) -> Command {
         let mut command = Command::new(self.python.with_file_name("uv"));
-        // A cache would keep a second copy of each package. A network may have an authority that only the
+        // A cache would keep a second copy of each package. A network may have a certificate authority that only the
         // system trusts.
         command.args(["pip", "install", "--quiet", "--no-cache", "--native-tls", "--python"]).arg(python);
         command.env("UV_DEFAULT_INDEX", &self.index);

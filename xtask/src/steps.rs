@@ -1,4 +1,4 @@
-//! Runs the steps of a chore: a header before each, its time after it, a summary at the end.
+//! Runs the steps of a task: a header before each, its time after it, a summary at the end.
 
 use std::time::{Duration, Instant};
 

@@ -119,6 +119,7 @@ impl Settings<'_> {
             .http2_keep_alive_while_idle(self.is_enabled(Key::Http2KeepAliveWhileIdle))
             .http2_max_frame_size(self.number(Key::Http2MaxFrameSize)?)
             .user_agent(self.string(Key::UserAgent).unwrap_or_else(|| "loghold".to_owned()));
+
         let durations: [(Key, SetDuration); 6] = [
             (Key::Timeout, ClientBuilder::timeout),
             (Key::ConnectTimeout, ClientBuilder::connect_timeout),
@@ -132,6 +133,7 @@ impl Settings<'_> {
                 builder = set(builder, humantime::parse_duration(&text).map_err(config_error)?);
             }
         }
+
         if let Some(max_idle) = self.number(Key::PoolMaxIdlePerHost)? {
             builder = builder.pool_max_idle_per_host(max_idle);
         }
@@ -140,6 +142,7 @@ impl Settings<'_> {
         } else if self.is_enabled(Key::Http2Only) {
             builder = builder.http2_prior_knowledge();
         }
+
         let Some(url) = self.string(Key::ProxyUrl) else {
             return Ok(Proxies::from_environment().map_err(config_error)?.apply(builder));
         };

@@ -71,6 +71,7 @@ impl ClassifiedError {
         let is_code = |code: &&str| code.len() <= 64 && code.bytes().all(|byte| byte.is_ascii_alphanumeric());
         let code =
             between(&text, "<Code>", "</Code>").or(key_code.filter(|_| status.is_none())).filter(is_code);
+
         let known_code = code.and_then(|code| CODE_MESSAGES.iter().find(|(codes, _)| codes.contains(&code)));
         let message = match (known_code, status, error) {
             (Some((_, message)), ..) => (*message).to_owned(),
@@ -113,6 +114,7 @@ impl ClassifiedError {
                 None => format!("no valid response, or no usable credentials: {CREDENTIALS_HINT}"),
             },
         };
+
         let is_transient = match status {
             // S3 returns 400 for an upload that was too slow, and 409 for one of two concurrent conditional writes.
             // Both are worth a retry.

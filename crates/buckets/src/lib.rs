@@ -166,6 +166,7 @@ impl Settings {
         let profile = profile.map_err(InvalidSettingsError)?;
         let configured = profile.iter().chain(self.variables.iter());
         let read_timeout = access.read_timeout.map(|timeout| format!("{}ms", timeout.as_millis()));
+
         // In `settings`, a later entry overrides an earlier one with the same name.
         let mut settings = vec![("timeout", REQUEST_TIMEOUT)];
         if let Some(read_timeout) = &read_timeout {
@@ -178,10 +179,12 @@ impl Settings {
         } else if let Some(endpoint) = self.s3_endpoint() {
             settings.push(("aws_endpoint_url_s3", endpoint));
         }
+
         if let Some(reason) = settings.iter().find_map(|(name, value)| validation_error(name, value)) {
             return Err(InvalidSettingsError(reason));
         }
         Proxies::from_environment().map_err(|error| InvalidSettingsError(error.to_string()))?;
+
         macro_rules! builder {
             ($builder:ty, $with_bucket:ident, $endpoint:literal) => {{
                 let config_key = |name| if name == ENDPOINT_OVERRIDE { $endpoint } else { name };
@@ -197,6 +200,7 @@ impl Settings {
                     .with_http_connector(access.connector)
             }};
         }
+
         let opened = match scheme {
             "s3" => {
                 let builder = builder!(AmazonS3Builder, with_bucket_name, "aws_endpoint");

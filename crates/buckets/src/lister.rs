@@ -53,6 +53,7 @@ impl BucketLister {
         };
         let prefix = if prefix.is_empty() { None } else { Some(prefix.as_str()) };
         let mut response = self.store.list_paginated(prefix, options).await?;
+
         let ListEntries(mut lines) = response.result.extensions.remove().unwrap_or_default();
         // Our HTTP client wrapper, `VerbatimClient`, has moved every entry that it could parse from the response's XML
         // into `ListEntries`. Add the remaining ones, which `object_store` has parsed.
@@ -62,6 +63,7 @@ impl BucketLister {
         };
         let mut lines: Vec<ListEntry> = lines.into_iter().filter_map(strip_root).collect();
         let last = lines.iter().map(|entry| &entry.key).max().cloned();
+
         let is_readable =
             |entry: &ListEntry| entry.is_valid_path() || (entry.object.is_none() && query.delimiter != "/");
         // Azure also lists the key that the listing should start after, so that entry must be dropped.

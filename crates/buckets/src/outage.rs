@@ -40,6 +40,7 @@ const DEFAULT_MAX_STALENESS: Duration = Duration::from_hours(24);
 /// A circuit breaker for an object store. While the store is unreachable, requests fail fast, except for an occasional
 /// one that probes the store.
 #[derive(Debug)]
+#[doc(alias = "CircuitBreaker")]
 pub struct Outage {
     /// `None` while the store is reachable.
     away: Mutex<Option<OpenCircuit>>,
@@ -76,6 +77,7 @@ impl Default for Outage {
 
 impl Outage {
     /// Creates a circuit breaker that allows cached responses up to the given age during an outage.
+    #[doc(alias = "with_max_staleness")]
     pub fn remembering(memory_max: Duration) -> Outage {
         Outage {
             away: Mutex::default(),
@@ -98,6 +100,7 @@ impl Outage {
 
     /// Creates a disabled circuit breaker, for a store that cannot be unreachable, such as a local directory. Errors
     /// are passed through unchanged.
+    #[doc(alias = "disabled")]
     pub fn impossible() -> Outage {
         Outage { is_enabled: false, ..Outage::default() }
     }
@@ -149,6 +152,7 @@ impl Outage {
             }
             *self.away() = None;
         }
+
         let mut call = pin!(call);
         let mut silent = pin!(self.silent.notified());
         let mut unreached = pin!(self.wait_unreachable());
@@ -175,6 +179,7 @@ impl Outage {
                     (true, "it accepts requests, but they time out".to_owned())
                 }
             };
+
             *self.silent_until() = None;
             *self.away() = Some(OpenCircuit { retry_at: now().saturating_add(RETRY_INTERVAL), reason });
             self.circuit.notify_one();
@@ -269,6 +274,7 @@ impl Outage {
     }
 
     /// Returns whether the store is currently considered unreachable.
+    #[doc(alias = "is_unreachable")]
     pub fn is_away(&self) -> bool {
         self.away().is_some()
     }

@@ -30,6 +30,7 @@ pub(crate) fn settings(variables: &[(String, String)]) -> Result<Vec<(String, St
         CREDENTIALS.iter().any(|name| variable(variables, name).is_some_and(|value| !is_false(value)));
     let requested_profile = variable(variables, "aws_profile");
     let profile = requested_profile.unwrap_or("default");
+
     // Unreadable files are an error only if the credentials of an explicitly named profile are needed.
     let is_needed = requested_profile.is_some() && !has_env_credentials;
     let read = |path: Option<PathBuf>| {
@@ -45,11 +46,13 @@ pub(crate) fn settings(variables: &[(String, String)]) -> Result<Vec<(String, St
     let [config, credentials] = files(variables);
     let config = read(config)?;
     let credentials = read(credentials)?;
+
     let headings = [format!("profile {profile}"), profile.to_owned()];
     let sections = [parse_section(&config, &headings), parse_section(&credentials, &headings[1..])];
     let profile_exists = sections.iter().any(Option::is_some);
     let entries: Vec<(String, String)> = sections.into_iter().flatten().flatten().collect();
     let has_keys = entries.iter().any(|(name, _)| name == "aws_access_key_id");
+
     if is_needed && !has_keys {
         let unsupported =
             ["sso_session", "sso_start_url", "role_arn", "credential_process", "source_profile"];
@@ -65,6 +68,7 @@ pub(crate) fn settings(variables: &[(String, String)]) -> Result<Vec<(String, St
             ));
         }
     }
+
     // Drop the profile's keys if the environment has credentials, so that the keys of two identities are never mixed.
     // The region is stored under the name with the lowest precedence, so that both `AWS_REGION` and
     // `AWS_DEFAULT_REGION` override it.

@@ -29,7 +29,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const VALIDATION_TIMEOUT: Duration = Duration::from_secs(30);
 const VALIDATION_WAIT: Duration = Duration::from_secs(1);
 
-/// The settings that name a Google key file, and the file below the home directory that counts without them.
+/// The settings that name a Google key file, and the default file below the home directory.
 const GOOGLE_FILE_SETTINGS: [&str; 4] = [
     "google_service_account",
     "google_service_account_path",

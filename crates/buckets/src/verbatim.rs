@@ -19,7 +19,7 @@ pub static VIA_HEADER: LazyLock<String> =
     LazyLock::new(|| format!("1.1 loghold-{:016x}", getrandom::u64().expect("Linux provides random bytes")));
 
 /// All entries of one page of a bucket listing, including those whose keys `object_store` would reject. As a request
-/// extension it asks for them, and as a response extension it contains them.
+/// extension it requests them, and as a response extension it contains them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ListEntries(pub(crate) Vec<ListEntry>);
 

@@ -26,7 +26,7 @@ const STILL: Duration = Duration::from_secs(3);
 pub(crate) enum Fault {
     /// The body ends after this many bytes.
     CutAfter(usize),
-    /// The answer is a 503 with a time to wait.
+    /// The response is a 503 with `Retry-After`.
     Busy,
     /// One bit of the byte at this offset is flipped.
     FlipAt(usize),

@@ -392,8 +392,7 @@ fn check_digests(chunk: &ChunkRef, descriptor: &DataChunk) -> Result<Vec<Checked
     Ok(checked)
 }
 
-/// Returns a fault for each of some chunks after the first one. It affects the first request for one of their
-/// files.
+/// Returns the injected faults, by path. Each affects the first request for one file of a chunk after the first.
 fn faults(chunks: &[DemoChunk]) -> HashMap<String, Fault> {
     let faults = [
         Fault::CutAfter(1_000),

@@ -126,7 +126,7 @@ impl BatchOperator for TopRows {
         buffer.candidates.prune_after_growth(GROWTH)?;
         if !self.reserve(buffer.size()) {
             buffer.candidates.prune()?;
-            // Without room to grow, each further batch would cause a pruning.
+            // Without memory to grow into, each further batch would cause a pruning.
             if !self.reserve(buffer.size() / 2 * 3) {
                 self.is_bypassed = buffer.candidates.len() > buffer.input_rows / 5 * 4;
                 self.output_buffer(buffer)?;

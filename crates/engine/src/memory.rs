@@ -97,7 +97,8 @@ impl ReadAheadMemory {
         }
     }
 
-    /// Returns whether the operators leave room for it. Their limits assume that nothing is read ahead.
+    /// Returns whether the operators leave enough memory for read-ahead. Their limits assume that nothing is read
+    /// ahead.
     pub(crate) fn is_spare(&self) -> bool {
         self.operators.reserved() < self.bytes
     }

@@ -1,4 +1,4 @@
-//! `Blocks`: the bytes of one place in a file, in memory that a disk can read and write without a copy.
+//! `Blocks`: a block-aligned buffer for direct I/O.
 
 use std::fmt::Debug;
 use std::io;
@@ -9,14 +9,13 @@ use memmap2::MmapMut;
 
 use crate::file::File;
 
-/// The size of the large pages of the usual processors. Bytes in a large page go to a device in one piece. In
-/// small pages they go in hundreds of pieces, for which a virtual disk needs half as long again.
+/// The size of a huge page on common CPUs. A device transfers a huge page in one piece. Small pages need hundreds of
+/// pieces, which takes a virtual disk 50% longer.
 const LARGE_PAGE_BYTES: usize = 2 << 20;
 
-/// Bytes of one place in a file, gathered for [`File::write_blocks`] or read by [`File::read_blocks`].
+/// A buffer for one range of a file, for [`File::write_blocks`] and [`File::read_blocks`].
 ///
-/// A byte has the same offset in its block of memory as in its block of the file. A device needs this to
-/// transfer bytes without a copy.
+/// Each byte has the same offset within its block in memory as in the file. Direct I/O requires this alignment.
 ///
 /// ```
 /// use host::{Blocks, File};
@@ -32,13 +31,12 @@ pub struct Blocks {
     memory: Memory,
     begin: usize,
     end: usize,
-    /// Where the first byte belongs in the file.
+    /// The file offset of the first byte.
     offset: u64,
 }
 
 impl Blocks {
-    /// Allocates memory for `bytes_max` bytes, and for more up to the end of a block. The first byte belongs
-    /// at `offset`.
+    /// Allocates a buffer for `bytes_max` bytes at the file offset `offset`, rounded up to the end of a block.
     #[must_use]
     pub fn new(bytes_max: usize, offset: u64) -> Blocks {
         let room = bytes_max.saturating_add(into_block(offset)).max(1).next_multiple_of(File::BLOCK_BYTES);
@@ -47,14 +45,14 @@ impl Blocks {
         blocks
     }
 
-    /// Removes the bytes. The next one belongs at `offset`.
+    /// Empties the buffer, and moves it to the file offset `offset`.
     pub fn restart(&mut self, offset: u64) {
         self.begin = into_block(offset);
         self.end = self.begin;
         self.offset = offset;
     }
 
-    /// Takes as many bytes as there is room for, and returns how many.
+    /// Appends as many bytes as fit, and returns their number.
     pub fn take(&mut self, bytes: &[u8]) -> usize {
         let room = self.room();
         let (taken, _) = bytes.split_at(bytes.len().min(room.len()));
@@ -65,8 +63,7 @@ impl Blocks {
         taken.len()
     }
 
-    /// Fills the room with what `read` returns for the offset that it gets, until there is no room left or it
-    /// reads nothing.
+    /// Calls `read` with the free space and its file offset, until the buffer is full or `read` returns 0.
     pub(crate) fn fill(
         &mut self,
         mut read: impl FnMut(&mut [u8], u64) -> io::Result<usize>,
@@ -82,44 +79,44 @@ impl Blocks {
         Ok(())
     }
 
-    /// Returns the bytes that were taken, in order.
+    /// Returns the buffered bytes.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         self.memory.bytes().get(self.begin..self.end).unwrap_or_default()
     }
 
-    /// Returns where in the file the first byte belongs.
+    /// Returns the file offset of the first byte.
     #[must_use]
     pub fn offset(&self) -> u64 {
         self.offset
     }
 
-    /// Returns how many bytes were taken.
+    /// Returns the number of buffered bytes.
     #[must_use]
     pub fn len(&self) -> usize {
         self.end - self.begin
     }
 
-    /// Returns true if no bytes were taken.
+    /// Returns true if the buffer has no bytes.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.end == self.begin
     }
 
-    /// Returns true if there is no room for more. The bytes then end where a block of the file does.
+    /// Returns true if the buffer has no free space. Its bytes then end at a block boundary of the file.
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.end == self.memory.room
     }
 
-    /// Returns the free memory. If the first byte is inside a block there is less of it, so that the next
-    /// bytes begin with a block.
+    /// Returns the free space. It is smaller if the first byte is inside a block, so that a full buffer always ends
+    /// at a block boundary.
     fn room(&mut self) -> &mut [u8] {
         self.memory.bytes_mut().get_mut(self.end..).unwrap_or_default()
     }
 }
 
-/// Memory that begins at the boundary of a block, or of a large page if it fills one.
+/// Memory that is aligned to a block, or to a huge page if it is at least that large.
 #[derive(Debug)]
 struct Memory {
     pages: Box<dyn Pages>,
@@ -127,7 +124,7 @@ struct Memory {
     room: usize,
 }
 
-/// Small pages from the heap, or a mapping of large ones.
+/// Ordinary heap memory, or an anonymous mapping with huge pages.
 trait Pages: DerefMut<Target = [u8]> + Debug + Send + Sync + RefUnwindSafe + UnwindSafe {}
 impl Pages for Vec<u8> {}
 impl Pages for MmapMut {}
@@ -137,7 +134,7 @@ impl Memory {
         let large = if room < LARGE_PAGE_BYTES { None } else { large_pages(room) };
         let align = if large.is_some() { LARGE_PAGE_BYTES } else { File::BLOCK_BYTES };
         let pages = large.unwrap_or_else(|| Box::new(vec![0; room.saturating_add(align)]));
-        // If the boundary is not known, this costs only speed.
+        // `align_offset` may fail to find the boundary. Unaligned memory only costs speed.
         let first = pages.as_ptr().align_offset(align) % align;
         Memory { pages, first, room }
     }
@@ -151,17 +148,17 @@ impl Memory {
     }
 }
 
-/// Maps the memory and one large page more, for which the system gives no memory until it is used. Returns
-/// `None` if the mapping fails.
+/// Maps `capacity` bytes plus one huge page for alignment, which takes no memory until it is touched. Returns `None`
+/// if the mapping fails.
 fn large_pages(room: usize) -> Option<Box<dyn Pages>> {
     let pages = MmapMut::map_anon(room.checked_add(LARGE_PAGE_BYTES)?).ok()?;
-    // A system without large pages gives small ones.
+    // A kernel without huge pages falls back to small ones.
     #[cfg(target_os = "linux")]
     pages.advise(memmap2::Advice::HugePage).unwrap_or_default();
     Some(Box::new(pages))
 }
 
-/// Returns how far into its block of the file a byte is.
+/// Returns the offset of a byte within its block.
 pub(crate) fn into_block(offset: u64) -> usize {
     usize::try_from(offset % File::BLOCK_BYTES as u64).unwrap_or_default()
 }

@@ -1,5 +1,4 @@
-//! `Clock`: the source of the time for the whole program. It cannot sleep: code waits for events, with a time
-//! limit that it computes itself.
+//! `Clock`: the program's time source. It cannot sleep: code waits for events, with a timeout that it computes itself.
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,21 +14,21 @@ const COARSE: ClockId = ClockId::Monotonic;
 /// The system clock, or a simulated one for tests. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub struct Clock {
-    /// `None` is the machine itself.
+    /// `None` for the system clock.
     source: Option<Arc<dyn TimeSource>>,
 }
 
-/// Another source of the time for [`Clock::custom`], such as a simulation or a test.
+/// A custom time source for [`Clock::custom`], such as a simulated clock.
 pub trait TimeSource: fmt::Debug + Send + Sync {
     /// Returns the time since an arbitrary start. It never goes back.
     fn monotonic(&self) -> Duration;
 
-    /// Returns the time of day. It may jump forward and back.
+    /// Returns the wall-clock time. It may jump forward and back.
     fn wall(&self) -> SystemTime;
 }
 
 impl Clock {
-    /// Returns the machine's own clock.
+    /// Returns the system clock.
     pub fn system() -> Clock {
         Clock { source: None }
     }
@@ -39,7 +38,7 @@ impl Clock {
         Clock { source: Some(source) }
     }
 
-    /// Returns the time since an arbitrary start. It never goes back, even if the time of day does.
+    /// Returns the time since an arbitrary start. It never goes back, even if the wall-clock time does.
     pub fn monotonic(&self) -> Duration {
         match &self.source {
             None => read(ClockId::Monotonic),
@@ -47,8 +46,8 @@ impl Clock {
         }
     }
 
-    /// Returns the monotonic time in milliseconds, about 10 ms late at most. It costs several times less, so
-    /// that each read of a chunk can use it.
+    /// Returns the monotonic time in milliseconds, at most about 10 ms behind. It is several times cheaper than
+    /// [`Clock::monotonic`], so that each read of a chunk can use it.
     ///
     /// It has the same start as [`Clock::monotonic`], and is never ahead of it.
     pub fn monotonic_coarse_ms(&self) -> u64 {
@@ -60,8 +59,7 @@ impl Clock {
         time.as_secs().saturating_mul(1000).saturating_add(u64::from(time.subsec_millis()))
     }
 
-    /// Returns the time of day, to show it, and for data that outlives the process. It may jump forward and
-    /// back.
+    /// Returns the wall-clock time, for display and for data that outlives the process. It may jump forward and back.
     #[expect(clippy::disallowed_methods, reason = "this is the one place where the time of day comes from")]
     pub fn wall(&self) -> SystemTime {
         match &self.source {

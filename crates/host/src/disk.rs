@@ -1,5 +1,5 @@
-//! `Disk`: the handle to one directory tree, with its basic operations. Those that are made of them are in `publish`
-//! and `tree`. Every error contains the path, so that callers need not add it.
+//! `Disk`: the handle to one directory tree, with its basic operations. Compound operations are in `publish` and
+//! `tree`. Every error contains the path, so that callers need not add it.
 
 use std::ffi::OsString;
 use std::io;
@@ -29,16 +29,16 @@ pub struct Disk {
     pub(crate) media: Arc<dyn Media>,
 }
 
-/// One name in a directory.
+/// A directory entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     /// The name, without its directory.
     pub name: OsString,
-    /// What the name stands for.
+    /// The file type.
     pub kind: Kind,
 }
 
-/// What a name stands for.
+/// The file type of a directory entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Kind {
     /// A regular file.
@@ -49,14 +49,14 @@ pub enum Kind {
     Other,
 }
 
-/// What is known about a path without opening it.
+/// The metadata of a path, as from `lstat`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stat {
-    /// What the path stands for. A symbolic link is `Other`, whatever its target is.
+    /// The file type. A symbolic link is `Other`, whatever its target is.
     pub kind: Kind,
     /// The length of a file in bytes. It has no meaning for other kinds.
     pub len: u64,
-    /// When it was last written, by the clock of its file system. A simulated disk has no such time.
+    /// The modification time, by the file system's clock. `None` on a simulated disk.
     pub modified: Option<SystemTime>,
 }
 
@@ -93,36 +93,35 @@ impl Disk {
         }
     }
 
-    /// Returns the names in a directory, sorted.
+    /// Returns the entries of a directory, sorted by name.
     pub fn list(&self, path: &Path) -> io::Result<Vec<Entry>> {
         let mut entries = self.at("list", path, |path| self.media.list(path))?;
         entries.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         Ok(entries)
     }
 
-    /// Returns what a path stands for, and how long it is. If the last component is a symbolic link, the
-    /// result is `Other`.
+    /// Returns the metadata of a path. If the last component is a symbolic link, its kind is `Other`.
     pub fn stat(&self, path: &Path) -> io::Result<Stat> {
         self.at("stat", path, |path| self.media.stat(path))
     }
 
-    /// Returns which file has this name. The error is `NotFound` if there is none, or only behind a symbolic link.
+    /// Returns the inode and length of a regular file. The error is `NotFound` if there is none, or if the path
+    /// contains a symbolic link.
     ///
     /// Unlike [`Disk::stat`], this needs no file handle, and does not slow down the next sync of the file.
     pub fn identify(&self, path: &Path) -> io::Result<Identity> {
         self.at("identify", path, |path| self.media.identify(path))
     }
 
-    /// Returns the names in a directory, sorted, with what each stands for and how long it is, in one pass.
-    /// If one of them is removed in the meantime, the error is `NotFound`.
+    /// Returns the names in a directory with their metadata, sorted, in one pass. If an entry is removed meanwhile,
+    /// the error is `NotFound`.
     pub fn measure(&self, path: &Path) -> io::Result<Vec<(OsString, Stat)>> {
         let mut found = self.at("list", path, |path| self.media.measure(path))?;
         found.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
         Ok(found)
     }
 
-    /// Opens an existing regular file for reading. Anything else is refused, and a pipe cannot block the
-    /// caller.
+    /// Opens an existing regular file for reading. Other file types are rejected, and a pipe cannot block the caller.
     pub fn open_file(&self, path: &Path) -> io::Result<File> {
         self.open_as("open", path, Open::Read)
     }
@@ -146,21 +145,21 @@ impl Disk {
         self.rename_onto("rename", from, to, Onto::Nothing)
     }
 
-    /// Moves a file like [`Disk::rename`], even if other programs that hold no lock move files to the same
-    /// name at the same moment. Only one of them succeeds. On a file system without hard links, that is certain only
-    /// for the programs of one machine.
+    /// Like [`Disk::rename`], but safe without a lock: if several processes rename files to the same name
+    /// concurrently, only one succeeds. On a file system without hard links, that holds only among the processes of
+    /// one machine.
     pub fn claim(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.rename_onto("rename", from, to, Onto::NothingAtomic)
     }
 
-    /// Moves a file to a name where another file may be, and replaces that file. Readers see the old file or
-    /// the new one, and always one of them.
+    /// Renames a file, and atomically replaces the target if it exists. Readers always see either the old file or the
+    /// new one.
     pub fn replace(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.rename_onto("replace by renaming", from, to, Onto::File)
     }
 
-    /// Exchanges two files or directories in one step. At each moment, and after a power cut, each of the two
-    /// names belongs to one of them.
+    /// Swaps two files or directories atomically (`RENAME_EXCHANGE`). Both names exist at all times, even after a
+    /// power cut.
     ///
     /// It is durable after [`Disk::sync_dir`] on both parents. It fails without any change if the file system
     /// is not known to support it (NFS, SMB, FUSE), and for a directory from a container's image.
@@ -179,18 +178,17 @@ impl Disk {
         self.at("remove the directory", path, |path| self.media.remove_dir(path))
     }
 
-    /// Makes the names in a directory durable: everything that was created, moved in or out, or removed
-    /// there.
+    /// Fsyncs a directory, which makes its entries durable: everything that was created, renamed or removed in it.
     ///
-    /// After an error it is not known what is durable, and trying again proves nothing, because the system
-    /// marks what it failed to write as written. Treat the disk as failed until its state was read again. If
-    /// the file system has no such call, nothing happens: see [`Disk::keeps_names`].
+    /// After an error it is unknown what is durable, and a retry proves nothing, because the kernel marks the pages
+    /// that it failed to write as clean. Treat the disk as failed until its state has been read again. On a file
+    /// system that cannot sync directories, this does nothing: see [`Disk::keeps_names`].
     pub fn sync_dir(&self, path: &Path) -> io::Result<()> {
         self.at("sync the directory", path, |path| self.media.sync_dir(path))
     }
 
-    /// Returns true if [`Disk::sync_dir`] has any effect here. If it has none, a power cut may undo names
-    /// that were synced, and lose their files.
+    /// Returns true if the file system supports [`Disk::sync_dir`]. If it does not, a power cut may undo synced
+    /// directory entries, and lose their files.
     pub fn keeps_names(&self) -> io::Result<bool> {
         self.at("sync the directory", Path::new(""), |_| self.media.keeps_names())
     }
@@ -200,14 +198,15 @@ impl Disk {
         if self.try_sync_all()? { Ok(()) } else { self.sync_tree(Path::new("")) }
     }
 
-    /// Does the same with one system call. Returns false, and syncs nothing, unless that call is known to be reliable on
-    /// this kernel and file system. The caller then syncs its files one by one.
+    /// Syncs the whole file system with `syncfs`. Returns false, and syncs nothing, unless that call is known to be
+    /// reliable on this kernel and file system. The caller must then sync its files one by one.
     pub fn try_sync_all(&self) -> io::Result<bool> {
         self.at("sync the file system of", Path::new(""), |_| self.media.sync_file_system())
     }
 
-    /// Fails with `InvalidInput` if the file system takes this name for that of another file: see
-    /// [`may_collide`](crate::may_collide). Call it before using a file that a user has named.
+    /// Fails with `InvalidInput` if the file system resolves this name to a file with another spelling, as a
+    /// case-insensitive one does: see [`may_collide`](crate::may_collide). Call it before using a file that a user
+    /// has named.
     pub fn ensure_exact_name(&self, path: &Path) -> io::Result<()> {
         self.at("use", path, |path| {
             let Some(other) = self.media.other_spelling(path)? else { return Ok(()) };
@@ -239,27 +238,26 @@ impl Disk {
         self.media.has_stable_inodes()
     }
 
-    /// Gives up the file handle of the root, for all clones. The log needs this, so that a program can have more logs
-    /// than handles.
+    /// Closes the root's file descriptor, for all clones, so that a program can have more idle logs than descriptors.
     ///
-    /// Until [`Disk::wake`], each call opens the root by its path. It fails if that leads to another directory, or to
-    /// none.
+    /// Until [`Disk::wake`], each call reopens the root by its path, and fails if the root has been moved, removed or
+    /// replaced.
     pub fn rest(&self) {
         self.media.rest();
     }
 
-    /// Ends [`Disk::rest`].
+    /// Reopens the root's file descriptor after [`Disk::rest`].
     pub fn wake(&self) -> io::Result<()> {
         self.at("open the directory", Path::new(""), |_| self.media.wake())
     }
 
-    /// Locks a directory through the file `name`, which is created if it is missing, and begins with the
+    /// Locks a directory with `flock` on the file `name`. The file is created if it is missing, and begins with the
     /// owner's process id.
     ///
-    /// The lock belongs to the returned guard and ends with it, even if the process is killed. The file
-    /// stays, but means nothing then. A second lock fails with [`LockError::Held`], even in the same process.
-    /// Programs that this process starts do not inherit the lock, and do not delay its end. A bare fork
-    /// inherits it: if this process is killed, the lock lasts until the fork has ended too.
+    /// The lock is released when the returned guard is dropped or the process dies. The file stays, but then has no
+    /// meaning. A second lock fails with [`LockError::Held`], even in the same process. Programs that this process
+    /// executes do not inherit the lock, and do not delay its release. A fork without `exec` inherits it: if this
+    /// process is killed, the lock lasts until the fork exits.
     pub fn lock(&self, name: &Path) -> Result<DirLock, LockError> {
         self.lock_as(name, |path| self.media.lock(path))
     }
@@ -267,8 +265,7 @@ impl Disk {
     /// Locks the whole tree, through a file in its root and through the root itself. If another process
     /// deletes the file, the tree is still locked.
     ///
-    /// [`DirLock::look`] says later whether the tree still belongs to its owner. Otherwise this is like
-    /// [`Disk::lock`].
+    /// [`DirLock::look`] checks later whether the caller still owns the tree. Otherwise this is like [`Disk::lock`].
     pub fn lock_tree(&self, name: &Path) -> Result<DirLock, LockError> {
         self.lock_as(name, |path| self.media.lock_tree(path))
     }
@@ -287,8 +284,8 @@ impl Disk {
 
     /// Begins to watch an existing file for writes by any process, without polling it.
     ///
-    /// If the system has no watches, or none left, each wait lasts its whole time and reports nothing. In the
-    /// simulation each wait ends at once and reports nothing. So check the file after each wait.
+    /// If inotify is unavailable or its limit is reached, each wait runs to its timeout and reports nothing. In the
+    /// simulation, each wait returns at once and reports nothing. So check the file after every wait.
     pub fn watch(&self, path: &Path) -> io::Result<Watch> {
         let events = self.at("watch", path, |path| self.media.watch(path))?;
         Ok(Watch { path: self.root.join(path).into(), events })
@@ -312,7 +309,7 @@ impl Disk {
         })
     }
 
-    /// Runs one operation on a checked path, and adds both to the error.
+    /// Validates a path and runs an operation on it. Adds `what` and the path to an error.
     fn at<T>(
         &self,
         what: &'static str,

@@ -1,4 +1,4 @@
-//! Errors of a disk: how they get their path, and what callers can ask of them.
+//! I/O errors: adding the operation and the path to them, and classifying them.
 
 use std::error::Error;
 use std::io;
@@ -6,27 +6,25 @@ use std::path::Path;
 
 use rustix::io::Errno;
 
-/// Adds what was tried and where to an error. Its kind stays the same, and the original error becomes its
-/// source.
+/// Adds the operation and the path to an error. Its kind stays the same, and the original error becomes its source.
 pub(crate) fn failed(what: &'static str, path: &Path, cause: io::Error) -> io::Error {
     if cause.kind() == io::ErrorKind::StorageFull && lacks_inodes(path) {
-        // The system's own message speaks of space, of which there may be plenty.
+        // The kernel's message (`ENOSPC`) blames disk space, of which there may be plenty.
         let why = "No space left for another file: the file system has no free inodes (`df -i`)";
         return failed_at(what, path.display().to_string(), io::Error::new(cause.kind(), why));
     }
     failed_at(what, path.display().to_string(), cause)
 }
 
-/// Returns true if a file system has space, but can take no more files. exFAT reports its free blocks as inodes.
+/// Returns true if a file system has free blocks, but no free inodes. exFAT reports its free blocks as inodes.
 fn lacks_inodes(path: &Path) -> bool {
     let there = path.ancestors().find_map(|path| rustix::fs::statvfs(path).ok());
     there.is_some_and(|stat| stat.f_files > 0 && stat.f_favail == 0 && stat.f_bavail > 0)
 }
 
-/// Returns true if a call failed because the process or the system has no file handles left. Nothing was done
-/// then.
+/// Returns true if a call failed because the process or the system is out of file descriptors.
 ///
-/// The log needs this, because such a call may be repeated, unlike a sync that failed.
+/// Such a call has had no effect, so the log may retry it, unlike a failed sync.
 pub fn lacks_handles(error: &io::Error) -> bool {
     let codes = [Errno::MFILE, Errno::NFILE].map(Errno::raw_os_error);
     system_errors(error).filter_map(io::Error::raw_os_error).any(|code| codes.contains(&code))
@@ -62,9 +60,7 @@ pub fn is_name_collision(error: &io::Error) -> bool {
     system_errors(error).filter_map(io::Error::get_ref).any(<dyn Error + Send + Sync>::is::<NameCollision>)
 }
 
-/// Returns `None` instead of the error that a file or a directory is missing.
-///
-/// The log needs this, because many of its files are optional.
+/// Turns a `NotFound` error into `None`, for files and directories that are optional.
 pub fn if_there<T>(done: io::Result<T>) -> io::Result<Option<T>> {
     match done {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -72,7 +68,7 @@ pub fn if_there<T>(done: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
-/// Returns an error and the errors that caused it.
+/// Returns the I/O errors in an error's chain of sources, beginning with the error itself.
 pub(crate) fn system_errors(error: &io::Error) -> impl Iterator<Item = &io::Error> {
     let first: &(dyn Error + 'static) = error;
     std::iter::successors(Some(first), |error| (**error).source()).filter_map(|error| error.downcast_ref())

@@ -1,5 +1,5 @@
-//! `File`: the handle to one open file. Each read and write names its offset, so that two users of one handle
-//! cannot disturb each other.
+//! `File`: the handle to one open file. All reads and writes are positional (`pread`, `pwrite`), so users of one
+//! handle share no cursor.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -24,29 +24,28 @@ pub struct File {
     pub(crate) content: Arc<dyn Content>,
 }
 
-/// Which file something is, and how long it is. The log's writer notices by it that another program has replaced
-/// or cut a file.
+/// A file's inode and length. The log's writer compares them to detect that another program has replaced or truncated
+/// a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The numbers of its file system and of the file. No other file has them while this one is open.
+    /// The device number and the inode number. No other file has both while this file is open.
     pub inode: (u64, u64),
     /// Its length in bytes.
     pub len: u64,
 }
 
 impl File {
-    /// The size of a block that [`File::rewrite_at`] and [`File::write_blocks`] write past the page cache.
-    /// This is the largest block of the usual file systems.
+    /// The block size for the direct I/O of [`File::rewrite_at`] and [`File::write_blocks`]. It is the largest block
+    /// size of the common file systems.
     pub const BLOCK_BYTES: usize = 4096;
 
-    /// Reads bytes at `offset`, perhaps fewer than the buffer has room for. Returns 0 at the end of the file
-    /// or after it.
+    /// Reads bytes at `offset`, possibly fewer than the buffer holds. Returns 0 at or beyond the end of the file.
     pub fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         retry_on_signal(|| self.content.read_at(buffer, offset)).map_err(|cause| self.failed("read", cause))
     }
 
-    /// Fills the buffer from `offset` without waiting for a device. The error is `WouldBlock` if memory does
-    /// not have all of the bytes, or if this is not known.
+    /// Fills the buffer from `offset` without blocking on the device. The error is `WouldBlock` unless all bytes are
+    /// known to be in the page cache.
     ///
     /// This is for tasks that must not block. After `WouldBlock` they read in another thread.
     pub fn read_cached_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
@@ -58,8 +57,8 @@ impl File {
         }
     }
 
-    /// Fills `blocks` with the bytes that the device has at its offset, past the page cache if the file
-    /// system can do that. The file may end before `blocks` is full.
+    /// Fills `blocks` from its file offset, with direct I/O (bypassing the page cache) if the file system supports
+    /// that. The file may end before `blocks` is full.
     ///
     /// This is for checking whether the device still has what was written, and for reading large amounts
     /// without displacing other data from memory.
@@ -68,7 +67,7 @@ impl File {
         blocks.fill(read).map_err(|cause| self.failed("read", cause))
     }
 
-    /// Fills the buffer from `offset` as far as the file has bytes. Returns how many these are.
+    /// Reads from `offset` until the buffer is full or the file ends. Returns the number of bytes read.
     pub fn read_up_to_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let mut filled = 0;
         while let Some(rest) = buffer.get_mut(filled..).filter(|rest| !rest.is_empty()) {
@@ -97,7 +96,8 @@ impl File {
         Ok(bytes)
     }
 
-    /// Copies the first bytes, at most `len_max`, into an empty file, and syncs that. Returns how many they were.
+    /// Copies up to `len_max` bytes from the start of this file into the empty file `to`, and syncs `to`. Returns the
+    /// number of bytes copied.
     pub fn copy_to(&self, to: &File, len_max: u64) -> io::Result<u64> {
         let len = self.len()?.min(len_max);
         let mut piece = vec![0; COPIED_BYTES];
@@ -121,26 +121,25 @@ impl File {
         self.content.write_all_at(bytes, offset).map_err(|cause| self.failed("write", cause))
     }
 
-    /// Writes the gathered bytes to their place. Whole blocks are written past the page cache, if the file
-    /// system can do that. The bytes are durable after [`File::sync`].
+    /// Writes `blocks` at its file offset. Whole blocks use direct I/O (bypassing the page cache) if the file system
+    /// supports that. The bytes are durable after [`File::sync`].
     ///
-    /// This is for large amounts that will not be read soon. The bytes are copied once less and displace
-    /// nothing else from memory, and an error of the device is returned here.
-    /// [Preallocate](File::preallocate) the space first, because a file that grows by such writes is slow. A
-    /// program that reads the same bytes at the same time sees the old or the new ones.
+    /// This is for large writes that will not be read soon. It saves one copy, evicts nothing from the page cache,
+    /// and returns a device error immediately. [Preallocate](File::preallocate) the space first, because extending a
+    /// file by direct I/O is slow. A concurrent reader sees the old or the new bytes.
     ///
     /// After an error, any part of the bytes may have been written.
     pub fn write_blocks(&self, blocks: &Blocks) -> io::Result<()> {
         self.content.write_blocks(blocks).map_err(|cause| self.failed("write", cause))
     }
 
-    /// Writes existing bytes again, past the page cache if the file system can do that. This needs whole
-    /// blocks of [`File::BLOCK_BYTES`]; a rest at the end is written through the page cache. The bytes are
-    /// durable after [`File::sync`].
+    /// Writes existing bytes again, with direct I/O if the file system supports that. Direct I/O needs whole blocks
+    /// of [`File::BLOCK_BYTES`], so a partial last block goes through the page cache. The bytes are durable after
+    /// [`File::sync`].
     ///
-    /// This is for bytes that a failed sync may have left in memory only. ext4 treats their blocks as written
-    /// from then on. After a usual write to them and a successful sync, they still read as zeros after a
-    /// power cut. No other thread may use the handle during this call.
+    /// This repairs bytes that a failed sync may have left only in the page cache. ext4 treats their blocks as
+    /// written from then on: even after a buffered write and a successful sync, they read as zeros after a power cut.
+    /// No other thread may use the handle during this call.
     pub fn rewrite_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         self.content.rewrite_at(bytes, offset).map_err(|cause| self.failed("rewrite", cause))
     }
@@ -151,14 +150,14 @@ impl File {
         self.content.len().map_err(|cause| self.failed("measure", cause))
     }
 
-    /// Returns when the file or its attributes were last changed, in nanoseconds since 1970, if that is known.
+    /// Returns the time of the last change to the file or its attributes (`ctime`) in Unix nanoseconds, if it is known.
     pub fn changed_ns(&self) -> Option<i128> {
         let stat = rustix::fs::fstat(self.content.fd()?).ok()?;
         Some(i128::from(stat.st_ctime) * 1_000_000_000 + i128::from(stat.st_ctime_nsec))
     }
 
-    /// Returns the length of the file and when its bytes were last written, if that is known. Unlike
-    /// [`File::changed_ns`], this stays the same when the file is renamed or removed.
+    /// Returns the file's length and modification time (`mtime`), if they are known. Unlike [`File::changed_ns`],
+    /// they stay the same when the file is renamed or removed.
     pub fn written(&self) -> Option<(u64, std::time::SystemTime)> {
         let stat = rustix::fs::fstat(self.content.fd()?).ok()?;
         let seconds = std::time::Duration::from_secs(stat.st_mtime.unsigned_abs());
@@ -170,7 +169,7 @@ impl File {
         ))
     }
 
-    /// Cuts the file, or extends it with zeros that take no disk space.
+    /// Truncates the file, or extends it with a sparse range of zeros.
     pub fn set_len(&self, len: u64) -> io::Result<()> {
         self.content.set_len(len).map_err(|cause| self.failed("set the length of", cause))
     }
@@ -183,29 +182,27 @@ impl File {
         self.content.preallocate(len).map_err(|cause| self.failed("preallocate", cause))
     }
 
-    /// Asks the file system to overwrite bytes in place instead of copying them, so that this is also
-    /// possible on a full disk.
+    /// Disables copy-on-write for this file, so that it can be overwritten on a full disk.
     ///
     /// The file must be empty. On btrfs it has one block of zeros afterwards. Other file systems ignore this.
     pub fn overwrite_in_place(&self) {
         self.content.overwrite_in_place();
     }
 
-    /// Makes the bytes and the length durable, but not the name: see
+    /// Fsyncs the file, which makes its bytes and length durable, but not its directory entry: see
     /// [`Disk::sync_dir`](crate::Disk::sync_dir).
     ///
-    /// After an error it is not known what is durable, and trying again proves nothing, because the system
-    /// marks what it failed to write as written. Treat the file as failed until it was read again from the
-    /// device ([`File::evict`]).
+    /// After an error it is unknown what is durable, and a retry proves nothing, because the kernel marks the pages
+    /// that it failed to write as clean. Treat the file as failed until it has been read again from the device
+    /// ([`File::evict`]).
     pub fn sync(&self) -> io::Result<()> {
         self.content.sync().map_err(|cause| self.failed("sync", cause))
     }
 
-    /// Makes the device begin to write what is not durable yet, without waiting for it. A sync is still
-    /// necessary, but takes less time.
+    /// Starts the writeback of the file's dirty pages, without waiting for it. A sync is still necessary, but takes
+    /// less time.
     ///
-    /// This is for many files that are synced one after the other. An error means the same as one of
-    /// [`File::sync`].
+    /// This speeds up syncing many files in a row. Treat an error like one from [`File::sync`].
     pub fn begin_sync(&self) -> io::Result<()> {
         self.content.begin_sync().map_err(|cause| self.failed("start syncing", cause))
     }
@@ -222,8 +219,8 @@ impl File {
         self.content.evict().map_err(|cause| self.failed("evict", cause))
     }
 
-    /// Makes the bytes durable like [`File::sync`]. If the file has no name any more, the error is
-    /// `NotFound`: it was removed, perhaps with its directory, and disappears with its last handle.
+    /// Like [`File::sync`], but fails with `NotFound` if the file has been unlinked, perhaps with its directory. Such
+    /// a file disappears with its last handle.
     pub fn sync_named(&self) -> io::Result<()> {
         // This check takes no extra time, because the device is writing the bytes meanwhile.
         self.begin_sync()?;
@@ -237,30 +234,32 @@ impl File {
         Err(self.failed("sync", io::Error::new(io::ErrorKind::NotFound, what)))
     }
 
-    /// Returns true if the file has another name too, like copies by hard links. Writing to it changes them.
+    /// Returns true if the file has other hard links, as after `cp -l`. A write changes those copies too.
     pub fn has_other_names(&self) -> io::Result<bool> {
         Ok(self.names()? > 1)
     }
 
-    /// Returns which file this is, to be compared with [`Disk::identify`](crate::Disk::identify).
+    /// Returns the file's inode and length, to be compared with [`Disk::identify`](crate::Disk::identify).
     pub fn identify(&self) -> io::Result<Identity> {
         self.content.identify().map_err(|cause| self.failed("identify", cause))
     }
 
-    /// Shows to all processes that this one keeps the file up to date. That ends with [`File::leave`], with the
-    /// handle, or with the process. The file must be open for writing.
+    /// Takes a liveness lock, which shows all processes that this one keeps the file up to date. It is released by
+    /// [`File::leave`], by closing the file, or when the process dies. The file must be open for writing.
     ///
-    /// This is a lock that others can ask for without taking it, so that asking keeps no owner out.
+    /// It is an open file description (OFD) lock. Others can test it without taking it, so a test never blocks an
+    /// owner.
     pub fn attend(&self) -> io::Result<()> {
         self.content.attend().map_err(|cause| self.failed("attend", cause))
     }
 
-    /// Ends [`File::attend`].
+    /// Releases the lock of [`File::attend`].
     pub fn leave(&self) {
         self.content.leave();
     }
 
-    /// Returns true if another handle attends the file, in any process. Returns false if the system cannot tell.
+    /// Returns true if another handle, in any process, holds the lock of [`File::attend`]. Returns false if that
+    /// cannot be determined.
     pub fn is_attended(&self) -> bool {
         self.content.is_attended()
     }
@@ -269,13 +268,15 @@ impl File {
         self.content.names().map_err(|cause| self.failed("read the link count of", cause))
     }
 
-    /// Maps the first `len` bytes, so that they can be read without system calls. See [`Map`] for what must
-    /// hold meanwhile.
+    /// Memory-maps the first `len` bytes, so that they can be read without system calls. The file must not be
+    /// truncated meanwhile: see [`Map`].
     ///
-    /// If the file is shorter, the error is `UnexpectedEof`. In the simulation the map reads the file
-    /// instead. It also does so on a mount that may go away, because the system would end a process that
-    /// reads mapped bytes then. If too many files are open, it maps the file even there. It never does on
-    /// overlayfs or an unknown file system, where a map may miss later writes.
+    /// If the file is shorter, the error is `UnexpectedEof`. The map falls back to ordinary reads:
+    ///
+    /// - in the simulation;
+    /// - on overlayfs or an unknown file system, where a memory map may miss later writes;
+    /// - on a mount that may disappear, where a mapped read would kill the process with SIGBUS, unless file
+    ///   descriptors are scarce.
     pub fn map(&self, len: u64) -> io::Result<Map> {
         if self.len()? < len {
             let message = format!("the file is shorter than the {len} bytes to map");
@@ -291,7 +292,7 @@ impl File {
     }
 }
 
-/// Repeats a read that a signal has interrupted.
+/// Retries a read after `EINTR`.
 fn retry_on_signal(mut read: impl FnMut() -> io::Result<usize>) -> io::Result<usize> {
     loop {
         match read() {
@@ -310,8 +311,8 @@ impl fmt::Debug for File {
 /// The first bytes of a file, mapped into memory by [`File::map`]. The map stays valid if the file is renamed
 /// or removed, and keeps no file handle open.
 ///
-/// The file must not be cut below the mapped length while the map exists, because the system ends a process
-/// that reads bytes which are no longer there. So a map suits files of fixed length only.
+/// The file must not be truncated below the mapped length while the map exists, because reading the missing bytes
+/// kills the process with SIGBUS. So a map suits only files of fixed length.
 #[derive(Debug)]
 pub struct Map {
     path: Arc<Path>,
@@ -322,12 +323,12 @@ pub struct Map {
 #[derive(Debug)]
 enum Bytes {
     Mapped(Mapped),
-    /// Reads the file instead. The simulation does so, because its faults must reach every read.
+    /// The fallback to ordinary reads. The simulation always uses it, so that injected faults reach every read.
     Read(File),
 }
 
 impl Map {
-    /// Returns whether it reads the file instead of memory, and so keeps it open.
+    /// Returns whether the map falls back to ordinary reads, and so keeps a file descriptor open.
     pub fn keeps_handle(&self) -> bool {
         matches!(self.bytes, Bytes::Read(_))
     }
@@ -341,8 +342,7 @@ impl Map {
         self.len
     }
 
-    /// Fills the buffer with the bytes that are at `offset` now. After the mapped length, the error is
-    /// `UnexpectedEof`.
+    /// Fills the buffer with the current bytes at `offset`. Beyond the mapped length, the error is `UnexpectedEof`.
     #[inline]
     pub fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         match &self.bytes {
@@ -353,7 +353,7 @@ impl Map {
         }
     }
 
-    /// Stops counting the pages that were read as memory of this process, until they are read again.
+    /// Removes the mapped pages from the process's resident set, until they are read again.
     pub fn release(&self) {
         if let Bytes::Mapped(mapped) = &self.bytes {
             mapped.release();

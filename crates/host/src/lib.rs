@@ -1,23 +1,23 @@
-//! All that Loghold asks of the machine: a disk that publishes durably, and a clock, each with a simulated twin.
-//! No format, no chunk and no network appears here.
+//! Loghold's operating system layer: a disk with durable atomic writes, and a clock, each with a simulated version
+//! for tests. It knows nothing of storage formats, chunks or network protocols.
 //!
 //! | Where | What |
 //! |---|---|
-//! | [`Disk`], [`File`] | the handles that everybody holds; paths are relative to one root and no symbolic link is followed |
-//! | [`Blocks`] | bytes gathered for a file, as a device takes them without a copy |
-//! | [`DirLock`] | one owner of a directory at a time; a dead owner's lock needs no removal |
-//! | [`locked`] | a mutex that a panic of another thread does not make useless |
-//! | [`Map`], [`Watch`] | a file's bytes without a system call each; a wake-up when another process writes a file |
-//! | [`Sendable`], [`send_file`], [`send_parts`] | a file's bytes on their way to a socket, without a copy |
-//! | [`Scheduling`], [`request_long_slice`] | how soon a thread runs while all cores are busy |
-//! | [`allow_handles`], [`spare_handles`], [`expect_handles`], [`expect_threads`] | whether the process may open some more files, and have more threads |
-//! | [`memory_limits`], [`tune_allocator`] | how much memory the process may have, and how much freed memory it keeps |
+//! | [`Disk`], [`File`] | file system access; paths are relative to one root, and no symbolic link is followed |
+//! | [`Blocks`] | an aligned buffer for direct I/O |
+//! | [`DirLock`] | an exclusive lock on a directory, which the kernel releases if its owner dies |
+//! | [`locked`] | locks a mutex, ignoring poisoning |
+//! | [`Map`], [`Watch`] | memory-mapped reads; notification when another process writes a file |
+//! | [`Sendable`], [`send_file`], [`send_parts`] | zero-copy writes from a file to a socket |
+//! | [`Scheduling`], [`request_long_slice`] | thread priorities and time slices |
+//! | [`allow_handles`], [`spare_handles`], [`expect_handles`], [`expect_threads`] | limits on file descriptors and threads |
+//! | [`memory_limits`], [`tune_allocator`] | the memory limit of the machine and the cgroup; `malloc` settings |
 //! | [`OwnNames`] | tells a program's files from foreign ones |
 //! | [`make_private`] | keeps other users out of a directory |
 //! | [`mount_point`] | where the file system of a path is mounted |
 //! | [`process_calls`] | what differs between Linux and macOS, apart from files |
 //! | [`Clock`] | monotonic time, a cheap coarse time for statistics, and wall time |
-//! | [`sim::SimDisk`], [`sim::ManualClock`] | the twins: power cuts, torn writes, failing calls, a clock moved by hand |
+//! | [`sim::SimDisk`], [`sim::ManualClock`] | the simulation: power cuts, torn writes, failing calls, and a manual clock |
 //!
 //! ```
 //! use std::path::Path;

@@ -1,4 +1,4 @@
-//! What the machine lets the process do: how many files and threads it may have, and where a file system is mounted.
+//! The process's limits on file descriptors and threads, and the mount point of a path.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -11,57 +11,53 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::mutex::locked;
 
-/// How many handles a runtime of tokio needs when it starts, and some more.
+/// The number of file descriptors that a tokio runtime needs at startup, with a margin.
 pub const RUNTIME_HANDLES: usize = 16;
 
 /// macOS reports no hard limit on open files, but may reject a soft limit above this one (setrlimit(2)).
 const OPEN_MAX: u64 = 10_240;
 
-/// Lets the process open as many files as the system allows. Programs usually begin with 1,024, because of
-/// those that use `select`.
+/// Raises the soft limit on open files as far as the system allows. It is usually 1,024, for the sake of programs
+/// that use `select`.
 ///
-/// Call this when a program starts. The programs that it starts inherit the limit.
+/// Call this when a program starts. Child processes inherit the limit.
 pub fn allow_handles() {
     let limit = getrlimit(Resource::Nofile);
     let raised = limit.maximum.or(limit.current.map(|current| current.max(OPEN_MAX)));
-    // If the system refuses, the limit stays as it was.
+    // If the kernel rejects the call, the limit stays unchanged.
     setrlimit(Resource::Nofile, Rlimit { current: raised, ..limit }).unwrap_or_default();
 }
 
-/// Returns how many files each part of the process may keep open because they may be needed again. This is an
-/// eighth of the process's limit.
+/// Returns how many file descriptors each part of the process may keep open for reuse: an eighth of its limit.
 pub fn spare_handles() -> usize {
     let all = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     usize::try_from(all / 8).unwrap_or(usize::MAX)
 }
 
-/// Returns the same error as opening a file would, if the process cannot have `count` more handles at once.
+/// Checks that the process can open `count` more file descriptors at once.
 ///
-/// Call this before you start a runtime of tokio. It opens some handles itself, and panics if it cannot: see
-/// [`RUNTIME_HANDLES`].
+/// Call this before you start a tokio runtime, which panics if it cannot open its own: see [`RUNTIME_HANDLES`].
 ///
 /// # Errors
-/// The system's own, if there are too few.
+/// The same operating system error that opening a file would return.
 pub fn expect_handles(count: usize) -> io::Result<()> {
     let pairs: io::Result<Vec<_>> = (0..count.div_ceil(2)).map(|_| UnixStream::pair()).collect();
     pairs.map(drop)
 }
 
-/// How many threads a runtime of tokio starts besides its workers, as soon as some of these wait for the
-/// disk.
+/// The number of threads that a tokio runtime starts besides its workers, once some workers block on the disk.
 pub const RUNTIME_THREADS: usize = 4;
 
-/// The stack of a test thread. It is small, because these threads only wait for each other.
+/// The stack size of the threads that probe the thread limit. It is small, because they only wait for a lock.
 const STACK_BYTES: usize = 64 << 10;
 
-/// Returns the same error as starting a thread would, if the process cannot have `count` more threads at
-/// once.
+/// Checks that the process can run `count` more threads at once.
 ///
-/// Call this before you start a runtime of tokio. It panics if it cannot start its workers, and hangs if it
-/// cannot start the threads that replace them: see [`RUNTIME_THREADS`].
+/// Call this before you start a tokio runtime, which panics if it cannot start its workers, and hangs if it cannot
+/// start the threads that replace blocked workers: see [`RUNTIME_THREADS`].
 ///
 /// # Errors
-/// The system's own with advice, if there are too few.
+/// The operating system's error, with a hint on how to raise the limit.
 pub fn expect_threads(count: usize) -> io::Result<()> {
     let gate = Mutex::new(());
     let started = std::thread::scope(|scope| {

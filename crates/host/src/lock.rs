@@ -1,4 +1,4 @@
-//! `DirLock`: a lock that one process holds at a time. If the process dies, the operating system ends it.
+//! `DirLock`: an exclusive lock on a directory. The kernel releases it if the process dies.
 
 use std::path::Path;
 use std::{fmt, io};
@@ -12,7 +12,7 @@ pub struct DirLock {
     pub(crate) held: Box<dyn Held>,
 }
 
-/// A lock that is held, and ends when it is dropped. Only that of a whole tree has anything to look at.
+/// The implementation of a [`DirLock`], which releases the lock on drop. Only a tree lock has ownership checks.
 pub(crate) trait Held: fmt::Debug + Send + Sync {
     fn look(&self) -> Result<bool, Lost> {
         Ok(true)
@@ -34,13 +34,12 @@ pub(crate) trait Held: fmt::Debug + Send + Sync {
 }
 
 impl DirLock {
-    /// Returns an error if the directory no longer belongs to this owner. Anything written there would be
-    /// lost then, or would damage what others write. This is cheap enough to be called before each
-    /// acknowledgement.
+    /// Checks that the caller still owns the directory. If it does not, its writes would be lost, or would corrupt
+    /// another owner's. This is cheap enough to call before each acknowledgement.
     ///
-    /// Returns `true` if something may have happened to a file in the root, or in the directory of
-    /// [`DirLock::follow`]: it lost its name, or was closed after writing. The caller then checks its files.
-    /// Writes alone are not reported, because those of the owner look the same. If the lock file was deleted, it is created again.
+    /// Returns `true` if a file in the root, or in the directory of [`DirLock::follow`], may have been renamed,
+    /// deleted, or closed after a write. The caller must then check its files. Writes alone are not reported, because
+    /// the owner's look the same. A deleted lock file is created again.
     ///
     /// # Errors
     /// See [`Lost`]. The lock of [`Disk::lock`](crate::Disk::lock) checks nothing, and always returns `true`.
@@ -48,43 +47,45 @@ impl DirLock {
         self.held.look()
     }
 
-    /// Checks the same before a write, for less. It does so only if the last check was some time ago, but
-    /// each time on a mount that may not pass on locks, where others may have got in.
+    /// A cheaper [`DirLock::look`], for use before a write. It skips the check if the last one was recent, except on
+    /// a mount whose locks may not exclude other writers.
     ///
     /// # Errors
-    /// Those of [`DirLock::look`].
+    /// Same as [`DirLock::look`].
     pub fn look_ahead(&self) -> Result<(), Lost> {
         self.held.look_ahead()
     }
 
-    /// Sets the directory about which [`DirLock::look`] reports, instead of the previous one.
+    /// Selects the subdirectory whose changes [`DirLock::look`] reports. It replaces the previous one.
     pub fn follow(&self, dir: &Path) {
         self.held.follow(dir);
     }
 
-    /// Ends the watches of the lock, which takes the system some milliseconds. Every later look is a complete one. The
-    /// log needs this, so that its readers do not wait that long while the lock is dropped.
+    /// Removes the lock's inotify watches, which takes some milliseconds. Every later [`DirLock::look`] does a full
+    /// check. The log calls this first, so that its readers do not wait that long while the lock is dropped.
     pub fn stop_watching(&mut self) {
         self.held.stop_watching();
     }
 
-    /// Gives up the file handles of the lock. The log needs this, so that a program can have more logs and consumers
-    /// than handles. The file stays locked, because a map of it keeps it open. On a file system where that is not
-    /// known to hold, such as overlayfs, one handle stays open instead.
+    /// Closes the lock's file descriptors, so that a program can have more idle logs and consumers than descriptors.
+    /// The lock file stays locked, because a memory map keeps it open. On a file system where that is not known to
+    /// work, such as overlayfs, one descriptor stays open instead.
     ///
-    /// The directory of a tree does not, so another owner gets in if the file is deleted. Until
-    /// [`DirLock::wake`], nothing may be written to the tree, and every look fails.
+    /// A tree's root directory is unlocked, so another owner can take over if the lock file is deleted. Until
+    /// [`DirLock::wake`], nothing may be written to the tree, and [`DirLock::look`] fails.
     ///
-    /// The lock of a single file needs no waking. Dropping it waits,
-    /// for a second at most, until programs that other threads are just starting have let go of the file.
+    /// The lock of a single file needs no `wake`. Dropping it waits up to a second for child processes that other
+    /// threads are just starting, which may still have the file open.
     pub fn rest(&mut self) {
         self.held.rest();
     }
 
-    /// Ends [`DirLock::rest`]. The next look reports that something may have happened, and no directory is followed.
+    /// Reopens and relocks the tree after [`DirLock::rest`]. The next [`DirLock::look`] returns `true`, and no
+    /// directory is followed.
     ///
     /// # Errors
-    /// [`Lost::Taken`] also if another owner has come and gone. If there were no file handles, the lock still rests.
+    /// [`Lost::Taken`] also if another owner held the lock in between. If the process is out of file descriptors, the
+    /// lock stays idle.
     pub fn wake(&mut self) -> Result<(), Lost> {
         self.held.wake()
     }
@@ -93,7 +94,7 @@ impl DirLock {
 /// Why a directory no longer belongs to its owner.
 #[derive(Debug, thiserror::Error)]
 pub enum Lost {
-    /// It was moved or removed, or another one has taken its place.
+    /// The directory was moved, removed or replaced.
     #[error("the directory was moved away, removed or replaced")]
     Moved,
     /// Another process has locked it as well.
@@ -102,7 +103,7 @@ pub enum Lost {
         /// See [`LockError::Held`].
         pid: Option<u32>,
     },
-    /// It cannot be examined.
+    /// The ownership check itself failed.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -128,7 +129,7 @@ pub enum LockError {
     Io(io::Error),
 }
 
-/// Returns how a message names the owner of a lock by its process id.
+/// Describes a lock's owner for an error message.
 pub fn name_of_owner(pid: Option<u32>) -> String {
     pid.map_or_else(
         || "another process, perhaps in another container,".to_owned(),

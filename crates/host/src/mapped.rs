@@ -1,11 +1,11 @@
-//! `Mapped`: the bytes of a file in memory, behind [`Map`](crate::Map).
+//! `Mapped`: the read-only memory map behind [`Map`](crate::Map).
 
 use std::io;
 use std::os::fd::AsRawFd;
 
 use memmap2::{Mmap, MmapOptions, UncheckedAdvice};
 
-/// The bytes of a file that are mapped into memory.
+/// A shared, read-only memory map of a file.
 #[derive(Debug)]
 pub(crate) struct Mapped(Mmap);
 
@@ -24,14 +24,14 @@ impl Mapped {
         Ok(Mapped(map))
     }
 
-    /// Takes the pages out of the process's memory. They stay in the page cache, and the next read finds them there.
+    /// Removes the pages from the process's resident set. They stay in the page cache, where the next read finds them.
     pub(crate) fn release(&self) {
         // SAFETY: the map is shared and only read, so every page that is mapped again has the file's bytes.
         #[expect(unsafe_code, reason = "the same call would discard the changes of a private map")]
         let _stay_mapped = unsafe { self.0.unchecked_advise(UncheckedAdvice::DontNeed) };
     }
 
-    /// Copies the bytes that are at `offset` now. Returns `None` after the mapped length.
+    /// Copies the current bytes at `offset`. Returns `None` beyond the mapped length.
     #[inline]
     pub(crate) fn copy_at(&self, buffer: &mut [u8], offset: u64) -> Option<()> {
         let start = usize::try_from(offset).ok()?;

@@ -1,5 +1,5 @@
-//! `Media`: what a disk must be able to do, so that the real and the simulated one are interchangeable. It
-//! has no compound operations: these are written once for both, in `publish` and `tree`.
+//! The traits that the real and the simulated disk implement. They have no compound operations: those are written
+//! once for both, in `publish` and `tree`.
 
 use std::ffi::OsString;
 use std::os::fd::BorrowedFd;
@@ -14,13 +14,13 @@ use crate::lock::{DirLock, LockError};
 use crate::mapped::Mapped;
 use crate::watch::Events;
 
-/// One directory tree. All paths were checked by `paths::inside`: they are relative, with plain components
-/// only, and the empty one is the root.
+/// The implementation of a [`Disk`](crate::Disk). All paths have passed `paths::checked_relative`: they are relative,
+/// have only plain components, and the empty one is the root.
 pub(crate) trait Media: fmt::Debug + Send + Sync {
     fn create_dir(&self, path: &Path) -> io::Result<()>;
     fn list(&self, path: &Path) -> io::Result<Vec<Entry>>;
     fn stat(&self, path: &Path) -> io::Result<Stat>;
-    /// Returns the file that has this name, without using a file handle.
+    /// Returns a file's inode and length, without opening it.
     fn identify(&self, path: &Path) -> io::Result<Identity>;
     /// Lists a directory, with the result of [`Media::stat`] for each name.
     fn measure(&self, path: &Path) -> io::Result<Vec<(OsString, Stat)>>;
@@ -45,7 +45,7 @@ pub(crate) trait Media: fmt::Debug + Send + Sync {
     /// Returns true if the root's path still leads to it.
     fn is_in_place(&self) -> io::Result<bool>;
     fn lock(&self, path: &Path) -> Result<DirLock, LockError>;
-    /// Locks the root too, through a file in it.
+    /// Locks the root directory as well as the lock file in it.
     fn lock_tree(&self, path: &Path) -> Result<DirLock, LockError>;
     fn watch(&self, path: &Path) -> io::Result<Events>;
     /// Closes the handle of the root, if there is one.
@@ -56,29 +56,29 @@ pub(crate) trait Media: fmt::Debug + Send + Sync {
     }
 }
 
-/// The bytes of one open file.
+/// The implementation of an open [`File`](crate::File).
 pub(crate) trait Content: fmt::Debug + Send + Sync {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
     /// Reads bytes that are in the page cache. The error is `WouldBlock` if none are, or if this is not
     /// known.
     fn read_cached(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
-    /// Reads past the page cache, if this is possible.
+    /// Reads with direct I/O, if possible.
     fn read_past_cache(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
-    /// Writes whole blocks past the page cache, if this is possible, and the rest in the usual way.
+    /// Writes whole blocks with direct I/O, if possible, and partial blocks through the page cache.
     fn write_blocks(&self, blocks: &Blocks) -> io::Result<()>;
-    /// Writes whole blocks past the page cache, if this is possible.
+    /// Like `write_blocks`, for bytes that a failed sync may have left only in the page cache.
     fn rewrite_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
     fn len(&self) -> io::Result<u64>;
     fn set_len(&self, len: u64) -> io::Result<()>;
     fn preallocate(&self, len: u64) -> io::Result<()>;
-    /// Asks the file system to overwrite bytes in place instead of copying them.
+    /// Disables copy-on-write for the file.
     fn overwrite_in_place(&self);
     fn sync(&self) -> io::Result<()>;
-    /// Makes the device begin with what [`Content::sync`] will wait for.
+    /// Starts the writeback that [`Content::sync`] will wait for.
     fn begin_sync(&self) -> io::Result<()>;
     fn evict(&self) -> io::Result<bool>;
-    /// Returns how many names the file has.
+    /// Returns the number of hard links.
     fn names(&self) -> io::Result<u64>;
     fn identify(&self) -> io::Result<Identity>;
     fn attend(&self) -> io::Result<()>;
@@ -88,7 +88,7 @@ pub(crate) trait Content: fmt::Debug + Send + Sync {
     fn fd(&self) -> Option<BorrowedFd<'_>> {
         None
     }
-    /// Maps the first `len` bytes. Returns `None` if it is better to read them.
+    /// Memory-maps the first `len` bytes. Returns `None` if the caller should use ordinary reads instead.
     fn map(&self, len: u64) -> io::Result<Option<Mapped>>;
 }
 
@@ -97,10 +97,10 @@ pub(crate) trait Content: fmt::Debug + Send + Sync {
 pub(crate) enum Onto {
     /// It fails.
     Nothing,
-    /// It fails, even if programs that hold no lock move files there at the same moment.
+    /// It fails, even if processes without a lock rename files to the same name concurrently.
     NothingAtomic,
     /// A file replaces a file.
     File,
-    /// The target moves to the old place.
+    /// Source and target are swapped.
     Exchange,
 }

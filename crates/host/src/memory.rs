@@ -1,13 +1,13 @@
-//! How much memory the machine lets the process have.
+//! The memory limits of the machine and of the process's cgroup.
 
 use std::path::Path;
 
-/// The memory that there is for a process, in bytes.
+/// The memory that is available to the process, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryLimits {
-    /// That of the machine.
+    /// The machine's physical memory.
     pub machine: u64,
-    /// The lowest limit of its control group and of those above it, if that is less.
+    /// The lowest limit of the process's cgroup and its ancestors, if it is below the physical memory.
     pub group: Option<u64>,
 }
 
@@ -22,7 +22,8 @@ pub fn memory_limits() -> MemoryLimits {
     MemoryLimits { machine, group: group.filter(|limit| *limit < machine) }
 }
 
-/// In a container the own group may be at the root of the mount, whatever its path is, so every level is tried.
+/// Returns the lowest cgroup memory limit. In a container, the process's cgroup may be the root of the mount whatever
+/// its path says, so every ancestor is tried.
 fn limit_of_groups(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
     let groups = read(Path::new("/proc/self/cgroup"))?;
     let limits_of = |line: &str| {

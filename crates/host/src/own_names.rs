@@ -16,7 +16,7 @@ pub struct OwnNames(pub &'static [&'static str]);
 const HEX_DIGITS_MIN: usize = 8;
 
 impl OwnNames {
-    /// Returns whether a file with this relative path is one of them.
+    /// Returns whether a file with this relative path is one of the program's own.
     pub fn has_file(self, path: &str) -> bool {
         let (parent, name) = path.rsplit_once('/').unwrap_or(("", path));
         if is_unpublished(name.as_ref()) {
@@ -25,12 +25,12 @@ impl OwnNames {
         self.0.iter().any(|pattern| matches!(rest_after(pattern, path), Some("" | "**")))
     }
 
-    /// Returns whether a directory with this relative path can contain one of them.
+    /// Returns whether a directory with this relative path can contain files of the program.
     pub fn has_dir(self, path: &str) -> bool {
         self.0.iter().any(|pattern| rest_after(pattern, path).is_some_and(|rest| !rest.is_empty()))
     }
 
-    /// Returns whether this path is one of them with everything below it.
+    /// Returns whether this path and everything below it belong to the program.
     pub fn has_tree(self, path: &str) -> bool {
         self.0.iter().any(|pattern| rest_after(pattern, path) == Some("**"))
     }
@@ -65,7 +65,7 @@ fn matches(pattern: &[u8], name: &[u8]) -> bool {
     lengths.rev().any(|len| matches(rest, name.split_at(len).1))
 }
 
-/// The entries below a directory.
+/// The entries below a directory, divided into the program's own and foreign ones.
 #[derive(Default)]
 struct Listing {
     /// Files and whole trees.
@@ -81,8 +81,8 @@ impl Disk {
         Ok(self.classify(dir, names)?.foreign)
     }
 
-    /// Removes the own entries below `dir`, and each directory that has no others, including `dir`. Returns whether
-    /// nothing is left. It follows no symbolic link, and may be repeated.
+    /// Removes the program's own entries below `dir`, and each directory without foreign entries, including `dir`.
+    /// Returns whether nothing is left. It follows no symbolic link, and is idempotent.
     pub fn remove_own(&self, dir: &Path, names: OwnNames) -> io::Result<bool> {
         let listing = self.classify(dir, names)?;
         for (path, kind) in &listing.own {

@@ -1,4 +1,4 @@
-//! Paths below the root of a disk. Those that could leave it are refused.
+//! Validation of paths below the root of a disk, against path traversal.
 
 use std::ffi::OsStr;
 use std::io;
@@ -38,7 +38,7 @@ pub(crate) fn split(path: &Path) -> io::Result<(&Path, &OsStr)> {
     }
 }
 
-/// Returns whether some file system takes these names for one: they differ at most in the case of ASCII letters, and in
+/// Returns whether some file system treats these names as the same: they differ at most in ASCII case, and in
 /// trailing dots, which FAT and exFAT drop.
 pub fn may_collide(one: impl AsRef<OsStr>, other: impl AsRef<OsStr>) -> bool {
     let [one, other] = [one.as_ref(), other.as_ref()].map(OsStr::to_string_lossy);

@@ -5,10 +5,11 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
-/// A directory that passes on its group and lets that group write is meant for the whole group, as a volume with an `fsGroup` is.
+/// The setgid and group-write bits. A directory with both is shared with its group, like a Kubernetes volume with an
+/// `fsGroup`.
 const FOR_GROUP: u32 = 0o2020;
 
-/// Lets only the owner of a directory enter it, and its group if it is meant for that.
+/// Restricts a directory to its owner, and to its group if the directory is setgid and group-writable.
 ///
 /// # Errors
 /// If it does not exist, or is open to others and belongs to another user.
@@ -18,7 +19,7 @@ pub fn make_private(dir: &Path) -> io::Result<()> {
     if private == mode { Ok(()) } else { fs::set_permissions(dir, Permissions::from_mode(private)) }
 }
 
-/// Takes from a directory each permission for its group and for others that `original` lacks.
+/// Removes from `dir` each permission for the group and for others that `original` lacks.
 ///
 /// # Errors
 /// If one of them does not exist, or `dir` needs a change and belongs to another user.
@@ -26,7 +27,7 @@ pub fn restrict_like(dir: &Path, original: &Path) -> io::Result<()> {
     let own = fs::metadata(dir)?;
     let original = fs::metadata(original)?;
     let for_others = original.mode() & 0o007;
-    // To the original, the members of another group are others.
+    // If the groups differ, the members of this directory's group count as others for the original.
     let for_group = if own.gid() == original.gid() { original.mode() & 0o070 } else { for_others << 3 };
     let mode = own.mode() & 0o7777;
     let restricted = mode & (0o7700 | for_group | for_others);

@@ -1,5 +1,5 @@
-//! Publishing durably: write, sync, rename, and sync the directory. The rename is the commit point, so readers and a
-//! start after a crash see the old content or the new one.
+//! Atomic, durable writes (*publishing*): write, fsync, rename, and fsync the directory. The rename is the commit
+//! point, so readers and a restart after a crash see either the old content or the new one.
 
 use std::ffi::OsStr;
 use std::io;
@@ -11,24 +11,24 @@ use crate::errors::failed;
 use crate::file::File;
 use crate::paths::{inside, split};
 
-/// How many names are tried for an unpublished file. Each crash may leave one such file in a directory.
+/// How many names are tried for the temporary file. Each crash may leave one such file in a directory.
 const UNPUBLISHED_MAX: u32 = 1024;
 
 const UNPUBLISHED_PREFIX: &str = ".unpublished-";
 
 type Rename = fn(&Disk, &Path, &Path) -> io::Result<()>;
 
-/// Returns true if a file with this name was left by a crash during [`Disk::publish_file`], and was not
-/// published.
+/// Returns true for the name of a temporary file of [`Disk::publish_file`], which a crash may leave behind.
 ///
-/// The owner of the directory removes such files when it starts, while nothing is published.
+/// The owner of the directory removes such files at startup, before it publishes anything.
 pub fn is_unpublished(name: &OsStr) -> bool {
     let number = name.as_bytes().strip_prefix(UNPUBLISHED_PREFIX.as_bytes());
     number.is_some_and(|number| !number.is_empty() && number.iter().all(u8::is_ascii_digit))
 }
 
 impl Disk {
-    /// Writes a whole file durably. Readers, and a start after a crash, see the old bytes or the new ones.
+    /// Replaces a whole file atomically and durably. Readers, and a restart after a crash, see the old bytes or the
+    /// new ones.
     ///
     /// The commit point is the rename. After an error the file has the old bytes or the new ones, never a
     /// mixture. If the error came from a sync, publishing again proves nothing: see [`Disk::sync_dir`].
@@ -72,8 +72,8 @@ impl Disk {
         self.sync_dir(parent)
     }
 
-    /// Replaces a file that has other names too by a copy, durably, so that it can be written without
-    /// changing the others. Returns `false` if it has no other names.
+    /// Durably replaces a file that has other hard links with a copy, so that writes no longer affect the other
+    /// links. Returns `false` if it has none.
     pub fn unshare(&self, path: &Path) -> io::Result<bool> {
         let shared = self.open_file(path)?;
         if !shared.has_other_names()? {
@@ -82,7 +82,7 @@ impl Disk {
         self.publish_written(path, |file| shared.copy_to(file, u64::MAX).map(drop)).map(|()| true)
     }
 
-    /// Moves a finished directory to its place durably. Either all of it is there, or nothing.
+    /// Moves a finished directory to `target`, atomically and durably.
     ///
     /// The caller has synced every file in it, and every directory below it. The commit point is the rename.
     /// If the target exists, the error is `AlreadyExists`. After an error the whole directory is at one of
@@ -98,8 +98,7 @@ impl Disk {
         if from == to { Ok(()) } else { self.sync_dir(from) }
     }
 
-    /// Creates a new file next to the one to publish. No other caller can use its name, because creation is
-    /// exclusive.
+    /// Creates a temporary file in `parent`. No other caller can get the same name, because creation is exclusive.
     fn create_unpublished(&self, parent: &Path) -> io::Result<(PathBuf, File)> {
         for number in 0..UNPUBLISHED_MAX {
             let path = parent.join(format!("{UNPUBLISHED_PREFIX}{number}"));

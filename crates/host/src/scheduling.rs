@@ -1,11 +1,11 @@
-//! `Scheduling`: how soon a thread runs again after a wait, on a machine whose cores are busy.
+//! `Scheduling`: thread priorities, which decide how soon a woken thread runs while all cores are busy.
 
 #[cfg(target_os = "linux")]
 mod linux;
 
 use std::io;
 
-/// How the system schedules a thread, from the lowest to the highest claim.
+/// The scheduling policy of a thread, from the lowest to the highest priority.
 ///
 /// A thread that has waited for a disk or another thread needs a core to continue. While more threads than cores want to
 /// run, an ordinary thread waits up to 12 ms for one (Linux 6.18).
@@ -15,7 +15,7 @@ pub enum Scheduling {
     #[default]
     Inherited,
     /// In slices of 0.1 ms: the thread runs sooner, and is interrupted sooner. Its share of the cores stays the same.
-    /// Every process may ask for this. Linux before 6.12 does not have it.
+    /// It needs no privileges. Linux before 6.12 does not support it.
     ShortSlice,
     /// In short slices, with the lowest nice value that is permitted, so with a larger share. This needs `CAP_SYS_NICE`
     /// or a limit `RLIMIT_NICE`.
@@ -36,10 +36,11 @@ impl Scheduling {
         }
     }
 
-    /// Schedules the calling thread in this way, or in the next lower way that is permitted; returns which one.
+    /// Applies this policy to the calling thread, or else the next lower one that is permitted. Returns the policy
+    /// that was applied.
     ///
     /// This lasts until the thread ends. Threads that it starts are ordinary ones. A real-time thread stays as it is. So
-    /// does a background thread (`SCHED_BATCH`, `SCHED_IDLE`), unless real-time is asked for.
+    /// does a background thread (`SCHED_BATCH`, `SCHED_IDLE`), unless real-time is requested.
     ///
     /// ```
     /// let reached = host::Scheduling::Inherited.apply_here();

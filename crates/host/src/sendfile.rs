@@ -1,7 +1,8 @@
-//! Sends parts of files to sockets without a copy, through code that knows only slices of bytes.
+//! Zero-copy `sendfile` through code that handles only byte slices, such as an HTTP library.
 //!
-//! A [`Sendable`] is a file as a slice. [`send_file`] recognises any part of that slice by its address, and has
-//! the system send the file instead. Code that does not use it gets the same bytes, only more slowly.
+//! A [`Sendable`] is a memory-mapped file. [`send_file`] recognises any part of its slice by the address, and has the
+//! kernel send that range of the file. Code that writes the slice in the ordinary way sends the same bytes, only more
+//! slowly.
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice, Write};
@@ -21,19 +22,19 @@ const NO_SIGNAL: SendFlags = SendFlags::NOSIGNAL;
 #[cfg(not(target_os = "linux"))]
 const NO_SIGNAL: SendFlags = SendFlags::empty();
 
-/// The system allows 65,530 maps, and the allocator needs them too.
+/// The limit on mapped files. Linux allows 65,530 maps per process, and the allocator needs some too.
 const MAPS_MAX: usize = 4096;
 
-/// Up to this many bytes are copied into one part, which takes less time than the kernel needs for a list of parts.
+/// Buffers of up to this total size are copied into one, which is faster than a vectored write.
 const JOINED_BYTES_MAX: usize = 1024;
 
 /// The mapped files and their lengths, by the addresses of their first bytes.
 static MAPS: RwLock<BTreeMap<usize, (usize, File)>> = RwLock::new(BTreeMap::new());
 
-/// The bytes of a file, from [`File::sendable`].
+/// A memory-mapped file, from [`File::sendable`].
 ///
-/// Pass them to the system only. If the file was cut or its device fails, a system call returns an error, but a
-/// process that reads the bytes itself is ended.
+/// Pass its bytes only to system calls. If the file is truncated or its device fails, a system call returns an error,
+/// but a read in user space kills the process with SIGBUS.
 #[derive(Debug)]
 pub struct Sendable(Mmap);
 
@@ -62,7 +63,7 @@ impl AsRef<[u8]> for Sendable {
 }
 
 impl Drop for Sendable {
-    /// The entry goes before the map, so that its address never stands for other memory.
+    /// Unregisters the address before unmapping it, so that `MAPS` never describes other memory.
     fn drop(&mut self) {
         let _closed_later =
             MAPS.write().unwrap_or_else(PoisonError::into_inner).remove(&self.0.as_ptr().addr());
@@ -74,7 +75,7 @@ pub fn is_sendable(bytes: &[u8]) -> bool {
     place_of(bytes).is_some()
 }
 
-/// Sends the first of these bytes, which are a part of a [`Sendable`]. Returns how many were sent.
+/// Sends a prefix of `bytes`, which must be a part of a [`Sendable`]. Returns the number of bytes sent.
 pub fn send_file(socket: impl AsFd, bytes: &[u8]) -> io::Result<usize> {
     let (content, offset) = place_of(bytes).ok_or(io::ErrorKind::InvalidInput)?;
     let file = content.fd().ok_or(io::ErrorKind::InvalidInput)?;
@@ -84,10 +85,10 @@ pub fn send_file(socket: impl AsFd, bytes: &[u8]) -> io::Result<usize> {
     }
 }
 
-/// Sends the first of these bytes, none of which may be a part of a [`Sendable`]. Returns how many were sent. This
-/// takes less time than a `writev`, which passes through the kernel's checks for files.
+/// Sends a prefix of these buffers, none of which may be a part of a [`Sendable`]. Returns the number of bytes sent.
+/// This is faster than `writev`, which passes through the kernel's checks for files.
 ///
-/// Bytes before a file do not wait for it with `MSG_MORE`, because the file then takes a fifth longer.
+/// Bytes that precede a file are sent without `MSG_MORE`, because that flag makes the file take 20% longer.
 pub fn send_parts(socket: impl AsFd, parts: &[IoSlice<'_>]) -> io::Result<usize> {
     if parts.iter().map(|part| part.len()).sum::<usize>() > JOINED_BYTES_MAX {
         return Ok(sendmsg(socket, parts, &mut SendAncillaryBuffer::default(), NO_SIGNAL)?);

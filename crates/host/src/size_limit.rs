@@ -4,12 +4,12 @@ use std::{mem, ptr};
 
 use rustix::process::{Resource, getrlimit};
 
-/// Returns the most bytes that a file may have when this process writes it, if there is a limit.
+/// Returns the size limit for files that this process writes, if there is one.
 pub fn file_bytes_max() -> Option<u64> {
     getrlimit(Resource::Fsize).current
 }
 
-/// Makes a write beyond [`file_bytes_max`] fail with an error. Otherwise SIGXFSZ ends the process without a word.
+/// Makes a write beyond [`file_bytes_max`] fail with an error. Otherwise SIGXFSZ silently kills the process.
 ///
 /// Call this when a program starts. The signal is caught and not ignored, because the programs that this one
 /// starts would inherit an ignored signal. If it is ignored already, it stays so.

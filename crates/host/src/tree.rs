@@ -1,4 +1,4 @@
-//! Whole trees of directories: creating, syncing, moving and removing them. These are made of the basic operations of [`Disk`].
+//! Creates, syncs, moves and removes whole directory trees, with the basic operations of [`Disk`].
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -59,26 +59,25 @@ impl Disk {
     /// Removes a path with everything below it, and follows no symbolic links. If the path is missing, the
     /// error is `NotFound`.
     ///
-    /// It stops at the first error and may be repeated. If a tree is deeper than 64, the part below that is
-    /// refused.
+    /// It stops at the first error, and may be retried. Directories more than 64 levels deep cause an error.
     pub fn remove_tree(&self, path: &Path) -> io::Result<()> {
         let path = inside(path)?;
         split(&path)?;
         self.remove(&path, self.stat(&path)?.kind, 0)
     }
 
-    /// Takes a directory out of its place so that it can be removed. The rest is then at `aside`, where
-    /// [`Disk::remove_tree`] can remove it at any time.
+    /// Moves a directory out of the way for deletion. Whatever remains is at `aside`, where [`Disk::remove_tree`] can
+    /// remove it at any time.
     ///
-    /// Usually the whole directory is moved there in one step. One from a container's image cannot be moved
-    /// (`CrossesDevices`), because it is on a lower layer of an overlay. Then a *file* at `aside` records
-    /// this durably, and the directory is removed in its place. A program that finds both after a crash
-    /// removes the directory first.
+    /// Usually this is one atomic rename. A directory from a container's image cannot be renamed (`CrossesDevices`),
+    /// because it is on a lower layer of an overlay. In that case a durable marker *file* is created at `aside`, and
+    /// the directory is removed in place. A program that finds both after a crash must remove the directory first.
     pub fn take_away(&self, path: &Path, aside: &Path) -> io::Result<()> {
         match self.rename(path, aside) {
             Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {}
             moved => return moved,
         }
+
         drop(self.create_file(aside)?);
         self.sync_dir(split(&inside(aside)?)?.0)?;
         self.remove_tree(path)?;
@@ -104,6 +103,7 @@ impl Disk {
             }
             moved => return moved,
         }
+
         self.create_dir(to)?;
         for entry in self.list(from)? {
             self.move_below(&from.join(&entry.name), &to.join(&entry.name), depth.saturating_add(1))?;
@@ -111,8 +111,8 @@ impl Disk {
         self.remove_dir(from)
     }
 
-    /// Moves a directory that [`Disk::rename`] cannot move, so that it appears at `to` in one step, durably. Its files
-    /// gather below `transit` first, which only one call at a time may use.
+    /// Moves a directory that [`Disk::rename`] cannot move, so that it appears at `to` atomically and durably. Its
+    /// files are first staged below `transit`, which only one call at a time may use.
     ///
     /// After a crash, call [`Disk::undo_transit`]. The directory is then whole, at one of the two places.
     pub fn move_through(&self, from: &Path, to: &Path, transit: &Path) -> io::Result<()> {
@@ -148,6 +148,7 @@ impl Disk {
                     && self.stat(from)?.kind == Kind::Dir => {}
             moved => return moved.and_then(|()| self.sync_dir(split(to)?.0)),
         }
+
         self.create_dir_all(to)?;
         for entry in self.list(from)? {
             self.merge(&from.join(&entry.name), &to.join(&entry.name), depth.saturating_add(1))?;

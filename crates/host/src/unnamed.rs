@@ -1,4 +1,4 @@
-//! Temporary files without a name.
+//! Anonymous temporary files (`O_TMPFILE`).
 
 use std::fs::File;
 use std::io;

@@ -14,7 +14,7 @@ use rustix::io::Errno;
 use crate::errors::failed;
 use crate::platform::{Watched, file_calls};
 
-/// Room for one read of events. They contain no names, because files are watched and not directories.
+/// The buffer size for one read of inotify events. They contain no names, because only files are watched.
 const EVENT_BYTES: usize = 1024;
 
 /// Reports writes to a file, from [`Disk::watch`](crate::Disk::watch).
@@ -27,9 +27,9 @@ pub struct Watch {
 /// What reports the writes.
 #[derive(Debug)]
 pub(crate) enum Events {
-    /// A queue of inotify. Several writes since it was last read are one event.
+    /// An inotify queue. Several writes since the last read are coalesced into one event.
     Queue(OwnedFd),
-    /// Nothing, because the system has no watches, or the user has reached their limit. Each wait lasts its whole time.
+    /// inotify is unavailable, or the user's limit is reached. Each wait runs to its timeout.
     Missing,
     /// No other process writes to a simulated disk, and its time stands still. So each wait ends at once, and the
     /// caller checks the file.
@@ -38,7 +38,7 @@ pub(crate) enum Events {
 }
 
 impl Events {
-    /// Begins to watch a file of the machine.
+    /// Begins to watch a file on a real disk.
     pub(crate) fn of(path: &Path) -> io::Result<Events> {
         let Ok(queue) = file_calls().watch_queue() else {
             return path.symlink_metadata().map(|_| Events::Missing);
@@ -57,6 +57,7 @@ impl Events {
             #[cfg(feature = "sim")]
             Events::Simulated => return Ok(false),
         };
+
         let timeout = Timespec::try_from(timeout).ok();
         let mut events: Vec<_> = queue.iter().map(|queue| PollFd::new(queue, PollFlags::IN)).collect();
         match poll(&mut events, timeout.as_ref()) {
@@ -64,6 +65,7 @@ impl Events {
             Ok(_) => {}
             Err(errno) => return Err(errno.into()),
         }
+
         // One read takes all events, because consecutive writes are one event until it is read.
         let Some(queue) = queue else { return Ok(false) };
         match rustix::io::read(queue, &mut [MaybeUninit::uninit(); EVENT_BYTES][..]) {

@@ -70,6 +70,7 @@ pub(crate) async fn serve_connection<A, F, B>(
             Ok(response.map(Either::Left))
         }
     });
+
     let connection = http2::Builder::new(TokioExecutor::new())
         .max_concurrent_streams(CONCURRENT_STREAMS_MAX)
         .initial_stream_window_size(WINDOW_BYTES)
@@ -77,6 +78,7 @@ pub(crate) async fn serve_connection<A, F, B>(
         .max_header_list_size(HEADER_BYTES_MAX)
         .serve_connection(TokioIo::new(join(Cursor::new(prefix).chain(reader), writer)), service);
     let mut connection = pin!(connection);
+
     let idle_timeout = async { while timeout(IDLE_TIMEOUT, request_arrived.notified()).await.is_ok() {} };
     tokio::select! {
         _ended = connection.as_mut() => return,

@@ -199,6 +199,7 @@ impl Server {
         let mut connections = ConnectionLimit::new(self.connections_max.unwrap_or(CONNECTIONS_MAX));
         let http2_limit = self.has_http2.then(|| Arc::new(Semaphore::new(connections.count_max())));
         let mut stop = pin!(stop);
+
         loop {
             let next = async {
                 let accepted = listener.accept().await;
@@ -219,6 +220,7 @@ impl Server {
                 tokio::time::sleep(ACCEPT_BACKOFF).await;
                 continue;
             };
+
             let Server { tls, latencies, timeouts, .. } = self.clone();
             let handler = handler.clone();
             let slot = Slot::default();
@@ -240,6 +242,7 @@ impl Server {
                 }
             });
         }
+
         drop(listener);
         shutdown.send_replace(true);
         // Clients that have not read their response by the drain timeout are disconnected, and can retry.
@@ -309,6 +312,7 @@ where
             Ok::<_, Infallible>(response)
         })
     });
+
     let idle = IdleTimer::new(slot.clone());
     let mut connection = http1::Builder::new()
         .timer(idle.clone())
@@ -323,6 +327,7 @@ where
         }
         let _timed_out = tokio::time::timeout(LAST_REQUEST_TIMEOUT, may_close.notified()).await;
     });
+
     // Poll the idle timer first, so that hyper sees an expired deadline in the same wake-up.
     if let Either::Right((ended, _)) = select(filter_wakes(may_end), &mut connection).await {
         return match ended {
@@ -333,6 +338,7 @@ where
             _ => Http1Outcome::Responded,
         };
     }
+
     Pin::new(&mut connection).graceful_shutdown();
     // Errors are ignored: a client that has disconnected needs no response.
     tokio::select! {

@@ -15,7 +15,7 @@ use crate::layout::{Layout, SEGMENTS_MAX, STRIPE_WORDS, WORDS_MAX, stripe_bytes}
 /// 30,000 segments.
 const FULL_PERCENT: usize = 58;
 
-/// A filter is not stored if its file has room for less than this fraction of it.
+/// A filter is not stored if the space allowed for it is less than this fraction of it.
 const SAMPLE_FRACTION_MIN: usize = 16;
 
 /// A segment also ends at this many rows, so that a match costs no more than about one row group.

@@ -7,7 +7,7 @@ use ngram_filter::{Builder, Case, DamagedError, Layout, Probe, Search, like_lite
 use proptest::prelude::*;
 use regex::RegexBuilder;
 
-/// The size of the rows of a file that has room for any filter.
+/// The size of the rows of a file that is large enough for any filter.
 const LARGE_FILE: u64 = 1 << 30;
 
 /// Letters with unusual case variants, other scripts, digits, and what `LIKE` and JSON escape.

@@ -288,7 +288,7 @@ impl Prepared {
     }
 
     /// Records the columns that `Describe` of a portal is about to report. As in `PostgreSQL`, the first ones hold for all
-    /// executions of its statement: `DBD::Pg` asks each time, but reads by the first response.
+    /// executions of its statement: `DBD::Pg` sends `Describe` each time, but decodes rows by the first response.
     pub(crate) fn announce_columns(&mut self, portal_name: &str, columns: &[Column]) {
         let is_psycopg =
             self.portals.get(portal_name).is_some_and(|it| it.statement_name.starts_with(PSYCOPG_PREFIX));

@@ -135,12 +135,14 @@ impl Bucket {
                 {
                     return listings.encode_for_peer(name).await.map(xml_response).ok_or(S3Error::NO_OBJECT);
                 }
+
                 if !self.has_null_version && request.version.as_deref() == Some("null") {
                     request.version = None;
                 }
                 if request.version.is_some() && self.listings.is_none() {
                     return Err(S3Error::NO_VERSION);
                 }
+
                 let Some(location) = (self.locate)(&request.key) else {
                     return Box::pin(self.folder_marker(name, &request, headers)).await;
                 };

@@ -172,6 +172,7 @@ impl Endpoint {
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
             return Err(S3Error::READ_ONLY);
         }
+
         let signer = match &self.keys {
             Some(keys) => {
                 Some(keys.authenticate(request, self.proxy.as_ref(), DateTime::from(self.clock.wall()))?)
@@ -187,6 +188,7 @@ impl Endpoint {
         if request.headers().contains_key(CUSTOMER_KEY) {
             return Err(S3Error::CUSTOMER_KEY);
         }
+
         let host = header(request.headers(), HOST);
         let is_signed = self.keys.is_some();
         let is_bucket = |name: &str| self.buckets.contains_key(name);
@@ -199,6 +201,7 @@ impl Endpoint {
             });
             return Ok(xml_response(listing::render_buckets(listed.map(|(name, _)| name.as_str()))));
         };
+
         let bucket = self.buckets.get(&name).ok_or(S3Error::NOT_SERVED)?;
         let path = match &operation {
             Operation::List(list) => Some(list.prefix.as_str()),
@@ -209,6 +212,7 @@ impl Endpoint {
             self.responses.record(&name, S3Error::NOT_AUTHORIZED.status);
             return Err(S3Error::NOT_AUTHORIZED);
         }
+
         let response = bucket.handle(&name, operation, request.headers(), self.server.has_tls()).await;
         let status =
             response.as_ref().map_or_else(|error| error.status, |response| response.status().as_u16());

@@ -250,6 +250,7 @@ impl<'a> Signature<'a> {
         if !self.headers.split(';').any(|name| name == "host") {
             return None;
         }
+
         let encoded = |text: &str, plain| utf8_percent_encode(text, plain).to_string();
         let path = Proxy::signed_path(proxy, request);
         let path = percent_decode_str(&path).decode_utf8().ok()?;
@@ -261,6 +262,7 @@ impl<'a> Signature<'a> {
         query.sort_unstable();
         let query: Vec<String> = query.iter().map(|(name, value)| format!("{name}={value}")).collect();
         let headers = self.headers.split(';').map(|name| {
+
             if name == "host"
                 && let Some(proxy) = proxy
             {
@@ -270,6 +272,7 @@ impl<'a> Signature<'a> {
             let values = values.collect::<Option<Vec<&str>>>()?.join(",");
             Some(format!("{name}:{}\n", values.split_whitespace().collect::<Vec<_>>().join(" ")))
         });
+
         let canonical_request = [
             request.method().as_str(),
             &encoded(&path, PATH_ENCODE_SET),

@@ -21,7 +21,7 @@ const BUFFERS_MAX: usize = 64;
 
 /// Produces the pages of a bucket's listings.
 pub trait Lister: fmt::Debug + Send + Sync + 'static {
-    /// Returns one page. If the query has a continuation token, its `after` is the last key of the previous page.
+    /// Returns one page. If the query has a continuation token, its `start_after` is the last key of the previous page.
     fn page<'a>(&'a self, query: &'a ListQuery) -> BoxFuture<'a, Result<ListPage>>;
 }
 
@@ -100,6 +100,7 @@ impl<W: Walk> Paginator<W> {
                 expires_at: started_at + lifetime,
             }
         };
+
         let lines: Vec<ListEntry> =
             buffer.entries.drain(..query.max_keys.min(buffer.entries.len())).collect();
         let last = lines.last().map(|line| line.key.clone());
@@ -140,6 +141,7 @@ impl WholeFolder {
                 entries.pop_last();
             }
         };
+
         let by_folder =
             if query.delimiter == "/" { Some(self.0.list_with_delimiter(folder).await) } else { None };
         match by_folder {
@@ -163,6 +165,7 @@ impl WholeFolder {
             }
             Some(Err(error)) => return Err(error),
         }
+
         Ok(entries.into_iter().map(|(key, object)| ListEntry { key, object }).collect())
     }
 }

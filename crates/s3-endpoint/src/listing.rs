@@ -82,6 +82,7 @@ fn render_page(name: &str, list: &ListRequest, page: &ListPage) -> String {
         // Writing into a String cannot fail.
         let _written = write!(text, "<{tag}>{value}</{tag}>");
     };
+
     put("Name", &escape(name));
     // With `ListObjects` version 1, only some clients URL-decode the `Prefix` of a response. So leave it unencoded,
     // unless it has characters that decoding would change or that XML cannot hold.
@@ -91,6 +92,7 @@ fn render_page(name: &str, list: &ListRequest, page: &ListPage) -> String {
     };
     let is_plain = list.is_v1 && !list.prefix.contains(is_special);
     put("Prefix", &if is_plain { escape_xml(&list.prefix) } else { encode(&list.prefix) });
+
     // Echo the request's pagination parameters, because some clients compare them with what they sent.
     if let Some(token) = &list.token {
         put("ContinuationToken", token);
@@ -106,6 +108,7 @@ fn render_page(name: &str, list: &ListRequest, page: &ListPage) -> String {
     if list.encodes_keys {
         put("EncodingType", "url");
     }
+
     let last_key = page.last_key.as_deref().unwrap_or_default();
     match &page.token {
         Some(_) if list.is_v1 => put("NextMarker", &encode(last_key)),
@@ -118,6 +121,7 @@ fn render_page(name: &str, list: &ListRequest, page: &ListPage) -> String {
     if !list.is_v1 {
         put("KeyCount", &page.entries.len().to_string());
     }
+
     for (key, object) in page.entries.iter().filter_map(|entry| Some((&entry.key, entry.object.as_ref()?))) {
         let modified = object.modified.to_rfc3339_opts(SecondsFormat::Millis, true);
         let inner = format!(

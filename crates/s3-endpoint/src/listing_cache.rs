@@ -15,10 +15,10 @@ use crate::listing;
 use crate::page_files::{CachedPage, PageFiles, checksum_of, decode_page, encode_page};
 use crate::request::ListRequest;
 
-/// If the store has not answered a listing request within this time, a probe request checks whether it responds at all.
+/// If the store has not responded to a listing request within this time, a probe checks whether it responds at all.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Peers (other servers of the same bucket) are not asked for their copy of a listing if the locally cached one is
+/// Peers (other servers of the same bucket) are not queried for their copy of a listing if the locally cached one is
 /// younger than this.
 const RECENT_MAX: Duration = Duration::from_mins(2);
 
@@ -34,7 +34,7 @@ const IN_USE_MAX: usize = 32;
 /// added to the listing's age, or the listing would get slightly younger with each transfer and never expire.
 const TRANSFER_MARGIN: Duration = Duration::from_secs(2);
 
-/// How long to wait for the store's listing before also asking peers (other servers of the same bucket) for their
+/// How long to wait for the store's listing before also querying peers (other servers of the same bucket) for their
 /// cached copies.
 const PEER_QUERY_DELAY: Duration = Duration::from_secs(1);
 
@@ -98,6 +98,7 @@ impl ListingCache {
                 return Ok(self.serve_stale(newest, list));
             }
         };
+
         let page = match response {
             None => {
                 return Ok(
@@ -115,6 +116,7 @@ impl ListingCache {
                 return Err(error);
             }
         };
+
         // The store has responded, so forget the `ETag`s from stale listings: object reads get the current ones from
         // the store.
         locked(&self.versions).clear();

@@ -44,6 +44,7 @@ pub(crate) async fn get_object(
     let is_out_of_range = |result: &GetResult| {
         requested_range.as_ref().is_some_and(|range| range.as_range(result.meta.size).is_err())
     };
+
     let may_get_all = requested_range.is_some() && !request.is_head && headers.contains_key(IF_RANGE);
     let store_range = if request.is_head { None } else { requested_range.clone() };
     let result = match get(store_range, request.is_head, &reader).await {
@@ -58,6 +59,7 @@ pub(crate) async fn get_object(
         ),
         result => Some(result.map_err(|error| S3Error::from_store_error(&error))?),
     };
+
     // If `If-Range` names another version, the client gets the whole current object.
     match result {
         Some(result) if if_range_matches(headers, &result.meta) => {
@@ -228,6 +230,7 @@ fn response_headers(result: &GetResult, status: StatusCode, range: &Range<u64>) 
         set_header(headers, CONTENT_RANGE, &format!("bytes {}-{last}/{}", range.start, meta.size));
     }
     headers.insert(ACCEPT_RANGES, const { HeaderValue::from_static("bytes") });
+
     for (name, value) in ObjectHeaders::from_response(result).iter() {
         headers.append(name, value.clone());
     }
@@ -238,6 +241,7 @@ fn response_headers(result: &GetResult, status: StatusCode, range: &Range<u64>) 
         LAST_MODIFIED,
         &httpdate::fmt_http_date(SystemTime::from(meta.last_modified).max(SystemTime::UNIX_EPOCH)),
     );
+
     if let Some(etag) = &meta.e_tag {
         set_header(headers, ETAG, &quoted(etag));
     }

@@ -98,6 +98,7 @@ impl PageFiles {
         let checksum = checksum_of(page);
         let time = fetched_at.duration_since(UNIX_EPOCH).unwrap_or_default();
         let mut index = locked(&self.index);
+
         // If the file already has this listing response, rewrite only the fetch time at its start.
         if let Some(file) = index.by_name.get_mut(name)
             && file.checksum.as_ref() == Some(&checksum)
@@ -111,6 +112,7 @@ impl PageFiles {
                 return;
             }
         }
+
         self.remove(&mut index, name);
         let text = format!("{} {checksum}\n{page}", time.as_secs());
         let bytes = disk_usage(text.len() as u64);

@@ -105,6 +105,7 @@ pub(crate) fn parse(
     if !is_head && *method != Method::GET {
         return Err(S3Error::READ_ONLY);
     }
+
     let host_bucket = match bucket_of_host(uri.host().or(host), &is_bucket) {
         // A signed request cannot come from DNS rebinding, so any host name is accepted.
         Err(error) if is_signed && error == S3Error::FORBIDDEN_HOST => None,
@@ -117,12 +118,14 @@ pub(crate) fn parse(
         (None, Some((bucket, key))) => (bucket, key),
         (None, None) => (path, ""),
     };
+
     if bucket.is_empty() {
         return Ok(None);
     }
     if !is_bucket(bucket) {
         return Err(S3Error::NOT_SERVED);
     }
+
     let query = QueryParams::parse(uri)?;
     let operation = match key {
         "" if is_head => Operation::Head,
@@ -206,10 +209,12 @@ impl QueryParams {
         if !self.0.iter().all(is_known) {
             return Err(S3Error::NOT_IMPLEMENTED);
         }
+
         let part = self.0.iter().find(|(name, _)| name.eq_ignore_ascii_case("partnumber"));
         if part.is_some_and(|(_, part)| part != "1") {
             return Err(S3Error::NO_PART);
         }
+
         let headers = [
             ("response-content-disposition", "content-disposition"),
             ("response-content-type", "content-type"),
@@ -223,6 +228,7 @@ impl QueryParams {
         let headers = headers.into_iter().take(if is_signed { usize::MAX } else { 1 });
         let overrides =
             headers.filter_map(|(parameter, header)| Some((header, self.get(parameter)?.to_owned())));
+
         let version = self.0.iter().find(|(name, _)| name.eq_ignore_ascii_case("versionid"));
         if version.is_some_and(|(_, version)| version.is_empty()) {
             return Err(S3Error::BAD_ARGUMENT);
@@ -255,6 +261,7 @@ impl QueryParams {
         if !self.0.iter().all(|(name, _)| is_known(name)) {
             return Err(S3Error::NOT_IMPLEMENTED);
         }
+
         let keys_max = match self.non_empty("max-keys") {
             Some(text) => text.parse().map_err(|_| S3Error::BAD_ARGUMENT)?,
             None => KEYS_MAX,
@@ -264,6 +271,7 @@ impl QueryParams {
             Some("2") => false,
             Some(_) => return Err(S3Error::BAD_ARGUMENT),
         };
+
         // Versions 1 and 2 of `ListObjects` have different pagination parameters. Those of the other version are
         // rejected, because ignoring them would return the first page forever.
         let (start_parameter, forbidden): (_, &[_]) = if is_first_version {
@@ -277,6 +285,7 @@ impl QueryParams {
         {
             return Err(S3Error::BAD_ARGUMENT);
         }
+
         let token = if is_first_version { None } else { self.get("continuation-token") };
         let list = ListRequest {
             prefix: self.get("prefix").unwrap_or_default().to_owned(),

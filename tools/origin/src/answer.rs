@@ -1,5 +1,4 @@
-//! The response of a correct server, with ranges, conditions and entity tags. The faults are added by
-//! `damage`.
+//! The response of a correct server, with ranges, conditional requests and `ETag`s. `injection` adds the faults.
 
 use std::fmt::Display;
 use std::ops::Range;

@@ -1,5 +1,5 @@
-//! One connection: answers requests in order, until either side ends it. The script of a response decides how
-//! it ends.
+//! Serves the requests of one connection in order, until either side closes it. A response's script decides how the
+//! connection ends.
 
 use std::io;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::request::parse;
 use crate::script::{Answer, End};
 use crate::state::State;
 
-/// Reads and answers requests until the connection ends. An error of the socket ends it like anything else.
+/// Serves requests until the connection ends. A socket error ends it silently.
 pub(crate) async fn serve(mut stream: TcpStream, state: Arc<State>) {
     let number = state.log.connect();
     // Small writes are sent without delay. If this fails, the connection is already gone.
@@ -61,8 +61,7 @@ async fn converse(stream: &mut TcpStream, state: &State, number: u64) -> io::Res
     if end == End::Close {
         player.writer.shutdown().await?;
     }
-    // Until the client leaves, its bytes are read: unread ones would turn the FIN of a closed connection into
-    // RST.
+    // Lingering close: read until the client disconnects, because unread input would turn the FIN into an RST.
     let mut unread = [0; 4096];
     while reader.read(&mut unread).await? > 0 {}
     Ok(end)

@@ -1,5 +1,5 @@
-//! `Content`: the bytes of a file, which are given, or computed from their offset. Computed content is never in
-//! memory as a whole, unless a caller asks for all of it.
+//! `Content`: the bytes of a file, either literal or generated from their offset. Generated content is never in
+//! memory as a whole, unless a caller reads all of it.
 
 use std::io;
 use std::ops::Range;

@@ -1,5 +1,5 @@
-//! Turns a request, a file and a fault into the script of a response. Which requests get a fault is decided
-//! by `rules`.
+//! Fault injection: turns a request, a file and a fault into the script of a response. `rules` decides which requests
+//! get a fault.
 
 use std::io::Write;
 use std::ops::Range;
@@ -89,7 +89,7 @@ fn of_file(request: &Request, mut file: File, fault: Option<&Fault>, nonce: u64)
     }
 }
 
-/// Adds the faults of the head that leave the response consistent.
+/// Injects the faults that change the status or the headers, but leave them consistent with the body.
 fn headed(answer: Answer, file: &File, fault: &Fault) -> Answer {
     let range = answer.range.clone();
     match fault {
@@ -130,8 +130,7 @@ fn shifted(range: &Range<u64>, len: u64) -> Option<Range<u64>> {
     (!shifted.is_empty()).then_some(shifted)
 }
 
-/// Adds the faults that happen while the response is sent, or that make its head say another length than its
-/// body has.
+/// Injects the faults that happen while the response is sent, or that make its headers declare a wrong length.
 fn damaged(mut answer: Answer, request: &Request, fault: &Fault) -> Script {
     let range = answer.range.clone();
     answer.framing = match fault {

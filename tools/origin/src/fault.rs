@@ -1,8 +1,8 @@
-//! The faults that an origin can show, and the plans that say which requests get them.
+//! The faults that an origin can inject, and the plans that say which requests get them.
 
 use std::time::SystemTime;
 
-/// One way in which an answer goes wrong.
+/// One way in which a response goes wrong.
 ///
 /// `after` and `bytes` count the body bytes of the response. `at` is an offset in the file, so that of
 /// several ranges only the one with this byte is damaged. If the body is shorter than `after`, the fault
@@ -15,14 +15,14 @@ pub enum Fault {
     StatusRetryAfter(u16, RetryAfter),
     /// 404.
     NotFound,
-    /// The request is read, and never answered. The connection stays open.
+    /// The request is read, and gets no response. The connection stays open.
     Hang,
     /// The response stops after this many body bytes. The connection stays open.
     HangBody {
         /// Body bytes sent before.
         after: u64,
     },
-    /// The connection is reset (RST) instead of an answer.
+    /// The connection is reset (RST) instead of a response.
     ResetBeforeAnswer,
     /// The connection is reset (RST) after this many body bytes. What the kernel still holds then is lost.
     Reset {
@@ -59,7 +59,7 @@ pub enum Fault {
     },
     /// 200 with an HTML page instead of the file, as from a captive portal.
     ErrorPage,
-    /// 200 with the whole file although a range was asked for.
+    /// 200 with the whole file although a range was requested.
     IgnoreRange,
     /// 206 with another range than the requested one. `Content-Range` says which.
     WrongOffset,
@@ -96,11 +96,11 @@ pub enum Fault {
     },
     /// 206 whose `Content-Range` says that the file ends where the part does. Only affects requests for ranges.
     PartAsTotal,
-    /// A request for a long range is refused. One without a range is answered.
+    /// A request for a long range is rejected. A request without a range is served.
     RefuseLongRange {
-        /// The status of the refusal.
+        /// The status of the rejection.
         status: u16,
-        /// The longest range that may be asked for.
+        /// The longest range that is accepted.
         bytes_max: u64,
     },
     /// 403 instead of a long body, whether that is a part or the whole file.
@@ -135,7 +135,7 @@ pub enum Fault {
         /// How long.
         for_ms: u64,
     },
-    /// `Content-Encoding: gzip` although it was not asked for: a valid gzip stream of the body.
+    /// `Content-Encoding: gzip` although the client did not request it: a valid gzip stream of the body.
     GzipEncoding,
     /// The headers have extra lines. The correct response follows.
     HugeHeaders {

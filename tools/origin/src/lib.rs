@@ -1,5 +1,5 @@
-//! An HTTP/1.1 server for tests: it serves files quickly, and breaks its responses on request. It only
-//! listens on loopback, and supports neither TLS nor uploads.
+//! An HTTP/1.1 file server for tests, with fault injection. It only listens on loopback, and supports neither TLS nor
+//! uploads.
 //!
 //! ```
 //! # async fn example() -> std::io::Result<()> {
@@ -9,7 +9,7 @@
 //! let origin = Origin::start(site).await?;
 //! origin.set_fault("chunk/", Plan::first(2, Fault::Reset { after: 1000 }));
 //! let url = origin.url("chunk/blocks.parquet");
-//! // ... fetch `url`; the third request for the path is answered properly ...
+//! // ... fetch `url`; the third request for the path gets a correct response ...
 //! assert_eq!(origin.log().len(), 0);
 //! # Ok(())
 //! # }

@@ -1,5 +1,5 @@
-//! `Link`: a model of a long network link, with round trips, the time to the first byte, and bandwidth for
-//! each connection and in total. It only computes when bytes would arrive, and the player waits for that.
+//! `Link`: a model of a wide-area network link, with round-trip time, time to first byte, and bandwidth per
+//! connection and in total. It only computes when bytes would arrive, and the player waits until then.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -19,14 +19,14 @@ const SLICE: Duration = Duration::from_millis(4);
 
 /// A modelled link between the origin and its clients.
 ///
-/// A request is answered `round_trip + first_byte` after it arrived. The first one on a connection takes
+/// A response begins `round_trip + first_byte` after its request arrived. The first one on a connection takes
 /// another `round_trip`, for the handshake. The body then arrives at the rate of its connection, or at its
 /// part of the total bandwidth if that is lower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Link {
     /// The time from one side to the other and back.
     pub round_trip: Duration,
-    /// The time that the server needs for each request before it answers.
+    /// The server's processing time for each request.
     pub first_byte: Duration,
     /// The bandwidth of one connection, or [`Link::UNLIMITED`].
     pub bytes_per_second_per_connection: u64,

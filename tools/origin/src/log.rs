@@ -8,7 +8,7 @@ use tokio::sync::watch;
 /// More than any test needs. Further requests are only counted.
 const ENTRIES_MAX: usize = 1 << 20;
 
-/// One request and its answer so far.
+/// One request, and its response so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogEntry {
     /// `GET`, `HEAD` or whatever was sent.
@@ -67,7 +67,7 @@ impl Log {
         number
     }
 
-    /// Adds a request, and returns its place in the log.
+    /// Adds a request, and returns its index in the log.
     pub(crate) fn push(&self, entry: LogEntry) -> usize {
         let mut place = 0;
         self.0.send_modify(|seen| {

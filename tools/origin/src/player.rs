@@ -31,7 +31,7 @@ pub(crate) struct Player<'a> {
     /// Parts of the head and the framing, which are written together with what follows.
     pending: BytesMut,
     buffer: Vec<u8>,
-    /// The place in the log of the request that is being answered.
+    /// The log index of the current request.
     request: usize,
     /// The highest rate of the present body, and the length of its slices. `None` without a limit.
     pace: Option<(u64, usize)>,
@@ -43,7 +43,7 @@ impl<'a> Player<'a> {
         Player { state, writer, schedule, pending, buffer, request: 0, pace: None }
     }
 
-    /// Plays the response to the request at this place in the log, which came in at `arrived`.
+    /// Sends the response to the request with this log index, which came in at `arrived`.
     pub(crate) async fn play(
         &mut self,
         request: usize,

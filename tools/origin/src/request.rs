@@ -73,7 +73,7 @@ pub(crate) struct OutOfRange;
 /// Returns a request and the length of its head, or `None` if more bytes are needed.
 ///
 /// # Errors
-/// The status to answer with before the connection is closed.
+/// The status to respond with before the connection is closed.
 pub(crate) fn parse(bytes: &[u8]) -> Result<Option<(Request, usize)>, u16> {
     let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
     let mut raw = httparse::Request::new(&mut headers);

@@ -27,7 +27,7 @@ impl Site {
         self
     }
 
-    /// Answers paths that end in `/` with a list of the files below, as nginx's autoindex does.
+    /// Serves directory listings for paths that end in `/`, as nginx's autoindex does.
     #[must_use]
     pub fn listing(self) -> Site {
         Site { is_listed: true, ..self }

@@ -1,6 +1,6 @@
-//! Locks, atomics and threads for the unit tests of the log and the hold. Within [`scheduled`] they are those of
-//! `shuttle`, which chooses at each operation which thread continues. Elsewhere they are those of the standard
-//! library. So one build of a crate has both its ordinary tests and those of interleavings.
+//! Locks, atomics and threads for the unit tests of the log and the data manager. Within [`scheduled`] they are
+//! `shuttle`'s, whose scheduler chooses at each operation which thread continues. Elsewhere they are the standard
+//! library's. So one build of a crate runs both its ordinary tests and its tests of thread interleavings.
 //!
 //! Each item does what its namesake in the standard library does, and only those exist that the crates use.
 
@@ -30,7 +30,8 @@ thread_local! {
     static IS_SCHEDULED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Runs calls of `shuttle`, such as `check_random` or `replay`. What is made meanwhile belongs to its scheduler.
+/// Runs calls of `shuttle`, such as `check_random` or `replay`. Locks and threads created meanwhile belong to its
+/// scheduler.
 pub fn scheduled(calls: impl FnOnce()) {
     struct Ending;
     impl Drop for Ending {
@@ -43,7 +44,7 @@ pub fn scheduled(calls: impl FnOnce()) {
     calls();
 }
 
-/// A value keeps the kind that it was made with.
+/// The standard library's version of a value, or `shuttle`'s. It is chosen when the value is created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Either<R, S> {
     Real(R),

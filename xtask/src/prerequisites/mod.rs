@@ -192,8 +192,8 @@ impl Toolbox {
             Install::Application(name) => self.application(name).install(&self.python()),
             Install::Npm(packages) => {
                 let mut command = Command::new("npm");
-                // Node.js has its own list of authorities, but a network may have one that only the system
-                // trusts.
+                // Node.js has its own list of certificate authorities, but a network may have one that only the
+                // system trusts.
                 if std::env::var_os(AUTHORITIES_OF_NODE).is_none() && Path::new(AUTHORITIES).exists() {
                     command.env(AUTHORITIES_OF_NODE, AUTHORITIES);
                 }

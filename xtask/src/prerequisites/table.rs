@@ -327,7 +327,7 @@ pub(super) const TABLE: &[Prerequisite] = &[
         what: "garage",
         gate: Gate::Stores,
         probe: Probe::Succeeds(&["garage", "--version"]),
-        // Unoptimised, because it answers only a few dozen requests and is the largest of these builds.
+        // Unoptimised, because it serves only a few dozen requests and is the largest of these builds.
         install: Install::Cargo {
             name: "garage",
             version: "2.5.0",

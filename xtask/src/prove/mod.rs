@@ -19,7 +19,7 @@ mod release;
 pub(crate) use parts::Part;
 use parts::{LONG, ONLINE, SHORT, Tests};
 
-/// With this variable, tests take the whole of their `repetitions`.
+/// With this variable, `repetitions` returns its full count.
 const WHOLE: (&str, &str) = ("LOGHOLD_PROVE", "1");
 
 /// Repeats the run that printed this value. By default, each run draws a new seed.
@@ -118,7 +118,7 @@ pub(crate) fn run(parts: &[&Part], root: &Path) -> Result<(), String> {
 }
 
 impl Part {
-    /// Returns what its kind of tests needs, if it has tests.
+    /// Returns the prerequisites of this part's kind of tests, if it has tests.
     fn gate(&self) -> Option<Gate> {
         match self.tests {
             Tests::Rust(_) | Tests::Hold(_) => Some(Gate::Runner),

@@ -1,4 +1,4 @@
-//! The parts of `prove`. All of them run with `LOGHOLD_PROVE`, so tests take the whole of their `repetitions`.
+//! The parts of `prove`. All of them run with `LOGHOLD_PROVE`, so `repetitions` returns its full count.
 
 use crate::prerequisites::Gate;
 

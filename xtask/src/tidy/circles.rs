@@ -1,5 +1,5 @@
-//! Checks that imports between the folders of a crate point one way. A folder counts as one module with all that
-//! is in it. It may not be part of a circle with the folders and files beside it.
+//! Checks that imports between the folders of a crate point one way. A folder counts as one module with all that is
+//! in it. It must not be part of an import cycle with its sibling folders and files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use super::rust_source::{RustSource, RustSources};
 /// The path of a module. Its first word is the directory of its crate's sources.
 type Module<'a> = Vec<&'a str>;
 
-/// For each module, those beside it that it uses, each with a file that does so.
+/// For each module, the siblings that it imports, each with a file that does so.
 type Edges<'a> = BTreeMap<Module<'a>, BTreeMap<Module<'a>, &'a str>>;
 
 pub(super) fn check(sources: &RustSources) -> Vec<Finding> {
@@ -92,7 +92,7 @@ fn resolve<'a, 'b>(
     known.keys().filter(|module| item.starts_with(module)).max_by_key(|module| module.len())
 }
 
-/// Returns the files of a shortest circle through a module.
+/// Returns the files of a shortest import cycle through a module.
 fn circle<'a>(start: &Module<'a>, edges: &Edges<'a>) -> Option<Vec<&'a str>> {
     let mut ways = vec![(start, Vec::new())];
     let mut seen = BTreeSet::new();

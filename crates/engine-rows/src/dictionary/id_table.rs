@@ -33,7 +33,7 @@ impl IdTable {
         self.entries.clear();
     }
 
-    /// Returns the key's id, or else stores the result of `find_id`, if the table has room.
+    /// Returns the key's id, or else stores the result of `find_id`, unless the table is full.
     #[inline]
     pub(super) fn get_or_insert(&mut self, key: u128, find_id: impl FnOnce() -> Option<u16>) -> Option<u16> {
         let mut slot = self.hash(key) % SLOTS;

@@ -148,7 +148,7 @@ impl Value<'_> {
         Ok(digits)
     }
 
-    /// Like `to_digits`, for a column whose scale no query has asked for. It must not round significant digits away.
+    /// Like `to_digits`, for a column whose scale the query did not specify. It must not round significant digits away.
     pub(super) fn to_significant_digits(&self, precision: u8, scale: i8) -> Result<i256> {
         let number = self.to_decimal()?;
         let digits = Value::Decimal(number).to_digits(precision, scale).map_err(|_| out_of_range())?;

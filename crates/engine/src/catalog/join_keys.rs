@@ -1,4 +1,4 @@
-//! An optimizer rule that tells a scan of columns which tables a join asks for.
+//! An optimizer rule that restricts a scan of the catalog's columns to the tables that a join can match.
 //!
 //! In `pg_attribute JOIN pg_class c ON attrelid = c.oid WHERE relname = 'events'`, only `pg_class` has a filter. Without
 //! this rule, a client that describes each table in turn would load all schemas each time.

@@ -6,7 +6,7 @@
 //! |---|---|
 //! | `system_tables` | the tables: `declarations.txt` has their columns, and `contents.txt` their values |
 //! | `provider`, `rows` | compute the rows of a table when it is scanned |
-//! | `join_keys` | restricts a table of columns to the tables that a join asks for |
+//! | `join_keys` | restricts a table of columns to the tables that a join can match |
 //! | `listed` | the columns that a client has been told, which guard its binary `COPY` |
 //! | `settings` | the search path, and the calls of `set_config` |
 //! | `functions`, `udf` | the functions about the connection and its tables |

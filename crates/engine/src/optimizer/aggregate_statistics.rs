@@ -1,5 +1,5 @@
 //! Keeps an aggregate with a `FILTER` from getting the result of an aggregate below it. `DataFusion` looks for the partial
-//! aggregate of a final one, to answer it from statistics, and goes on looking if that has a `FILTER`.
+//! aggregate of a final one, to compute it from statistics, and goes on looking if that has a `FILTER`.
 
 use std::sync::Arc;
 

@@ -16,7 +16,7 @@ use crate::postgres::tokens::{Tokens, word_of};
 const WRITES: &str = "ALTER ANALYSE ANALYZE CLUSTER COMMENT CREATE DELETE DROP GRANT IMPORT INSERT MERGE REASSIGN \
                       REFRESH REINDEX REVOKE SECURITY TRUNCATE UPDATE VACUUM";
 
-/// The first words of the other commands that the server does not answer itself, with a hint for each group.
+/// The first words of the other commands that the server does not handle itself, with a hint for each group.
 const UNSUPPORTED: [(&str, &str); 3] = [
     ("PREPARE EXECUTE", "send the query with $1 and its parameters, so that the driver prepares it"),
     ("LISTEN NOTIFY", "to follow a stream, use loghold tail NAME, or query for _record > the last one seen"),

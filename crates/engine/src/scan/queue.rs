@@ -42,7 +42,8 @@ const CONSUMERS_MAX: usize = 1 << 16;
 pub(crate) type Units = BoxStream<'static, Result<OpenUnit>>;
 type Job = BoxFuture<'static, Result<OpenUnit>>;
 
-/// The consumers ask a task for their units. With a lock instead, one that is no longer polled could block the others.
+/// Consumers request their units from a task. With a lock instead, a consumer that is no longer polled could block
+/// the others.
 #[derive(Debug)]
 pub(super) struct UnitQueue {
     requests: mpsc::Sender<Request>,

@@ -7,10 +7,10 @@ use std::path::Path;
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, Stat, fstat, statat};
 use rustix::io::{Errno, Result};
 
-/// The attributes of a file, without its times.
+/// A file's attributes, without its timestamps.
 pub(crate) struct FileFacts {
     pub(crate) kind: FileType,
-    /// The numbers of the file system and of the file.
+    /// The device number and the inode number.
     pub(crate) inode: (u64, u64),
     pub(crate) len: u64,
     pub(crate) links: u64,
@@ -40,7 +40,7 @@ pub(crate) enum Watched {
     FileName,
     /// A directory is moved or deleted.
     DirName,
-    /// The same, or a file in it is moved, deleted or closed after a write.
+    /// Like `DirName`, or a file in the directory is moved, deleted or closed after a write.
     DirEntries,
 }
 
@@ -110,7 +110,7 @@ pub(crate) trait FileCalls {
         Ok(FileFacts::of(&if is_itself { fstat(at)? } else { statat(at, path, AtFlags::SYMLINK_NOFOLLOW)? }))
     }
 
-    /// With `is_remote`, the result must not come from a cache.
+    /// Returns the inode and `ctime` of a directory entry. With `is_remote`, the result must not come from a cache.
     fn version(&self, dir: BorrowedFd<'_>, name: &Path, is_remote: bool) -> Result<FileVersion> {
         if is_remote {
             return Err(Errno::NOSYS);

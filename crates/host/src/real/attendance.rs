@@ -1,12 +1,12 @@
-//! The lock behind [`File::attend`](crate::File::attend). It belongs to the open file, like that of `flock`, but
-//! others can ask for it without taking it.
+//! The open file description (OFD) lock behind [`File::attend`](crate::File::attend). Like `flock`, it belongs to the
+//! open file, but others can test it without taking it.
 
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
 
 use libc::{F_OFD_GETLK, F_OFD_SETLK, F_RDLCK, F_UNLCK, F_WRLCK, c_int};
 
-/// The locked byte. It is after the end of the file, because SMB refuses reads of locked bytes.
+/// The locked byte. It is beyond the end of the file, because SMB rejects reads of locked bytes.
 const LOCKED_AT: libc::off_t = 1 << 30;
 
 pub(super) fn attend(file: BorrowedFd<'_>) -> io::Result<()> {
@@ -23,8 +23,8 @@ pub(super) fn is_attended(file: BorrowedFd<'_>) -> bool {
     call(file, F_OFD_GETLK, F_RDLCK).is_ok_and(|found| found == i64::from(F_WRLCK))
 }
 
-/// Makes a call about a lock of this kind, and returns the kind that the system answers with. The integer type of
-/// the kinds depends on the operating system.
+/// Calls `fcntl` for a lock of this type, and returns the lock type in the result. The integer type of the constants
+/// depends on the operating system.
 fn call(file: BorrowedFd<'_>, command: c_int, kind: impl Into<i64>) -> io::Result<i64> {
     let l_type = libc::c_short::try_from(kind.into()).expect("the kinds of locks are small numbers");
     // Offsets count from the start of the file, for which `l_whence` is 0.

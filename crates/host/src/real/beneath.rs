@@ -13,25 +13,24 @@ use crate::paths::split;
 use crate::platform::file_calls;
 use crate::real::{ROOT_FLAGS, inode_of};
 
-/// The open root. Its content is reached from here, even if the directory is moved or links are placed above
-/// it.
+/// The open root directory. Paths are resolved from its descriptor, even if it is moved, or if its ancestors are
+/// replaced by symbolic links.
 #[derive(Debug)]
 pub(crate) struct Beneath {
-    /// `None` while the disk rests. It is locked only to get or to replace it.
+    /// `None` after `Disk::rest`. The lock is held only to clone or replace the descriptor.
     root: RwLock<Option<Arc<OwnedFd>>>,
-    /// Where the root is opened then, and which directory has to be there.
+    /// The path by which a closed root is reopened, and the inode that it must still have.
     path: PathBuf,
     inode: (u64, u64),
     resolve: Resolve,
 }
 
-/// What ensures that a path stays below the root and contains no link.
+/// How a path is kept below the root and free of symbolic links.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Resolve {
-    /// The kernel, in one call.
+    /// By the kernel, with `openat2`.
     Kernel,
-    /// This program, which opens one component after the other, because the kernel lacks or a sandbox
-    /// forbids the call.
+    /// By opening one component after the other, because the kernel lacks `openat2` or a sandbox forbids it.
     Walk,
 }
 
@@ -45,11 +44,11 @@ impl Beneath {
     }
 
     pub(crate) fn root(&self) -> io::Result<Arc<OwnedFd>> {
-        // With `NotFound`, callers would take every file for one that was never there.
+        // Not `NotFound`, which would make callers believe that only the requested file is missing.
         self.find_root()?.ok_or_else(|| io::Error::other("its directory was moved, removed or replaced"))
     }
 
-    /// Returns the root; `None` if the disk rests and the root is no longer in its place.
+    /// Returns the root's descriptor. `None` if it was closed, and the root has since been moved, removed or replaced.
     pub(crate) fn find_root(&self) -> io::Result<Option<Arc<OwnedFd>>> {
         if let Some(root) = &*self.root.read().unwrap_or_else(PoisonError::into_inner) {
             return Ok(Some(Arc::clone(root)));
@@ -107,7 +106,7 @@ fn dir_flags() -> OFlags {
     file_calls().lookup_only_flag() | OFlags::DIRECTORY | OFlags::CLOEXEC
 }
 
-/// Opens one component. A link in the place of a directory is reported as a link, as the kernel does.
+/// Opens one component. A symbolic link where a directory is expected gives `ELOOP`, as with `openat2`.
 fn open_component(at: BorrowedFd<'_>, name: &Path, flags: OFlags, mode: Mode) -> rustix::io::Result<OwnedFd> {
     match retry_on_intr(|| openat(at, name, flags | OFlags::NOFOLLOW, mode)) {
         Err(Errno::NOTDIR) => match statat(at, name, AtFlags::SYMLINK_NOFOLLOW) {

@@ -1,4 +1,5 @@
-//! One open file of the machine. Only regular files are accepted, because a pipe or a device could block or do harm.
+//! `RealFile`: an open file on a real disk. Only regular files are accepted, because a pipe or a device could block
+//! or do harm.
 
 use std::fs;
 use std::io;
@@ -25,9 +26,8 @@ use crate::real::{attendance, identity};
 #[derive(Debug)]
 pub(super) struct RealFile {
     file: fs::File,
-    /// The same file, opened once more for reads and writes past the page cache; `None` inside if this is not
-    /// possible. The flag for this belongs to the open file, and must not affect other threads that read or
-    /// write at the same time.
+    /// A second descriptor of the file for direct I/O, or `None` if that is unavailable. `O_DIRECT` applies to the
+    /// whole open file, so setting it on `file` would affect other threads.
     direct: OnceLock<Option<fs::File>>,
 }
 
@@ -65,7 +65,7 @@ impl Content for RealFile {
     }
 
     fn rewrite_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        // A rest that is smaller than a block goes through the page cache, and removes nothing else from it.
+        // A partial last block goes through the page cache, which evicts no other pages.
         let whole = bytes.len() / File::BLOCK_BYTES * File::BLOCK_BYTES;
         let (blocks, rest) = bytes.split_at_checked(whole).unwrap_or((bytes, &[]));
         match self.write_past_cache(blocks, offset) {
@@ -77,7 +77,7 @@ impl Content for RealFile {
     }
 
     fn len(&self) -> io::Result<u64> {
-        // The log asks with every commit, and this is the cheapest call. Nothing uses the offset that it moves.
+        // The log calls this for every commit, and `lseek` is the cheapest way. Nothing uses the cursor that it moves.
         seek(&self.file, SeekFrom::End(0)).or_else(|_| Ok(self.identify()?.len))
     }
 
@@ -95,9 +95,9 @@ impl Content for RealFile {
 
     fn overwrite_in_place(&self) {
         if supports(&self.file, Capability::OptionalCopyOnWrite) {
-            // If this is refused, a full disk may take no more writes, and nothing else changes.
+            // If this fails, the only effect is that overwrites may fail on a full disk.
             file_calls().disable_copy_on_write(self.file.as_fd()).unwrap_or_default();
-            // A shorter file is kept among the metadata, where each write needs a free block.
+            // btrfs stores a shorter file inline in its metadata, where each write needs a free block.
             self.preallocate(File::BLOCK_BYTES as u64).unwrap_or_default();
         }
     }
@@ -109,7 +109,7 @@ impl Content for RealFile {
 
     fn begin_sync(&self) -> io::Result<()> {
         match if_supported(file_calls().begin_sync(self.file.as_fd())) {
-            // Whatever has not begun is left to the sync.
+            // The sync that follows writes whatever has not been started.
             Ok(_) | Err(Errno::INTR) => Ok(()),
             Err(errno) => Err(errno.into()),
         }
@@ -144,7 +144,7 @@ impl Content for RealFile {
     }
 
     fn map(&self, len: u64) -> io::Result<Option<Mapped>> {
-        // The system gives out the lowest free number, so a high one means that many files are open.
+        // The kernel assigns the lowest free descriptor, so a high number means that many files are open.
         let is_spare = || usize::try_from(self.file.as_raw_fd()).is_ok_and(|number| number < spare_handles());
         let is_mapped = supports(&self.file, Capability::CoherentMap)
             && (supports(&self.file, Capability::Local) || !is_spare());
@@ -157,7 +157,7 @@ impl RealFile {
         RealFile { file, direct: OnceLock::new() }
     }
 
-    /// Writes whole blocks, past the page cache if the file system can do that.
+    /// Writes whole blocks, with direct I/O if the file system supports that.
     fn write_whole(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let Some(direct) = self.direct().filter(|_| !bytes.is_empty()) else {
             return self.write_all_at(bytes, offset);
@@ -173,8 +173,8 @@ impl RealFile {
         self.direct.get_or_init(|| self.open_direct()).as_ref()
     }
 
-    /// Opens the file by its descriptor, because its name may belong to another file by now. If this fails
-    /// for any reason, such as a limit on open files, the bytes can go through the page cache.
+    /// Reopens the file through `/proc/self/fd`, because its path may name another file by now. If this fails for any
+    /// reason, such as the limit on open files, the caller falls back to the page cache.
     fn open_direct(&self) -> Option<fs::File> {
         if !supports(&self.file, Capability::DirectIo) {
             return None;
@@ -207,7 +207,7 @@ pub(super) fn regular(fd: OwnedFd) -> io::Result<fs::File> {
     }
 }
 
-/// Returns the numbers of the file system and of the file.
+/// Returns the device number and the inode number.
 pub(crate) fn inode_of(open: impl AsFd) -> io::Result<(u64, u64)> {
     Ok(FileFacts::of(&fstat(open)?).inode)
 }

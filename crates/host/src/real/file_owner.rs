@@ -1,4 +1,4 @@
-//! To whom new files belong, and the error if another user has made some.
+//! The owner and permissions of new files, and the error for files that another user has created.
 
 use std::error::Error;
 use std::os::fd::AsFd;
@@ -10,14 +10,14 @@ use rustix::process::geteuid;
 
 use crate::errors::system_errors;
 
-/// To whom new files in a directory belong.
+/// The owner and group permissions that new files in a directory get.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FileOwner {
     /// The owner of the directory.
     uid: u32,
     /// The directory's owner and group, if root creates files for another user.
     other: Option<(Uid, Gid)>,
-    /// True if the directory passes on its group, and the group may write in it.
+    /// Whether the directory is setgid and group-writable.
     is_shared: bool,
 }
 
@@ -38,8 +38,8 @@ impl FileOwner {
         self.other.is_none() && !self.is_shared
     }
 
-    /// Gives a new file to its owner. If the system forbids this (a container without the right, a file
-    /// server), the file stays as it was created.
+    /// Sets the owner and permissions of a new file. If that is forbidden, as in a container without the capability
+    /// or on a file server, the file stays as it was created.
     pub(crate) fn apply_to(&self, made: impl AsFd) {
         drop(self.try_apply_to(made));
     }
@@ -56,10 +56,10 @@ impl FileOwner {
     }
 }
 
-/// The error if something that another user created below a root has denied permission.
+/// The error for access that is denied because another user owns a file below the root.
 #[derive(Debug)]
 pub(crate) struct ForeignOwner {
-    /// The user who created it.
+    /// The user who owns that file.
     owner: u32,
     file_owner: FileOwner,
     root: PathBuf,
@@ -95,10 +95,10 @@ impl fmt::Display for ForeignOwner {
 
 impl Error for ForeignOwner {}
 
-/// Returns true if permission was denied because another user created something below the root of a disk. The
-/// message names that user, and says how to get the permission back.
+/// Returns true if permission was denied because another user owns a file below the root of a disk. The error's
+/// message names that user, and says how to restore access.
 ///
-/// The program needs this, because the usual advice to run as the owner would be wrong.
+/// The usual hint to run as the directory's owner would be wrong in that case.
 pub fn is_of_stranger(error: &io::Error) -> bool {
     system_errors(error).filter_map(io::Error::get_ref).any(<dyn Error + Send + Sync>::is::<ForeignOwner>)
 }

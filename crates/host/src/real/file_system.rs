@@ -1,5 +1,5 @@
-//! What each file system is known to do right. A call may succeed without its effect, so this cannot be probed. An unknown
-//! file system has no capability, which selects the safe paths.
+//! The capabilities that each file system is trusted with. They cannot be probed, because a call may succeed without
+//! having its effect. An unknown file system has none, which selects the safe fallbacks.
 
 use std::os::fd::AsFd;
 
@@ -7,7 +7,7 @@ use crate::platform::file_calls;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Capability {
-    /// Its mount does not go away while it is used, nobody writes to it unseen, and its locks exclude all writers.
+    /// The mount does not disappear while in use, this kernel sees all writes, and locks exclude all writers.
     Local,
     /// A closed file keeps its inode number. FUSE and FAT may give it another one when the kernel evicts it.
     StableInodes,

@@ -1,4 +1,4 @@
-//! Finds out which file a name or a handle stands for.
+//! Reads the [`Identity`] (inode and length) of a path or an open file.
 
 use std::io;
 use std::os::fd::BorrowedFd;

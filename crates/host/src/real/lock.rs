@@ -1,4 +1,7 @@
-//! The locks of the machine: [`FileLock`] is that of a file, and [`RootLock`] that of a whole tree.
+//! Locks by `flock`: [`FileLock`] for one file, and [`RootLock`] for a whole tree.
+//!
+//! An owner writes its *signature* (process id, scope of that id, and time) into the lock file. The signature names
+//! the owner in error messages, and reveals a second owner on a mount that does not enforce locks.
 
 mod of_file;
 
@@ -25,23 +28,23 @@ use crate::real::{FILE_MODE, FileOwner, ROOT_FLAGS, inode_of, leads_to};
 
 pub(crate) use of_file::FileLock;
 
-/// How long to wait for the directory, because programs that clean temporary files lock one for a moment.
+/// How long to wait for a busy lock. Programs that clean up temporary files lock directories briefly.
 const BUSY_MAX: Duration = Duration::from_secs(1);
 
-/// How long to wait for the file, because a process that finds the directory locked holds the file for a
-/// moment.
+/// How long to wait for a lock file that has replaced a deleted one. A process that finds the directory locked holds
+/// the file briefly.
 const RIVAL_MAX: Duration = Duration::from_millis(200);
 
-/// How often to check for changes that inotify does not report: of a directory above that may not be watched,
-/// or a mount over the tree.
+/// How often to check for changes that inotify does not report: to an ancestor that cannot be watched, or a mount
+/// over the tree.
 const CHECK_EVERY_MS: u64 = 10;
 
 const EVENT_BYTES: usize = 4096;
 
-/// Stands for no followed directory.
+/// The watch id while no directory is followed.
 const NOTHING: i32 = -1;
 
-/// The lock of a whole tree, with or without its handles.
+/// The lock of a whole tree, either active or idle with its descriptors closed.
 #[derive(Debug)]
 pub(crate) enum TreeLock {
     Awake(RootLock),
@@ -94,22 +97,22 @@ impl Held for TreeLock {
     }
 }
 
-/// What is left of the lock of a tree without its handles.
+/// An idle tree lock, after `DirLock::rest`. Only the lock file is still locked.
 #[derive(Debug)]
 pub(crate) struct RestingLock {
     root: PathBuf,
     name: PathBuf,
-    /// Which directory it is; `None` if that could not be found out.
+    /// The root's device and inode numbers; `None` if they could not be read.
     dir: Option<(u64, u64)>,
     signature: String,
     /// Keeps the lock file open, and so locked. It is never read.
     map: Option<Mapped>,
-    /// Does the same where a map cannot.
+    /// Keeps the lock file locked on a file system where a map does not.
     file: Option<Flocked>,
 }
 
 impl RestingLock {
-    /// Takes over from a lock that is about to be dropped.
+    /// Takes over the file lock of `lock`, which is about to be dropped.
     fn of(lock: &RootLock) -> io::Result<RestingLock> {
         let mut signed = locked(&lock.file);
         let held = &mut signed.lock.file;
@@ -131,51 +134,56 @@ impl RestingLock {
         if Some(inode_of(&dir)?) != self.dir {
             return Err(Lost::Moved);
         }
+
         let file = Flocked::new(open_lock_file(&dir, &self.name)?);
         let mut lock = RealLock { file, signature: self.signature.clone() };
         let taken = |lock: &RealLock| Lost::Taken { pid: owner(&lock.file) };
-        // The directory comes first. It keeps others out while the lock moves to the new handle.
+        // Lock the directory first. It keeps others out while the file lock moves to the new descriptor.
         if retry_for(BUSY_MAX, || io::Result::Ok(lock_dir(&dir).then_some(())))?.is_none()
             || !lock.is_signed_in(&lock.file)
         {
             return Err(taken(&lock));
         }
+
         self.map = None;
         self.file = None;
         let hold = || match retry_on_intr(|| flock(&lock.file, FlockOperation::NonBlockingLockExclusive)) {
             Err(Errno::WOULDBLOCK) => Ok(None),
             held => held.map(Some),
         };
-        // A process that waits for the directory takes the file again and again, each time for a moment.
+        // A process that waits for the directory locks the file repeatedly, each time briefly.
         retry_for(BUSY_MAX, hold)?.ok_or_else(|| taken(&lock))?;
         if text_of(&lock.file).is_some_and(|text| text.is_empty()) {
             lock.sign();
         }
+
         let woken = RootLock::new(&self.root, &self.name, dir, lock);
-        // The signature was just compared, so the next check needs no further handle.
+        // The signature was just compared. With the file's version recorded, the next check need not open the file.
         locked(&woken.file).seen = woken.seen()?;
         Ok(woken)
     }
 }
 
-/// The lock of a whole tree.
+/// An active tree lock: `flock` on both the root directory and the lock file in it.
 #[derive(Debug)]
 pub(crate) struct RootLock {
     root: PathBuf,
     name: PathBuf,
     dir: Flocked,
     file: Mutex<Signed>,
-    /// `None` if the system has no watches left.
+    /// The inotify queue. `None` if inotify is unavailable, or after `stop_watching`.
     events: Option<OwnedFd>,
+    /// The watch id of the directory of `follow`, or `NO_WATCH`.
     followed: AtomicI32,
-    /// The next look has to report that something may have happened, whatever the events say.
+    /// Forces the next `look` to return true, even without inotify events.
     is_owed: AtomicBool,
+    /// Whether the file system may have writers that this kernel does not see, so that no check can be skipped.
     is_shared: bool,
-    /// When the last check was, in milliseconds of the system's clock.
+    /// The time of the last check, in milliseconds of the monotonic clock.
     checked_at: AtomicU64,
 }
 
-/// The lock file, and what shows that no other process has signed it.
+/// The lock file, and its version when it was last known to have our signature.
 #[derive(Debug)]
 struct Signed {
     lock: RealLock,
@@ -193,12 +201,12 @@ impl RootLock {
         let dir =
             openat(beneath, ".", ROOT_FLAGS, Mode::empty()).map_err(|errno| LockError::Io(errno.into()))?;
         let mut lock = retry_for(BUSY_MAX, || {
-            // The file is locked first, because it names its owner. It is released if the directory is busy,
-            // because an owner whose file was deleted needs the new one.
+            // Lock the file first, because it names its owner. Release it if the directory is busy, because an owner
+            // whose lock file was deleted needs the new one.
             let file = open().map_err(LockError::Io)?;
             let has_other_names = fstat(&file).is_ok_and(|stat| stat.st_nlink > 1);
             match RealLock::hold(file) {
-                // A copy of the tree by hard links has the same file, which the owner of the original holds.
+                // A hard-linked copy of a tree shares its lock file with the original, whose owner holds it.
                 Err(LockError::Held { .. }) if has_other_names && lock_dir(&dir) => {
                     unlinkat(&dir, name, AtFlags::empty()).map_err(|errno| LockError::Io(errno.into()))?;
                     Ok(None)
@@ -210,6 +218,7 @@ impl RootLock {
             }
         })?
         .ok_or(LockError::Held { pid: None })?;
+
         lock.sign();
         let taken = RootLock::new(root, name, Flocked::new(dir), lock);
         taken.check().map_err(|lost| match lost {
@@ -242,7 +251,7 @@ impl RootLock {
 
     fn has_events(&self) -> bool {
         let Some(events) = &self.events else { return true };
-        // Nearly always there are none, and asking for their length is cheaper than a read that finds nothing.
+        // The queue is nearly always empty, and `FIONREAD` is cheaper than a read that finds nothing.
         ioctl_fionread(events) != Ok(0)
             && !matches!(read(events, &mut [MaybeUninit::uninit(); EVENT_BYTES][..]), Err(Errno::AGAIN))
     }
@@ -252,18 +261,20 @@ impl RootLock {
         if !leads_to(&self.root, &self.dir)? {
             return Err(Lost::Moved);
         }
+
         let mut file = locked(&self.file);
         let seen = self.seen()?;
         if seen.is_some() && seen == file.seen {
             return Ok(());
         }
+
         // The file was not seen before, has changed, or is missing.
         let there = open_lock_file(&self.dir, &self.name)?;
         if !file.lock.is_of(&there)? {
             // Another process has deleted the file. The directory was locked all the time.
             file.lock = Self::relock(&there)?;
             if let Some(events) = &self.events {
-                // If this fails, the next check comes by time.
+                // If this fails, the periodic check still notices a change.
                 file_calls()
                     .add_watch(events, &self.root.join(&self.name), Watched::FileName)
                     .unwrap_or_default();
@@ -289,9 +300,9 @@ impl RootLock {
         taken.ok_or(Lost::Taken { pid: rival })
     }
 
-    /// Returns which file has the name, and when it was last changed.
+    /// Returns the inode and `ctime` of the file that now has the lock file's name.
     fn seen(&self) -> Result<Option<FileVersion>, Lost> {
-        // Without a version, the next check is a complete one.
+        // Without a version, the next check opens and reads the file.
         match if_supported(file_calls().version(self.dir.as_fd(), &self.name, self.is_shared)) {
             Err(Errno::NOENT) => Ok(None),
             version => Ok(version?),
@@ -313,7 +324,7 @@ impl RootLock {
         if !self.is_due() {
             return Ok(());
         }
-        // The caller of `look` checks its files by time too, and this check takes its turn.
+        // The caller of `look` checks its own files whenever a periodic check is due. This call uses up that check.
         self.is_owed.store(true, Ordering::Relaxed);
         self.check()
     }
@@ -325,7 +336,7 @@ impl RootLock {
             .add_watch(events, &self.root, Watched::DirEntries)
             .and_then(|_| file_calls().add_watch(events, &self.root.join(path), Watched::DirEntries))
             .unwrap_or(NOTHING);
-        // What happened before the watch began is not among its events.
+        // The watch does not report what happened before it began.
         self.is_owed.store(true, Ordering::Relaxed);
         let before = self.followed.swap(watched, Ordering::Relaxed);
         if before != NOTHING && before != watched {
@@ -334,12 +345,12 @@ impl RootLock {
     }
 }
 
-/// Watches the file, the directory, and those above it.
+/// Creates an inotify queue that watches the lock file, the root and its ancestors.
 fn watch(root: &Path, name: &Path) -> Result<OwnedFd, Errno> {
     let queue = file_calls().watch_queue()?;
     file_calls().add_watch(&queue, &root.join(name), Watched::FileName)?;
     for dir in root.ancestors().filter(|dir| dir.parent().is_some()) {
-        // A directory that may not be read is checked by time.
+        // An unreadable directory cannot be watched, and is left to the periodic check.
         file_calls().add_watch(&queue, dir, Watched::DirName).unwrap_or_default();
     }
     Ok(queue)
@@ -358,9 +369,9 @@ fn open_lock_file(dir: &Flocked, name: &Path) -> io::Result<OwnedFd> {
     }
 }
 
-/// Returns true if no other process holds the directory.
+/// Tries to lock a directory. Returns false only if another owner holds it.
 fn lock_dir(dir: &impl AsFd) -> bool {
-    // NFS locks no directories, so the file must be enough.
+    // NFS cannot lock directories, so other errors are ignored, and the lock file must suffice.
     retry_on_intr(|| flock(dir, FlockOperation::NonBlockingLockExclusive)) != Err(Errno::WOULDBLOCK)
 }
 
@@ -368,13 +379,13 @@ fn lock_dir(dir: &impl AsFd) -> bool {
 /// bytes as a number.
 const PID_BYTES: usize = 15;
 
-/// More bytes than an owner writes.
+/// The read limit for a lock file, which exceeds the length of any signature.
 const BYTES_MAX: usize = 256;
 
 /// An open file or directory that may be locked, and is unlocked when this is dropped.
 ///
-/// The lock belongs to the open file, and the system ends it when the last descriptor is closed. That is not soon
-/// enough: while another thread starts a program, the new process has a copy of every descriptor.
+/// The kernel releases an `flock` only when the last descriptor of the open file is closed. That may be too late:
+/// while another thread spawns a program, the child has a copy of every descriptor.
 #[derive(Debug)]
 pub(super) struct Flocked {
     file: OwnedFd,
@@ -408,7 +419,7 @@ impl Drop for Flocked {
     }
 }
 
-/// The lock of a file. The system releases it however the process ends.
+/// A held `flock` on a lock file, with the owner's signature. The kernel releases it however the process ends.
 #[derive(Debug)]
 pub(crate) struct RealLock {
     file: Flocked,
@@ -433,8 +444,8 @@ impl RealLock {
     }
 
     pub(crate) fn sign(&mut self) {
-        // A full disk may have no room for the signature. Then no message names the owner, and the text that
-        // is there counts as the signature.
+        // On a full disk, writing the signature may fail. Error messages then name no owner, and the file's current
+        // content counts as the signature.
         if sign(&self.file, &self.signature).is_err() {
             self.signature = text_of(&self.file).unwrap_or_default();
         }
@@ -450,7 +461,7 @@ impl RealLock {
     /// Returns true if no other process has signed the file since. On a mount that does not pass on locks,
     /// others may hold it too.
     pub(crate) fn is_signed_in(&self, file: impl AsFd) -> bool {
-        // If a full disk had no room for this signature, it had none for others.
+        // An empty file means that a full disk prevented this signature, and so any other too.
         text_of(file).is_none_or(|text| text.is_empty() || text == self.signature)
     }
 }

@@ -1,6 +1,5 @@
-//! The disk of the machine: system calls below one open root directory. Paths are opened without any symbolic
-//! link on the way. New files belong to the directory's owner, even if root creates them, and also to its group
-//! if the directory is shared.
+//! The real disk: system calls below one open root directory. No symbolic link is followed. New files belong to the
+//! directory's owner, even if root creates them, and are group-writable if the directory is shared.
 
 mod attendance;
 mod beneath;
@@ -109,7 +108,7 @@ impl Real {
         Ok(opened)
     }
 
-    /// Explains a denied permission if another user created the path, or a directory above it.
+    /// Adds a hint to a permission error if another user owns the path or its nearest accessible ancestor.
     fn explain(&self, path: &Path, error: io::Error) -> io::Error {
         if error.kind() != ErrorKind::PermissionDenied {
             return error;
@@ -246,7 +245,7 @@ impl Media for Real {
     fn other_spelling(&self, path: &Path) -> io::Result<Option<OsString>> {
         let (parent, name) = split(path)?;
         let root = self.beneath.root()?;
-        // This spares a case-sensitive file system the listing.
+        // Try other spellings first, so that a case-sensitive file system needs no listing.
         for spelling in [name.to_ascii_uppercase(), name.to_ascii_lowercase(), name.to_owned()] {
             if let Err(Errno::NOENT | Errno::NOTDIR) =
                 file_calls().facts(root.as_fd(), &parent.join(spelling))
@@ -263,7 +262,7 @@ impl Media for Real {
         let root = self.beneath.root()?;
         let stat = retry_on_intr(|| fstatvfs(&root))?;
         if stat.f_blocks == 0 {
-            // The file system does not say, like a tmpfs without a limit and some of FUSE.
+            // The file system reports no size, like a tmpfs without a limit and some FUSE file systems.
             return Ok(Space { free: u64::MAX, total: u64::MAX });
         }
         let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
@@ -344,8 +343,8 @@ impl Real {
         })?)
     }
 
-    /// Opens a directory to list it. If possible, its access time stays as it is. Otherwise the first look at a
-    /// million directories would write to each of them.
+    /// Opens a directory to list it, with `O_NOATIME` if that is permitted. Otherwise the first scan of a million
+    /// directories would write to each of them.
     fn open_to_list(&self, path: &Path) -> io::Result<OwnedFd> {
         let open = |flags| self.beneath.open_at(path, READ_DIR | flags, Mode::empty());
         if self.keeps_access_times.load(Ordering::Relaxed) {
@@ -368,8 +367,8 @@ impl Real {
                 opened => return opened,
             }
             match self.open_at(path, OFlags::RDWR | OFlags::CREATE | OFlags::EXCL, FILE_MODE) {
-                // Another process was faster, and the file exists now. For a link to nothing this would never
-                // end, so it is an error.
+                // Another process has just created the file, so retry. A dangling symbolic link would make this loop
+                // forever, so it is an error.
                 Err(error)
                     if error.kind() == ErrorKind::AlreadyExists && self.stat(path)?.kind == Kind::File => {}
                 made => return made,
@@ -386,6 +385,7 @@ pub(crate) fn make_dir(dir: &Path, mode: u32) -> io::Result<()> {
     }
     let Some(parent) = dir.parent() else { return Ok(()) };
     make_dir(parent, 0o777)?;
+
     let created = DirBuilder::new().mode(mode).create(dir);
     let parent = open(parent, ROOT_FLAGS, Mode::empty())?;
     match created {
@@ -403,11 +403,12 @@ pub(crate) fn make_dir(dir: &Path, mode: u32) -> io::Result<()> {
             }
         }
     }
+
     sync_names(&parent).map(drop)
 }
 
-/// Makes the names in a directory durable. Returns false if the file system has no such call, like shared
-/// folders of virtual machines and older SMB. Such a file system writes names when it likes.
+/// Fsyncs a directory. Returns false if the file system does not support that, like the shared folders of virtual
+/// machines and older SMB. Such a file system persists entries at a time of its choosing.
 fn sync_names(dir: impl AsFd) -> io::Result<bool> {
     match retry_on_intr(|| file_calls().sync_dir(dir.as_fd())) {
         // The call has no fallback, so a denied permission stays an error.

@@ -25,19 +25,22 @@ pub(super) fn rename_noreplace(
     to: (BorrowedFd<'_>, &Path),
     onto: Onto,
 ) -> io::Result<()> {
-    // NFS, 9p and some of FUSE lack this flag, and some of those lack hard links too.
+    // NFS, 9p and some FUSE file systems lack `RENAME_NOREPLACE`, and some of those lack hard links too.
     let rename = || renameat_with(from.0, from.1, to.0, to.1, RenameFlags::NOREPLACE);
     if if_supported(retry_on_intr(rename))?.is_some() {
         return Ok(());
     }
+
     if onto == Onto::Nothing {
-        // The owner of the directory holds a lock.
+        // The directory's owner holds its lock, so no other process competes for the name.
         return rename_if_absent(from, to);
     }
+
     let linked = if_supported(link_noreplace(from, to));
     if linked.map_err(|errno| failed("create the hard link", to.1, errno.into()))?.is_some() {
         return Ok(retry_on_intr(|| unlinkat(from.0, from.1, AtFlags::empty()))?);
     }
+
     let _lock = lock_for_rename(to.0)?;
     rename_if_absent(from, to)
 }
@@ -64,11 +67,10 @@ fn rename_if_absent(from: (BorrowedFd<'_>, &Path), to: (BorrowedFd<'_>, &Path)) 
     }
 }
 
-/// Gives a file its new name as a second one, which fails on every file system if the name exists.
+/// Creates the new name as a hard link, which fails on every file system if the name exists.
 fn link_noreplace(from: (BorrowedFd<'_>, &Path), to: (BorrowedFd<'_>, &Path)) -> Result<(), Errno> {
     match retry_on_intr(|| linkat(from.0, from.1, to.0, to.1, AtFlags::empty())) {
-        // If the answer to a request gets lost, the request is repeated, and finds the link that it made
-        // itself.
+        // If a network file system loses the response, it retries the request, which then finds its own link.
         Err(Errno::EXIST) if statat(from.0, from.1, AtFlags::SYMLINK_NOFOLLOW)?.st_nlink == 2 => Ok(()),
         linked => linked,
     }

@@ -1,4 +1,4 @@
-//! Waits for what no event reports, such as the end of a lock.
+//! Polling for conditions that no event reports, such as the release of a lock.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use crate::clock::Clock;
 
 const BUSY_PAUSE: Timespec = Timespec { tv_sec: 0, tv_nsec: 20_000_000 };
 
-/// Tries until there is a result or the time is over.
+/// Calls `attempt` every 20 ms until it returns a value or an error, or until `time` has passed.
 pub(super) fn retry_for<T, E>(
     time: Duration,
     mut attempt: impl FnMut() -> Result<Option<T>, E>,

@@ -14,7 +14,7 @@ impl Scheduling {
         self.reach(|scheduling| schedule(scheduling).is_ok())
     }
 
-    /// Returns the highest way up to this one that `attempt` permits.
+    /// Tries the policies from this one downwards, and returns the first for which `attempt` succeeds.
     fn reach(self, mut attempt: impl FnMut(Scheduling) -> bool) -> Scheduling {
         [Scheduling::RealTime, Scheduling::Favoured, Scheduling::ShortSlice]
             .into_iter()
@@ -73,7 +73,7 @@ fn is_real_time() -> bool {
     attributes().is_ok_and(|now| matches!(now.policy, SCHED_FIFO | SCHED_RR | SCHED_DEADLINE))
 }
 
-/// Schedules the calling thread in this way. After an error it is scheduled as before.
+/// Applies a policy to the calling thread. After an error, its scheduling is unchanged.
 fn schedule(scheduling: Scheduling) -> io::Result<()> {
     let now = attributes()?;
     match scheduling {
@@ -116,8 +116,8 @@ fn attributes() -> io::Result<Attributes> {
     Ok(attributes)
 }
 
-/// Makes either call. The third argument is the flags of `sched_setattr`, and the size for `sched_getattr`, whose flags
-/// come after it.
+/// Calls `sched_setattr` or `sched_getattr`. `third` is the flags argument of the former, and the size argument of
+/// the latter, whose flags come next.
 fn call(number: libc::c_long, attributes: &mut Attributes, third: u32) -> io::Result<()> {
     let this_thread: libc::c_long = 0;
     let no_flags: libc::c_long = 0;
@@ -159,7 +159,7 @@ mod tests {
         assert_eq!(Scheduling::RealTime.reach(|_| false), Scheduling::Inherited);
     }
 
-    /// In a thread of its own: it cannot be taken back.
+    /// Runs `work` in a new thread, because a change of scheduling cannot be undone.
     fn in_a_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
         std::thread::Builder::new().name("scheduled".to_owned()).spawn(work).unwrap().join().unwrap()
     }
@@ -191,7 +191,7 @@ mod tests {
             (before, in_a_thread(|| attributes().unwrap()))
         });
         if before.policy == SCHED_OTHER {
-            // Behind a real-time thread Linux begins at 0, whatever the process was started with.
+            // The child of a real-time thread starts with nice value 0, whatever the process was started with.
             assert!(child.policy == SCHED_OTHER && [0, before.nice].contains(&child.nice), "{}", child.nice);
             assert_ne!(child.runtime, SLICE_NANOSECONDS);
         }

@@ -1,5 +1,5 @@
-//! `ManualClock`: a clock whose time passes only when a test says so. The monotonic time only goes forward,
-//! but the time of day can be set to any value.
+//! `ManualClock`: a clock that only a test advances. The monotonic time only goes forward, but the wall-clock time
+//! can be set to any value.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
@@ -20,7 +20,7 @@ struct Times {
 }
 
 impl ManualClock {
-    /// Creates a clock that stands at this time of day. Its monotonic time starts at zero.
+    /// Creates a clock with this wall-clock time. Its monotonic time starts at zero.
     pub fn new(wall: SystemTime) -> ManualClock {
         ManualClock { times: Arc::new(Mutex::new(Times { monotonic: Duration::ZERO, wall })) }
     }
@@ -30,7 +30,7 @@ impl ManualClock {
         Clock::custom(Arc::new(self.clone()))
     }
 
-    /// Lets time pass. The time of day moves too.
+    /// Advances both the monotonic and the wall-clock time.
     pub fn advance(&self, by: Duration) {
         let mut times = locked(&self.times);
         times.monotonic += by;
@@ -43,7 +43,7 @@ impl ManualClock {
         self.advance(by);
     }
 
-    /// Sets only the time of day, as an operator or a time server does.
+    /// Sets only the wall-clock time, as an operator or NTP does.
     pub fn set_wall(&self, wall: SystemTime) {
         locked(&self.times).wall = wall;
     }

@@ -1,5 +1,5 @@
-//! Decides what a power cut leaves of the changes that were not synced. A real disk and file system could
-//! have left each of these outcomes.
+//! The power cut model: decides which unsynced changes survive. A real disk and file system could produce each of
+//! these outcomes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,7 +33,7 @@ impl State {
         self.end_program();
     }
 
-    /// Makes the changes of names that survive durable, and forgets the others. Returns the files that have a name.
+    /// Makes the surviving directory changes durable, and drops the others. Returns the files that are still linked.
     fn keep_names(&mut self, pending: &[Pending], survives: &[bool]) -> BTreeSet<FileId> {
         for (pending, _) in pending.iter().zip(survives).filter(|(_, survives)| **survives) {
             self.durable.apply(&pending.change);
@@ -43,7 +43,7 @@ impl State {
         named
     }
 
-    /// Ends only the program. What it wrote is still on its way to the disk.
+    /// Kills only the process. Its unsynced writes stay pending.
     pub(super) fn kill(&mut self) {
         self.trace.line("kill");
         for file in self.files.values_mut() {
@@ -61,7 +61,7 @@ impl State {
     }
 }
 
-/// As with a journal, the earliest changes survive, up to some point.
+/// Selects a prefix of the directory changes to survive, as in a journaling file system.
 fn prefix(pending: &[Pending], random: &mut Random) -> Vec<bool> {
     let count = pending.len() as u64;
     // None and all are together as likely as everything in between, because they happen most often.
@@ -73,7 +73,7 @@ fn prefix(pending: &[Pending], random: &mut Random) -> Vec<bool> {
     choose(pending, |index| index < kept)
 }
 
-/// In no order: any change may survive if those that it needs survive.
+/// Selects a random subset of the directory changes to survive, each only with the changes that it depends on.
 fn any(pending: &[Pending], random: &mut Random) -> Vec<bool> {
     let cases = random.below(5);
     choose(pending, |_| random.chance_in_four(cases))
@@ -116,7 +116,7 @@ fn survivor(file: &FileState, random: &mut Random) -> Content {
     content
 }
 
-/// Writes only some sectors of a write, because a disk may write them in any order.
+/// Applies a torn write: only some of its sectors, because a disk may write them in any order.
 fn tear(change: &Change, content: &mut Content, random: &mut Random) {
     let Change::Write { offset, bytes } = change else { return content.apply(change) };
     for (at, sector) in pieces(bytes, *offset, SECTOR_BYTES) {
@@ -177,9 +177,9 @@ impl State {
         names.chain(states.map(|states| states.len() as u64)).fold(1, u64::saturating_mul)
     }
 
-    /// Cuts the power with the outcome of this number. Each change of a name, and each part of a file, takes a
-    /// digit off the number. Returns true if the outcome is possible: a change of a name cannot survive without
-    /// those that it needs, and nothing is left of a file that has no name.
+    /// Cuts the power with the outcome that `number` encodes. It is a mixed-radix number, with a digit for each
+    /// directory change and each changed part of a file. Returns true if the outcome is possible: a directory change
+    /// survives only with those that it depends on, and nothing survives of an unlinked file.
     pub(super) fn crash_as(&mut self, number: u64) -> bool {
         self.trace.line(format_args!("crash: outcome {number}"));
         let mut rest = number;

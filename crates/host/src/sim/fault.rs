@@ -1,4 +1,4 @@
-//! What happens to the calls of a simulated disk: which of them fail, and how, and the record of them all.
+//! Fault injection for the calls of a simulated disk, and the trace of those calls.
 
 use std::fmt::{Arguments, Display, Write};
 use std::io;
@@ -31,7 +31,7 @@ pub(super) enum Verdict {
     Go,
     /// It fails and changes nothing.
     Fail(io::Error),
-    /// It fails. A sync also marks what it should have written as written.
+    /// It fails. A sync also marks its dirty pages as clean, so that their data is lost.
     Lose(io::Error),
 }
 
@@ -83,10 +83,11 @@ impl Faults {
     }
 }
 
-/// How many bytes of a trace are kept at least. The end of a run is what explains a failure.
+/// The minimum number of trace bytes that are kept. Older lines are dropped, because the end of a run explains a
+/// failure.
 const TRACE_BYTES: usize = 256 << 10;
 
-/// The last calls and crashes, a line each. They are one text, so that a disk is forked quickly.
+/// The latest calls and crashes, one per line. They are a single string, so that forking a disk is fast.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Trace {
     pub(super) text: String,

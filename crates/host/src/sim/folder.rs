@@ -1,4 +1,4 @@
-//! `Folder`: a directory of a simulated disk as a disk of its own. It stands for whatever has its path.
+//! `Folder`: a subdirectory of a simulated disk as a disk of its own. Each call resolves the subdirectory's path anew.
 
 use std::ffi::OsString;
 use std::io;

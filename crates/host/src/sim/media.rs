@@ -1,5 +1,5 @@
-//! The simulated disk as the handles see it. Every call is counted, may fail as planned, and is traced.
-//! Handles from before a crash are refused.
+//! The backend of a simulated disk. Every call is counted and traced, and may get an injected fault. Handles from
+//! before a crash are rejected.
 
 use std::ffi::OsString;
 use std::fmt::Arguments as Call;
@@ -26,7 +26,7 @@ use crate::watch::Events;
 /// The system calls use signed offsets.
 const OFFSET_MAX: u64 = i64::MAX.unsigned_abs();
 
-/// The right to use the disk until the next crash.
+/// A handle to the simulated disk, which is valid until the next crash or kill.
 #[derive(Clone, Debug)]
 pub(super) struct SimMedia {
     pub(super) sim: SimDisk,
@@ -46,7 +46,7 @@ impl SimMedia {
         done
     }
 
-    /// Makes a sync. The body also runs for one that fails, to mark what it should have written as written.
+    /// Runs a sync. `body` also runs after an injected I/O error, to mark the dirty pages as clean.
     fn sync_call(
         &self,
         what: Call<'_>,
@@ -64,7 +64,8 @@ impl SimMedia {
         done
     }
 
-    /// Answers a question that the system answers from its memory. It is no call of the disk, and has no faults.
+    /// Runs an operation that the kernel serves from memory. It is not counted as a disk call, and gets no injected
+    /// faults.
     fn ask<T>(&self, body: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
         let mut state = self.sim.state();
         self.check(&state)?;
@@ -206,13 +207,13 @@ fn identity_of(state: &mut State, id: FileId) -> io::Result<Identity> {
 struct SimFile {
     media: SimMedia,
     id: FileId,
-    /// The call that opened it, which tells it from other handles of the file.
+    /// The number of the call that opened this handle, which distinguishes it from other handles of the file.
     number: u64,
     is_writable: bool,
 }
 
 impl SimFile {
-    /// Makes a call that changes the file, up to the byte `end`.
+    /// Runs a call that changes the file up to the offset `end`.
     fn edit(
         &self,
         what: Call<'_>,
@@ -308,7 +309,7 @@ impl Content for SimFile {
         })
     }
 
-    /// Nothing can begin early here, because a crash leaves any part of what was not synced in any case.
+    /// Has no effect, because any part of the unsynced data may survive a crash anyway.
     fn begin_sync(&self) -> io::Result<()> {
         self.media.call(format_args!("begin_sync {}", self.id.0), |_| Ok(()))
     }

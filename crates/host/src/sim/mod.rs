@@ -1,5 +1,5 @@
-//! The simulated machine: a disk in memory that can lose power, fail and lose bits on command, and a clock
-//! that is moved by hand. The same seed and the same calls always give the same result.
+//! The simulated machine: an in-memory disk with injected power cuts, I/O errors and bit flips, and a manual clock.
+//! The same seed and the same calls always give the same result.
 
 mod clock;
 mod content;
@@ -35,14 +35,14 @@ use state::State;
 /// The path of the root of every simulated disk.
 const ROOT: &str = "/sim";
 
-/// A simulated disk, as a test controls it: it plans faults here and cuts the power.
+/// The test's handle to a simulated disk, with which it injects faults and cuts the power.
 ///
 /// The program under test gets [`SimDisk::disk`]. There are two images: the live one, which calls see, and
 /// the durable one, to which a crash goes back. Changes that were not synced are in a list between them.
 /// After a crash, any part of them survives that a real disk could have written:
 ///
-/// - names: the earliest changes up to some point, as with a journal, or any subset that is consistent, as
-///   the seed decides. A rename is one change, and never half done;
+/// - directory entries: a prefix of the changes, as in a journaling file system, or any consistent subset, as the
+///   seed decides. A rename is atomic;
 /// - bytes of each file: none, all, any subset of the writes with the last one torn at 512-byte sectors, or
 ///   the new length full of zeros. Bytes and names are independent: a name may survive without its bytes.
 ///
@@ -73,8 +73,8 @@ impl SimDisk {
         Disk::over(Path::new(ROOT), Arc::new(SimMedia { sim: self.clone(), generation }))
     }
 
-    /// Like [`SimDisk::disk`], and returns a function that gives a directory of it as a disk of its own. All of these
-    /// end with the next crash. A daemon has many logs on one disk, and each log needs its own root.
+    /// Like [`SimDisk::disk`], but returns a function that opens a subdirectory as a disk of its own, valid until the
+    /// next crash. A server has many logs on one disk, and each log needs its own root.
     pub fn folders(&self) -> impl Fn(&Path) -> Disk + Send + Sync + use<> {
         let whole = self.disk();
         move |folder| {
@@ -99,8 +99,8 @@ impl SimDisk {
     /// Cuts the power like [`SimDisk::crash`], with the outcome of this number. With outcome 0, nothing is
     /// left that was not synced.
     ///
-    /// Returns false if this outcome is impossible, because a name cannot survive without those that it
-    /// needs. The result is then the same as that of another outcome.
+    /// Returns false if this outcome is impossible, because a directory change cannot survive without those that it
+    /// depends on. The result is then the same as that of another outcome.
     pub fn crash_as(&self, outcome: u64) -> bool {
         self.state().crash_as(outcome)
     }
@@ -184,8 +184,8 @@ impl SimDisk {
         self.state().fix_dirs();
     }
 
-    /// Makes a path, and everything below it, unreadable until this is called again: listing, asking for a
-    /// length, and opening for reading fail with EIO. Files that are already open, and changes, still work.
+    /// Makes a path, and everything below it, unreadable until this is called again: listing, `stat` and opening for
+    /// reading fail with EIO. Files that are already open, and changes, still work.
     pub fn put_out_of_reach(&self, path: Option<&Path>) {
         self.state().out_of_reach = path.map(Path::to_path_buf);
     }
@@ -201,7 +201,7 @@ impl SimDisk {
     /// Returns every file with its bytes, as the program sees it now, sorted by path.
     ///
     /// # Errors
-    /// Those of a planned fault.
+    /// Fails if a call gets an injected fault.
     pub fn files(&self) -> io::Result<Vec<(PathBuf, Vec<u8>)>> {
         let disk = self.disk();
         let mut files = Vec::new();
@@ -234,7 +234,7 @@ impl SimDisk {
         locked(&self.state)
     }
 
-    /// Locks the state as soon as syncs need not wait.
+    /// Waits until syncs are no longer held, and locks the state.
     fn state_for_sync(&self) -> MutexGuard<'_, State> {
         let mut state = self.state();
         if state.are_syncs_held {
@@ -254,7 +254,7 @@ impl fmt::Debug for SimDisk {
     }
 }
 
-/// Syncs that have to wait. Dropping this lets them continue.
+/// The guard of [`SimDisk::hold_syncs`]. Dropping it lets the blocked syncs continue.
 #[derive(Debug)]
 pub struct HeldSyncs {
     sim: SimDisk,

@@ -1,5 +1,4 @@
-//! The names of a simulated disk: one image of the directory tree, and the changes that lead from one image
-//! to the next. A file is only a number here.
+//! The directory tree of a simulated disk, and the changes to its entries. A file is only an id here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -37,31 +36,32 @@ impl Node {
     }
 }
 
-/// A place for a name.
+/// The location of a directory entry, which need not exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Slot {
     pub(super) dir: DirId,
     pub(super) name: OsString,
 }
 
-/// A change of names, which is atomic: afterwards each of these places has what is given here, or nothing.
+/// An atomic change of directory entries, such as a rename.
 #[derive(Clone, Debug, Default)]
 pub(super) struct NameChange {
+    /// The new content of each changed entry. `None` removes the entry.
     pub(super) places: Vec<(Slot, Option<Node>)>,
-    /// What has no name afterwards.
+    /// The file or directory that the change unlinks.
     pub(super) unnamed: Option<Node>,
-    /// The directories that are moved, and those on the way to their new places.
+    /// The directories that are moved, and the ancestors of their new locations.
     pub(super) moved: Vec<DirId>,
     pub(super) above: Vec<DirId>,
 }
 
 impl NameChange {
-    /// Returns true if the change is in this directory.
+    /// Returns true if the change affects an entry of this directory.
     pub(super) fn is_in(&self, dir: DirId) -> bool {
         self.places.iter().any(|(slot, _)| slot.dir == dir)
     }
 
-    /// Returns true if this change is possible only after an earlier one.
+    /// Returns true if this change depends on the earlier one, and cannot survive a crash without it.
     pub(super) fn needs(&self, earlier: &NameChange) -> bool {
         let is_changed = |place: &Slot| earlier.places.iter().any(|(slot, _)| slot == place);
         // A directory can be removed only if it is empty.
@@ -73,7 +73,7 @@ impl NameChange {
     }
 }
 
-/// One image of the tree. It may contain directories without a name, which nothing can reach.
+/// One image of the directory tree. It may contain unlinked directories, which are unreachable.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Names {
     dirs: BTreeMap<DirId, BTreeMap<OsString, Node>>,
@@ -94,7 +94,7 @@ impl Names {
         self.find(path)?.dir().ok_or_else(|| Errno::NOTDIR.into())
     }
 
-    /// Returns the place that a path names, whether or not something is there.
+    /// Returns the slot that a path names, whether or not an entry exists there.
     pub(super) fn slot(&self, path: &Path) -> io::Result<Slot> {
         let (parent, name) = split(path)?;
         slot(self.find_dir(parent)?, name.to_owned())
@@ -113,7 +113,7 @@ impl Names {
         path.ancestors().map(|above| self.find_dir(above)).collect()
     }
 
-    /// The names in a directory may be durable before its own name, so the image stores them separately.
+    /// A directory's entries may be durable before its own entry in its parent, so each directory is stored separately.
     pub(super) fn apply(&mut self, change: &NameChange) {
         for (slot, node) in &change.places {
             let entries = self.dirs.entry(slot.dir).or_default();
@@ -124,7 +124,7 @@ impl Names {
         }
     }
 
-    /// Removes everything that has no name, and returns the files that are left.
+    /// Removes all unreachable directories, and returns the reachable files.
     pub(super) fn prune(&mut self) -> BTreeSet<FileId> {
         let mut files = BTreeSet::new();
         let mut seen = BTreeMap::new();

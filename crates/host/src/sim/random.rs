@@ -1,7 +1,7 @@
 //! The random numbers of a simulation, which decide what a crash leaves, and what a test does next. They
 //! depend on a seed alone: no time, no address and no hash order may affect a simulation.
 
-/// Numbers that follow from a seed, and are the same on every machine.
+/// A pseudo-random number generator whose output depends only on its seed, and is the same on every machine.
 ///
 /// This is `SplitMix64`: small, fast, and good with every seed. It must not be used for secrets.
 ///
@@ -19,7 +19,7 @@
 pub struct Random(u64);
 
 impl Random {
-    /// Returns the numbers of a seed.
+    /// Creates a generator from a seed.
     pub fn new(seed: u64) -> Random {
         Random(seed)
     }
@@ -42,12 +42,12 @@ impl Random {
         self.next().checked_rem(bound).unwrap_or(0)
     }
 
-    /// Returns true once in `times`, on average.
+    /// Returns true with a probability of `1 / times`.
     pub fn once_in(&mut self, times: u64) -> bool {
         self.below(times) == 0
     }
 
-    /// Returns true in `cases` of four cases, on average.
+    /// Returns true with a probability of `cases / 4`.
     pub(super) fn chance_in_four(&mut self, cases: u64) -> bool {
         self.below(4) < cases
     }

@@ -34,12 +34,12 @@ pub(super) struct State {
     pub(super) trace: Trace,
     pub(super) live: Names,
     pub(super) durable: Names,
-    /// The changes of names between the durable image and the live one, in the order in which they were made.
+    /// The unsynced directory changes, which lead from the durable image to the live one, oldest first.
     pub(super) pending: Vec<Pending>,
     pub(super) files: BTreeMap<FileId, FileState>,
     /// The lock files that are held.
     pub(super) locks: BTreeSet<FileId>,
-    /// The files that are attended, each with the number of the handle that attends it.
+    /// The files with the lock of `File::attend`, each with the number of the handle that holds it.
     pub(super) attendants: BTreeMap<FileId, u64>,
     /// The number of the last file or directory that was created. The root has number 0.
     last_id: u64,
@@ -79,7 +79,7 @@ const FOLIO_PAGES: u64 = 512;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Sync {
     Written,
-    /// It has failed: everything is marked as written, and stays in memory.
+    /// The sync has failed: the dirty pages are marked as clean, and exist only in the page cache.
     Lost,
 }
 
@@ -112,9 +112,8 @@ impl FileState {
         }
     }
 
-    /// Writes past the page cache, which also reaches the disk for pages that a failed sync has left in
-    /// memory. As on Linux, this removes whole folios from memory. Other bytes in them that a failed sync has
-    /// left are lost.
+    /// Writes with direct I/O, which reaches the disk even for pages that a failed sync has left in memory. As on
+    /// Linux, this evicts whole folios from the page cache, so their other stuck pages are lost.
     pub(super) fn rewrite(&mut self, bytes: &[u8], offset: u64) {
         let mut folios = BTreeSet::new();
         for (at, piece) in pieces(bytes, offset, PAGE_BYTES) {
@@ -199,7 +198,7 @@ impl State {
         Ok(self.last_id)
     }
 
-    /// Returns an error if the path is out of reach.
+    /// Fails with EIO if the test has made the path unreadable.
     pub(super) fn reach(&self, path: &Path) -> io::Result<()> {
         let is_out = self.out_of_reach.as_ref().is_some_and(|place| path.starts_with(place));
         if is_out { Err(Errno::IO.into()) } else { Ok(()) }
@@ -211,6 +210,7 @@ impl State {
         let node = self.live.get(&from_slot).ok_or(Errno::NOENT)?;
         let target = self.live.get(&to_slot);
         let dirs_above = |path: &Path| self.live.dirs_above(path.parent().unwrap_or(Path::new("")));
+
         match (onto, node, target) {
             (Onto::Exchange, _, None) => return Err(Errno::NOENT.into()),
             (Onto::Nothing | Onto::NothingAtomic, _, Some(_)) => return Err(Errno::EXIST.into()),
@@ -223,6 +223,7 @@ impl State {
             (Onto::File, _, Some(other)) if node == other => return Ok(()),
             _ => {}
         }
+
         let back = target.filter(|_| onto == Onto::Exchange);
         let moved: Vec<DirId> = [Some(node), back].into_iter().flatten().filter_map(Node::dir).collect();
         let mut above = Vec::new();
@@ -238,6 +239,7 @@ impl State {
         if moved.iter().any(|dir| dir.0 <= self.fixed_dirs) {
             return Err(Errno::XDEV.into());
         }
+
         let unnamed = target.filter(|_| onto == Onto::File);
         let places = vec![(from_slot, back), (to_slot, Some(node))];
         self.record(NameChange { places, unnamed, moved, above });
@@ -255,7 +257,7 @@ impl State {
         })
     }
 
-    /// Removes what a path names, unless `check` refuses it.
+    /// Removes a directory entry, unless `check` rejects it.
     fn remove(
         &mut self,
         path: &Path,

@@ -153,7 +153,7 @@ fn what_memory_has_is_read_at_once_or_has_to_be_waited_for(disk: &Disk) {
     let mut four = [0; 4];
     match file.read_cached_at(&mut four, 3) {
         Ok(()) => assert_eq!(&four, b"3456"),
-        // Some file systems cannot answer this.
+        // Some file systems do not support this.
         Err(error) => assert_eq!(error.kind(), ErrorKind::WouldBlock),
     }
     assert_eq!(kind_of(file.read_cached_at(&mut four, 8)), Some(ErrorKind::WouldBlock));

@@ -1,4 +1,4 @@
-//! Tests any calls in any order. Both disks must give the same answers, and a crash must leave a valid state.
+//! Tests any calls in any order. Both disks must give the same results, and a crash must leave a valid state.
 //! Faults are tested one by one in `fault`.
 
 use std::fmt;

@@ -11,7 +11,7 @@ const DOUBLE_INTEGER_MAX: u128 = 1 << 53;
 const LONG_MAX: u128 = (1 << 63) - 1;
 const DECIMAL_DIGITS_MAX: usize = 38;
 
-/// The scale that a decimal gets if it has room, so that the fractions of later files fit too.
+/// The scale that a decimal gets if its precision allows it, so that the fractions of later files fit too.
 const SPARE_SCALE: usize = 9;
 
 /// The numbers of a column, without their signs.

@@ -123,7 +123,8 @@ impl Connection {
         self.prepared.portal(name).ok().filter(|_| !name.is_empty()).ok_or_else(missing)
     }
 
-    /// Returns the rows that a `FETCH` covers, or `None` if it is a `MOVE` that stays where it is, and has been answered.
+    /// Returns the rows that a `FETCH` covers. `None` for a `MOVE` that stays where it is, whose response has been
+    /// sent.
     fn claim_rows(&mut self, fetch: &Fetch) -> Result<Option<Range<u64>>, SqlError> {
         let (position, rows_read) = match &self.cursor(&fetch.cursor)?.state {
             PortalState::Open(result) => (result.position, result.rows_read),

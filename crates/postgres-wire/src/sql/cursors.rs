@@ -11,7 +11,7 @@ pub(super) const DECLARE_TOKENS_MAX: usize = 10;
 /// `from` begins a query in Loghold's SQL.
 const QUERY_STARTS: [&str; 6] = ["select", "with", "values", "table", "from", "("];
 
-/// `SCROLL` is accepted, because drivers ask for it in case they need it. A `FETCH` that does is rejected.
+/// `SCROLL` is accepted, because drivers request it in case they need it. A `FETCH` that scrolls back is rejected.
 pub(super) fn declare(parser: &mut Parser<'_>) -> Result<Declare, SqlError> {
     let cursor = parser.name()?;
     if cursor.is_empty() {

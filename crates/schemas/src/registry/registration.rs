@@ -113,7 +113,8 @@ impl Registry<'_> {
         Schema::compile(&self.source(schema)?).map_err(|reason| RegistryError::invalid_schema(&reason))
     }
 
-    /// Returns the text of a schema for a response. Only Python's client reads a descriptor, and it asks for one.
+    /// Returns the text of a schema for a response. Only Python's client reads a descriptor, and it requests that
+    /// format.
     pub fn text(self, schema: &StoredSchema, is_serialized: bool) -> Result<String> {
         if schema.format != Format::Protobuf || is_descriptor(&schema.text) == is_serialized {
             return Ok(schema.text.clone());

@@ -1,4 +1,4 @@
-//! A client that shows what is on the wire. It has no pool and no retries, and accepts every answer whose
+//! A client that shows what is on the wire. It has no pool and no retries, and accepts every response whose
 //! head has less than 128 MiB.
 
 use std::io;

@@ -1,4 +1,4 @@
-//! Tests each fault once over a raw socket, and the normal answer after it. The tests check the bytes on the
+//! Tests each fault once over a raw socket, and the normal response after it. The tests check the bytes on the
 //! wire, and not how clients should react.
 
 use std::time::{Duration, SystemTime};
@@ -27,7 +27,7 @@ async fn with(fault: Fault) -> (Origin, Client) {
     (origin, client)
 }
 
-/// Returns the answer with the fault, and checks that the next one on a new connection is normal.
+/// Returns the response with the fault, and checks that the next one on a new connection is normal.
 async fn struck(fault: Fault, headers: &[(&str, &str)]) -> Reply {
     let (origin, mut client) = with(fault).await;
     let reply = client.get(PATH, headers).await;
@@ -288,7 +288,7 @@ async fn a_bad_status_line_is_no_http() {
     assert_eq!(client.head().await.unwrap_err().kind(), std::io::ErrorKind::InvalidData);
 }
 
-/// Fails if a fault in the body breaks the answer to a HEAD request.
+/// Fails if a fault in the body breaks the response to a HEAD request.
 #[tokio::test]
 async fn a_head_under_a_body_fault_is_sound_and_keeps_the_connection() {
     for fault in [

@@ -1,4 +1,4 @@
-//! Tests the simulated link in real time: no answer comes earlier than the link allows. Tests next to the
+//! Tests the simulated link in real time: no response comes earlier than the link allows. Tests next to the
 //! code check without a clock that none comes later, which a busy machine could cause here.
 
 use std::time::Duration;

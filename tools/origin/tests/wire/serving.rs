@@ -118,7 +118,7 @@ async fn conditions_follow_the_version_of_the_file() {
     assert_eq!(client.get("two", &[]).await.status(), 404);
 }
 
-/// Fails if the answer to HEAD differs from that to GET, or has a body.
+/// Fails if the response to HEAD differs from that to GET, or has a body.
 #[tokio::test]
 async fn a_head_has_the_headers_of_a_get_and_no_body() {
     let origin = origin().await;
@@ -133,7 +133,7 @@ async fn a_head_has_the_headers_of_a_get_and_no_body() {
     );
 }
 
-/// Fails if the connection is closed, or if answers are mixed or out of order.
+/// Fails if the connection is closed, or if responses are mixed or out of order.
 #[tokio::test]
 async fn pipelined_requests_are_answered_in_order_on_one_connection() {
     let origin = origin().await;
@@ -146,7 +146,7 @@ async fn pipelined_requests_are_answered_in_order_on_one_connection() {
     assert_eq!((origin.connections(), origin.log().len()), (1, 200));
 }
 
-/// Fails if the origin ignores a request to close, or if a half-closed client gets no answer.
+/// Fails if the origin ignores a request to close, or if a half-closed client gets no response.
 #[tokio::test]
 async fn connections_close_when_the_client_asks_for_it() {
     let origin = origin().await;
@@ -161,7 +161,7 @@ async fn connections_close_when_the_client_asks_for_it() {
     assert!(old.is_closed().await);
 }
 
-/// Fails if bytes that are no request are answered as one, hang, or take unlimited memory.
+/// Fails if a malformed request is served, hangs, or takes unlimited memory.
 #[tokio::test]
 async fn what_is_no_request_is_refused_and_the_connection_closed() {
     let origin = origin().await;

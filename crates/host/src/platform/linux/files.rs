@@ -17,7 +17,7 @@ use rustix::system::uname;
 use crate::platform::linux::Linux;
 use crate::platform::{FileCalls, FileFacts, FileVersion, Portable, Watched, if_supported};
 
-/// The names of file systems, by the numbers that the kernel gives them (linux/magic.h).
+/// The magic numbers of file systems (linux/magic.h), with their names.
 const FILE_SYSTEMS: [(u64, &str); 10] = [
     (0xef53, "ext4"),
     (0x5846_5342, "xfs"),
@@ -34,7 +34,7 @@ const FILE_SYSTEMS: [(u64, &str); 10] = [
 /// The first release in which `syncfs` reports writes that have failed (syncfs(2)).
 const FIRST_REPORTING: (u32, u32) = (5, 8);
 
-/// How many bytes of names are read at once, which is enough for some hundreds of names.
+/// The buffer size for reading a directory, which holds some hundreds of entries.
 const LISTED_BYTES: usize = 16 << 10;
 
 impl FileCalls for Linux {
@@ -97,8 +97,8 @@ impl FileCalls for Linux {
         Some(OFlags::DIRECT)
     }
 
-    /// Avoids `fstat`, which also asks for the file's times: Linux then notes the exact time of the next write, and the
-    /// next sync writes it down and takes half as long again.
+    /// Avoids `fstat`, which also reads the file's timestamps. After that, Linux records a fine-grained timestamp for
+    /// the next write, and the next sync must persist it, which takes 50% longer.
     fn facts(&self, at: BorrowedFd<'_>, path: &Path) -> Result<FileFacts> {
         let wanted = StatxFlags::TYPE | StatxFlags::INO | StatxFlags::SIZE | StatxFlags::NLINK;
         let how = AtFlags::EMPTY_PATH | AtFlags::SYMLINK_NOFOLLOW;

@@ -1,4 +1,4 @@
-//! `FileLock`: the lock of a single file, with or without its handle.
+//! `FileLock`: the lock of a single file, held through a descriptor or, when idle, through a memory map.
 
 use std::path::PathBuf;
 use std::{io, process};
@@ -17,7 +17,7 @@ pub(crate) enum FileLock {
     Resting { _lock: MappedLock },
 }
 
-/// A lock that has no handle.
+/// A file lock whose descriptor is closed.
 #[derive(Debug)]
 pub(crate) struct MappedLock {
     /// Keeps the file open, and so locked. It is never read.
@@ -42,8 +42,8 @@ impl Held for FileLock {
 }
 
 impl Drop for MappedLock {
-    /// Ends the lock, and makes sure that it has ended. There is no handle to unlock it by, and a program that another
-    /// thread is just starting may have a copy of the former handle or of the map for a moment.
+    /// Releases the lock, and waits until the release has taken effect. There is no descriptor to unlock, and a child
+    /// that another thread is spawning may briefly have a copy of the former descriptor or of the map.
     fn drop(&mut self) {
         self.map = None;
         if self.pid != Some(process::id()) {
