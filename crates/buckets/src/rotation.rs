@@ -80,7 +80,9 @@ pub(crate) fn build_google(
     let paths = files.paths.clone();
     let load = move || {
         // Without its default file, the builder would fall back to the machine's identity.
-        paths.iter().all(|path| path.exists()).then_some(())?;
+        if !paths.iter().all(|path| path.exists()) {
+            return None;
+        }
         let client = template.clone().build().ok()?;
         Some(Candidate { provider: Arc::clone(client.credentials()), client: Arc::new(client) })
     };
@@ -138,7 +140,8 @@ impl<C> Rotation<C> {
 
     /// Returns the contents of the files if a check is due and they have changed. The caller must then reload them.
     fn changed_contents(&self) -> Option<Contents> {
-        let (mut state, now) = (self.state(), Instant::now());
+        let mut state = self.state();
+        let now = Instant::now();
         if now < state.next_check {
             return None;
         }

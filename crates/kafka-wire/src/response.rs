@@ -250,7 +250,9 @@ impl Response {
                 .array(topics, |out, (name, result)| out.string(name).error_code(result)),
             Response::DeleteRecords(topics) => out.throttle_time_since(0).topics(topics, write_start_offset),
             Response::DescribeConfigs(resources) => {
-                out.throttle_time_since(0).array(resources, write_resource_configs)
+                out.throttle_time_since(0).array(resources, |out, (kind, name, result)| {
+                    write_resource_configs(out, *kind, name, result)
+                })
             }
             Response::AlterConfigs(resources) => {
                 out.throttle_time_since(0).array(resources, |out, (kind, name, result)| {
@@ -273,7 +275,10 @@ impl Response {
             Response::Fetch(topics) => out
                 .throttle_time_since(1)
                 .since_version(7, |out| out.i16(0).i32(0))
-                .array(topics, |out, topic| out.topic(topic, write_fetched_partition)),
+                .array(topics, |out, topic| {
+                    let (name, partitions) = &**topic;
+                    out.topic(name, partitions, write_fetched_partition)
+                }),
             Response::ListOffsets(topics) => out.throttle_time_since(2).topics(topics, write_listed_offset),
             Response::FindCoordinator(result) => write_find_coordinator(out.throttle_time_since(1), result),
             Response::JoinGroup(result) => write_join_group(out.throttle_time_since(2), result),
@@ -294,9 +299,9 @@ impl Response {
                 .array(groups.as_deref().unwrap_or_default(), |out, (name, kind)| {
                     out.string(name).string(kind)
                 }),
-            Response::DescribeGroups(groups) => {
-                out.throttle_time_since(1).array(groups, write_described_group)
-            }
+            Response::DescribeGroups(groups) => out
+                .throttle_time_since(1)
+                .array(groups, |out, (name, result)| write_described_group(out, name, result)),
             Response::DeleteGroups(groups) => out
                 .throttle_time_since(0)
                 .array(groups, |out, (name, result)| out.string(name).error_code(result)),
@@ -364,15 +369,17 @@ fn write_broker<'w>(out: &'w mut Writer, node: &BrokerAddress) -> &'w mut Writer
 
 fn write_resource_configs<'w>(
     out: &'w mut Writer,
-    (kind, name, result): &(i8, String, KafkaResult<Vec<ConfigEntry>>),
+    kind: i8,
+    name: &str,
+    result: &KafkaResult<Vec<ConfigEntry>>,
 ) -> &'w mut Writer {
     /// Values of the `config_source` field.
     const OF_TOPIC: i8 = 1;
     const DEFAULT: i8 = 5;
-    out.error_code(result).error_message(result).i8(*kind).string(name).array(
+    out.error_code(result).error_message(result).i8(kind).string(name).array(
         result.as_deref().unwrap_or_default(),
         |out, config| {
-            let is_read_only = *kind != ConfigResource::TOPIC;
+            let is_read_only = kind != ConfigResource::TOPIC;
             let is_sensitive = false;
             out.string(config.name).string(&config.value).bool(is_read_only);
             if out.is_before_version(1) {
@@ -466,7 +473,8 @@ fn write_leave_group<'w>(out: &'w mut Writer, result: &KafkaResult<Vec<LeftMembe
 
 fn write_described_group<'w>(
     out: &'w mut Writer,
-    (name, result): &(String, KafkaResult<DescribedGroup>),
+    name: &str,
+    result: &KafkaResult<DescribedGroup>,
 ) -> &'w mut Writer {
     let none = DescribedGroup::default();
     let DescribedGroup { state, protocol_type: kind, protocol, members } = result.as_ref().unwrap_or(&none);

@@ -157,12 +157,13 @@ impl Writer {
         topics: &PerPartition<T>,
         fields: impl for<'w> Fn(&'w mut Writer, &T) -> &'w mut Writer,
     ) -> &mut Writer {
-        self.array(topics, |out, topic| out.topic(topic, &fields))
+        self.array(topics, |out, (name, partitions)| out.topic(name, partitions, &fields))
     }
 
     pub(crate) fn topic<T>(
         &mut self,
-        (name, partitions): &(String, Vec<(i32, T)>),
+        name: &str,
+        partitions: &[(i32, T)],
         fields: impl for<'w> Fn(&'w mut Writer, &T) -> &'w mut Writer,
     ) -> &mut Writer {
         self.string(name).array(partitions, |out, (index, partition)| fields(out.i32(*index), partition))

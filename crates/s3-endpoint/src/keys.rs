@@ -262,7 +262,6 @@ impl<'a> Signature<'a> {
         query.sort_unstable();
         let query: Vec<String> = query.iter().map(|(name, value)| format!("{name}={value}")).collect();
         let headers = self.headers.split(';').map(|name| {
-
             if name == "host"
                 && let Some(proxy) = proxy
             {

@@ -155,24 +155,24 @@ fn a_schema_that_would_exhaust_the_stack_or_the_memory_is_refused() {
         vec![json!({ "name": "a", "type": { "type": "enum", "name": "E", "symbols": ["A"], "doc": long } })];
     fields.extend((0..10_000).map(|n| json!({ "name": format!("f{n}"), "type": "E" })));
     let copies = json!({ "type": "record", "name": "R", "fields": fields }).to_string();
-    let error = second_version(("AVRO", &avro(&json!("int"))), ("AVRO", &copies)).unwrap();
+    let error = second_version("AVRO", &avro(&json!("int")), "AVRO", &copies).unwrap();
     assert!(error.message.contains("too large to be checked"), "{}", error.message);
 }
 
-/// Returns why a subject does not take a second schema. Each has its format and its text.
-fn second_version(first: (&str, &str), second: (&str, &str)) -> Option<RegistryError> {
-    let request = |(format, text): (&str, &str)| -> Registration {
+/// Returns why a subject does not take a second schema.
+fn second_version(old_format: &str, old: &str, new_format: &str, new: &str) -> Option<RegistryError> {
+    let request = |format: &str, text: &str| -> Registration {
         serde_json::from_value(json!({ "schemaType": format, "schema": text })).unwrap()
     };
-    let (_, edits) = Registry(&Entries::new()).register("s", &request(first)).unwrap();
+    let (_, edits) = Registry(&Entries::new()).register("s", &request(old_format, old)).unwrap();
     let entries: Entries = edits.into_iter().map(|(key, value)| (key, value.unwrap())).collect();
-    Registry(&entries).register("s", &request(second)).err()
+    Registry(&entries).register("s", &request(new_format, new)).err()
 }
 
 #[test]
 fn a_json_schema_does_not_switch_off_the_checks_of_a_subject() {
-    assert_eq!(second_version(("AVRO", "\"int\""), ("JSON", "{}")).unwrap().code, 409);
-    assert!(second_version(("JSON", "true"), ("JSON", "{}")).is_none());
+    assert_eq!(second_version("AVRO", "\"int\"", "JSON", "{}").unwrap().code, 409);
+    assert!(second_version("JSON", "true", "JSON", "{}").is_none());
 }
 
 #[test]
@@ -194,7 +194,7 @@ fn a_new_version_must_read_the_data_of_the_last() {
         ("PROTOBUF", protobuf("int32 a = 1;"), protobuf("int64 b = 1; string c = 2;"), true),
         ("PROTOBUF", protobuf("int32 a = 1;"), protobuf("string a = 1;"), false),
     ] {
-        let code = second_version((format, &old), (format, &new)).map(|error| error.code);
+        let code = second_version(format, &old, format, &new).map(|error| error.code);
         assert_eq!(code, (!is_compatible).then_some(409), "{old} then {new}");
     }
 }

@@ -107,7 +107,6 @@ fn link() -> io::Result<()> {
             0.130 + 32.0 * 65_536.0 / 60e6 + 49.0 * (0.080 + 0.006_553_6),
         ),
     ] {
-
         let site = Site::new().file("file", Content::Generated { seed: 1, len }).link(Link::wan());
         let taken = runtime()?.block_on(async {
             let origin = Origin::start(site).await?;

@@ -81,14 +81,19 @@ impl Log {
     }
 
     pub(crate) fn answer(&self, request: usize, status: u16) {
-        let note = |entry: &mut LogEntry| entry.status = status;
-        self.0.send_modify(|seen| seen.entries.get_mut(request).into_iter().for_each(note));
+        self.0.send_modify(|seen| {
+            if let Some(entry) = seen.entries.get_mut(request) {
+                entry.status = status;
+            }
+        });
     }
 
     pub(crate) fn sent(&self, request: usize, bytes: u64) {
         self.0.send_modify(|seen| {
             seen.bytes_sent += bytes;
-            seen.entries.get_mut(request).into_iter().for_each(|entry| entry.bytes_sent += bytes);
+            if let Some(entry) = seen.entries.get_mut(request) {
+                entry.bytes_sent += bytes;
+            }
         });
     }
 

@@ -39,8 +39,15 @@ pub(crate) struct Player<'a> {
 
 impl<'a> Player<'a> {
     pub(crate) fn new(state: &'a State, writer: WriteHalf<'a>) -> Player<'a> {
-        let (schedule, pending, buffer) = Default::default();
-        Player { state, writer, schedule, pending, buffer, request: 0, pace: None }
+        Player {
+            state,
+            writer,
+            schedule: Schedule::default(),
+            pending: BytesMut::new(),
+            buffer: Vec::new(),
+            request: 0,
+            pace: None,
+        }
     }
 
     /// Sends the response to the request with this log index, which came in at `arrived`.

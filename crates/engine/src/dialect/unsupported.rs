@@ -155,7 +155,10 @@ impl Visitor for Checker {
             return Err(invalid_query("a table cannot be sampled: write WHERE random() < 0.1"));
         }
         reject(&[(has_ordinality, "WITH ORDINALITY", "write row_number() OVER (…)")])?;
-        alias_of(factor).map_or(Ok(()), check_alias)
+        if let Some(alias) = alias_of(factor) {
+            check_alias(alias)?;
+        }
+        Ok(())
     }
 
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {

@@ -114,7 +114,9 @@ impl CachedAggregateExec {
             && aggregate.dynamic_expressions_produced().is_empty()
             && input.output_ordering().is_none()
             && !matches!(input.output_partitioning(), Partitioning::Hash(..));
-        is_eligible.then_some(())?;
+        if !is_eligible {
+            return None;
+        }
 
         let mut digest = session.clone();
         add_aggregate(&mut digest, aggregate)?;
@@ -193,7 +195,9 @@ fn add_aggregate(digest: &mut PlanDigest, aggregate: &AggregateExec) -> Option<(
     }
     for (function, filter) in aggregate.aggr_expr().iter().zip(aggregate.filter_expr()) {
         let is_allowed = FUNCTIONS.contains(&function.fun().name());
-        (is_allowed && !function.is_distinct() && function.order_bys().is_empty()).then_some(())?;
+        if !is_allowed || function.is_distinct() || !function.order_bys().is_empty() {
+            return None;
+        }
         digest.add(&(
             function.fun(),
             function.ignore_nulls(),

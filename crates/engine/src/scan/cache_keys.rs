@@ -49,7 +49,9 @@ impl PlanDigest {
             self.add(&node.data_type(schema)?);
             Ok(TreeNodeRecursion::Continue)
         });
-        (recursion.ok()? != TreeNodeRecursion::Stop).then_some(())?;
+        if recursion.ok()? == TreeNodeRecursion::Stop {
+            return None;
+        }
         // `Hash` may leave out a field, and `Display` does not escape strings, so each makes up for the other.
         self.add(expr);
         self.add(&expr.to_string());
@@ -160,7 +162,9 @@ impl Comparison {
         let data_type = Leaf::of(binary.left(), schema)?.data_type;
         let is_range = matches!(binary.op(), Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq);
         let is_ordered = matches!(data_type, DataType::Int64 | DataType::Date32 | DataType::Timestamp(..));
-        (is_range && is_ordered && !constant.is_null()).then_some(())?;
+        if !is_range || !is_ordered || constant.is_null() {
+            return None;
+        }
         let filter = |operator| {
             let condition = BinaryExpr::new(Arc::clone(binary.left()), operator, Arc::clone(binary.right()));
             BoundsFilter::new(&(Arc::new(condition) as Expr), schema)

@@ -41,7 +41,9 @@ impl JsonText {
                     // Metadata may give a field another key.
                     let is_plain =
                         field.name().bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-                    (is_plain && field.metadata().is_empty()).then_some(())?;
+                    if !is_plain || !field.metadata().is_empty() {
+                        return None;
+                    }
                     self.words.push(field.name().to_ascii_lowercase());
                     self.add(field.data_type())?;
                 }

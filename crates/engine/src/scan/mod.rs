@@ -80,7 +80,9 @@ impl ScanExec {
     pub(crate) fn cache_keys(&self, mut digest: PlanDigest) -> Option<CacheKeys> {
         let source = self.config.file_source();
         let schema = source.table_schema().table_schema();
-        (self.table.uses_cache && self.config.limit.is_none()).then_some(())?;
+        if !self.table.uses_cache || self.config.limit.is_some() {
+            return None;
+        }
         digest.add(&self.table.semantics);
         digest.add(schema);
         for expr in source.projection()?.expr_iter() {

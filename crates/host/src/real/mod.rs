@@ -40,7 +40,7 @@ use crate::real::file::{RealFile, regular};
 use crate::real::file_owner::{FileOwner, ForeignOwner};
 use crate::real::file_system::{Capability, supports};
 use crate::real::lock::{FileLock, RealLock, RootLock, TreeLock};
-use crate::real::rename::rename_noreplace;
+use crate::real::rename::{NameAt, rename_noreplace};
 use crate::real::retry::retry_for;
 use crate::watch::Events;
 
@@ -181,7 +181,9 @@ impl Media for Real {
         let (to_parent, to_name) = self.beneath.parent(to)?;
         match onto {
             Onto::Nothing | Onto::NothingAtomic => {
-                rename_noreplace((from_parent.as_fd(), from_name), (to_parent.as_fd(), to_name), onto)
+                let from = NameAt { dir: from_parent.as_fd(), name: from_name };
+                let to = NameAt { dir: to_parent.as_fd(), name: to_name };
+                rename_noreplace(from, to, onto)
             }
             Onto::File => {
                 let stat = retry_on_intr(|| statat(&from_parent, from_name, AtFlags::SYMLINK_NOFOLLOW))?;
@@ -278,7 +280,8 @@ impl Media for Real {
     }
 
     fn is_in_place(&self) -> io::Result<bool> {
-        self.beneath.find_root()?.map_or(Ok(false), |root| leads_to(&self.root, root))
+        let Some(root) = self.beneath.find_root()? else { return Ok(false) };
+        leads_to(&self.root, root)
     }
 
     fn lock(&self, path: &Path) -> Result<DirLock, LockError> {

@@ -20,13 +20,16 @@ use crate::real::retry::retry_for;
 
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) fn rename_noreplace(
-    from: (BorrowedFd<'_>, &Path),
-    to: (BorrowedFd<'_>, &Path),
-    onto: Onto,
-) -> io::Result<()> {
+/// A name in an open directory, as `renameat` and `linkat` take it.
+#[derive(Clone, Copy)]
+pub(super) struct NameAt<'a> {
+    pub(super) dir: BorrowedFd<'a>,
+    pub(super) name: &'a Path,
+}
+
+pub(super) fn rename_noreplace(from: NameAt<'_>, to: NameAt<'_>, onto: Onto) -> io::Result<()> {
     // NFS, 9p and some FUSE file systems lack `RENAME_NOREPLACE`, and some of those lack hard links too.
-    let rename = || renameat_with(from.0, from.1, to.0, to.1, RenameFlags::NOREPLACE);
+    let rename = || renameat_with(from.dir, from.name, to.dir, to.name, RenameFlags::NOREPLACE);
     if if_supported(retry_on_intr(rename))?.is_some() {
         return Ok(());
     }
@@ -37,11 +40,11 @@ pub(super) fn rename_noreplace(
     }
 
     let linked = if_supported(link_noreplace(from, to));
-    if linked.map_err(|errno| failed("create the hard link", to.1, errno.into()))?.is_some() {
-        return Ok(retry_on_intr(|| unlinkat(from.0, from.1, AtFlags::empty()))?);
+    if linked.map_err(|errno| failed("create the hard link", to.name, errno.into()))?.is_some() {
+        return Ok(retry_on_intr(|| unlinkat(from.dir, from.name, AtFlags::empty()))?);
     }
 
-    let _lock = lock_for_rename(to.0)?;
+    let _lock = lock_for_rename(to.dir)?;
     rename_if_absent(from, to)
 }
 
@@ -59,19 +62,19 @@ fn lock_for_rename(dir: BorrowedFd<'_>) -> io::Result<Flocked> {
 }
 
 /// The caller must exclude other writers of the name.
-fn rename_if_absent(from: (BorrowedFd<'_>, &Path), to: (BorrowedFd<'_>, &Path)) -> io::Result<()> {
-    match retry_on_intr(|| statat(to.0, to.1, AtFlags::SYMLINK_NOFOLLOW)) {
+fn rename_if_absent(from: NameAt<'_>, to: NameAt<'_>) -> io::Result<()> {
+    match retry_on_intr(|| statat(to.dir, to.name, AtFlags::SYMLINK_NOFOLLOW)) {
         Ok(_) => Err(Errno::EXIST.into()),
-        Err(Errno::NOENT) => Ok(retry_on_intr(|| renameat(from.0, from.1, to.0, to.1))?),
+        Err(Errno::NOENT) => Ok(retry_on_intr(|| renameat(from.dir, from.name, to.dir, to.name))?),
         Err(errno) => Err(errno.into()),
     }
 }
 
 /// Creates the new name as a hard link, which fails on every file system if the name exists.
-fn link_noreplace(from: (BorrowedFd<'_>, &Path), to: (BorrowedFd<'_>, &Path)) -> Result<(), Errno> {
-    match retry_on_intr(|| linkat(from.0, from.1, to.0, to.1, AtFlags::empty())) {
+fn link_noreplace(from: NameAt<'_>, to: NameAt<'_>) -> Result<(), Errno> {
+    match retry_on_intr(|| linkat(from.dir, from.name, to.dir, to.name, AtFlags::empty())) {
         // If a network file system loses the response, it retries the request, which then finds its own link.
-        Err(Errno::EXIST) if statat(from.0, from.1, AtFlags::SYMLINK_NOFOLLOW)?.st_nlink == 2 => Ok(()),
+        Err(Errno::EXIST) if statat(from.dir, from.name, AtFlags::SYMLINK_NOFOLLOW)?.st_nlink == 2 => Ok(()),
         linked => linked,
     }
 }

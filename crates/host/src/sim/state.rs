@@ -340,7 +340,9 @@ impl State {
         let mut marks = VecDeque::new();
         for Pending { change, .. } in self.pending.iter().rev() {
             let is_needed = change.is_in(dir) || needed.iter().any(|later| later.needs(change));
-            needed.extend(is_needed.then_some(change));
+            if is_needed {
+                needed.push(change);
+            }
             marks.push_front(is_needed);
         }
         marks

@@ -65,8 +65,9 @@ pub(super) fn value_in_header<'a>(header: &'a SampleRow, below: &[SampleRow]) ->
 pub(super) fn preamble_rows(rows: &[SampleRow]) -> usize {
     let mut width = 0;
     for (position, row) in rows.iter().enumerate() {
-        if position > 0 && row.width() > width && ends_preamble(rows.split_at(position)) {
-            return if may_be_table(rows.split_at(position).0) { 0 } else { position };
+        let (preamble, rest) = rows.split_at(position);
+        if position > 0 && row.width() > width && ends_preamble(preamble, rest) {
+            return if may_be_table(preamble) { 0 } else { position };
         }
         if !row.cell(0).is_some_and(is_name) {
             break;
@@ -98,7 +99,7 @@ pub(super) fn are_titles_a_table(titles: &[SampleRow], delimiters: &[u8]) -> boo
         && (texts().all(|text| !text.contains(char::is_whitespace)) || delimiters.iter().any(has_columns))
 }
 
-fn ends_preamble((preamble, rest): (&[SampleRow], &[SampleRow])) -> bool {
+fn ends_preamble(preamble: &[SampleRow], rest: &[SampleRow]) -> bool {
     let (Some(first), Some((header, below))) = (preamble.first(), rest.split_first()) else { return false };
     let names_column = |cell: &String| {
         is_name(cell) || header.follows_empty_line && CellKind::classify(cell) == CellKind::Year

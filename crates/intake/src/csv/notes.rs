@@ -207,6 +207,9 @@ fn number_note(column: &Column, locale: Locale, command: &dyn Fn(&str) -> String
 impl Display for Example {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         write!(out, "{:?} in line {}", self.text, self.line)?;
-        self.file.as_ref().map_or(Ok(()), |file| write!(out, " of {file}"))
+        if let Some(file) = &self.file {
+            write!(out, " of {file}")?;
+        }
+        Ok(())
     }
 }

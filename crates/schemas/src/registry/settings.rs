@@ -88,7 +88,9 @@ impl Registry<'_> {
 
     /// Sets a level, unless it would not be enforced.
     pub fn set_level(self, subject: Option<&str>, name: &str) -> Result<(Level, Vec<Edit>)> {
-        subject.map_or(Ok(()), ensure_subject)?;
+        if let Some(subject) = subject {
+            ensure_subject(subject)?;
+        }
         let valid = "the levels are NONE, BACKWARD, FORWARD and FULL, and the last three with _TRANSITIVE";
         let level: Level = parse(name).ok_or_else(|| RegistryError::new(INVALID_LEVEL, valid))?;
         let latest = subject.and_then(|subject| self.live_versions(subject).pop());
@@ -111,7 +113,9 @@ impl Registry<'_> {
 
     /// Sets a mode.
     pub fn set_mode(subject: Option<&str>, name: &str) -> Result<(Mode, Vec<Edit>)> {
-        subject.map_or(Ok(()), ensure_subject)?;
+        if let Some(subject) = subject {
+            ensure_subject(subject)?;
+        }
         let valid = "the modes are READWRITE, READONLY and IMPORT";
         let mode: Mode = parse(name).ok_or_else(|| RegistryError::new(INVALID_MODE, valid))?;
         Ok((mode, vec![(mode_key(subject), Some(json!(mode)))]))
