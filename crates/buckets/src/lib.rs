@@ -140,9 +140,9 @@ impl Settings {
         &self,
         scheme: &str,
         bucket: &str,
-        access: BucketOptions<C>,
+        options: BucketOptions<C>,
     ) -> Result<Arc<dyn ObjectStore>, InvalidSettingsError> {
-        self.open_with_lister(scheme, bucket, access).map(|(store, _)| store)
+        self.open_with_lister(scheme, bucket, options).map(|(store, _)| store)
     }
 
     /// Returns the S3 endpoint set in the environment, if any.
@@ -160,12 +160,12 @@ impl Settings {
         &self,
         scheme: &str,
         bucket: &str,
-        access: BucketOptions<C>,
+        options: BucketOptions<C>,
     ) -> Result<(Arc<dyn ObjectStore>, BucketLister), InvalidSettingsError> {
         let profile = if scheme == "s3" { profile::settings(&self.variables) } else { Ok(Vec::new()) };
         let profile = profile.map_err(InvalidSettingsError)?;
         let configured = profile.iter().chain(self.variables.iter());
-        let read_timeout = access.read_timeout.map(|timeout| format!("{}ms", timeout.as_millis()));
+        let read_timeout = options.read_timeout.map(|timeout| format!("{}ms", timeout.as_millis()));
 
         // In `settings`, a later entry overrides an earlier one with the same name.
         let mut settings = vec![("timeout", REQUEST_TIMEOUT)];
@@ -173,7 +173,7 @@ impl Settings {
             settings.push(("read_timeout", read_timeout.as_str()));
         }
         settings.extend(configured.map(|(name, value)| (name.as_str(), value.as_str())));
-        if let Some(endpoint) = &access.endpoint {
+        if let Some(endpoint) = &options.endpoint {
             settings.retain(|(name, _)| !S3_ENDPOINT_SETTINGS.contains(name));
             settings.push((ENDPOINT_OVERRIDE, endpoint));
         } else if let Some(endpoint) = self.s3_endpoint() {
@@ -196,8 +196,8 @@ impl Settings {
                         Err(_) => builder,
                     })
                     .$with_bucket(bucket)
-                    .with_retry(access.retry)
-                    .with_http_connector(access.connector)
+                    .with_retry(options.retry)
+                    .with_http_connector(options.connector)
             }};
         }
 

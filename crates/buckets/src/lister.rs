@@ -54,15 +54,15 @@ impl BucketLister {
         let prefix = if prefix.is_empty() { None } else { Some(prefix.as_str()) };
         let mut response = self.store.list_paginated(prefix, options).await?;
 
-        let ListEntries(mut lines) = response.result.extensions.remove().unwrap_or_default();
+        let ListEntries(mut entries) = response.result.extensions.remove().unwrap_or_default();
         // Our HTTP client wrapper, `VerbatimClient`, has moved every entry that it could parse from the response's XML
         // into `ListEntries`. Add the remaining ones, which `object_store` has parsed.
-        lines.extend(response.result.objects.into_iter().map(ListEntry::from));
+        entries.extend(response.result.objects.into_iter().map(ListEntry::from));
         let strip_root = |entry: ListEntry| {
             Some(ListEntry { key: entry.key.strip_prefix(&*self.root)?.to_owned(), ..entry })
         };
-        let mut lines: Vec<ListEntry> = lines.into_iter().filter_map(strip_root).collect();
-        let last = lines.iter().map(|entry| &entry.key).max().cloned();
+        let mut entries: Vec<ListEntry> = entries.into_iter().filter_map(strip_root).collect();
+        let last = entries.iter().map(|entry| &entry.key).max().cloned();
 
         let is_readable =
             |entry: &ListEntry| entry.is_valid_path() || (entry.object.is_none() && query.delimiter != "/");
@@ -72,17 +72,13 @@ impl BucketLister {
                 && entry.key == query.start_after
                 && (entry.object.is_some() || is_after_common_prefix)
         };
-        lines.retain(|entry| is_readable(entry) && !is_start_key(entry));
-        Ok(ListPage {
-            entries: lines,
-            token: response.page_token.filter(|token| !token.is_empty()),
-            last_key: last,
-        })
+        entries.retain(|entry| is_readable(entry) && !is_start_key(entry));
+        Ok(ListPage { entries, token: response.page_token.filter(|token| !token.is_empty()), last_key: last })
     }
 }
 
 impl fmt::Debug for BucketLister {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Lists").field("root", &self.root).finish_non_exhaustive()
+        f.debug_struct("BucketLister").field("root", &self.root).finish_non_exhaustive()
     }
 }

@@ -208,10 +208,10 @@ mod tests {
         for odd in ["a//b", "/a", "./a", "a/../b", "a&#x9;b", "a&#10;b", "/", "a//"] {
             let mut keys = plain.to_vec();
             keys.insert(2, odd);
-            let (left, lines) = filter_listing(&page(&keys), ListEntry::is_valid_path);
-            assert_eq!((left, lines.len()), (page(&plain), 6), "{odd}");
-            assert_eq!(lines[1].key, " a b&c ");
-            assert!(lines[5].is_directory_marker() && !lines[4].is_directory_marker());
+            let (left, entries) = filter_listing(&page(&keys), ListEntry::is_valid_path);
+            assert_eq!((left, entries.len()), (page(&plain), 6), "{odd}");
+            assert_eq!(entries[1].key, " a b&c ");
+            assert!(entries[5].is_directory_marker() && !entries[4].is_directory_marker());
         }
     }
 
@@ -228,8 +228,9 @@ mod tests {
         let page = format!("<Blobs>{file}{folder}<BlobPrefix><Name>b/</Name></BlobPrefix></Blobs>");
         let modified = DateTime::from_timestamp(1_767_323_045, 0).unwrap();
         let object = Some(ListedObject { size: 7, modified, etag: Some("0x8D".into()), storage_class: None });
-        let lines = vec![ListEntry { key: "a".into(), object }, ListEntry { key: "b/".into(), object: None }];
-        assert_eq!(filter_listing(&page, |_| false), ("<Blobs></Blobs>".into(), lines));
+        let entries =
+            vec![ListEntry { key: "a".into(), object }, ListEntry { key: "b/".into(), object: None }];
+        assert_eq!(filter_listing(&page, |_| false), ("<Blobs></Blobs>".into(), entries));
     }
 
     #[test]

@@ -43,7 +43,7 @@ const DEFAULT_MAX_STALENESS: Duration = Duration::from_hours(24);
 #[doc(alias = "CircuitBreaker")]
 pub struct Outage {
     /// `None` while the store is reachable.
-    away: Mutex<Option<OpenCircuit>>,
+    open_circuit: Mutex<Option<OpenCircuit>>,
     memory_max: Duration,
     stale_responses: AtomicU64,
     is_enabled: bool,
@@ -54,10 +54,10 @@ pub struct Outage {
     /// Whether a background task probes the store during an outage, so that readers never have to.
     is_watched: AtomicBool,
     /// Wakes the background task when an outage begins.
-    circuit: Notify,
+    circuit_opened: Notify,
     /// Aborts all pending requests once the store is found to be unresponsive. Not used when the store returns errors,
     /// so that each request gets its own error.
-    silent: Notify,
+    became_unresponsive: Notify,
 }
 
 /// The state of the circuit breaker during an outage.
@@ -80,22 +80,22 @@ impl Outage {
     #[doc(alias = "with_max_staleness")]
     pub fn remembering(memory_max: Duration) -> Outage {
         Outage {
-            away: Mutex::default(),
+            open_circuit: Mutex::default(),
             memory_max,
             stale_responses: AtomicU64::new(0),
             is_enabled: true,
             probe_client: None,
             silent_until: Mutex::default(),
             is_watched: AtomicBool::new(false),
-            circuit: Notify::new(),
-            silent: Notify::new(),
+            circuit_opened: Notify::new(),
+            became_unresponsive: Notify::new(),
         }
     }
 
     /// Adds a fail-fast client for probes, to quickly detect a host that is powered off or partitioned.
     #[must_use]
-    pub fn reached_by(self, quick: Arc<dyn ObjectStore>) -> Outage {
-        Outage { probe_client: Some(quick), ..self }
+    pub fn reached_by(self, client: Arc<dyn ObjectStore>) -> Outage {
+        Outage { probe_client: Some(client), ..self }
     }
 
     /// Creates a disabled circuit breaker, for a store that cannot be unreachable, such as a local directory. Errors
@@ -150,11 +150,11 @@ impl Outage {
             if !probe_succeeds(&probe).await {
                 return None;
             }
-            *self.away() = None;
+            *self.open_circuit() = None;
         }
 
         let mut call = pin!(call);
-        let mut silent = pin!(self.silent.notified());
+        let mut silent = pin!(self.became_unresponsive.notified());
         let mut unreached = pin!(self.wait_unreachable());
         loop {
             let (is_silent, reason) = tokio::select! {
@@ -181,10 +181,11 @@ impl Outage {
             };
 
             *self.silent_until() = None;
-            *self.away() = Some(OpenCircuit { retry_at: now().saturating_add(RETRY_INTERVAL), reason });
-            self.circuit.notify_one();
+            *self.open_circuit() =
+                Some(OpenCircuit { retry_at: now().saturating_add(RETRY_INTERVAL), reason });
+            self.circuit_opened.notify_one();
             if is_silent {
-                self.silent.notify_waiters();
+                self.became_unresponsive.notify_waiters();
             }
             return None;
         }
@@ -197,7 +198,7 @@ impl Outage {
         P: Future<Output = Result<A, Error>>,
     {
         match &self.probe_client {
-            Some(quick) => probe_succeeds(&|| probe(&**quick)).await,
+            Some(client) => probe_succeeds(&|| probe(&**client)).await,
             None => probe_succeeds(fallback_probe).await,
         }
     }
@@ -206,8 +207,8 @@ impl Outage {
     /// that is only slow may still respond later.
     pub async fn silence(&self) {
         tokio::time::sleep(REACHABILITY_CHECK_DELAY).await;
-        if let Some(quick) = &self.probe_client
-            && tokio::time::timeout(SILENT_AFTER, probe(&**quick)).await.is_err()
+        if let Some(client) = &self.probe_client
+            && tokio::time::timeout(SILENT_AFTER, probe(&**client)).await.is_err()
         {
             // Mark the store as silent (unresponsive, but not yet known to be down) for `RETRY_INTERVAL`. That is
             // longer than `PROBE_TIMEOUT`, so by then a probe has decided whether the store is unreachable.
@@ -230,8 +231,8 @@ impl Outage {
     /// stays pending.
     async fn wait_unreachable(&self) -> String {
         tokio::time::sleep(REACHABILITY_CHECK_DELAY).await;
-        if let Some(quick) = &self.probe_client
-            && let Err(error) = probe(&**quick).await
+        if let Some(client) = &self.probe_client
+            && let Err(error) = probe(&**client).await
         {
             let reason = ClassifiedError::classify(&error);
             // An HTTP status or a permanent error does not indicate an unreachable store.
@@ -251,18 +252,18 @@ impl Outage {
         self.is_watched.store(true, Ordering::Relaxed);
         loop {
             while !self.is_away() {
-                self.circuit.notified().await;
+                self.circuit_opened.notified().await;
             }
             tokio::time::sleep(BACKGROUND_PROBE_INTERVAL).await;
             if probe_succeeds(&probe).await {
-                *self.away() = None;
+                *self.open_circuit() = None;
             }
         }
     }
 
     /// Returns the cause of the current outage, if there is one.
     pub fn reason(&self) -> Option<String> {
-        self.away().as_ref().map(|circuit| circuit.reason.clone())
+        self.open_circuit().as_ref().map(|circuit| circuit.reason.clone())
     }
 
     /// Returns the error for a request that cannot be served from the cache during an outage.
@@ -276,17 +277,17 @@ impl Outage {
     /// Returns whether the store is currently considered unreachable.
     #[doc(alias = "is_unreachable")]
     pub fn is_away(&self) -> bool {
-        self.away().is_some()
+        self.open_circuit().is_some()
     }
 
-    fn away(&self) -> MutexGuard<'_, Option<OpenCircuit>> {
-        self.away.lock().unwrap_or_else(PoisonError::into_inner)
+    fn open_circuit(&self) -> MutexGuard<'_, Option<OpenCircuit>> {
+        self.open_circuit.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns whether the caller may send a request. During an outage, only one caller per retry interval may (the
     /// half-open state of a circuit breaker).
     fn allows_request(&self, now: Duration) -> bool {
-        let mut state = self.away();
+        let mut state = self.open_circuit();
         let Some(circuit) = state.as_mut() else { return true };
         let is_allowed = circuit.retry_at <= now && !self.is_watched.load(Ordering::Relaxed);
         if is_allowed {

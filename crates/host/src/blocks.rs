@@ -11,7 +11,7 @@ use crate::file::File;
 
 /// The size of a huge page on common CPUs. A device transfers a huge page in one piece. Small pages need hundreds of
 /// pieces, which takes a virtual disk 50% longer.
-const LARGE_PAGE_BYTES: usize = 2 << 20;
+const HUGE_PAGE_BYTES: usize = 2 << 20;
 
 /// A buffer for one range of a file, for [`File::write_blocks`] and [`File::read_blocks`].
 ///
@@ -39,25 +39,26 @@ impl Blocks {
     /// Allocates a buffer for `bytes_max` bytes at the file offset `offset`, rounded up to the end of a block.
     #[must_use]
     pub fn new(bytes_max: usize, offset: u64) -> Blocks {
-        let room = bytes_max.saturating_add(into_block(offset)).max(1).next_multiple_of(File::BLOCK_BYTES);
-        let mut blocks = Blocks { memory: Memory::new(room), begin: 0, end: 0, offset };
+        let capacity =
+            bytes_max.saturating_add(offset_in_block(offset)).max(1).next_multiple_of(File::BLOCK_BYTES);
+        let mut blocks = Blocks { memory: Memory::new(capacity), begin: 0, end: 0, offset };
         blocks.restart(offset);
         blocks
     }
 
     /// Empties the buffer, and moves it to the file offset `offset`.
     pub fn restart(&mut self, offset: u64) {
-        self.begin = into_block(offset);
+        self.begin = offset_in_block(offset);
         self.end = self.begin;
         self.offset = offset;
     }
 
     /// Appends as many bytes as fit, and returns their number.
     pub fn take(&mut self, bytes: &[u8]) -> usize {
-        let room = self.room();
-        let (taken, _) = bytes.split_at(bytes.len().min(room.len()));
-        if let Some(place) = room.get_mut(..taken.len()) {
-            place.copy_from_slice(taken);
+        let free = self.free_space();
+        let (taken, _) = bytes.split_at(bytes.len().min(free.len()));
+        if let Some(target) = free.get_mut(..taken.len()) {
+            target.copy_from_slice(taken);
         }
         self.end += taken.len();
         taken.len()
@@ -70,7 +71,7 @@ impl Blocks {
     ) -> io::Result<()> {
         while !self.is_full() {
             let next = self.offset.saturating_add(self.len() as u64);
-            let read = read(self.room(), next)?;
+            let read = read(self.free_space(), next)?;
             if read == 0 {
                 break;
             }
@@ -106,12 +107,12 @@ impl Blocks {
     /// Returns true if the buffer has no free space. Its bytes then end at a block boundary of the file.
     #[must_use]
     pub fn is_full(&self) -> bool {
-        self.end == self.memory.room
+        self.end == self.memory.capacity
     }
 
     /// Returns the free space. It is smaller if the first byte is inside a block, so that a full buffer always ends
     /// at a block boundary.
-    fn room(&mut self) -> &mut [u8] {
+    fn free_space(&mut self) -> &mut [u8] {
         self.memory.bytes_mut().get_mut(self.end..).unwrap_or_default()
     }
 }
@@ -120,8 +121,8 @@ impl Blocks {
 #[derive(Debug)]
 struct Memory {
     pages: Box<dyn Pages>,
-    first: usize,
-    room: usize,
+    start: usize,
+    capacity: usize,
 }
 
 /// Ordinary heap memory, or an anonymous mapping with huge pages.
@@ -130,28 +131,28 @@ impl Pages for Vec<u8> {}
 impl Pages for MmapMut {}
 
 impl Memory {
-    fn new(room: usize) -> Memory {
-        let large = if room < LARGE_PAGE_BYTES { None } else { large_pages(room) };
-        let align = if large.is_some() { LARGE_PAGE_BYTES } else { File::BLOCK_BYTES };
-        let pages = large.unwrap_or_else(|| Box::new(vec![0; room.saturating_add(align)]));
+    fn new(capacity: usize) -> Memory {
+        let large = if capacity < HUGE_PAGE_BYTES { None } else { huge_pages(capacity) };
+        let align = if large.is_some() { HUGE_PAGE_BYTES } else { File::BLOCK_BYTES };
+        let pages = large.unwrap_or_else(|| Box::new(vec![0; capacity.saturating_add(align)]));
         // `align_offset` may fail to find the boundary. Unaligned memory only costs speed.
-        let first = pages.as_ptr().align_offset(align) % align;
-        Memory { pages, first, room }
+        let start = pages.as_ptr().align_offset(align) % align;
+        Memory { pages, start, capacity }
     }
 
     fn bytes(&self) -> &[u8] {
-        self.pages.get(self.first..self.first + self.room).unwrap_or_default()
+        self.pages.get(self.start..self.start + self.capacity).unwrap_or_default()
     }
 
     fn bytes_mut(&mut self) -> &mut [u8] {
-        self.pages.get_mut(self.first..self.first + self.room).unwrap_or_default()
+        self.pages.get_mut(self.start..self.start + self.capacity).unwrap_or_default()
     }
 }
 
 /// Maps `capacity` bytes plus one huge page for alignment, which takes no memory until it is touched. Returns `None`
 /// if the mapping fails.
-fn large_pages(room: usize) -> Option<Box<dyn Pages>> {
-    let pages = MmapMut::map_anon(room.checked_add(LARGE_PAGE_BYTES)?).ok()?;
+fn huge_pages(capacity: usize) -> Option<Box<dyn Pages>> {
+    let pages = MmapMut::map_anon(capacity.checked_add(HUGE_PAGE_BYTES)?).ok()?;
     // A kernel without huge pages falls back to small ones.
     #[cfg(target_os = "linux")]
     pages.advise(memmap2::Advice::HugePage).unwrap_or_default();
@@ -159,7 +160,7 @@ fn large_pages(room: usize) -> Option<Box<dyn Pages>> {
 }
 
 /// Returns the offset of a byte within its block.
-pub(crate) fn into_block(offset: u64) -> usize {
+pub(crate) fn offset_in_block(offset: u64) -> usize {
     usize::try_from(offset % File::BLOCK_BYTES as u64).unwrap_or_default()
 }
 
@@ -169,20 +170,20 @@ mod tests {
 
     #[test]
     fn bytes_lie_in_memory_as_in_the_file_up_to_the_end_of_a_block() {
-        let page = LARGE_PAGE_BYTES as u64;
-        for (room, offset) in [20_480, LARGE_PAGE_BYTES, 5 << 20]
+        let page = HUGE_PAGE_BYTES as u64;
+        for (capacity, offset) in [20_480, HUGE_PAGE_BYTES, 5 << 20]
             .into_iter()
-            .flat_map(|room| [0, 1, 4_095, 4_096, page + 77].map(|offset| (room, offset)))
+            .flat_map(|capacity| [0, 1, 4_095, 4_096, page + 77].map(|offset| (capacity, offset)))
         {
-            let mut blocks = Blocks::new(room, 0);
+            let mut blocks = Blocks::new(capacity, 0);
             blocks.restart(offset);
             let mut taken = 0;
             while !blocks.is_full() {
                 taken += blocks.take(&[u8::try_from(taken % 251).unwrap(); 777]);
                 assert_eq!(blocks.len(), taken);
             }
-            assert_eq!(blocks.bytes().as_ptr().addr() % File::BLOCK_BYTES, into_block(offset));
-            assert_eq!(taken, room - into_block(offset));
+            assert_eq!(blocks.bytes().as_ptr().addr() % File::BLOCK_BYTES, offset_in_block(offset));
+            assert_eq!(taken, capacity - offset_in_block(offset));
             assert_eq!(blocks.take(&[1]), 0);
         }
     }
@@ -190,17 +191,17 @@ mod tests {
     #[test]
     fn a_fill_asks_for_what_is_missing_until_nothing_comes() {
         let file: Vec<u8> = (0..9_000).map(|at| u8::try_from(at % 251).unwrap()).collect();
-        let mut asked = Vec::new();
+        let mut requests = Vec::new();
         let mut blocks = Blocks::new(5_000, 4_000);
-        let read = |room: &mut [u8], offset: u64| {
-            asked.push((offset, room.len()));
+        let read = |free: &mut [u8], offset: u64| {
+            requests.push((offset, free.len()));
             let rest = &file[usize::try_from(offset).unwrap().min(file.len())..];
-            let count = rest.len().min(room.len()).min(3_000);
-            room[..count].copy_from_slice(&rest[..count]);
+            let count = rest.len().min(free.len()).min(3_000);
+            free[..count].copy_from_slice(&rest[..count]);
             Ok(count)
         };
         blocks.fill(read).unwrap();
-        assert_eq!(asked, [(4_000, 8_288), (7_000, 5_288), (9_000, 3_288)]);
+        assert_eq!(requests, [(4_000, 8_288), (7_000, 5_288), (9_000, 3_288)]);
         assert_eq!(blocks.bytes(), &file[4_000..]);
     }
 }

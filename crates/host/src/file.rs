@@ -5,13 +5,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::{fmt, io};
 
+use crate::backend::FileBackend;
 use crate::blocks::Blocks;
 use crate::errors::failed;
 use crate::mapped::Mapped;
-use crate::media::Content;
 
 /// How many bytes of a file are copied at a time. Larger writes are slower on some machines.
-const COPIED_BYTES: usize = 64 << 10;
+const COPY_BUFFER_BYTES: usize = 64 << 10;
 
 /// An open file. Cloning is cheap, and all clones are the same open file. It is closed when the last one is
 /// dropped.
@@ -21,7 +21,7 @@ const COPIED_BYTES: usize = 64 << 10;
 pub struct File {
     /// The path when the file was opened, for messages only.
     pub(crate) path: Arc<Path>,
-    pub(crate) content: Arc<dyn Content>,
+    pub(crate) backend: Arc<dyn FileBackend>,
 }
 
 /// A file's inode and length. The log's writer compares them to detect that another program has replaced or truncated
@@ -41,7 +41,7 @@ impl File {
 
     /// Reads bytes at `offset`, possibly fewer than the buffer holds. Returns 0 at or beyond the end of the file.
     pub fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        retry_on_signal(|| self.content.read_at(buffer, offset)).map_err(|cause| self.failed("read", cause))
+        retry_on_signal(|| self.backend.read_at(buffer, offset)).map_err(|cause| self.failed("read", cause))
     }
 
     /// Fills the buffer from `offset` without blocking on the device. The error is `WouldBlock` unless all bytes are
@@ -49,7 +49,7 @@ impl File {
     ///
     /// This is for tasks that must not block. After `WouldBlock` they read in another thread.
     pub fn read_cached_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        match self.content.read_cached(buffer, offset) {
+        match self.backend.read_cached(buffer, offset) {
             Ok(read) if read == buffer.len() => Ok(()),
             Ok(_) => Err(io::ErrorKind::WouldBlock.into()),
             Err(error) if error.kind() == io::ErrorKind::Interrupted => Err(io::ErrorKind::WouldBlock.into()),
@@ -63,7 +63,7 @@ impl File {
     /// This is for checking whether the device still has what was written, and for reading large amounts
     /// without displacing other data from memory.
     pub fn read_blocks(&self, blocks: &mut Blocks) -> io::Result<()> {
-        let read = |room: &mut [u8], offset| retry_on_signal(|| self.content.read_past_cache(room, offset));
+        let read = |buffer: &mut [u8], offset| retry_on_signal(|| self.backend.read_direct(buffer, offset));
         blocks.fill(read).map_err(|cause| self.failed("read", cause))
     }
 
@@ -100,10 +100,10 @@ impl File {
     /// number of bytes copied.
     pub fn copy_to(&self, to: &File, len_max: u64) -> io::Result<u64> {
         let len = self.len()?.min(len_max);
-        let mut piece = vec![0; COPIED_BYTES];
+        let mut piece = vec![0; COPY_BUFFER_BYTES];
         let mut offset = 0;
         while offset < len {
-            let count = usize::try_from(len - offset).unwrap_or(usize::MAX).min(COPIED_BYTES);
+            let count = usize::try_from(len - offset).unwrap_or(usize::MAX).min(COPY_BUFFER_BYTES);
             let piece = piece.get_mut(..count).unwrap_or_default();
             self.read_exact_at(piece, offset)?;
             to.write_all_at(piece, offset)?;
@@ -118,7 +118,7 @@ impl File {
     ///
     /// After an error, any part of the bytes may have been written.
     pub fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.content.write_all_at(bytes, offset).map_err(|cause| self.failed("write", cause))
+        self.backend.write_all_at(bytes, offset).map_err(|cause| self.failed("write", cause))
     }
 
     /// Writes `blocks` at its file offset. Whole blocks use direct I/O (bypassing the page cache) if the file system
@@ -130,7 +130,7 @@ impl File {
     ///
     /// After an error, any part of the bytes may have been written.
     pub fn write_blocks(&self, blocks: &Blocks) -> io::Result<()> {
-        self.content.write_blocks(blocks).map_err(|cause| self.failed("write", cause))
+        self.backend.write_blocks(blocks).map_err(|cause| self.failed("write", cause))
     }
 
     /// Writes existing bytes again, with direct I/O if the file system supports that. Direct I/O needs whole blocks
@@ -141,25 +141,25 @@ impl File {
     /// written from then on: even after a buffered write and a successful sync, they read as zeros after a power cut.
     /// No other thread may use the handle during this call.
     pub fn rewrite_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.content.rewrite_at(bytes, offset).map_err(|cause| self.failed("rewrite", cause))
+        self.backend.rewrite_at(bytes, offset).map_err(|cause| self.failed("rewrite", cause))
     }
 
     /// Returns the length of the file in bytes.
     #[expect(clippy::len_without_is_empty, reason = "asking costs a system call; callers compare the length")]
     pub fn len(&self) -> io::Result<u64> {
-        self.content.len().map_err(|cause| self.failed("measure", cause))
+        self.backend.len().map_err(|cause| self.failed("measure", cause))
     }
 
     /// Returns the time of the last change to the file or its attributes (`ctime`) in Unix nanoseconds, if it is known.
     pub fn changed_ns(&self) -> Option<i128> {
-        let stat = rustix::fs::fstat(self.content.fd()?).ok()?;
+        let stat = rustix::fs::fstat(self.backend.fd()?).ok()?;
         Some(i128::from(stat.st_ctime) * 1_000_000_000 + i128::from(stat.st_ctime_nsec))
     }
 
     /// Returns the file's length and modification time (`mtime`), if they are known. Unlike [`File::changed_ns`],
     /// they stay the same when the file is renamed or removed.
     pub fn written(&self) -> Option<(u64, std::time::SystemTime)> {
-        let stat = rustix::fs::fstat(self.content.fd()?).ok()?;
+        let stat = rustix::fs::fstat(self.backend.fd()?).ok()?;
         let seconds = std::time::Duration::from_secs(stat.st_mtime.unsigned_abs());
         let epoch = std::time::UNIX_EPOCH;
         let time = if stat.st_mtime < 0 { epoch.checked_sub(seconds) } else { epoch.checked_add(seconds) };
@@ -171,7 +171,7 @@ impl File {
 
     /// Truncates the file, or extends it with a sparse range of zeros.
     pub fn set_len(&self, len: u64) -> io::Result<()> {
-        self.content.set_len(len).map_err(|cause| self.failed("set the length of", cause))
+        self.backend.set_len(len).map_err(|cause| self.failed("set the length of", cause))
     }
 
     /// Reserves the space for `len` bytes, so that `StorageFull` is returned now and not by a later write. A
@@ -179,14 +179,14 @@ impl File {
     ///
     /// If the file system cannot reserve space, only the length changes.
     pub fn preallocate(&self, len: u64) -> io::Result<()> {
-        self.content.preallocate(len).map_err(|cause| self.failed("preallocate", cause))
+        self.backend.preallocate(len).map_err(|cause| self.failed("preallocate", cause))
     }
 
     /// Disables copy-on-write for this file, so that it can be overwritten on a full disk.
     ///
     /// The file must be empty. On btrfs it has one block of zeros afterwards. Other file systems ignore this.
     pub fn overwrite_in_place(&self) {
-        self.content.overwrite_in_place();
+        self.backend.overwrite_in_place();
     }
 
     /// Fsyncs the file, which makes its bytes and length durable, but not its directory entry: see
@@ -196,7 +196,7 @@ impl File {
     /// that it failed to write as clean. Treat the file as failed until it has been read again from the device
     /// ([`File::evict`]).
     pub fn sync(&self) -> io::Result<()> {
-        self.content.sync().map_err(|cause| self.failed("sync", cause))
+        self.backend.sync().map_err(|cause| self.failed("sync", cause))
     }
 
     /// Starts the writeback of the file's dirty pages, without waiting for it. A sync is still necessary, but takes
@@ -204,7 +204,7 @@ impl File {
     ///
     /// This speeds up syncing many files in a row. Treat an error like one from [`File::sync`].
     pub fn begin_sync(&self) -> io::Result<()> {
-        self.content.begin_sync().map_err(|cause| self.failed("start syncing", cause))
+        self.backend.begin_sync().map_err(|cause| self.failed("start syncing", cause))
     }
 
     /// Drops the file from the page cache, so that the next read comes from the device. Unsynced bytes stay.
@@ -216,7 +216,7 @@ impl File {
 
     /// Like [`File::evict`], but returns false if the kernel or a sandbox rejects the call.
     pub fn try_evict(&self) -> io::Result<bool> {
-        self.content.evict().map_err(|cause| self.failed("evict", cause))
+        self.backend.evict().map_err(|cause| self.failed("evict", cause))
     }
 
     /// Like [`File::sync`], but fails with `NotFound` if the file has been unlinked, perhaps with its directory. Such
@@ -224,9 +224,9 @@ impl File {
     pub fn sync_named(&self) -> io::Result<()> {
         // This check takes no extra time, because the device is writing the bytes meanwhile.
         self.begin_sync()?;
-        let names = self.names()?;
+        let link_count = self.link_count()?;
         self.sync()?;
-        if names > 0 {
+        if link_count > 0 {
             return Ok(());
         }
         let what = "the file was removed, perhaps with its directory: data written to it will be lost when this \
@@ -236,12 +236,12 @@ impl File {
 
     /// Returns true if the file has other hard links, as after `cp -l`. A write changes those copies too.
     pub fn has_other_names(&self) -> io::Result<bool> {
-        Ok(self.names()? > 1)
+        Ok(self.link_count()? > 1)
     }
 
     /// Returns the file's inode and length, to be compared with [`Disk::identify`](crate::Disk::identify).
     pub fn identify(&self) -> io::Result<Identity> {
-        self.content.identify().map_err(|cause| self.failed("identify", cause))
+        self.backend.identify().map_err(|cause| self.failed("identify", cause))
     }
 
     /// Takes a liveness lock, which shows all processes that this one keeps the file up to date. It is released by
@@ -250,22 +250,22 @@ impl File {
     /// It is an open file description (OFD) lock. Others can test it without taking it, so a test never blocks an
     /// owner.
     pub fn attend(&self) -> io::Result<()> {
-        self.content.attend().map_err(|cause| self.failed("attend", cause))
+        self.backend.attend().map_err(|cause| self.failed("attend", cause))
     }
 
     /// Releases the lock of [`File::attend`].
     pub fn leave(&self) {
-        self.content.leave();
+        self.backend.leave();
     }
 
     /// Returns true if another handle, in any process, holds the lock of [`File::attend`]. Returns false if that
     /// cannot be determined.
     pub fn is_attended(&self) -> bool {
-        self.content.is_attended()
+        self.backend.is_attended()
     }
 
-    fn names(&self) -> io::Result<u64> {
-        self.content.names().map_err(|cause| self.failed("read the link count of", cause))
+    fn link_count(&self) -> io::Result<u64> {
+        self.backend.link_count().map_err(|cause| self.failed("read the link count of", cause))
     }
 
     /// Memory-maps the first `len` bytes, so that they can be read without system calls. The file must not be
@@ -282,7 +282,7 @@ impl File {
             let message = format!("the file is shorter than the {len} bytes to map");
             return Err(self.failed("map", io::Error::new(io::ErrorKind::UnexpectedEof, message)));
         }
-        let mapped = self.content.map(len).map_err(|cause| self.failed("map", cause))?;
+        let mapped = self.backend.map(len).map_err(|cause| self.failed("map", cause))?;
         let bytes = mapped.map_or_else(|| Bytes::Read(self.clone()), Bytes::Mapped);
         Ok(Map { path: Arc::clone(&self.path), len, bytes })
     }

@@ -10,14 +10,14 @@
 //! | [`Map`], [`Watch`] | memory-mapped reads; notification when another process writes a file |
 //! | [`Sendable`], [`send_file`], [`send_parts`] | zero-copy writes from a file to a socket |
 //! | [`Scheduling`], [`request_long_slice`] | thread priorities and time slices |
-//! | [`allow_handles`], [`spare_handles`], [`expect_handles`], [`expect_threads`] | limits on file descriptors and threads |
+//! | [`allow_handles`], [`spare_handles`], [`expect_handles`], [`expect_threads`] | descriptor and thread limits |
 //! | [`memory_limits`], [`tune_allocator`] | the memory limit of the machine and the cgroup; `malloc` settings |
 //! | [`OwnNames`] | tells a program's files from foreign ones |
 //! | [`make_private`] | keeps other users out of a directory |
 //! | [`mount_point`] | where the file system of a path is mounted |
 //! | [`process_calls`] | what differs between Linux and macOS, apart from files |
 //! | [`Clock`] | monotonic time, a cheap coarse time for statistics, and wall time |
-//! | [`sim::SimDisk`], [`sim::ManualClock`] | the simulation: power cuts, torn writes, failing calls, and a manual clock |
+//! | [`sim::SimDisk`], [`sim::ManualClock`] | simulated power cuts, torn writes, failing calls and time |
 //!
 //! ```
 //! use std::path::Path;
@@ -63,6 +63,7 @@ pub use watch::Watch;
 compile_error!("Loghold supports only Linux and macOS");
 
 mod allocator;
+mod backend;
 mod blocks;
 mod clock;
 mod disk;
@@ -71,7 +72,6 @@ mod file;
 mod limits;
 mod lock;
 mod mapped;
-mod media;
 mod memory;
 mod mutex;
 mod own_names;

@@ -9,11 +9,11 @@ use rustix::io::Errno;
 #[derive(Debug)]
 #[must_use = "the lock ends when this is dropped"]
 pub struct DirLock {
-    pub(crate) held: Box<dyn Held>,
+    pub(crate) held: Box<dyn HeldLock>,
 }
 
 /// The implementation of a [`DirLock`], which releases the lock on drop. Only a tree lock has ownership checks.
-pub(crate) trait Held: fmt::Debug + Send + Sync {
+pub(crate) trait HeldLock: fmt::Debug + Send + Sync {
     fn look(&self) -> Result<bool, Lost> {
         Ok(true)
     }

@@ -11,7 +11,7 @@ use crate::errors::invalid;
 ///
 /// Absolute paths, `..` and zero bytes are `InvalidInput`, because none of them can name something inside the
 /// root.
-pub(crate) fn inside(path: &Path) -> io::Result<PathBuf> {
+pub(crate) fn checked_relative(path: &Path) -> io::Result<PathBuf> {
     let mut clean = PathBuf::with_capacity(path.as_os_str().len());
     for component in path.components() {
         match component {
@@ -66,7 +66,7 @@ mod tests {
         for (given, clean) in
             [("a/b", "a/b"), ("./a//b/.", "a/b"), ("a/", "a"), ("", ""), (".", ""), ("...", "...")]
         {
-            assert_eq!(inside(Path::new(given)).unwrap(), Path::new(clean), "{given:?}");
+            assert_eq!(checked_relative(Path::new(given)).unwrap(), Path::new(clean), "{given:?}");
         }
     }
 
@@ -74,7 +74,7 @@ mod tests {
     fn a_path_that_may_leave_the_root_is_refused() {
         for given in ["..", "a/../b", "a/..", "/", "/a", "a\0b"] {
             assert_eq!(
-                inside(Path::new(given)).unwrap_err().kind(),
+                checked_relative(Path::new(given)).unwrap_err().kind(),
                 io::ErrorKind::InvalidInput,
                 "{given:?}"
             );

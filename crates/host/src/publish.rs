@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use crate::disk::Disk;
 use crate::errors::failed;
 use crate::file::File;
-use crate::paths::{inside, split};
+use crate::paths::{checked_relative, split};
 
 /// How many names are tried for the temporary file. Each crash may leave one such file in a directory.
 const UNPUBLISHED_MAX: u32 = 1024;
@@ -58,7 +58,7 @@ impl Disk {
         write: impl FnOnce(&File) -> io::Result<()>,
         rename: Rename,
     ) -> io::Result<()> {
-        let path = inside(path)?;
+        let path = checked_relative(path)?;
         let (parent, _) = split(&path)?;
         let (unpublished, file) = self.create_unpublished(parent)?;
         let written = write(&file).and_then(|()| file.sync());
@@ -88,8 +88,8 @@ impl Disk {
     /// If the target exists, the error is `AlreadyExists`. After an error the whole directory is at one of
     /// the two places, and it is not known which one survives a crash.
     pub fn publish_dir(&self, staged: &Path, target: &Path) -> io::Result<()> {
-        let staged = inside(staged)?;
-        let target = inside(target)?;
+        let staged = checked_relative(staged)?;
+        let target = checked_relative(target)?;
         let (from, _) = split(&staged)?;
         let (to, _) = split(&target)?;
         self.sync_dir(&staged)?;
@@ -104,7 +104,7 @@ impl Disk {
             let path = parent.join(format!("{UNPUBLISHED_PREFIX}{number}"));
             match self.create_file(&path) {
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-                made => return made.map(|file| (path, file)),
+                created => return created.map(|file| (path, file)),
             }
         }
         // `AlreadyExists` would mean that the published file is there.

@@ -12,8 +12,8 @@ use std::sync::{Arc, PoisonError, RwLock};
 use memmap2::{Mmap, MmapOptions};
 use rustix::net::{SendAncillaryBuffer, SendFlags, send, sendmsg};
 
+use crate::backend::FileBackend;
 use crate::file::File;
-use crate::media::Content;
 use crate::platform::{file_calls, if_supported};
 
 #[cfg(target_os = "linux")]
@@ -42,7 +42,7 @@ impl File {
     /// Maps the first `len` bytes, which must not change. Returns `None` if the disk is simulated, or if no
     /// more files can be mapped.
     pub fn sendable(&self, len: u64) -> Option<Sendable> {
-        let file = self.content.fd()?;
+        let file = self.backend.fd()?;
         let len = usize::try_from(len).ok()?;
         // SAFETY: the caller does not change the bytes. Another program may, but only the system reads them.
         #[expect(unsafe_code, reason = "mapping a file is unsafe in every crate")]
@@ -72,13 +72,13 @@ impl Drop for Sendable {
 
 /// Returns true if these bytes are a part of a [`Sendable`].
 pub fn is_sendable(bytes: &[u8]) -> bool {
-    place_of(bytes).is_some()
+    locate(bytes).is_some()
 }
 
 /// Sends a prefix of `bytes`, which must be a part of a [`Sendable`]. Returns the number of bytes sent.
 pub fn send_file(socket: impl AsFd, bytes: &[u8]) -> io::Result<usize> {
-    let (content, offset) = place_of(bytes).ok_or(io::ErrorKind::InvalidInput)?;
-    let file = content.fd().ok_or(io::ErrorKind::InvalidInput)?;
+    let (backend, offset) = locate(bytes).ok_or(io::ErrorKind::InvalidInput)?;
+    let file = backend.fd().ok_or(io::ErrorKind::InvalidInput)?;
     match if_supported(file_calls().send_file(socket.as_fd(), file, offset, bytes.len()))? {
         Some(sent) => Ok(sent),
         None => Ok(rustix::io::write(socket, bytes)?),
@@ -99,11 +99,11 @@ pub fn send_parts(socket: impl AsFd, parts: &[IoSlice<'_>]) -> io::Result<usize>
 }
 
 /// Returns the file in which these bytes are, and their offset.
-fn place_of(bytes: &[u8]) -> Option<(Arc<dyn Content>, u64)> {
+fn locate(bytes: &[u8]) -> Option<(Arc<dyn FileBackend>, u64)> {
     let maps = MAPS.read().unwrap_or_else(PoisonError::into_inner);
     let (first, (len, file)) = maps.range(..=bytes.as_ptr().addr()).next_back()?;
     let offset = bytes.as_ptr().addr() - first;
-    (offset < *len).then(|| (Arc::clone(&file.content), offset as u64))
+    (offset < *len).then(|| (Arc::clone(&file.backend), offset as u64))
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crate::disk::{Disk, Kind};
 use crate::errors::{failed, if_there, invalid};
-use crate::paths::{inside, split};
+use crate::paths::{checked_relative, split};
 
 /// The largest depth of a tree that can be removed. The program's own trees are five deep, and a hostile one
 /// must not exhaust the stack.
@@ -17,14 +17,14 @@ impl Disk {
     /// Every parent on the way is synced, even if the directories exist, because another thread or a killed
     /// process may have created one without syncing it yet.
     pub fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        let path = inside(path)?;
-        let mut made = PathBuf::new();
+        let path = checked_relative(path)?;
+        let mut created = PathBuf::new();
         for component in path.components() {
-            let parent = made.clone();
-            made.push(component);
-            match self.create_dir(&made) {
+            let parent = created.clone();
+            created.push(component);
+            match self.create_dir(&created) {
                 Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
-                Err(error) if self.stat(&made)?.kind != Kind::Dir => return Err(error),
+                Err(error) if self.stat(&created)?.kind != Kind::Dir => return Err(error),
                 _ => self.sync_dir(&parent)?,
             }
         }
@@ -61,7 +61,7 @@ impl Disk {
     ///
     /// It stops at the first error, and may be retried. Directories more than 64 levels deep cause an error.
     pub fn remove_tree(&self, path: &Path) -> io::Result<()> {
-        let path = inside(path)?;
+        let path = checked_relative(path)?;
         split(&path)?;
         self.remove(&path, self.stat(&path)?.kind, 0)
     }
@@ -79,10 +79,10 @@ impl Disk {
         }
 
         drop(self.create_file(aside)?);
-        self.sync_dir(split(&inside(aside)?)?.0)?;
+        self.sync_dir(split(&checked_relative(aside)?)?.0)?;
         self.remove_tree(path)?;
         // The caller may remove the file next, and a crash after that must not leave half a directory.
-        self.sync_dir(split(&inside(path)?)?.0)
+        self.sync_dir(split(&checked_relative(path)?)?.0)
     }
 
     /// Moves a directory like [`Disk::rename`], or file by file if it cannot be moved as a whole: see

@@ -12,7 +12,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 
 use crate::errors::failed;
-use crate::platform::{Watched, file_calls};
+use crate::platform::{WatchEvents, file_calls};
 
 /// The buffer size for one read of inotify events. They contain no names, because only files are watched.
 const EVENT_BYTES: usize = 1024;
@@ -43,7 +43,7 @@ impl Events {
         let Ok(queue) = file_calls().watch_queue() else {
             return path.symlink_metadata().map(|_| Events::Missing);
         };
-        let watched = file_calls().add_watch(&queue, path, Watched::Writes).map(|_| queue);
+        let watched = file_calls().add_watch(&queue, path, WatchEvents::Writes).map(|_| queue);
         match watched {
             Err(errno @ (Errno::NOENT | Errno::NOTDIR)) => Err(errno.into()),
             watched => Ok(watched.map_or(Events::Missing, Events::Queue)),

@@ -54,16 +54,16 @@ impl AsyncWrite for Socket {
         let (others, rest) = parts.split_at(parts.iter().position(is_file).unwrap_or(parts.len()));
         // A file is sent only after all buffers before it, to keep the byte order.
         let file = if others.iter().all(|part| part.is_empty()) { rest.first() } else { None };
-        let Socket { stream, blocked_since: full_since } = self.get_mut();
+        let Socket { stream, blocked_since } = self.get_mut();
         let attempt = || match file {
             Some(file) => send_file(&*stream, file),
             None => send_parts(&*stream, others),
         };
         loop {
             let sent = if stream.poll_write_ready(cx)?.is_ready() {
-                *full_since = None;
+                *blocked_since = None;
                 stream.try_io(Interest::WRITABLE, attempt)
-            } else if full_since.get_or_insert_with(Instant::now).elapsed() >= FORCE_WRITE_AFTER {
+            } else if blocked_since.get_or_insert_with(Instant::now).elapsed() >= FORCE_WRITE_AFTER {
                 attempt()
             } else {
                 return Poll::Pending;
@@ -71,7 +71,7 @@ impl AsyncWrite for Socket {
             if !sent.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) {
                 return Poll::Ready(sent);
             }
-            *full_since = None;
+            *blocked_since = None;
         }
     }
 

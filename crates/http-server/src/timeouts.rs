@@ -134,7 +134,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for TimeoutSocket<S> {
 
 impl fmt::Debug for Timeouts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Patience").field("stall_max", &self.write_timeout).finish_non_exhaustive()
+        f.debug_struct("Timeouts").field("write_timeout", &self.write_timeout).finish_non_exhaustive()
     }
 }
 

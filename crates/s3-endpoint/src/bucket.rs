@@ -152,7 +152,7 @@ impl Bucket {
                     &location,
                     &request,
                     headers,
-                    objects::reader(headers, listed, has_tls),
+                    objects::read_hints(headers, listed, has_tls),
                 )
                 .await
             }
@@ -182,7 +182,7 @@ impl Bucket {
             let (page, _) =
                 self.list_for_client(name, &ListRequest { keys_max: 100, ..ListRequest::default() }).await?;
             if let Some(location) =
-                filter_listing(&page, |_| true).1.iter().find_map(|line| key_to_path(&line.key))
+                filter_listing(&page, |_| true).1.iter().find_map(|entry| key_to_path(&entry.key))
                 && self
                     .store
                     .head(&location)
@@ -210,9 +210,9 @@ impl Bucket {
             ..ListRequest::default()
         };
         let (page, stale) = self.list_for_client(name, &list).await?;
-        let is_marker = |line: &ListEntry| line.key == request.key;
+        let is_marker = |entry: &ListEntry| entry.key == request.key;
         let marker =
-            filter_listing(&page, |_| true).1.into_iter().find(is_marker).and_then(|line| line.object);
+            filter_listing(&page, |_| true).1.into_iter().find(is_marker).and_then(|entry| entry.object);
         match marker.ok_or(S3Error::NO_OBJECT)? {
             marker if request.version.is_some() || (marker.size > 0 && !request.is_head) => {
                 Err(S3Error::UNSUPPORTED_KEY)

@@ -93,17 +93,17 @@ impl<W: Walk> Paginator<W> {
             let (ahead, lifetime) = self.walk.read_ahead(query);
             let started_at = self.clock.monotonic();
             let count = if query.resumes_by_key { 0 } else { ahead }.max(query.max_keys + 1);
-            let lines = self.walk.entries(query, count).await?;
+            let entries = self.walk.entries(query, count).await?;
             ReadAhead {
-                is_complete: lines.len() < count,
-                entries: lines.into(),
+                is_complete: entries.len() < count,
+                entries: entries.into(),
                 expires_at: started_at + lifetime,
             }
         };
 
-        let lines: Vec<ListEntry> =
+        let entries: Vec<ListEntry> =
             buffer.entries.drain(..query.max_keys.min(buffer.entries.len())).collect();
-        let last = lines.last().map(|line| line.key.clone());
+        let last = entries.last().map(|entry| entry.key.clone());
         let token = (!buffer.entries.is_empty())
             .then(|| format!("{TOKEN_PREFIX}{:x}", getrandom::u64().expect("Linux provides random bytes")));
         if token.is_some()
@@ -115,7 +115,7 @@ impl<W: Walk> Paginator<W> {
                 buffer,
             );
         }
-        Ok(ListPage { entries: lines, token, last_key: last })
+        Ok(ListPage { entries, token, last_key: last })
     }
 }
 
@@ -202,7 +202,7 @@ mod tests {
         let new = ListQuery { start_after: "a/0".into(), max_keys: 9, ..query };
         for (query, keys) in [(new.clone(), "a/2"), (ListQuery { token, ..new }, "a/1 a/2")] {
             let page = paginator.page(&query).await.unwrap();
-            let found: Vec<_> = page.entries.into_iter().map(|line| line.key).collect();
+            let found: Vec<_> = page.entries.into_iter().map(|entry| entry.key).collect();
             assert_eq!((found.join(" ").as_str(), page.token), (keys, None));
         }
     }

@@ -167,13 +167,13 @@ pub(crate) fn with_request_token(page: String, list: &ListRequest) -> String {
 /// Returns the key and `ETag` of each object on a rendered page.
 pub(crate) fn versions(page: &str) -> Vec<(String, String)> {
     let is_encoded = page.contains(ENCODED);
-    let versions = filter_listing(page, |_| true).1.into_iter().filter_map(|line| {
+    let versions = filter_listing(page, |_| true).1.into_iter().filter_map(|entry| {
         let key = if is_encoded {
-            percent_decode_str(&line.key).decode_utf8_lossy().into_owned()
+            percent_decode_str(&entry.key).decode_utf8_lossy().into_owned()
         } else {
-            line.key
+            entry.key
         };
-        Some((key, line.object?.etag?))
+        Some((key, entry.object?.etag?))
     });
     versions.collect()
 }
@@ -213,12 +213,12 @@ mod tests {
                 object: Some(ListedObject { size: 1, modified, etag, storage_class: None }),
             }
         };
-        let lines = vec![
+        let entries = vec![
             object("a&b/ü %\r.parquet", Some("1")),
             ListEntry { key: "c/".into(), object: None },
             object("d", None),
         ];
-        let page = ListPage { entries: lines, ..ListPage::default() };
+        let page = ListPage { entries, ..ListPage::default() };
         for encodes_keys in [false, true] {
             let page = render_page("data", &ListRequest { encodes_keys, ..ListRequest::default() }, &page);
             assert_eq!(versions(&page), [("a&b/ü %\r.parquet".to_owned(), "\"1\"".to_owned())], "{page}");

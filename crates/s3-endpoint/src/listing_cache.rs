@@ -249,7 +249,7 @@ impl ListingCache {
 
 impl std::fmt::Debug for ListingCache {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Pages").field("outage", &self.outage).finish_non_exhaustive()
+        f.debug_struct("ListingCache").field("outage", &self.outage).finish_non_exhaustive()
     }
 }
 

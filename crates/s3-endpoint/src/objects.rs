@@ -31,12 +31,12 @@ pub(crate) async fn get_object(
     location: &Path,
     request: &ObjectRequest,
     headers: &HeaderMap,
-    reader: ReadHints,
+    hints: ReadHints,
 ) -> S3Result {
     let requested_range = requested_byte_range(request, headers)?;
-    let get = async |range: Option<GetRange>, head: bool, reader: &ReadHints| {
+    let get = async |range: Option<GetRange>, head: bool, hints: &ReadHints| {
         let mut extensions = Extensions::default();
-        extensions.insert(reader.clone());
+        extensions.insert(hints.clone());
         let options =
             GetOptions { range, head, version: request.version.clone(), extensions, ..GetOptions::default() };
         store.get_opts(location, options).await
@@ -47,11 +47,11 @@ pub(crate) async fn get_object(
 
     let may_get_all = requested_range.is_some() && !request.is_head && headers.contains_key(IF_RANGE);
     let store_range = if request.is_head { None } else { requested_range.clone() };
-    let result = match get(store_range, request.is_head, &reader).await {
+    let result = match get(store_range, request.is_head, &hints).await {
         // The version named by `If-Range` no longer exists.
         Err(Error::Precondition { .. }) if may_get_all && !headers.contains_key(IF_MATCH) => None,
         Err(error @ Error::Generic { .. }) if requested_range.is_some() && !request.is_head => Some(
-            get(None, true, &reader)
+            get(None, true, &hints)
                 .await
                 .ok()
                 .filter(is_out_of_range)
@@ -67,9 +67,9 @@ pub(crate) async fn get_object(
         }
         Some(result) if !may_get_all => conditional_response(result, None, request, headers).await,
         _ => {
-            let reader = ReadHints { if_match: header(headers, IF_MATCH).map(str::to_owned), ..reader };
+            let hints = ReadHints { if_match: header(headers, IF_MATCH).map(str::to_owned), ..hints };
             conditional_response(
-                get(None, false, &reader).await.map_err(|error| S3Error::from_store_error(&error))?,
+                get(None, false, &hints).await.map_err(|error| S3Error::from_store_error(&error))?,
                 None,
                 request,
                 headers,
@@ -155,7 +155,7 @@ fn date_header(headers: &HeaderMap, name: HeaderName) -> Option<SystemTime> {
 
 /// Returns the hints that accompany a read to the store: the `ETag` that the client requires, and whether the body may
 /// be memory-mapped (only without TLS). `listed` is the object's `ETag` in a cached listing.
-pub(crate) fn reader(headers: &HeaderMap, listed: Option<String>, has_tls: bool) -> ReadHints {
+pub(crate) fn read_hints(headers: &HeaderMap, listed: Option<String>, has_tls: bool) -> ReadHints {
     let if_range =
         || header(headers, IF_RANGE).filter(|tag| tag.contains('"') && headers.contains_key(RANGE));
     let if_match = header(headers, IF_MATCH).or_else(if_range).map(str::to_owned);

@@ -266,7 +266,7 @@ impl QueryParams {
             Some(text) => text.parse().map_err(|_| S3Error::BAD_ARGUMENT)?,
             None => KEYS_MAX,
         };
-        let is_first_version = match self.non_empty("list-type") {
+        let is_v1 = match self.non_empty("list-type") {
             None | Some("1") => true,
             Some("2") => false,
             Some(_) => return Err(S3Error::BAD_ARGUMENT),
@@ -274,7 +274,7 @@ impl QueryParams {
 
         // Versions 1 and 2 of `ListObjects` have different pagination parameters. Those of the other version are
         // rejected, because ignoring them would return the first page forever.
-        let (start_parameter, forbidden): (_, &[_]) = if is_first_version {
+        let (start_parameter, forbidden): (_, &[_]) = if is_v1 {
             ("marker", &["start-after", "continuation-token"])
         } else {
             ("start-after", &["marker"])
@@ -286,7 +286,7 @@ impl QueryParams {
             return Err(S3Error::BAD_ARGUMENT);
         }
 
-        let token = if is_first_version { None } else { self.get("continuation-token") };
+        let token = if is_v1 { None } else { self.get("continuation-token") };
         let list = ListRequest {
             prefix: self.get("prefix").unwrap_or_default().to_owned(),
             delimiter: self.get("delimiter").unwrap_or_default().to_owned(),
@@ -294,7 +294,7 @@ impl QueryParams {
             after: self.get(start_parameter).unwrap_or_default().to_owned(),
             token: token.map(str::to_owned),
             encodes_keys: encoding.is_some(),
-            is_v1: is_first_version,
+            is_v1,
         };
         let is_valid = list.position().is_some() || self.non_empty("continuation-token").is_none();
         if is_valid { Ok(list) } else { Err(S3Error::BAD_ARGUMENT) }

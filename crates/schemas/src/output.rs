@@ -82,14 +82,14 @@ impl<'o> Output<'o> {
 
     /// Returns how many more bytes fit, or `None` beyond the limit.
     #[inline]
-    pub(crate) fn room(&self) -> Option<usize> {
+    pub(crate) fn bytes_left(&self) -> Option<usize> {
         self.len_max.checked_sub(self.bytes.len() + self.skipped / SKIPPED_PER_BYTE)
     }
 
     /// Fails unless so many more bytes fit.
     #[inline]
-    pub(crate) fn ensure_room(&self, len: usize) -> Decoded {
-        if self.room() >= Some(len) { Ok(()) } else { Err(DecodeError::TooLarge) }
+    pub(crate) fn ensure_space(&self, len: usize) -> Decoded {
+        if self.bytes_left() >= Some(len) { Ok(()) } else { Err(DecodeError::TooLarge) }
     }
 
     /// Counts a value that is left out.
@@ -107,7 +107,7 @@ impl<'o> Output<'o> {
     #[inline]
     pub(crate) fn end_item(&mut self) -> Decoded {
         self.bytes.push(b',');
-        self.ensure_room(0)
+        self.ensure_space(0)
     }
 
     /// Writes a closing bracket, in the place of the last item's comma.
@@ -151,7 +151,7 @@ impl<'o> Output<'o> {
 
     #[inline]
     pub(crate) fn string(&mut self, bytes: &[u8]) -> Decoded {
-        self.ensure_room(bytes.len())?;
+        self.ensure_space(bytes.len())?;
         // Without an early exit, the compiler vectorizes this.
         let needs_care = |byte: &u8| matches!(byte, ..b' ' | b'"' | b'\\' | 0x80..);
         if bytes.iter().fold(false, |found, byte| found | needs_care(byte)) {
@@ -165,7 +165,7 @@ impl<'o> Output<'o> {
     }
 
     pub(crate) fn base64(&mut self, bytes: &[u8]) -> Decoded {
-        self.ensure_room(bytes.len() / 3 * 4)?;
+        self.ensure_space(bytes.len() / 3 * 4)?;
         self.string(BASE64_STANDARD.encode(bytes).as_bytes())
     }
 
@@ -188,7 +188,7 @@ impl<'o> Output<'o> {
 
         let (sign, digits) = text.split_at(usize::from(text.starts_with('-')));
         let zeros = usize::try_from(scale.unsigned_abs()).unwrap_or(0);
-        self.ensure_room(text.len() + zeros)?;
+        self.ensure_space(text.len() + zeros)?;
         self.raw(sign.as_bytes());
         if scale <= 0 || digits == "0" {
             self.raw(digits.as_bytes());
@@ -299,7 +299,7 @@ pub(crate) fn is_shown(day: NaiveDate) -> bool {
 
 impl Write for Output<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.ensure_room(bytes.len()).map_err(io::Error::other)?;
+        self.ensure_space(bytes.len()).map_err(io::Error::other)?;
         self.raw(bytes);
         Ok(bytes.len())
     }

@@ -46,25 +46,26 @@ impl Schema {
     }
 
     /// Adds the JSON of a payload to `json`. That of a value is an object, without the fields that are null. JSON payloads
-    /// are copied as they are. `room` is reduced by the bytes that are added, and by a little for each field that is left out.
+    /// are copied as they are. `bytes_left` is reduced by the bytes that are added, and by a little for each field
+    /// that is left out.
     ///
     /// # Errors
-    /// [`DecodeError::TooLarge`] beyond `room`. After an error, `json` ends with what was decoded so far.
+    /// [`DecodeError::TooLarge`] beyond `bytes_left`. After an error, `json` ends with what was decoded so far.
     pub fn decode(
         &self,
         framed: Framed<'_>,
         role: Role,
         json: &mut Vec<u8>,
-        room: &mut usize,
+        bytes_left: &mut usize,
     ) -> Result<Variant, DecodeError> {
-        let mut out = Output::new(json, role, *room);
+        let mut out = Output::new(json, role, *bytes_left);
         let variant = match &self.0 {
             Compiled::Avro(avro) => avro.decode(Input(framed.payload), &mut out),
             Compiled::Protobuf(protobuf) => protobuf.decode(framed, &mut out),
             Compiled::Json(_) => copy_json(framed.payload, &mut out).map(|()| 0),
         };
-        let variant = variant.and_then(|variant| out.ensure_room(0).map(|()| Variant(variant)));
-        *room = out.room().filter(|_| variant != Err(DecodeError::TooLarge)).unwrap_or(0);
+        let variant = variant.and_then(|variant| out.ensure_space(0).map(|()| Variant(variant)));
+        *bytes_left = out.bytes_left().filter(|_| variant != Err(DecodeError::TooLarge)).unwrap_or(0);
         variant
     }
 
@@ -116,7 +117,7 @@ impl Schema {
 }
 
 fn copy_json(payload: &[u8], out: &mut Output<'_>) -> Result<(), DecodeError> {
-    out.ensure_room(payload.len())?;
+    out.ensure_space(payload.len())?;
     if !str::from_utf8(payload).is_ok_and(|text| serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok())
     {
         return Err(DecodeError::Invalid("it is not JSON"));

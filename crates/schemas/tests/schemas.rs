@@ -22,8 +22,9 @@ fn decode(format: Format, text: &str, payload: &[u8]) -> Result<(String, String)
     let message_index: &[u8] = if format == Format::Protobuf { b"\0" } else { b"" };
     let value = [b"\0\0\0\0\x01", message_index, payload].concat();
     let mut json = Vec::new();
-    let mut room = JSON_BYTES_MAX;
-    let variant = schema.decode(Framed::find(&value, None).unwrap(), Role::Value, &mut json, &mut room)?;
+    let mut bytes_left = JSON_BYTES_MAX;
+    let variant =
+        schema.decode(Framed::find(&value, None).unwrap(), Role::Value, &mut json, &mut bytes_left)?;
     Ok((String::from_utf8(json).unwrap(), schema.columns(variant, &|_| true).remove(0).kind))
 }
 
@@ -125,9 +126,11 @@ fn fields_that_are_left_out_take_room() {
     let text = json!({ "type": "record", "name": "R", "fields": fields }).to_string();
     let schema = Schema::compile(&Source::new(Format::Avro, &text)).unwrap();
     let mut json = Vec::new();
-    let mut room = 1000;
-    schema.decode(Framed::find(b"\0\0\0\0\x01", None).unwrap(), Role::Value, &mut json, &mut room).unwrap();
-    assert_eq!((json.as_slice(), room), (&b"{}"[..], 898));
+    let mut bytes_left = 1000;
+    schema
+        .decode(Framed::find(b"\0\0\0\0\x01", None).unwrap(), Role::Value, &mut json, &mut bytes_left)
+        .unwrap();
+    assert_eq!((json.as_slice(), bytes_left), (&b"{}"[..], 898));
 }
 
 #[test]

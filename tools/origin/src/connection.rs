@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use crate::log::LogEntry;
 use crate::player::Player;
 use crate::request::parse;
-use crate::script::{Answer, End};
+use crate::script::{End, Response};
 use crate::state::State;
 
 /// Serves requests until the connection ends. A socket error ends it silently.
@@ -22,14 +22,14 @@ pub(crate) async fn serve(mut stream: TcpStream, state: Arc<State>) {
     // Small writes are sent without delay. If this fails, the connection is already gone.
     let _is_set = stream.set_nodelay(true).is_ok();
     let life = state.wire.link.kill_after.unwrap_or(Duration::MAX);
-    let end = timeout(life, converse(&mut stream, &state, number)).await;
+    let end = timeout(life, serve_requests(&mut stream, &state, number)).await;
     if matches!(end, Err(_) | Ok(Ok(End::Reset))) {
         // Closing with a linger of zero sends RST instead of FIN.
         let _is_set = stream.set_zero_linger().is_ok();
     }
 }
 
-async fn converse(stream: &mut TcpStream, state: &State, number: u64) -> io::Result<End> {
+async fn serve_requests(stream: &mut TcpStream, state: &State, number: u64) -> io::Result<End> {
     let (mut reader, writer) = stream.split();
     let mut player = Player::new(state, writer);
     let mut buffer = BytesMut::with_capacity(4096);
@@ -48,11 +48,13 @@ async fn converse(stream: &mut TcpStream, state: &State, number: u64) -> io::Res
                 buffer.advance(len);
                 state.respond(request)
             }
-            Err(status) => (Answer::text(status, "this is no request\n").script(false), LogEntry::default()),
+            Err(status) => {
+                (Response::text(status, "this is no request\n").script(false), LogEntry::default())
+            }
         };
-        let place = state.log.push(LogEntry { at: arrived, connection: number, ..entry });
-        match player.play(place, arrived, script).await? {
-            End::Kept => {}
+        let index = state.log.push(LogEntry { at: arrived, connection: number, ..entry });
+        match player.play(index, arrived, script).await? {
+            End::KeepAlive => {}
             End::Reset => return Ok(End::Reset),
             end => break end,
         }

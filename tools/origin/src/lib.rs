@@ -15,17 +15,17 @@
 //! # }
 //! ```
 
-mod answer;
 mod connection;
 mod content;
-mod damage;
 mod fault;
+mod injection;
 mod link;
 mod listing;
 mod log;
 mod origin;
 mod player;
 mod request;
+mod response;
 mod rules;
 mod script;
 mod site;

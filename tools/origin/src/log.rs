@@ -69,18 +69,18 @@ impl Log {
 
     /// Adds a request, and returns its index in the log.
     pub(crate) fn push(&self, entry: LogEntry) -> usize {
-        let mut place = 0;
+        let mut index = 0;
         self.0.send_modify(|seen| {
             if seen.entries.len() < ENTRIES_MAX {
                 seen.entries.push(entry);
             }
-            place = seen.requests;
+            index = seen.requests;
             seen.requests += 1;
         });
-        place
+        index
     }
 
-    pub(crate) fn answer(&self, request: usize, status: u16) {
+    pub(crate) fn set_status(&self, request: usize, status: u16) {
         self.0.send_modify(|seen| {
             if let Some(entry) = seen.entries.get_mut(request) {
                 entry.status = status;

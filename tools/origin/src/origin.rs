@@ -135,10 +135,10 @@ impl Drop for Origin {
 async fn accept(listener: TcpListener, state: Arc<State>) {
     let mut connections = JoinSet::new();
     loop {
-        let has_room = connections.len() < CONNECTIONS_MAX;
+        let has_capacity = connections.len() < CONNECTIONS_MAX;
         tokio::select! {
             Some(_) = connections.join_next() => {}
-            accepted = listener.accept(), if has_room => match accepted {
+            accepted = listener.accept(), if has_capacity => match accepted {
                 Ok((stream, _)) => drop(connections.spawn(connection::serve(stream, Arc::clone(&state)))),
                 // There are no descriptors left. One becomes free when a connection ends, here or elsewhere
                 // in the process.

@@ -66,7 +66,7 @@ impl<'a> Player<'a> {
         for step in script.head.into_iter().chain(script.body) {
             match step {
                 Step::Frame(bytes) => {
-                    self.state.log.answer(request, script.status);
+                    self.state.log.set_status(request, script.status);
                     self.pending.extend_from_slice(&bytes);
                     if self.pending.len() >= PIECE_LEN {
                         self.flush().await?;

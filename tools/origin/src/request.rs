@@ -18,13 +18,13 @@ pub(crate) struct Request {
     pub(crate) entry: LogEntry,
     /// The target as it was sent.
     pub(crate) target: String,
-    pub(crate) is_kept: bool,
-    pub(crate) range: Asked,
+    pub(crate) keeps_alive: bool,
+    pub(crate) range: RequestedRange,
 }
 
 /// The requested part of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Asked {
+pub(crate) enum RequestedRange {
     Whole,
     /// From this offset up to an end that is not included, or up to the end of the file.
     From(u64, Option<u64>),
@@ -32,17 +32,19 @@ pub(crate) enum Asked {
     Last(u64),
 }
 
-impl Asked {
+impl RequestedRange {
     /// Parses a `Range` header. Several ranges, other units and invalid values count as no range, as the
     /// standard allows.
-    pub(crate) fn parse(value: Option<&str>) -> Asked {
+    pub(crate) fn parse(value: Option<&str>) -> RequestedRange {
         let bounds = value.and_then(|value| value.trim().strip_prefix("bytes=")?.split_once('-'));
-        let Some((first, last)) = bounds else { return Asked::Whole };
+        let Some((first, last)) = bounds else { return RequestedRange::Whole };
         match (number(first), number(last)) {
-            (Some(first), Some(last)) if first <= last => Asked::From(first, Some(last.saturating_add(1))),
-            (Some(first), None) if last.is_empty() => Asked::From(first, None),
-            (None, Some(count)) if first.is_empty() => Asked::Last(count),
-            _ => Asked::Whole,
+            (Some(first), Some(last)) if first <= last => {
+                RequestedRange::From(first, Some(last.saturating_add(1)))
+            }
+            (Some(first), None) if last.is_empty() => RequestedRange::From(first, None),
+            (None, Some(count)) if first.is_empty() => RequestedRange::Last(count),
+            _ => RequestedRange::Whole,
         }
     }
 
@@ -50,9 +52,9 @@ impl Asked {
     /// range has no bytes.
     pub(crate) fn within(self, len: u64) -> Option<Result<Range<u64>, OutOfRange>> {
         let range = match self {
-            Asked::Whole => return None,
-            Asked::From(first, end) => first..end.unwrap_or(len).min(len),
-            Asked::Last(count) => len.saturating_sub(count)..len,
+            RequestedRange::Whole => return None,
+            RequestedRange::From(first, end) => first..end.unwrap_or(len).min(len),
+            RequestedRange::Last(count) => len.saturating_sub(count)..len,
         };
         Some(if range.is_empty() { Err(OutOfRange) } else { Ok(range) })
     }
@@ -60,9 +62,9 @@ impl Asked {
     /// Returns the range as the log shows it.
     pub(crate) fn logged(self, len: Option<u64>) -> Option<(u64, Option<u64>)> {
         match self {
-            Asked::Whole => None,
-            Asked::From(first, end) => Some((first, end)),
-            Asked::Last(count) => Some((len?.saturating_sub(count), None)),
+            RequestedRange::Whole => None,
+            RequestedRange::From(first, end) => Some((first, end)),
+            RequestedRange::Last(count) => Some((len?.saturating_sub(count), None)),
         }
     }
 }
@@ -103,9 +105,9 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Option<(Request, usize)>, u16> {
     // The body of a request is not read, so nothing after such a head is a request.
     let has_body = entry.header("content-length").is_some_and(|len| len.trim() != "0")
         || entry.header("transfer-encoding").is_some();
-    let is_kept = wants_more && !has_body;
-    let range = Asked::parse(entry.header("range"));
-    Ok(Some((Request { entry, target: target.to_owned(), is_kept, range }, len)))
+    let keeps_alive = wants_more && !has_body;
+    let range = RequestedRange::parse(entry.header("range"));
+    Ok(Some((Request { entry, target: target.to_owned(), keeps_alive, range }, len)))
 }
 
 /// Parses digits only. The standard library would also accept a sign.
@@ -124,7 +126,7 @@ mod tests {
     /// Fails when a range is off by one, or nonsense is taken for a range.
     #[test]
     fn ranges_are_understood_and_nonsense_is_no_range() {
-        let within = |value, len| Asked::parse(Some(value)).within(len);
+        let within = |value, len| RequestedRange::parse(Some(value)).within(len);
         assert_eq!(within("bytes=0-0", 10), Some(Ok(0..1)));
         assert_eq!(within("bytes=2-", 10), Some(Ok(2..10)));
         assert_eq!(within("bytes=2-99", 10), Some(Ok(2..10)));

@@ -16,13 +16,13 @@ pub(crate) struct Rules {
 struct Rule {
     prefix: String,
     plan: Plan,
-    met: HashMap<String, u64>,
+    request_counts: HashMap<String, u64>,
 }
 
 impl Rules {
     pub(crate) fn add(&mut self, prefix: &str, plan: Plan) {
-        let place = self.rules.partition_point(|rule| rule.prefix.len() >= prefix.len());
-        self.rules.insert(place, Rule { prefix: prefix.to_owned(), plan, met: HashMap::new() });
+        let index = self.rules.partition_point(|rule| rule.prefix.len() >= prefix.len());
+        self.rules.insert(index, Rule { prefix: prefix.to_owned(), plan, request_counts: HashMap::new() });
     }
 
     pub(crate) fn remove(&mut self, prefix: &str) {
@@ -37,21 +37,21 @@ impl Rules {
         self.rules
             .iter_mut()
             .filter(|rule| path.starts_with(&rule.prefix))
-            .find_map(|rule| rule.strikes(path).then(|| rule.plan.fault.clone()))
+            .find_map(|rule| rule.applies_to(path).then(|| rule.plan.fault.clone()))
     }
 }
 
 impl Rule {
-    fn strikes(&mut self, path: &str) -> bool {
-        let count = self.met.entry(path.to_owned()).or_insert(0);
+    fn applies_to(&mut self, path: &str) -> bool {
+        let count = self.request_counts.entry(path.to_owned()).or_insert(0);
         *count += 1;
         match self.plan.when {
             When::Always => true,
             When::First(first) => *count <= first,
             When::Every(nth) => nth != 0 && count.is_multiple_of(nth),
             When::Share { percent, seed } => {
-                let place = path.bytes().fold(mix(seed), |hash, byte| mix(hash ^ u64::from(byte)));
-                mix(place ^ *count) % 100 < u64::from(percent)
+                let path_hash = path.bytes().fold(mix(seed), |hash, byte| mix(hash ^ u64::from(byte)));
+                mix(path_hash ^ *count) % 100 < u64::from(percent)
             }
         }
     }

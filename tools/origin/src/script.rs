@@ -29,7 +29,7 @@ pub(crate) enum Step {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
     /// The next response follows.
-    Kept,
+    KeepAlive,
     Close,
     Reset,
     /// Wait until the client goes away.
@@ -61,7 +61,7 @@ pub(crate) enum Framing {
 
 /// A response before it is divided into steps.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct Response {
     pub(crate) status: u16,
     pub(crate) headers: Vec<(&'static str, String)>,
     pub(crate) framing: Framing,
@@ -70,22 +70,22 @@ pub(crate) struct Answer {
     pub(crate) range: Range<u64>,
 }
 
-impl Answer {
-    pub(crate) fn text(status: u16, text: &'static str) -> Answer {
+impl Response {
+    pub(crate) fn text(status: u16, text: &'static str) -> Response {
         let len = text.len() as u64;
         let source = Content::Bytes(Bytes::from_static(text.as_bytes()));
-        Answer { status, headers: Vec::new(), framing: Framing::Length(len), source, range: 0..len }
+        Response { status, headers: Vec::new(), framing: Framing::Length(len), source, range: 0..len }
     }
 
     /// Adds a header. Control characters are removed from its value, because they would end the line.
     #[must_use]
-    pub(crate) fn with(mut self, name: &'static str, value: &str) -> Answer {
+    pub(crate) fn with(mut self, name: &'static str, value: &str) -> Response {
         self.headers.push((name, value.chars().filter(|letter| !letter.is_control()).collect()));
         self
     }
 
     /// Returns the status line, and the header lines with the empty line after them.
-    pub(crate) fn head(&self, is_kept: bool) -> [Bytes; 2] {
+    pub(crate) fn head(&self, keeps_alive: bool) -> [Bytes; 2] {
         // The reason after the status may be left out, but not the blank before it.
         let status_line = format!("HTTP/1.1 {} \r\n", self.status);
         let mut lines = String::with_capacity(256);
@@ -97,19 +97,19 @@ impl Answer {
             Framing::Length(len) => lines.extend(["Content-Length: ", &len.to_string(), "\r\n"]),
             Framing::Chunked => lines.push_str("Transfer-Encoding: chunked\r\n"),
         }
-        lines.push_str(if is_kept { "\r\n" } else { "Connection: close\r\n\r\n" });
+        lines.push_str(if keeps_alive { "\r\n" } else { "Connection: close\r\n\r\n" });
         [status_line.into(), lines.into()]
     }
 
     /// Returns the script without a fault.
-    pub(crate) fn script(self, is_kept: bool) -> Script {
+    pub(crate) fn script(self, keeps_alive: bool) -> Script {
         Script {
             status: self.status,
-            head: self.head(is_kept).map(Step::Frame).into(),
+            head: self.head(keeps_alive).map(Step::Frame).into(),
             body: vec![Step::Body(self.range)],
             source: self.source,
             body_bytes_per_second: None,
-            end: if is_kept { End::Kept } else { End::Close },
+            end: if keeps_alive { End::KeepAlive } else { End::Close },
         }
     }
 }

@@ -9,15 +9,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use crate::answer::File;
 use crate::content::{Content, mix};
-use crate::damage;
+use crate::injection;
 use crate::link::Wire;
 use crate::listing;
 use crate::log::{Log, LogEntry};
 use crate::request::Request;
+use crate::response::File;
 use crate::rules::Rules;
-use crate::script::{Answer, Script};
+use crate::script::{Response, Script};
 use crate::site::Site;
 
 /// Files by their path, each with the number of its version. The numbers are counted from 1.
@@ -91,10 +91,10 @@ impl State {
         let file = file.or_else(|| self.listing(path));
         let script = if matches!(request.entry.method.as_str(), "GET" | "HEAD") {
             let nonce = self.nonces.fetch_add(1, Ordering::Relaxed);
-            damage::script(&request, file.as_ref(), fault.as_ref(), nonce)
+            injection::script(&request, file.as_ref(), fault.as_ref(), nonce)
         } else {
-            let answer = Answer::text(405, "files are only read here\n").with("Allow", "GET, HEAD");
-            answer.script(request.is_kept)
+            let response = Response::text(405, "files are only read here\n").with("Allow", "GET, HEAD");
+            response.script(request.keeps_alive)
         };
         let range = request.range.logged(file.map(|file| file.len));
         (script, LogEntry { range, ..request.entry })

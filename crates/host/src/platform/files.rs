@@ -8,7 +8,7 @@ use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, Stat, fstat, statat};
 use rustix::io::{Errno, Result};
 
 /// A file's attributes, without its timestamps.
-pub(crate) struct FileFacts {
+pub(crate) struct FileAttributes {
     pub(crate) kind: FileType,
     /// The device number and the inode number.
     pub(crate) inode: (u64, u64),
@@ -16,11 +16,11 @@ pub(crate) struct FileFacts {
     pub(crate) links: u64,
 }
 
-impl FileFacts {
+impl FileAttributes {
     /// The integer types of `Stat` depend on the operating system and the processor.
-    pub(crate) fn of(stat: &Stat) -> FileFacts {
+    pub(crate) fn of(stat: &Stat) -> FileAttributes {
         let unsigned = |number: i128| u64::try_from(number & i128::from(u64::MAX)).unwrap_or(0);
-        FileFacts {
+        FileAttributes {
             kind: FileType::from_raw_mode(stat.st_mode),
             inode: (unsigned(stat.st_dev.into()), stat.st_ino),
             len: unsigned(stat.st_size.into()),
@@ -34,7 +34,7 @@ pub(crate) type FileVersion = (u64, i64, u32);
 
 /// The events that a watch reports.
 #[derive(Clone, Copy)]
-pub(crate) enum Watched {
+pub(crate) enum WatchEvents {
     Writes,
     /// A file is moved, deleted or linked.
     FileName,
@@ -105,9 +105,13 @@ pub(crate) trait FileCalls {
     }
 
     /// Describes an entry of a directory without following a link, or `at` itself if the path is empty.
-    fn facts(&self, at: BorrowedFd<'_>, path: &Path) -> Result<FileFacts> {
+    fn attributes(&self, at: BorrowedFd<'_>, path: &Path) -> Result<FileAttributes> {
         let is_itself = path.as_os_str().is_empty();
-        Ok(FileFacts::of(&if is_itself { fstat(at)? } else { statat(at, path, AtFlags::SYMLINK_NOFOLLOW)? }))
+        Ok(FileAttributes::of(&if is_itself {
+            fstat(at)?
+        } else {
+            statat(at, path, AtFlags::SYMLINK_NOFOLLOW)?
+        }))
     }
 
     /// Returns the inode and `ctime` of a directory entry. With `is_remote`, the result must not come from a cache.
@@ -154,7 +158,7 @@ pub(crate) trait FileCalls {
     }
 
     /// Returns the id of the watch.
-    fn add_watch(&self, _queue: &OwnedFd, _path: &Path, _events: Watched) -> Result<i32> {
+    fn add_watch(&self, _queue: &OwnedFd, _path: &Path, _events: WatchEvents) -> Result<i32> {
         Err(Errno::NOSYS)
     }
 

@@ -12,7 +12,7 @@ use std::sync::LazyLock;
 
 use rustix::io::Errno;
 
-pub(crate) use files::{FileCalls, FileFacts, FileVersion, Watched};
+pub(crate) use files::{FileAttributes, FileCalls, FileVersion, WatchEvents};
 pub use process::ProcessCalls;
 
 /// In a build for tests, this environment variable selects the portable path on Linux.

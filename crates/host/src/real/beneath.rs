@@ -77,7 +77,7 @@ impl Beneath {
             }
             Resolve::Walk => Beneath::walk(&root, path, flags, mode),
         };
-        opened.map_err(|errno| if errno == Errno::LOOP { link_refused() } else { errno.into() })
+        opened.map_err(|errno| if errno == Errno::LOOP { symlink_error() } else { errno.into() })
     }
 
     /// Returns the open directory that contains an entry, and the entry's name, so that the entry can be
@@ -117,7 +117,7 @@ fn open_component(at: BorrowedFd<'_>, name: &Path, flags: OFlags, mode: Mode) ->
     }
 }
 
-fn link_refused() -> io::Error {
+fn symlink_error() -> io::Error {
     invalid("the path contains a symbolic link, and links are not followed")
 }
 

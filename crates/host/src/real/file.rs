@@ -13,13 +13,13 @@ use rustix::fs::{
 };
 use rustix::io::{Errno, retry_on_intr};
 
-use crate::blocks::{Blocks, into_block};
+use crate::backend::FileBackend;
+use crate::blocks::{Blocks, offset_in_block};
 use crate::errors::not_regular;
 use crate::file::{File, Identity};
 use crate::limits::spare_handles;
 use crate::mapped::Mapped;
-use crate::media::Content;
-use crate::platform::{FileFacts, file_calls, if_supported, process_calls};
+use crate::platform::{FileAttributes, file_calls, if_supported, process_calls};
 use crate::real::file_system::{Capability, supports};
 use crate::real::{attendance, identity};
 
@@ -31,7 +31,7 @@ pub(super) struct RealFile {
     direct: OnceLock<Option<fs::File>>,
 }
 
-impl Content for RealFile {
+impl FileBackend for RealFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         self.file.read_at(buffer, offset)
     }
@@ -41,7 +41,7 @@ impl Content for RealFile {
         Ok(read.ok_or(io::ErrorKind::WouldBlock)?)
     }
 
-    fn read_past_cache(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+    fn read_direct(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let Some(direct) = self.direct() else { return self.read_at(buffer, offset) };
         match direct.read_at(buffer, offset) {
             // The file system does not support this after all, or not from the middle of a block.
@@ -55,7 +55,7 @@ impl Content for RealFile {
     }
 
     fn write_blocks(&self, blocks: &Blocks) -> io::Result<()> {
-        let begin = into_block(blocks.offset().wrapping_neg());
+        let begin = offset_in_block(blocks.offset().wrapping_neg());
         let (head, rest) = blocks.bytes().split_at_checked(begin).unwrap_or((blocks.bytes(), &[]));
         let (whole, tail) = rest.split_at(rest.len() / File::BLOCK_BYTES * File::BLOCK_BYTES);
         let whole_at = blocks.offset().saturating_add(head.len() as u64);
@@ -68,7 +68,7 @@ impl Content for RealFile {
         // A partial last block goes through the page cache, which evicts no other pages.
         let whole = bytes.len() / File::BLOCK_BYTES * File::BLOCK_BYTES;
         let (blocks, rest) = bytes.split_at_checked(whole).unwrap_or((bytes, &[]));
-        match self.write_past_cache(blocks, offset) {
+        match self.write_direct(blocks, offset) {
             // The file system does not support this, or not in blocks of this size.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => self.write_all_at(blocks, offset)?,
             written => written?,
@@ -119,8 +119,8 @@ impl Content for RealFile {
         Ok(if_supported(file_calls().evict(self.file.as_fd()))?.is_some())
     }
 
-    fn names(&self) -> io::Result<u64> {
-        Ok(file_calls().facts(self.file.as_fd(), Path::new(""))?.links)
+    fn link_count(&self) -> io::Result<u64> {
+        Ok(file_calls().attributes(self.file.as_fd(), Path::new(""))?.links)
     }
 
     fn identify(&self) -> io::Result<Identity> {
@@ -186,7 +186,7 @@ impl RealFile {
         retry_on_intr(|| open(&own, flags, Mode::empty())).ok().map(fs::File::from)
     }
 
-    fn write_past_cache(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+    fn write_direct(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let Some(direct) = file_calls().direct_flag() else { return self.write_all_at(bytes, offset) };
         // The system needs the blocks to be aligned in memory too.
         let mut aligned = Blocks::new(bytes.len(), 0);
@@ -209,7 +209,7 @@ pub(super) fn regular(fd: OwnedFd) -> io::Result<fs::File> {
 
 /// Returns the device number and the inode number.
 pub(crate) fn inode_of(open: impl AsFd) -> io::Result<(u64, u64)> {
-    Ok(FileFacts::of(&fstat(open)?).inode)
+    Ok(FileAttributes::of(&fstat(open)?).inode)
 }
 
 /// Returns true if a path leads to this open directory.

@@ -40,17 +40,17 @@ impl FileOwner {
 
     /// Sets the owner and permissions of a new file. If that is forbidden, as in a container without the capability
     /// or on a file server, the file stays as it was created.
-    pub(crate) fn apply_to(&self, made: impl AsFd) {
-        drop(self.try_apply_to(made));
+    pub(crate) fn apply_to(&self, created: impl AsFd) {
+        drop(self.try_apply_to(created));
     }
 
-    fn try_apply_to(&self, made: impl AsFd) -> io::Result<()> {
+    fn try_apply_to(&self, created: impl AsFd) -> io::Result<()> {
         if let Some((owner, group)) = self.other {
-            fchown(&made, Some(owner), Some(group))?;
+            fchown(&created, Some(owner), Some(group))?;
         }
         if self.is_shared {
-            let rights = fstat(&made)?.st_mode & 0o7777;
-            fchmod(&made, Mode::from_raw_mode(rights | (rights & 0o700) >> 3))?;
+            let rights = fstat(&created)?.st_mode & 0o7777;
+            fchmod(&created, Mode::from_raw_mode(rights | (rights & 0o700) >> 3))?;
         }
         Ok(())
     }

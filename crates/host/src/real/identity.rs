@@ -8,28 +8,28 @@ use rustix::fs::FileType;
 use rustix::io::{Errno, retry_on_intr};
 
 use crate::file::Identity;
-use crate::platform::{FileFacts, file_calls};
+use crate::platform::{FileAttributes, file_calls};
 
 /// Identifies an open file.
 pub(super) fn of_file(file: BorrowedFd<'_>) -> io::Result<Identity> {
-    Ok(ask(file, Path::new(""))?.1)
+    Ok(describe(file, Path::new(""))?.1)
 }
 
 /// Identifies a regular file below a directory. A file behind a symbolic link counts as missing, because it cannot
 /// be opened.
 pub(super) fn of_path(root: BorrowedFd<'_>, path: &Path) -> io::Result<Identity> {
-    let expect = |path, expected| match ask(root, path) {
+    let identify_as = |path, expected| match describe(root, path) {
         Ok((kind, identity)) if kind == expected => Ok(identity),
         Ok(_) | Err(Errno::NOTDIR) => Err(Errno::NOENT),
         Err(errno) => Err(errno),
     };
     for dir in path.ancestors().skip(1).filter(|dir| !dir.as_os_str().is_empty()) {
-        expect(dir, FileType::Directory)?;
+        identify_as(dir, FileType::Directory)?;
     }
-    Ok(expect(path, FileType::RegularFile)?)
+    Ok(identify_as(path, FileType::RegularFile)?)
 }
 
-fn ask(at: BorrowedFd<'_>, path: &Path) -> Result<(FileType, Identity), Errno> {
-    let FileFacts { kind, inode, len, .. } = retry_on_intr(|| file_calls().facts(at, path))?;
+fn describe(at: BorrowedFd<'_>, path: &Path) -> Result<(FileType, Identity), Errno> {
+    let FileAttributes { kind, inode, len, .. } = retry_on_intr(|| file_calls().attributes(at, path))?;
     Ok((kind, Identity { inode, len }))
 }

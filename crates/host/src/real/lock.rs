@@ -18,10 +18,10 @@ use rustix::io::{Errno, ioctl_fionread, pread, pwrite, read, retry_on_intr};
 use rustix::process::{Pid, test_kill_process};
 
 use crate::clock::Clock;
-use crate::lock::{Held, LockError, Lost};
+use crate::lock::{HeldLock, LockError, Lost};
 use crate::mapped::Mapped;
 use crate::mutex::locked;
-use crate::platform::{FileVersion, Watched, file_calls, if_supported, process_calls};
+use crate::platform::{FileVersion, WatchEvents, file_calls, if_supported, process_calls};
 use crate::real::file_system::{Capability, supports};
 use crate::real::retry::retry_for;
 use crate::real::{FILE_MODE, FileOwner, ROOT_FLAGS, inode_of, leads_to};
@@ -29,20 +29,20 @@ use crate::real::{FILE_MODE, FileOwner, ROOT_FLAGS, inode_of, leads_to};
 pub(crate) use of_file::FileLock;
 
 /// How long to wait for a busy lock. Programs that clean up temporary files lock directories briefly.
-const BUSY_MAX: Duration = Duration::from_secs(1);
+const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long to wait for a lock file that has replaced a deleted one. A process that finds the directory locked holds
 /// the file briefly.
-const RIVAL_MAX: Duration = Duration::from_millis(200);
+const RELOCK_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// How often to check for changes that inotify does not report: to an ancestor that cannot be watched, or a mount
 /// over the tree.
-const CHECK_EVERY_MS: u64 = 10;
+const CHECK_INTERVAL_MS: u64 = 10;
 
 const EVENT_BYTES: usize = 4096;
 
 /// The watch id while no directory is followed.
-const NOTHING: i32 = -1;
+const NO_WATCH: i32 = -1;
 
 /// The lock of a whole tree, either active or idle with its descriptors closed.
 #[derive(Debug)]
@@ -60,7 +60,7 @@ impl TreeLock {
     }
 }
 
-impl Held for TreeLock {
+impl HeldLock for TreeLock {
     fn look(&self) -> Result<bool, Lost> {
         self.awake()?.look()
     }
@@ -139,7 +139,7 @@ impl RestingLock {
         let mut lock = RealLock { file, signature: self.signature.clone() };
         let taken = |lock: &RealLock| Lost::Taken { pid: owner(&lock.file) };
         // Lock the directory first. It keeps others out while the file lock moves to the new descriptor.
-        if retry_for(BUSY_MAX, || io::Result::Ok(lock_dir(&dir).then_some(())))?.is_none()
+        if retry_for(BUSY_TIMEOUT, || io::Result::Ok(lock_dir(&dir).then_some(())))?.is_none()
             || !lock.is_signed_in(&lock.file)
         {
             return Err(taken(&lock));
@@ -152,14 +152,14 @@ impl RestingLock {
             held => held.map(Some),
         };
         // A process that waits for the directory locks the file repeatedly, each time briefly.
-        retry_for(BUSY_MAX, hold)?.ok_or_else(|| taken(&lock))?;
+        retry_for(BUSY_TIMEOUT, hold)?.ok_or_else(|| taken(&lock))?;
         if text_of(&lock.file).is_some_and(|text| text.is_empty()) {
             lock.sign();
         }
 
         let woken = RootLock::new(&self.root, &self.name, dir, lock);
         // The signature was just compared. With the file's version recorded, the next check need not open the file.
-        locked(&woken.file).seen = woken.seen()?;
+        locked(&woken.file).version = woken.version()?;
         Ok(woken)
     }
 }
@@ -170,24 +170,24 @@ pub(crate) struct RootLock {
     root: PathBuf,
     name: PathBuf,
     dir: Flocked,
-    file: Mutex<Signed>,
+    file: Mutex<SignedLockFile>,
     /// The inotify queue. `None` if inotify is unavailable, or after `stop_watching`.
     events: Option<OwnedFd>,
     /// The watch id of the directory of `follow`, or `NO_WATCH`.
     followed: AtomicI32,
     /// Forces the next `look` to return true, even without inotify events.
-    is_owed: AtomicBool,
+    must_report_change: AtomicBool,
     /// Whether the file system may have writers that this kernel does not see, so that no check can be skipped.
-    is_shared: bool,
+    is_remote: bool,
     /// The time of the last check, in milliseconds of the monotonic clock.
     checked_at: AtomicU64,
 }
 
 /// The lock file, and its version when it was last known to have our signature.
 #[derive(Debug)]
-struct Signed {
+struct SignedLockFile {
     lock: RealLock,
-    seen: Option<FileVersion>,
+    version: Option<FileVersion>,
 }
 
 impl RootLock {
@@ -200,7 +200,7 @@ impl RootLock {
     ) -> Result<RootLock, LockError> {
         let dir =
             openat(beneath, ".", ROOT_FLAGS, Mode::empty()).map_err(|errno| LockError::Io(errno.into()))?;
-        let mut lock = retry_for(BUSY_MAX, || {
+        let mut lock = retry_for(BUSY_TIMEOUT, || {
             // Lock the file first, because it names its owner. Release it if the directory is busy, because an owner
             // whose lock file was deleted needs the new one.
             let file = open().map_err(LockError::Io)?;
@@ -233,12 +233,12 @@ impl RootLock {
         RootLock {
             root: root.to_owned(),
             name: name.to_owned(),
-            is_shared: !supports(&dir, Capability::Local),
+            is_remote: !supports(&dir, Capability::Local),
             dir,
-            file: Mutex::new(Signed { lock, seen: None }),
+            file: Mutex::new(SignedLockFile { lock, version: None }),
             events: watch(root, name).ok(),
-            followed: AtomicI32::new(NOTHING),
-            is_owed: AtomicBool::new(false),
+            followed: AtomicI32::new(NO_WATCH),
+            must_report_change: AtomicBool::new(false),
             checked_at: AtomicU64::new(0),
         }
     }
@@ -246,7 +246,7 @@ impl RootLock {
     fn is_due(&self) -> bool {
         let since =
             Clock::system().monotonic_coarse_ms().saturating_sub(self.checked_at.load(Ordering::Relaxed));
-        self.is_shared || since >= CHECK_EVERY_MS
+        self.is_remote || since >= CHECK_INTERVAL_MS
     }
 
     fn has_events(&self) -> bool {
@@ -263,47 +263,47 @@ impl RootLock {
         }
 
         let mut file = locked(&self.file);
-        let seen = self.seen()?;
-        if seen.is_some() && seen == file.seen {
+        let version = self.version()?;
+        if version.is_some() && version == file.version {
             return Ok(());
         }
 
         // The file was not seen before, has changed, or is missing.
-        let there = open_lock_file(&self.dir, &self.name)?;
-        if !file.lock.is_of(&there)? {
+        let current = open_lock_file(&self.dir, &self.name)?;
+        if !file.lock.is_of(&current)? {
             // Another process has deleted the file. The directory was locked all the time.
-            file.lock = Self::relock(&there)?;
+            file.lock = Self::relock(&current)?;
             if let Some(events) = &self.events {
                 // If this fails, the periodic check still notices a change.
                 file_calls()
-                    .add_watch(events, &self.root.join(&self.name), Watched::FileName)
+                    .add_watch(events, &self.root.join(&self.name), WatchEvents::FileName)
                     .unwrap_or_default();
             }
-        } else if !file.lock.is_signed_in(&there) {
-            return Err(Lost::Taken { pid: owner(&there) });
+        } else if !file.lock.is_signed_in(&current) {
+            return Err(Lost::Taken { pid: owner(&current) });
         }
-        file.seen = self.seen()?;
+        file.version = self.version()?;
         Ok(())
     }
 
     /// Locks the file that has replaced the deleted one.
-    fn relock(there: &OwnedFd) -> Result<RealLock, Lost> {
-        let mut rival = None;
-        let taken = retry_for(RIVAL_MAX, || match RealLock::take(there.try_clone()?) {
+    fn relock(current: &OwnedFd) -> Result<RealLock, Lost> {
+        let mut holder = None;
+        let taken = retry_for(RELOCK_TIMEOUT, || match RealLock::take(current.try_clone()?) {
             Err(LockError::Held { pid }) => {
-                rival = pid;
+                holder = pid;
                 Ok(None)
             }
             Err(LockError::Io(error)) => Err(error),
             Ok(lock) => Ok(Some(lock)),
         })?;
-        taken.ok_or(Lost::Taken { pid: rival })
+        taken.ok_or(Lost::Taken { pid: holder })
     }
 
     /// Returns the inode and `ctime` of the file that now has the lock file's name.
-    fn seen(&self) -> Result<Option<FileVersion>, Lost> {
+    fn version(&self) -> Result<Option<FileVersion>, Lost> {
         // Without a version, the next check opens and reads the file.
-        match if_supported(file_calls().version(self.dir.as_fd(), &self.name, self.is_shared)) {
+        match if_supported(file_calls().version(self.dir.as_fd(), &self.name, self.is_remote)) {
             Err(Errno::NOENT) => Ok(None),
             version => Ok(version?),
         }
@@ -311,12 +311,12 @@ impl RootLock {
 
     /// See [`DirLock::look`](crate::DirLock::look).
     pub(crate) fn look(&self) -> Result<bool, Lost> {
-        let is_owed = self.is_owed.swap(false, Ordering::Relaxed);
+        let must_report_change = self.must_report_change.swap(false, Ordering::Relaxed);
         if self.has_events() || self.is_due() {
             self.check()?;
             return Ok(true);
         }
-        Ok(is_owed || self.followed.load(Ordering::Relaxed) == NOTHING)
+        Ok(must_report_change || self.followed.load(Ordering::Relaxed) == NO_WATCH)
     }
 
     /// See [`DirLock::look_ahead`](crate::DirLock::look_ahead).
@@ -325,7 +325,7 @@ impl RootLock {
             return Ok(());
         }
         // The caller of `look` checks its own files whenever a periodic check is due. This call uses up that check.
-        self.is_owed.store(true, Ordering::Relaxed);
+        self.must_report_change.store(true, Ordering::Relaxed);
         self.check()
     }
 
@@ -333,13 +333,13 @@ impl RootLock {
     pub(crate) fn follow(&self, path: &Path) {
         let Some(events) = &self.events else { return };
         let watched = file_calls()
-            .add_watch(events, &self.root, Watched::DirEntries)
-            .and_then(|_| file_calls().add_watch(events, &self.root.join(path), Watched::DirEntries))
-            .unwrap_or(NOTHING);
+            .add_watch(events, &self.root, WatchEvents::DirEntries)
+            .and_then(|_| file_calls().add_watch(events, &self.root.join(path), WatchEvents::DirEntries))
+            .unwrap_or(NO_WATCH);
         // The watch does not report what happened before it began.
-        self.is_owed.store(true, Ordering::Relaxed);
+        self.must_report_change.store(true, Ordering::Relaxed);
         let before = self.followed.swap(watched, Ordering::Relaxed);
-        if before != NOTHING && before != watched {
+        if before != NO_WATCH && before != watched {
             file_calls().remove_watch(events, before);
         }
     }
@@ -348,10 +348,10 @@ impl RootLock {
 /// Creates an inotify queue that watches the lock file, the root and its ancestors.
 fn watch(root: &Path, name: &Path) -> Result<OwnedFd, Errno> {
     let queue = file_calls().watch_queue()?;
-    file_calls().add_watch(&queue, &root.join(name), Watched::FileName)?;
+    file_calls().add_watch(&queue, &root.join(name), WatchEvents::FileName)?;
     for dir in root.ancestors().filter(|dir| dir.parent().is_some()) {
         // An unreadable directory cannot be watched, and is left to the periodic check.
-        file_calls().add_watch(&queue, dir, Watched::DirName).unwrap_or_default();
+        file_calls().add_watch(&queue, dir, WatchEvents::DirName).unwrap_or_default();
     }
     Ok(queue)
 }
@@ -361,11 +361,11 @@ fn open_lock_file(dir: &Flocked, name: &Path) -> io::Result<OwnedFd> {
     let how = OFlags::RDWR | OFlags::CLOEXEC | OFlags::NOFOLLOW;
     match openat(dir, name, how, Mode::empty()) {
         Err(Errno::NOENT) => {
-            let made = openat(dir, name, how | OFlags::CREATE, FILE_MODE)?;
-            FileOwner::of(dir)?.apply_to(&made);
-            Ok(made)
+            let created = openat(dir, name, how | OFlags::CREATE, FILE_MODE)?;
+            FileOwner::of(dir)?.apply_to(&created);
+            Ok(created)
         }
-        there => Ok(there?),
+        current => Ok(current?),
     }
 }
 

@@ -28,11 +28,11 @@ use rustix::fs::{
 };
 use rustix::io::{Errno, retry_on_intr};
 
-use crate::disk::{Disk, Entry, Kind, Open, Space, Stat};
+use crate::backend::{DiskBackend, FileBackend, RenameMode};
+use crate::disk::{Disk, Entry, Kind, OpenMode, Space, Stat};
 use crate::errors::{failed, not_regular};
 use crate::file::Identity;
 use crate::lock::{DirLock, LockError};
-use crate::media::{Content, Media, Onto};
 use crate::paths::{is_deleted_open_file, may_collide, split};
 use crate::platform::{file_calls, if_supported};
 use crate::real::beneath::Beneath;
@@ -69,7 +69,7 @@ impl Disk {
     /// `root` itself may be reached through symbolic links, but nothing below it.
     pub fn open(root: &Path) -> io::Result<Disk> {
         let root = std::path::absolute(root)?;
-        make_dir(&root, 0o700).map_err(|cause| failed("open the directory", &root, cause))?;
+        create_dir_durably(&root, 0o700).map_err(|cause| failed("open the directory", &root, cause))?;
         Disk::open_existing(&root)
     }
 
@@ -77,13 +77,13 @@ impl Disk {
     /// the error is `NotFound`, and nothing is created.
     pub fn open_existing(root: &Path) -> io::Result<Disk> {
         let root = std::path::absolute(root)?;
-        let media = Real::open(&root).map_err(|cause| failed("open the directory", &root, cause))?;
-        Ok(Disk::over(&root, Arc::new(media)))
+        let backend = RealDisk::open(&root).map_err(|cause| failed("open the directory", &root, cause))?;
+        Ok(Disk::over(&root, Arc::new(backend)))
     }
 }
 
 #[derive(Debug)]
-pub(crate) struct Real {
+pub(crate) struct RealDisk {
     root: PathBuf,
     beneath: Beneath,
     file_owner: FileOwner,
@@ -91,11 +91,11 @@ pub(crate) struct Real {
     keeps_access_times: AtomicBool,
 }
 
-impl Real {
-    pub(crate) fn open(root: &Path) -> io::Result<Real> {
+impl RealDisk {
+    pub(crate) fn open(root: &Path) -> io::Result<RealDisk> {
         let beneath = Beneath::open(root)?;
         let file_owner = FileOwner::of(beneath.root()?)?;
-        Ok(Real { root: root.to_owned(), beneath, file_owner, keeps_access_times: AtomicBool::new(true) })
+        Ok(RealDisk { root: root.to_owned(), beneath, file_owner, keeps_access_times: AtomicBool::new(true) })
     }
 
     fn open_at(&self, path: &Path, flags: OFlags, mode: Mode) -> io::Result<OwnedFd> {
@@ -122,11 +122,11 @@ impl Real {
     }
 }
 
-impl Media for Real {
+impl DiskBackend for RealDisk {
     fn create_dir(&self, path: &Path) -> io::Result<()> {
         let (parent, name) = self.beneath.parent(path)?;
-        let made = retry_on_intr(|| mkdirat(&parent, name, DIR_MODE));
-        made.map_err(|errno| self.explain(path, errno.into()))?;
+        let created = retry_on_intr(|| mkdirat(&parent, name, DIR_MODE));
+        created.map_err(|errno| self.explain(path, errno.into()))?;
         if !self.file_owner.is_noop() {
             self.file_owner.apply_to(self.beneath.open_at(path, READ_DIR, Mode::empty())?);
         }
@@ -164,28 +164,28 @@ impl Media for Real {
         Ok(stat_of(&stat))
     }
 
-    fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn Content>> {
+    fn open(&self, path: &Path, how: OpenMode) -> io::Result<Arc<dyn FileBackend>> {
         let (access, mode) = match how {
-            Open::Read => (OFlags::RDONLY, Mode::empty()),
-            Open::Edit => (OFlags::RDWR, Mode::empty()),
-            Open::Create => (OFlags::RDWR | OFlags::CREATE | OFlags::EXCL, FILE_MODE),
+            OpenMode::Read => (OFlags::RDONLY, Mode::empty()),
+            OpenMode::Edit => (OFlags::RDWR, Mode::empty()),
+            OpenMode::Create => (OFlags::RDWR | OFlags::CREATE | OFlags::EXCL, FILE_MODE),
         };
         let fd = self.open_at(path, access, mode)?;
         // A file that was just created is a regular one.
-        let file = if how == Open::Create { fs::File::from(fd) } else { regular(fd)? };
+        let file = if how == OpenMode::Create { fs::File::from(fd) } else { regular(fd)? };
         Ok(Arc::new(RealFile::new(file)))
     }
 
-    fn rename(&self, from: &Path, to: &Path, onto: Onto) -> io::Result<()> {
+    fn rename(&self, from: &Path, to: &Path, mode: RenameMode) -> io::Result<()> {
         let (from_parent, from_name) = self.beneath.parent(from)?;
         let (to_parent, to_name) = self.beneath.parent(to)?;
-        match onto {
-            Onto::Nothing | Onto::NothingAtomic => {
+        match mode {
+            RenameMode::NoReplace | RenameMode::NoReplaceAtomic => {
                 let from = NameAt { dir: from_parent.as_fd(), name: from_name };
                 let to = NameAt { dir: to_parent.as_fd(), name: to_name };
-                rename_noreplace(from, to, onto)
+                rename_noreplace(from, to, mode)
             }
-            Onto::File => {
+            RenameMode::Replace => {
                 let stat = retry_on_intr(|| statat(&from_parent, from_name, AtFlags::SYMLINK_NOFOLLOW))?;
                 match FileType::from_raw_mode(stat.st_mode) {
                     FileType::RegularFile => {
@@ -195,10 +195,10 @@ impl Media for Real {
                     _ => Err(not_regular()),
                 }
             }
-            Onto::Exchange if !supports(&from_parent, Capability::Exchange) => {
+            RenameMode::Exchange if !supports(&from_parent, Capability::Exchange) => {
                 Err(ErrorKind::Unsupported.into())
             }
-            Onto::Exchange => Ok(retry_on_intr(|| {
+            RenameMode::Exchange => Ok(retry_on_intr(|| {
                 renameat_with(&from_parent, from_name, &to_parent, to_name, RenameFlags::EXCHANGE)
             })?),
         }
@@ -250,7 +250,7 @@ impl Media for Real {
         // Try other spellings first, so that a case-sensitive file system needs no listing.
         for spelling in [name.to_ascii_uppercase(), name.to_ascii_lowercase(), name.to_owned()] {
             if let Err(Errno::NOENT | Errno::NOTDIR) =
-                file_calls().facts(root.as_fd(), &parent.join(spelling))
+                file_calls().attributes(root.as_fd(), &parent.join(spelling))
             {
                 return Ok(None);
             }
@@ -316,7 +316,7 @@ impl Media for Real {
     }
 }
 
-impl Real {
+impl RealDisk {
     /// Returns the result of `map` for each name in a directory.
     fn map_entries<T>(
         &self,
@@ -374,20 +374,20 @@ impl Real {
                 // forever, so it is an error.
                 Err(error)
                     if error.kind() == ErrorKind::AlreadyExists && self.stat(path)?.kind == Kind::File => {}
-                made => return made,
+                created => return created,
             }
         }
     }
 }
 
 /// Creates a directory and its missing parents. Each new name is durable before the next directory is created in it.
-pub(crate) fn make_dir(dir: &Path, mode: u32) -> io::Result<()> {
+pub(crate) fn create_dir_durably(dir: &Path, mode: u32) -> io::Result<()> {
     match fs::metadata(dir) {
         Err(error) if error.kind() == ErrorKind::NotFound => {}
         found => return found.map(drop),
     }
     let Some(parent) = dir.parent() else { return Ok(()) };
-    make_dir(parent, 0o777)?;
+    create_dir_durably(parent, 0o777)?;
 
     let created = DirBuilder::new().mode(mode).create(dir);
     let parent = open(parent, ROOT_FLAGS, Mode::empty())?;

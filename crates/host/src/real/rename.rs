@@ -11,8 +11,8 @@ use rustix::fs::{
 };
 use rustix::io::{Errno, retry_on_intr};
 
+use crate::backend::RenameMode;
 use crate::errors::failed;
-use crate::media::Onto;
 use crate::platform::if_supported;
 use crate::real::ROOT_FLAGS;
 use crate::real::lock::Flocked;
@@ -27,14 +27,14 @@ pub(super) struct NameAt<'a> {
     pub(super) name: &'a Path,
 }
 
-pub(super) fn rename_noreplace(from: NameAt<'_>, to: NameAt<'_>, onto: Onto) -> io::Result<()> {
+pub(super) fn rename_noreplace(from: NameAt<'_>, to: NameAt<'_>, mode: RenameMode) -> io::Result<()> {
     // NFS, 9p and some FUSE file systems lack `RENAME_NOREPLACE`, and some of those lack hard links too.
     let rename = || renameat_with(from.dir, from.name, to.dir, to.name, RenameFlags::NOREPLACE);
     if if_supported(retry_on_intr(rename))?.is_some() {
         return Ok(());
     }
 
-    if onto == Onto::Nothing {
+    if mode == RenameMode::NoReplace {
         // The directory's owner holds its lock, so no other process competes for the name.
         return rename_if_absent(from, to);
     }

@@ -11,11 +11,11 @@ impl Scheduling {
         if self > Scheduling::Inherited && is_real_time() {
             return Scheduling::RealTime;
         }
-        self.reach(|scheduling| schedule(scheduling).is_ok())
+        self.highest_permitted(|scheduling| schedule(scheduling).is_ok())
     }
 
     /// Tries the policies from this one downwards, and returns the first for which `attempt` succeeds.
-    fn reach(self, mut attempt: impl FnMut(Scheduling) -> bool) -> Scheduling {
+    fn highest_permitted(self, mut attempt: impl FnMut(Scheduling) -> bool) -> Scheduling {
         [Scheduling::RealTime, Scheduling::Favoured, Scheduling::ShortSlice]
             .into_iter()
             .filter(|scheduling| *scheduling <= self)
@@ -143,20 +143,20 @@ mod tests {
 
     #[test]
     fn what_is_not_permitted_is_replaced_by_the_next_lesser() {
-        let mut asked = Vec::new();
-        let reached = Scheduling::RealTime.reach(|scheduling| {
-            asked.push(scheduling);
+        let mut requested = Vec::new();
+        let reached = Scheduling::RealTime.highest_permitted(|scheduling| {
+            requested.push(scheduling);
             scheduling == Scheduling::ShortSlice
         });
         assert_eq!(reached, Scheduling::ShortSlice);
-        assert_eq!(asked, [Scheduling::RealTime, Scheduling::Favoured, Scheduling::ShortSlice]);
+        assert_eq!(requested, [Scheduling::RealTime, Scheduling::Favoured, Scheduling::ShortSlice]);
     }
 
     #[test]
     fn nothing_beyond_what_is_asked_for_is_tried() {
-        assert_eq!(Scheduling::ShortSlice.reach(|_| true), Scheduling::ShortSlice);
-        assert_eq!(Scheduling::Inherited.reach(|_| true), Scheduling::Inherited);
-        assert_eq!(Scheduling::RealTime.reach(|_| false), Scheduling::Inherited);
+        assert_eq!(Scheduling::ShortSlice.highest_permitted(|_| true), Scheduling::ShortSlice);
+        assert_eq!(Scheduling::Inherited.highest_permitted(|_| true), Scheduling::Inherited);
+        assert_eq!(Scheduling::RealTime.highest_permitted(|_| false), Scheduling::Inherited);
     }
 
     /// Runs `work` in a new thread, because a change of scheduling cannot be undone.
@@ -166,10 +166,10 @@ mod tests {
 
     #[test]
     fn the_thread_has_what_it_was_told_that_it_reached() {
-        for asked in [Scheduling::ShortSlice, Scheduling::Favoured, Scheduling::RealTime] {
+        for requested in [Scheduling::ShortSlice, Scheduling::Favoured, Scheduling::RealTime] {
             let (before, reached, after) = in_a_thread(move || {
                 let before = attributes().unwrap();
-                (before, asked.apply_on_linux(), attributes().unwrap())
+                (before, requested.apply_on_linux(), attributes().unwrap())
             });
             match reached {
                 Scheduling::Inherited => assert_eq!((after.policy, after.nice), (before.policy, before.nice)),

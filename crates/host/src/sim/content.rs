@@ -35,8 +35,8 @@ impl Content {
     }
 
     pub(super) fn read(&self, buffer: &mut [u8], offset: u64) -> usize {
-        let there = usize::try_from(self.len.saturating_sub(offset)).unwrap_or(usize::MAX);
-        let wanted = buffer.len().min(there);
+        let available = usize::try_from(self.len.saturating_sub(offset)).unwrap_or(usize::MAX);
+        let wanted = buffer.len().min(available);
         let mut rest = buffer.get_mut(..wanted).unwrap_or_default();
         let mut at = offset;
         while !rest.is_empty() {
@@ -57,8 +57,8 @@ impl Content {
         for (at, piece) in pieces(bytes, offset, PAGE_BYTES) {
             let page = self.pages.entry(at / PAGE_BYTES).or_insert_with(|| Arc::new([0; PAGE]));
             let start = start_in_page(at);
-            if let Some(place) = Arc::make_mut(page).get_mut(start..start + piece.len()) {
-                place.copy_from_slice(piece);
+            if let Some(target) = Arc::make_mut(page).get_mut(start..start + piece.len()) {
+                target.copy_from_slice(piece);
             }
             self.len = self.len.max(at + piece.len() as u64);
         }
@@ -96,8 +96,8 @@ pub(super) fn pieces(bytes: &[u8], offset: u64, unit: u64) -> impl Iterator<Item
     let mut rest = bytes;
     let mut at = offset;
     std::iter::from_fn(move || {
-        let room = usize::try_from(unit - at % unit).unwrap_or(rest.len());
-        let (piece, later) = rest.split_at(room.min(rest.len()));
+        let unit_rest = usize::try_from(unit - at % unit).unwrap_or(rest.len());
+        let (piece, later) = rest.split_at(unit_rest.min(rest.len()));
         let found = (at, piece);
         rest = later;
         at += piece.len() as u64;

@@ -55,7 +55,7 @@ impl State {
 
     fn end_program(&mut self) {
         self.locks.clear();
-        self.attendants.clear();
+        self.liveness_locks.clear();
         self.faults.clear();
         self.generation += 1;
     }
@@ -83,7 +83,7 @@ fn choose(pending: &[Pending], mut is_chosen: impl FnMut(u64) -> bool) -> Vec<bo
     let mut dropped: Vec<&Pending> = Vec::new();
     let mut survives = Vec::with_capacity(pending.len());
     for (index, effect) in (0..).zip(pending) {
-        let is_orphan = dropped.iter().any(|dropped| effect.change.needs(&dropped.change));
+        let is_orphan = dropped.iter().any(|dropped| effect.change.depends_on(&dropped.change));
         let is_kept = is_chosen(index) && !effect.is_lost && !is_orphan;
         if !is_kept {
             dropped.push(effect);
@@ -192,13 +192,13 @@ impl State {
         let wanted: Vec<bool> = pending.iter().map(|_| next_digit(2) == 1).collect();
         let mut each = wanted.iter();
         let survives = choose(&pending, |_| each.next() == Some(&true));
-        let mut makes_sense = survives == wanted;
+        let mut is_possible = survives == wanted;
         let named = self.keep_names(&pending, &survives);
         for (id, file) in std::mem::take(&mut self.files) {
             let mut content = file.durable.clone();
             for states in changed_parts(&file).values() {
                 let chosen = next_digit(states.len());
-                makes_sense &= chosen == 0 || named.contains(&id);
+                is_possible &= chosen == 0 || named.contains(&id);
                 if let Some(state) = states.get(chosen) {
                     content.apply(state);
                 }
@@ -208,6 +208,6 @@ impl State {
             }
         }
         self.end_program();
-        makes_sense
+        is_possible
     }
 }

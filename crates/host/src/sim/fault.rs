@@ -27,26 +27,26 @@ pub enum Times {
 
 /// What happens to a call.
 #[derive(Debug)]
-pub(super) enum Verdict {
-    Go,
+pub(super) enum CallOutcome {
+    Succeed,
     /// It fails and changes nothing.
     Fail(io::Error),
     /// It fails. A sync also marks its dirty pages as clean, so that their data is lost.
-    Lose(io::Error),
+    FailAndLoseWrites(io::Error),
 }
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Faults {
     /// How many calls were made.
     pub(super) calls: u64,
-    pub(super) plans: Vec<Plan>,
+    pub(super) plans: Vec<PlannedFault>,
     /// The call at which the machine is turned off.
     pub(super) off_at: Option<u64>,
     pub(super) is_next_sync_failing: bool,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Plan {
+pub(super) struct PlannedFault {
     pub(super) call: u64,
     pub(super) fault: Fault,
     pub(super) times: Times,
@@ -59,11 +59,11 @@ impl Faults {
     }
 
     /// Counts a call, and decides whether it fails.
-    pub(super) fn admit(&mut self, is_sync: bool) -> Verdict {
+    pub(super) fn admit(&mut self, is_sync: bool) -> CallOutcome {
         self.calls += 1;
         let call = self.calls;
         if self.off_at.is_some_and(|off_at| call >= off_at) {
-            return Verdict::Fail(io::Error::other("the machine is off"));
+            return CallOutcome::Fail(io::Error::other("the machine is off"));
         }
         let plan = self.plans.iter().find(|plan| match plan.times {
             Times::Once => plan.call == call,
@@ -71,15 +71,15 @@ impl Faults {
         });
         if let Some(plan) = plan {
             return match plan.fault {
-                Fault::Eio => Verdict::Lose(Errno::IO.into()),
-                Fault::Enospc => Verdict::Lose(Errno::NOSPC.into()),
-                Fault::Emfile => Verdict::Fail(Errno::MFILE.into()),
+                Fault::Eio => CallOutcome::FailAndLoseWrites(Errno::IO.into()),
+                Fault::Enospc => CallOutcome::FailAndLoseWrites(Errno::NOSPC.into()),
+                Fault::Emfile => CallOutcome::Fail(Errno::MFILE.into()),
             };
         }
         if is_sync && std::mem::take(&mut self.is_next_sync_failing) {
-            return Verdict::Lose(Errno::IO.into());
+            return CallOutcome::FailAndLoseWrites(Errno::IO.into());
         }
-        Verdict::Go
+        CallOutcome::Succeed
     }
 }
 

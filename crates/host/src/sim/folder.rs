@@ -5,15 +5,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::disk::{Entry, Open, Space, Stat};
+use crate::backend::{DiskBackend, FileBackend, RenameMode};
+use crate::disk::{Entry, OpenMode, Space, Stat};
 use crate::file::Identity;
 use crate::lock::{DirLock, LockError};
-use crate::media::{Content, Media, Onto};
 use crate::watch::Events;
 
 #[derive(Debug)]
 pub(super) struct Folder {
-    pub(super) whole: Arc<dyn Media>,
+    pub(super) whole: Arc<dyn DiskBackend>,
     pub(super) folder: PathBuf,
 }
 
@@ -23,7 +23,7 @@ impl Folder {
     }
 }
 
-impl Media for Folder {
+impl DiskBackend for Folder {
     fn create_dir(&self, path: &Path) -> io::Result<()> {
         self.whole.create_dir(&self.at(path))
     }
@@ -44,12 +44,12 @@ impl Media for Folder {
         self.whole.measure(&self.at(path))
     }
 
-    fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn Content>> {
+    fn open(&self, path: &Path, how: OpenMode) -> io::Result<Arc<dyn FileBackend>> {
         self.whole.open(&self.at(path), how)
     }
 
-    fn rename(&self, from: &Path, to: &Path, onto: Onto) -> io::Result<()> {
-        self.whole.rename(&self.at(from), &self.at(to), onto)
+    fn rename(&self, from: &Path, to: &Path, mode: RenameMode) -> io::Result<()> {
+        self.whole.rename(&self.at(from), &self.at(to), mode)
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {

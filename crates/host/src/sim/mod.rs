@@ -1,13 +1,13 @@
 //! The simulated machine: an in-memory disk with injected power cuts, I/O errors and bit flips, and a manual clock.
 //! The same seed and the same calls always give the same result.
 
+mod backend;
 mod clock;
 mod content;
 mod crash;
 mod fault;
 mod folder;
 mod linux_only;
-mod media;
 mod names;
 mod random;
 mod repetitions;
@@ -21,13 +21,13 @@ use std::{fmt, io};
 use crate::disk::{Disk, Kind};
 use crate::errors::failed;
 use crate::mutex::locked;
-use crate::paths::inside;
+use crate::paths::checked_relative;
 
+use backend::SimBackend;
 pub use clock::ManualClock;
-use fault::Plan;
+use fault::PlannedFault;
 pub use fault::{Fault, Times};
 use folder::Folder;
-use media::SimMedia;
 pub use random::Random;
 pub use repetitions::repetitions;
 use state::State;
@@ -70,7 +70,7 @@ impl SimDisk {
     /// thread that outlives the crash cannot write to the disk of the restarted program.
     pub fn disk(&self) -> Disk {
         let generation = self.state().generation;
-        Disk::over(Path::new(ROOT), Arc::new(SimMedia { sim: self.clone(), generation }))
+        Disk::over(Path::new(ROOT), Arc::new(SimBackend { sim: self.clone(), generation }))
     }
 
     /// Like [`SimDisk::disk`], but returns a function that opens a subdirectory as a disk of its own, valid until the
@@ -78,8 +78,8 @@ impl SimDisk {
     pub fn folders(&self) -> impl Fn(&Path) -> Disk + Send + Sync + use<> {
         let whole = self.disk();
         move |folder| {
-            let media = Folder { whole: Arc::clone(&whole.media), folder: folder.to_owned() };
-            Disk::over(&whole.root().join(folder), Arc::new(media))
+            let backend = Folder { whole: Arc::clone(&whole.backend), folder: folder.to_owned() };
+            Disk::over(&whole.root().join(folder), Arc::new(backend))
         }
     }
 
@@ -138,7 +138,7 @@ impl SimDisk {
     /// A call that fails has done nothing, except for a sync, which loses data: see
     /// [`SimDisk::fail_sync_next`]. With `Emfile`, a sync has done nothing either.
     pub fn fail_call(&self, call: u64, fault: Fault, times: Times) {
-        self.state().faults.plans.push(Plan { call, fault, times });
+        self.state().faults.plans.push(PlannedFault { call, fault, times });
     }
 
     /// Makes the next sync, of a file, a directory or everything, fail as on Linux: it returns EIO once, and
@@ -192,7 +192,7 @@ impl SimDisk {
 
     /// Flips one bit of a file in both images, like a bad sector. Only synced bytes stay damaged.
     pub fn rot(&self, path: &Path, offset: u64, bit: u8) -> io::Result<()> {
-        let path = inside(path)?;
+        let path = checked_relative(path)?;
         self.state()
             .rot(&path, offset, bit)
             .map_err(|cause| failed("rot", &Path::new(ROOT).join(path), cause))

@@ -47,7 +47,7 @@ pub(super) struct Slot {
 #[derive(Clone, Debug, Default)]
 pub(super) struct NameChange {
     /// The new content of each changed entry. `None` removes the entry.
-    pub(super) places: Vec<(Slot, Option<Node>)>,
+    pub(super) entries: Vec<(Slot, Option<Node>)>,
     /// The file or directory that the change unlinks.
     pub(super) unnamed: Option<Node>,
     /// The directories that are moved, and the ancestors of their new locations.
@@ -58,28 +58,28 @@ pub(super) struct NameChange {
 impl NameChange {
     /// Returns true if the change affects an entry of this directory.
     pub(super) fn is_in(&self, dir: DirId) -> bool {
-        self.places.iter().any(|(slot, _)| slot.dir == dir)
+        self.entries.iter().any(|(slot, _)| slot.dir == dir)
     }
 
     /// Returns true if this change depends on the earlier one, and cannot survive a crash without it.
-    pub(super) fn needs(&self, earlier: &NameChange) -> bool {
-        let is_changed = |place: &Slot| earlier.places.iter().any(|(slot, _)| slot == place);
+    pub(super) fn depends_on(&self, earlier: &NameChange) -> bool {
+        let is_changed = |place: &Slot| earlier.entries.iter().any(|(slot, _)| slot == place);
         // A directory can be removed only if it is empty.
         let is_emptied = || matches!(self.unnamed, Some(Node::Dir(dir)) if earlier.is_in(dir));
         // A directory must not end up below itself, so changes that moved the directories above its target
         // come first.
         let is_above_moved = || earlier.moved.iter().any(|dir| self.above.contains(dir));
-        self.places.iter().any(|(slot, _)| is_changed(slot)) || is_emptied() || is_above_moved()
+        self.entries.iter().any(|(slot, _)| is_changed(slot)) || is_emptied() || is_above_moved()
     }
 }
 
 /// One image of the directory tree. It may contain unlinked directories, which are unreachable.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Names {
+pub(super) struct DirTree {
     dirs: BTreeMap<DirId, BTreeMap<OsString, Node>>,
 }
 
-impl Names {
+impl DirTree {
     pub(super) fn find(&self, path: &Path) -> io::Result<Node> {
         let mut node = Node::Dir(ROOT_DIR);
         for component in path.components() {
@@ -115,7 +115,7 @@ impl Names {
 
     /// A directory's entries may be durable before its own entry in its parent, so each directory is stored separately.
     pub(super) fn apply(&mut self, change: &NameChange) {
-        for (slot, node) in &change.places {
+        for (slot, node) in &change.entries {
             let entries = self.dirs.entry(slot.dir).or_default();
             match node {
                 Some(node) => entries.insert(slot.name.clone(), *node),

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 
 use rustix::io::Errno;
 
-use crate::disk::{Entry, Kind, Open, Space, Stat};
+use crate::backend::RenameMode;
+use crate::disk::{Entry, Kind, OpenMode, Space, Stat};
 use crate::errors::invalid;
-use crate::media::Onto;
 use crate::sim::content::{Change, Content, PAGE_BYTES, pieces};
 use crate::sim::fault::{Faults, Trace};
-use crate::sim::names::{DirId, FileId, NameChange, Names, Node};
+use crate::sim::names::{DirId, DirTree, FileId, NameChange, Node};
 use crate::sim::random::Random;
 
 /// The size of a disk whose capacity was not set.
@@ -32,15 +32,15 @@ pub(super) struct State {
     pub(super) are_syncs_held: bool,
     pub(super) syncs_held: u64,
     pub(super) trace: Trace,
-    pub(super) live: Names,
-    pub(super) durable: Names,
+    pub(super) live: DirTree,
+    pub(super) durable: DirTree,
     /// The unsynced directory changes, which lead from the durable image to the live one, oldest first.
     pub(super) pending: Vec<Pending>,
     pub(super) files: BTreeMap<FileId, FileState>,
     /// The lock files that are held.
     pub(super) locks: BTreeSet<FileId>,
     /// The files with the lock of `File::attend`, each with the number of the handle that holds it.
-    pub(super) attendants: BTreeMap<FileId, u64>,
+    pub(super) liveness_locks: BTreeMap<FileId, u64>,
     /// The number of the last file or directory that was created. The root has number 0.
     last_id: u64,
     /// Directories up to this number are on a lower layer of an overlay, and cannot be moved.
@@ -77,7 +77,7 @@ const FOLIO_PAGES: u64 = 512;
 
 /// How a sync ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Sync {
+pub(super) enum SyncOutcome {
     Written,
     /// The sync has failed: the dirty pages are marked as clean, and exist only in the page cache.
     Lost,
@@ -128,10 +128,10 @@ impl FileState {
         self.write(bytes, offset);
     }
 
-    pub(super) fn sync(&mut self, end: Sync) {
+    pub(super) fn sync(&mut self, end: SyncOutcome) {
         for change in self.pending.drain(..) {
             match change {
-                change if end == Sync::Written => self.durable.apply(&change),
+                change if end == SyncOutcome::Written => self.durable.apply(&change),
                 Change::Write { offset, bytes } => {
                     self.stuck_pages
                         .extend(pieces(&bytes, offset, PAGE_BYTES).map(|(at, _)| at / PAGE_BYTES));
@@ -174,8 +174,8 @@ impl State {
     }
 
     /// Finds or creates a file. The caller counts its handles.
-    pub(super) fn open(&mut self, path: &Path, how: Open) -> io::Result<FileId> {
-        if how != Open::Create {
+    pub(super) fn open(&mut self, path: &Path, how: OpenMode) -> io::Result<FileId> {
+        if how != OpenMode::Create {
             return match self.live.find(path)? {
                 Node::File(file) => Ok(file),
                 Node::Dir(_) => Err(Errno::ISDIR.into()),
@@ -193,38 +193,40 @@ impl State {
             return Err(Errno::EXIST.into());
         }
         self.last_id += 1;
-        let places = vec![(slot, Some(node(self.last_id)))];
-        self.record(NameChange { places, ..NameChange::default() });
+        let entries = vec![(slot, Some(node(self.last_id)))];
+        self.record(NameChange { entries, ..NameChange::default() });
         Ok(self.last_id)
     }
 
     /// Fails with EIO if the test has made the path unreadable.
-    pub(super) fn reach(&self, path: &Path) -> io::Result<()> {
+    pub(super) fn ensure_reachable(&self, path: &Path) -> io::Result<()> {
         let is_out = self.out_of_reach.as_ref().is_some_and(|place| path.starts_with(place));
         if is_out { Err(Errno::IO.into()) } else { Ok(()) }
     }
 
-    pub(super) fn rename(&mut self, from: &Path, to: &Path, onto: Onto) -> io::Result<()> {
+    pub(super) fn rename(&mut self, from: &Path, to: &Path, mode: RenameMode) -> io::Result<()> {
         let from_slot = self.live.slot(from)?;
         let to_slot = self.live.slot(to)?;
         let node = self.live.get(&from_slot).ok_or(Errno::NOENT)?;
         let target = self.live.get(&to_slot);
         let dirs_above = |path: &Path| self.live.dirs_above(path.parent().unwrap_or(Path::new("")));
 
-        match (onto, node, target) {
-            (Onto::Exchange, _, None) => return Err(Errno::NOENT.into()),
-            (Onto::Nothing | Onto::NothingAtomic, _, Some(_)) => return Err(Errno::EXIST.into()),
-            (Onto::File, Node::Dir(_), _) => return Err(Errno::ISDIR.into()),
-            (Onto::File, _, Some(Node::Dir(dir))) => {
+        match (mode, node, target) {
+            (RenameMode::Exchange, _, None) => return Err(Errno::NOENT.into()),
+            (RenameMode::NoReplace | RenameMode::NoReplaceAtomic, _, Some(_)) => {
+                return Err(Errno::EXIST.into());
+            }
+            (RenameMode::Replace, Node::Dir(_), _) => return Err(Errno::ISDIR.into()),
+            (RenameMode::Replace, _, Some(Node::Dir(dir))) => {
                 // Linux has another error for a directory above the file, because it is in use.
                 let is_above = dirs_above(from)?.contains(&dir);
                 return Err(if is_above { Errno::NOTEMPTY } else { Errno::ISDIR }.into());
             }
-            (Onto::File, _, Some(other)) if node == other => return Ok(()),
+            (RenameMode::Replace, _, Some(other)) if node == other => return Ok(()),
             _ => {}
         }
 
-        let back = target.filter(|_| onto == Onto::Exchange);
+        let back = target.filter(|_| mode == RenameMode::Exchange);
         let moved: Vec<DirId> = [Some(node), back].into_iter().flatten().filter_map(Node::dir).collect();
         let mut above = Vec::new();
         if !moved.is_empty() {
@@ -240,9 +242,9 @@ impl State {
             return Err(Errno::XDEV.into());
         }
 
-        let unnamed = target.filter(|_| onto == Onto::File);
-        let places = vec![(from_slot, back), (to_slot, Some(node))];
-        self.record(NameChange { places, unnamed, moved, above });
+        let unnamed = target.filter(|_| mode == RenameMode::Replace);
+        let entries = vec![(from_slot, back), (to_slot, Some(node))];
+        self.record(NameChange { entries, unnamed, moved, above });
         Ok(())
     }
 
@@ -261,23 +263,23 @@ impl State {
     fn remove(
         &mut self,
         path: &Path,
-        check: impl FnOnce(&Names, Node) -> Result<(), Errno>,
+        check: impl FnOnce(&DirTree, Node) -> Result<(), Errno>,
     ) -> io::Result<()> {
         let slot = self.live.slot(path)?;
         let node = self.live.get(&slot).ok_or(Errno::NOENT)?;
         check(&self.live, node)?;
-        self.record(NameChange { places: vec![(slot, None)], unnamed: Some(node), ..NameChange::default() });
+        self.record(NameChange { entries: vec![(slot, None)], unnamed: Some(node), ..NameChange::default() });
         Ok(())
     }
 
     /// Syncs the changes in a directory, with the earlier ones that they need.
-    pub(super) fn sync_dir(&mut self, path: &Path, end: Sync) -> io::Result<()> {
+    pub(super) fn sync_dir(&mut self, path: &Path, end: SyncOutcome) -> io::Result<()> {
         let wanted = self.needed_for(self.live.find_dir(path)?);
         self.sync_names(wanted, end);
         Ok(())
     }
 
-    pub(super) fn sync_all(&mut self, end: Sync) {
+    pub(super) fn sync_all(&mut self, end: SyncOutcome) {
         self.files.values_mut().for_each(|file| file.sync(end));
         self.sync_names(std::iter::repeat(true), end);
     }
@@ -314,7 +316,7 @@ impl State {
     }
 
     pub(super) fn rot(&mut self, path: &Path, offset: u64, bit: u8) -> io::Result<()> {
-        let id = self.open(path, Open::Read)?;
+        let id = self.open(path, OpenMode::Read)?;
         let file = self.file(id)?;
         if offset >= file.live.len() {
             return Err(invalid("the file ends before this byte"));
@@ -339,7 +341,7 @@ impl State {
         let mut needed: Vec<&NameChange> = Vec::new();
         let mut marks = VecDeque::new();
         for Pending { change, .. } in self.pending.iter().rev() {
-            let is_needed = change.is_in(dir) || needed.iter().any(|later| later.needs(change));
+            let is_needed = change.is_in(dir) || needed.iter().any(|later| later.depends_on(change));
             if is_needed {
                 needed.push(change);
             }
@@ -349,11 +351,11 @@ impl State {
     }
 
     /// Makes the marked changes durable, or loses them. A change that needs a lost one is lost with it.
-    fn sync_names(&mut self, wanted: impl IntoIterator<Item = bool>, end: Sync) {
+    fn sync_names(&mut self, wanted: impl IntoIterator<Item = bool>, end: SyncOutcome) {
         let mut later: Vec<Pending> = Vec::new();
         for (mut pending, is_wanted) in std::mem::take(&mut self.pending).into_iter().zip(wanted) {
-            let needs = |lost: &Pending| lost.is_lost && pending.change.needs(&lost.change);
-            pending.is_lost |= is_wanted && (end == Sync::Lost || later.iter().any(needs));
+            let depends_on = |lost: &Pending| lost.is_lost && pending.change.depends_on(&lost.change);
+            pending.is_lost |= is_wanted && (end == SyncOutcome::Lost || later.iter().any(depends_on));
             if is_wanted && !pending.is_lost {
                 self.make_durable(&pending.change);
             } else {

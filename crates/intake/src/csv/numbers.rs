@@ -88,16 +88,16 @@ impl Numbers {
     /// Returns the type for numbers that are so large that the type of the first one might round or reject others.
     pub(super) fn wide_type(&self) -> Option<String> {
         let digits = self.max.checked_ilog10().map_or(1, |log| log as usize + 1);
-        let room = DECIMAL_DIGITS_MAX.checked_sub(digits).filter(|room| *room >= self.scale);
-        match room {
+        let scale_max = DECIMAL_DIGITS_MAX.checked_sub(digits).filter(|scale_max| *scale_max >= self.scale);
+        match scale_max {
             _ if self.exceeds_double => Some("text".to_owned()),
             _ if self.max <= DOUBLE_INTEGER_MAX => None,
             None if self.integer_max <= DOUBLE_INTEGER_MAX => None,
             _ if self.has_exponent => Some("double".to_owned()),
             _ if self.scale == 0 && self.integer_max <= LONG_MAX => None,
             Some(_) if self.scale == 0 => Some(format!("decimal({DECIMAL_DIGITS_MAX},0)")),
-            Some(room) => {
-                Some(format!("decimal({DECIMAL_DIGITS_MAX},{})", SPARE_SCALE.clamp(self.scale, room)))
+            Some(scale_max) => {
+                Some(format!("decimal({DECIMAL_DIGITS_MAX},{})", SPARE_SCALE.clamp(self.scale, scale_max)))
             }
             None => Some("text".to_owned()),
         }

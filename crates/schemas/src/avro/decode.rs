@@ -105,7 +105,7 @@ impl<'d> Decoder<'d, '_> {
             }
             // Items may have no bytes, so the input does not bound their number.
             let count = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
-            self.out.ensure_room(count.saturating_mul(2))?;
+            self.out.ensure_space(count.saturating_mul(2))?;
             for _ in 0..count {
                 item(self)?;
                 self.out.end_item()?;

@@ -58,7 +58,7 @@ impl Protobuf {
         };
         let mut entries = Vec::with_capacity(64);
         entries.push(Entry { number: REPLACED, wire: Wire::Bytes(payload.0) });
-        let entries_max = out.room().unwrap_or(0) / JSON_BYTES_PER_ENTRY;
+        let entries_max = out.bytes_left().unwrap_or(0) / JSON_BYTES_PER_ENTRY;
         let mut decoder = Decoder { plan: &self.plan, entries, entries_max, out };
         let message = self.plan.messages.get(index).ok_or(NO_MESSAGE)?;
         let entries = decoder.split(message, 0..1)?;

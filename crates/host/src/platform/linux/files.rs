@@ -15,7 +15,7 @@ use rustix::io::{Errno, ReadWriteFlags, Result, preadv2};
 use rustix::system::uname;
 
 use crate::platform::linux::Linux;
-use crate::platform::{FileCalls, FileFacts, FileVersion, Portable, Watched, if_supported};
+use crate::platform::{FileAttributes, FileCalls, FileVersion, Portable, WatchEvents, if_supported};
 
 /// The magic numbers of file systems (linux/magic.h), with their names.
 const FILE_SYSTEMS: [(u64, &str); 10] = [
@@ -32,10 +32,10 @@ const FILE_SYSTEMS: [(u64, &str); 10] = [
 ];
 
 /// The first release in which `syncfs` reports writes that have failed (syncfs(2)).
-const FIRST_REPORTING: (u32, u32) = (5, 8);
+const SYNCFS_RELEASE_MIN: (u32, u32) = (5, 8);
 
 /// The buffer size for reading a directory, which holds some hundreds of entries.
-const LISTED_BYTES: usize = 16 << 10;
+const READ_DIR_BUFFER_BYTES: usize = 16 << 10;
 
 impl FileCalls for Linux {
     fn file_system(&self, file: BorrowedFd<'_>) -> Result<&'static str> {
@@ -49,7 +49,7 @@ impl FileCalls for Linux {
 
     fn sync_file_system(&self, file: BorrowedFd<'_>) -> Result<()> {
         let release = uname().release().to_str().ok().and_then(version);
-        if release >= Some(FIRST_REPORTING) { syncfs(file) } else { Err(Errno::NOSYS) }
+        if release >= Some(SYNCFS_RELEASE_MIN) { syncfs(file) } else { Err(Errno::NOSYS) }
     }
 
     fn begin_sync(&self, file: BorrowedFd<'_>) -> Result<()> {
@@ -72,7 +72,7 @@ impl FileCalls for Linux {
         dir: BorrowedFd<'_>,
         visit: &mut dyn FnMut(&CStr, FileType) -> Result<()>,
     ) -> Result<()> {
-        let mut buffer = Vec::with_capacity(LISTED_BYTES);
+        let mut buffer = Vec::with_capacity(READ_DIR_BUFFER_BYTES);
         let mut entries = RawDir::new(dir, buffer.spare_capacity_mut());
         while let Some(entry) = entries.next() {
             let entry = entry?;
@@ -99,11 +99,13 @@ impl FileCalls for Linux {
 
     /// Avoids `fstat`, which also reads the file's timestamps. After that, Linux records a fine-grained timestamp for
     /// the next write, and the next sync must persist it, which takes 50% longer.
-    fn facts(&self, at: BorrowedFd<'_>, path: &Path) -> Result<FileFacts> {
+    fn attributes(&self, at: BorrowedFd<'_>, path: &Path) -> Result<FileAttributes> {
         let wanted = StatxFlags::TYPE | StatxFlags::INO | StatxFlags::SIZE | StatxFlags::NLINK;
         let how = AtFlags::EMPTY_PATH | AtFlags::SYMLINK_NOFOLLOW;
-        let Some(stat) = if_supported(statx(at, path, how, wanted))? else { return Portable.facts(at, path) };
-        Ok(FileFacts {
+        let Some(stat) = if_supported(statx(at, path, how, wanted))? else {
+            return Portable.attributes(at, path);
+        };
+        Ok(FileAttributes {
             kind: FileType::from_raw_mode(stat.stx_mode.into()),
             inode: (makedev(stat.stx_dev_major, stat.stx_dev_minor), stat.stx_ino),
             len: stat.stx_size,
@@ -148,13 +150,13 @@ impl FileCalls for Linux {
         inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK)
     }
 
-    fn add_watch(&self, queue: &OwnedFd, path: &Path, events: Watched) -> Result<i32> {
+    fn add_watch(&self, queue: &OwnedFd, path: &Path, events: WatchEvents) -> Result<i32> {
         let name = WatchFlags::MOVE_SELF | WatchFlags::DELETE_SELF;
         let flags = match events {
-            Watched::Writes => WatchFlags::MODIFY | WatchFlags::DONT_FOLLOW,
-            Watched::FileName => name | WatchFlags::ATTRIB | WatchFlags::DONT_FOLLOW,
-            Watched::DirName => name,
-            Watched::DirEntries => name | WatchFlags::CLOSE_WRITE | WatchFlags::DELETE | WatchFlags::MOVE,
+            WatchEvents::Writes => WatchFlags::MODIFY | WatchFlags::DONT_FOLLOW,
+            WatchEvents::FileName => name | WatchFlags::ATTRIB | WatchFlags::DONT_FOLLOW,
+            WatchEvents::DirName => name,
+            WatchEvents::DirEntries => name | WatchFlags::CLOSE_WRITE | WatchFlags::DELETE | WatchFlags::MOVE,
         };
         inotify::add_watch(queue, path, flags)
     }
@@ -185,7 +187,7 @@ mod tests {
             ("4.19", false),
         ] {
             assert_eq!(
-                version(release).is_some_and(|found| found >= FIRST_REPORTING),
+                version(release).is_some_and(|found| found >= SYNCFS_RELEASE_MIN),
                 is_reporting,
                 "{release}"
             );

@@ -6,8 +6,8 @@ use std::{io, process};
 use rustix::fs::{FlockOperation, Mode, OFlags, flock, open};
 use rustix::io::{Errno, retry_on_intr};
 
-use super::{BUSY_MAX, Flocked, RealLock, retry_for, text_of};
-use crate::lock::Held;
+use super::{BUSY_TIMEOUT, Flocked, RealLock, retry_for, text_of};
+use crate::lock::HeldLock;
 use crate::mapped::Mapped;
 
 /// The lock of a single file.
@@ -28,7 +28,7 @@ pub(crate) struct MappedLock {
     pid: Option<u32>,
 }
 
-impl Held for FileLock {
+impl HeldLock for FileLock {
     fn rest(&mut self) {
         if let FileLock::Open { lock, path } = self
             && let Some(map) = lock.file.map()
@@ -56,6 +56,6 @@ impl Drop for MappedLock {
                 || retry_on_intr(|| flock(&file, FlockOperation::NonBlockingLockExclusive))
                     != Err(Errno::WOULDBLOCK)
         };
-        drop(retry_for(BUSY_MAX, || io::Result::Ok(has_ended().then_some(()))));
+        drop(retry_for(BUSY_TIMEOUT, || io::Result::Ok(has_ended().then_some(()))));
     }
 }

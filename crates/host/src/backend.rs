@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 use crate::blocks::Blocks;
-use crate::disk::{Entry, Open, Space, Stat};
+use crate::disk::{Entry, OpenMode, Space, Stat};
 use crate::file::Identity;
 use crate::lock::{DirLock, LockError};
 use crate::mapped::Mapped;
@@ -16,20 +16,20 @@ use crate::watch::Events;
 
 /// The implementation of a [`Disk`](crate::Disk). All paths have passed `paths::checked_relative`: they are relative,
 /// have only plain components, and the empty one is the root.
-pub(crate) trait Media: fmt::Debug + Send + Sync {
+pub(crate) trait DiskBackend: fmt::Debug + Send + Sync {
     fn create_dir(&self, path: &Path) -> io::Result<()>;
     fn list(&self, path: &Path) -> io::Result<Vec<Entry>>;
     fn stat(&self, path: &Path) -> io::Result<Stat>;
     /// Returns a file's inode and length, without opening it.
     fn identify(&self, path: &Path) -> io::Result<Identity>;
-    /// Lists a directory, with the result of [`Media::stat`] for each name.
+    /// Lists a directory, with the result of [`DiskBackend::stat`] for each name.
     fn measure(&self, path: &Path) -> io::Result<Vec<(OsString, Stat)>>;
-    fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn Content>>;
-    fn rename(&self, from: &Path, to: &Path, onto: Onto) -> io::Result<()>;
+    fn open(&self, path: &Path, how: OpenMode) -> io::Result<Arc<dyn FileBackend>>;
+    fn rename(&self, from: &Path, to: &Path, mode: RenameMode) -> io::Result<()>;
     fn remove_file(&self, path: &Path) -> io::Result<()>;
     fn remove_dir(&self, path: &Path) -> io::Result<()>;
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
-    /// Returns true if [`Media::sync_dir`] has any effect.
+    /// Returns true if [`DiskBackend::sync_dir`] has any effect.
     fn keeps_names(&self) -> io::Result<bool>;
     /// Returns false, and does nothing, if no single call is known to make the whole file system durable.
     fn sync_file_system(&self) -> io::Result<bool>;
@@ -57,13 +57,13 @@ pub(crate) trait Media: fmt::Debug + Send + Sync {
 }
 
 /// The implementation of an open [`File`](crate::File).
-pub(crate) trait Content: fmt::Debug + Send + Sync {
+pub(crate) trait FileBackend: fmt::Debug + Send + Sync {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
     /// Reads bytes that are in the page cache. The error is `WouldBlock` if none are, or if this is not
     /// known.
     fn read_cached(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
     /// Reads with direct I/O, if possible.
-    fn read_past_cache(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
+    fn read_direct(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
     /// Writes whole blocks with direct I/O, if possible, and partial blocks through the page cache.
     fn write_blocks(&self, blocks: &Blocks) -> io::Result<()>;
@@ -75,11 +75,11 @@ pub(crate) trait Content: fmt::Debug + Send + Sync {
     /// Disables copy-on-write for the file.
     fn overwrite_in_place(&self);
     fn sync(&self) -> io::Result<()>;
-    /// Starts the writeback that [`Content::sync`] will wait for.
+    /// Starts the writeback that [`FileBackend::sync`] will wait for.
     fn begin_sync(&self) -> io::Result<()>;
     fn evict(&self) -> io::Result<bool>;
     /// Returns the number of hard links.
-    fn names(&self) -> io::Result<u64>;
+    fn link_count(&self) -> io::Result<u64>;
     fn identify(&self) -> io::Result<Identity>;
     fn attend(&self) -> io::Result<()>;
     fn leave(&self);
@@ -94,13 +94,13 @@ pub(crate) trait Content: fmt::Debug + Send + Sync {
 
 /// What a rename does if the target exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Onto {
+pub(crate) enum RenameMode {
     /// It fails.
-    Nothing,
+    NoReplace,
     /// It fails, even if processes without a lock rename files to the same name concurrently.
-    NothingAtomic,
+    NoReplaceAtomic,
     /// A file replaces a file.
-    File,
+    Replace,
     /// Source and target are swapped.
     Exchange,
 }

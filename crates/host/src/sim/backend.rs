@@ -9,18 +9,18 @@ use std::{io, process};
 
 use rustix::io::Errno;
 
+use crate::backend::{DiskBackend, FileBackend, RenameMode};
 use crate::blocks::Blocks;
-use crate::disk::{Entry, Open, Space, Stat};
+use crate::disk::{Entry, OpenMode, Space, Stat};
 use crate::errors::invalid;
 use crate::file::Identity;
-use crate::lock::{DirLock, Held, LockError};
+use crate::lock::{DirLock, HeldLock, LockError};
 use crate::mapped::Mapped;
-use crate::media::{Content, Media, Onto};
 use crate::sim::SimDisk;
 use crate::sim::content::PAGE_BYTES;
-use crate::sim::fault::Verdict;
+use crate::sim::fault::CallOutcome;
 use crate::sim::names::{FileId, Node};
-use crate::sim::state::{State, Sync};
+use crate::sim::state::{State, SyncOutcome};
 use crate::watch::Events;
 
 /// The system calls use signed offsets.
@@ -28,18 +28,18 @@ const OFFSET_MAX: u64 = i64::MAX.unsigned_abs();
 
 /// A handle to the simulated disk, which is valid until the next crash or kill.
 #[derive(Clone, Debug)]
-pub(super) struct SimMedia {
+pub(super) struct SimBackend {
     pub(super) sim: SimDisk,
     pub(super) generation: u64,
 }
 
-impl SimMedia {
+impl SimBackend {
     fn call<T>(&self, what: Call<'_>, body: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
         let mut state = self.sim.state();
-        self.check(&state)?;
+        self.ensure_not_crashed(&state)?;
         let done = match state.faults.admit(false) {
-            Verdict::Go => body(&mut state),
-            Verdict::Fail(error) | Verdict::Lose(error) => Err(error),
+            CallOutcome::Succeed => body(&mut state),
+            CallOutcome::Fail(error) | CallOutcome::FailAndLoseWrites(error) => Err(error),
         };
         let number = state.faults.calls;
         state.trace.call(number, what, &done);
@@ -50,14 +50,14 @@ impl SimMedia {
     fn sync_call(
         &self,
         what: Call<'_>,
-        body: impl FnOnce(&mut State, Sync) -> io::Result<()>,
+        body: impl FnOnce(&mut State, SyncOutcome) -> io::Result<()>,
     ) -> io::Result<()> {
         let mut state = self.sim.state_for_sync();
-        self.check(&state)?;
+        self.ensure_not_crashed(&state)?;
         let done = match state.faults.admit(true) {
-            Verdict::Go => body(&mut state, Sync::Written),
-            Verdict::Fail(error) => Err(error),
-            Verdict::Lose(error) => body(&mut state, Sync::Lost).and(Err(error)),
+            CallOutcome::Succeed => body(&mut state, SyncOutcome::Written),
+            CallOutcome::Fail(error) => Err(error),
+            CallOutcome::FailAndLoseWrites(error) => body(&mut state, SyncOutcome::Lost).and(Err(error)),
         };
         let number = state.faults.calls;
         state.trace.call(number, what, &done);
@@ -66,13 +66,13 @@ impl SimMedia {
 
     /// Runs an operation that the kernel serves from memory. It is not counted as a disk call, and gets no injected
     /// faults.
-    fn ask<T>(&self, body: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
+    fn query_from_memory<T>(&self, body: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
         let mut state = self.sim.state();
-        self.check(&state)?;
+        self.ensure_not_crashed(&state)?;
         body(&mut state)
     }
 
-    fn check(&self, state: &State) -> io::Result<()> {
+    fn ensure_not_crashed(&self, state: &State) -> io::Result<()> {
         if self.generation == state.generation {
             Ok(())
         } else {
@@ -81,27 +81,27 @@ impl SimMedia {
     }
 }
 
-impl Media for SimMedia {
+impl DiskBackend for SimBackend {
     fn create_dir(&self, path: &Path) -> io::Result<()> {
         self.call(format_args!("create_dir {}", path.display()), |state| state.create_dir(path))
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<Entry>> {
         self.call(format_args!("list {}", path.display()), |state| {
-            state.reach(path)?;
+            state.ensure_reachable(path)?;
             state.list(path)
         })
     }
 
     fn stat(&self, path: &Path) -> io::Result<Stat> {
         self.call(format_args!("stat {}", path.display()), |state| {
-            state.reach(path)?;
+            state.ensure_reachable(path)?;
             state.stat(path)
         })
     }
 
     fn identify(&self, path: &Path) -> io::Result<Identity> {
-        self.ask(|state| match state.live.find(path) {
+        self.query_from_memory(|state| match state.live.find(path) {
             Ok(Node::File(id)) => identity_of(state, id),
             _ => Err(Errno::NOENT.into()),
         })
@@ -109,28 +109,28 @@ impl Media for SimMedia {
 
     fn measure(&self, path: &Path) -> io::Result<Vec<(OsString, Stat)>> {
         self.call(format_args!("measure {}", path.display()), |state| {
-            state.reach(path)?;
+            state.ensure_reachable(path)?;
             let entries = state.list(path)?.into_iter();
             entries.map(|entry| Ok((entry.name.clone(), state.stat(&path.join(entry.name))?))).collect()
         })
     }
 
-    fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn Content>> {
+    fn open(&self, path: &Path, how: OpenMode) -> io::Result<Arc<dyn FileBackend>> {
         let (id, number) = self.call(format_args!("open {how:?} {}", path.display()), |state| {
-            if how == Open::Read {
-                state.reach(path)?;
+            if how == OpenMode::Read {
+                state.ensure_reachable(path)?;
             }
             let id = state.open(path, how)?;
             let file = state.file(id)?;
             file.handles += 1;
             Ok((id, state.faults.calls))
         })?;
-        Ok(Arc::new(SimFile { media: self.clone(), id, number, is_writable: how != Open::Read }))
+        Ok(Arc::new(SimFile { backend: self.clone(), id, number, is_writable: how != OpenMode::Read }))
     }
 
-    fn rename(&self, from: &Path, to: &Path, onto: Onto) -> io::Result<()> {
+    fn rename(&self, from: &Path, to: &Path, mode: RenameMode) -> io::Result<()> {
         let what = format_args!("rename {} {}", from.display(), to.display());
-        self.call(what, |state| state.rename(from, to, onto))
+        self.call(what, |state| state.rename(from, to, mode))
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
@@ -181,15 +181,17 @@ impl Media for SimMedia {
     fn lock(&self, path: &Path) -> Result<DirLock, LockError> {
         let what = format_args!("lock {}", path.display());
         let taken = self.call(what, |state| {
-            let id = match state.open(path, Open::Edit) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => state.open(path, Open::Create)?,
+            let id = match state.open(path, OpenMode::Edit) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                    state.open(path, OpenMode::Create)?
+                }
                 opened => opened?,
             };
             Ok(state.locks.insert(id).then_some(id))
         });
         match taken {
             Ok(Some(id)) => {
-                let lock = SimLock { media: self.clone(), id };
+                let lock = SimLock { backend: self.clone(), id };
                 Ok(DirLock { held: Box::new(lock) })
             }
             // No other process can use a simulated disk.
@@ -205,7 +207,7 @@ fn identity_of(state: &mut State, id: FileId) -> io::Result<Identity> {
 
 #[derive(Debug)]
 struct SimFile {
-    media: SimMedia,
+    backend: SimBackend,
     id: FileId,
     /// The number of the call that opened this handle, which distinguishes it from other handles of the file.
     number: u64,
@@ -220,7 +222,7 @@ impl SimFile {
         end: u64,
         body: impl FnOnce(&mut State) -> io::Result<()>,
     ) -> io::Result<()> {
-        self.media.call(what, |state| {
+        self.backend.call(what, |state| {
             if !self.is_writable {
                 return Err(Errno::BADF.into());
             }
@@ -232,7 +234,7 @@ impl SimFile {
     }
 }
 
-impl Content for SimFile {
+impl FileBackend for SimFile {
     fn read_cached(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         self.read_at(buffer, offset)
     }
@@ -240,10 +242,10 @@ impl Content for SimFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let count = buffer.len();
         let what = format_args!("read {} +{offset} {count}", self.id.0);
-        self.media.call(what, |state| Ok(state.file(self.id)?.live.read(buffer, offset)))
+        self.backend.call(what, |state| Ok(state.file(self.id)?.live.read(buffer, offset)))
     }
 
-    fn read_past_cache(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+    fn read_direct(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         self.read_at(buffer, offset)
     }
 
@@ -276,7 +278,7 @@ impl Content for SimFile {
     }
 
     fn len(&self) -> io::Result<u64> {
-        self.media.call(format_args!("len {}", self.id.0), |state| Ok(state.file(self.id)?.live.len()))
+        self.backend.call(format_args!("len {}", self.id.0), |state| Ok(state.file(self.id)?.live.len()))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -303,7 +305,7 @@ impl Content for SimFile {
     fn overwrite_in_place(&self) {}
 
     fn sync(&self) -> io::Result<()> {
-        self.media.sync_call(format_args!("sync {}", self.id.0), |state, end| {
+        self.backend.sync_call(format_args!("sync {}", self.id.0), |state, end| {
             state.file(self.id)?.sync(end);
             Ok(())
         })
@@ -311,40 +313,42 @@ impl Content for SimFile {
 
     /// Has no effect, because any part of the unsynced data may survive a crash anyway.
     fn begin_sync(&self) -> io::Result<()> {
-        self.media.call(format_args!("begin_sync {}", self.id.0), |_| Ok(()))
+        self.backend.call(format_args!("begin_sync {}", self.id.0), |_| Ok(()))
     }
 
     fn evict(&self) -> io::Result<bool> {
-        self.media.call(format_args!("evict {}", self.id.0), |_| Ok(true))
+        self.backend.call(format_args!("evict {}", self.id.0), |_| Ok(true))
     }
 
-    fn names(&self) -> io::Result<u64> {
-        Ok(self.media.sim.state().file(self.id)?.is_named.into())
+    fn link_count(&self) -> io::Result<u64> {
+        Ok(self.backend.sim.state().file(self.id)?.is_named.into())
     }
 
     fn identify(&self) -> io::Result<Identity> {
-        self.media.ask(|state| identity_of(state, self.id))
+        self.backend.query_from_memory(|state| identity_of(state, self.id))
     }
 
     fn attend(&self) -> io::Result<()> {
-        self.media.ask(|state| {
+        self.backend.query_from_memory(|state| {
             if !self.is_writable {
                 return Err(Errno::BADF.into());
             }
-            let attendant = *state.attendants.entry(self.id).or_insert(self.number);
-            if attendant == self.number { Ok(()) } else { Err(Errno::AGAIN.into()) }
+            let holder = *state.liveness_locks.entry(self.id).or_insert(self.number);
+            if holder == self.number { Ok(()) } else { Err(Errno::AGAIN.into()) }
         })
     }
 
     fn leave(&self) {
-        let mut state = self.media.sim.state();
-        if self.media.check(&state).is_ok() && state.attendants.get(&self.id) == Some(&self.number) {
-            state.attendants.remove(&self.id);
+        let mut state = self.backend.sim.state();
+        if self.backend.ensure_not_crashed(&state).is_ok()
+            && state.liveness_locks.get(&self.id) == Some(&self.number)
+        {
+            state.liveness_locks.remove(&self.id);
         }
     }
 
     fn is_attended(&self) -> bool {
-        self.media.sim.state().attendants.get(&self.id).is_some_and(|attendant| *attendant != self.number)
+        self.backend.sim.state().liveness_locks.get(&self.id).is_some_and(|holder| *holder != self.number)
     }
 
     fn map(&self, _len: u64) -> io::Result<Option<Mapped>> {
@@ -355,8 +359,8 @@ impl Content for SimFile {
 impl Drop for SimFile {
     fn drop(&mut self) {
         self.leave();
-        let mut state = self.media.sim.state();
-        if self.media.check(&state).is_ok() {
+        let mut state = self.backend.sim.state();
+        if self.backend.ensure_not_crashed(&state).is_ok() {
             state.close(self.id);
         }
     }
@@ -364,16 +368,16 @@ impl Drop for SimFile {
 
 #[derive(Debug)]
 struct SimLock {
-    media: SimMedia,
+    backend: SimBackend,
     id: FileId,
 }
 
-impl Held for SimLock {}
+impl HeldLock for SimLock {}
 
 impl Drop for SimLock {
     fn drop(&mut self) {
-        let mut state = self.media.sim.state();
-        if self.media.check(&state).is_ok() {
+        let mut state = self.backend.sim.state();
+        if self.backend.ensure_not_crashed(&state).is_ok() {
             state.locks.remove(&self.id);
         }
     }

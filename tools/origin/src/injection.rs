@@ -9,11 +9,11 @@ use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-use crate::answer::{self, File, answer, part};
 use crate::content::Content;
 use crate::fault::{Fault, RetryAfter};
-use crate::request::{Asked, Request};
-use crate::script::{Answer, End, Framing, Script, Step};
+use crate::request::{Request, RequestedRange};
+use crate::response::{self, File, correct_response, part};
+use crate::script::{End, Framing, Response, Script, Step};
 
 /// By how much [`Fault::Short`] declares too many bytes.
 const SHORT_BY: u64 = 4096;
@@ -30,9 +30,9 @@ const ERROR_PAGE: &str = "<!DOCTYPE html>\n<html><head><title>Sign in</title></h
 /// is no such file.
 pub(crate) fn script(request: &Request, file: Option<&File>, fault: Option<&Fault>, nonce: u64) -> Script {
     let mut script = fault
-        .and_then(|fault| instead(request, fault))
+        .and_then(|fault| without_file(request, fault))
         .or_else(|| Some(of_file(request, file?.clone(), fault, nonce)))
-        .unwrap_or_else(|| Answer::text(404, "no such file\n").script(request.is_kept));
+        .unwrap_or_else(|| Response::text(404, "no such file\n").script(request.keeps_alive));
     if request.entry.method == "HEAD" {
         // The response is only a head, so nothing can go wrong in its body.
         script.body.clear();
@@ -41,33 +41,33 @@ pub(crate) fn script(request: &Request, file: Option<&File>, fault: Option<&Faul
 }
 
 /// Returns the script for a fault that does not need the file.
-fn instead(request: &Request, fault: &Fault) -> Option<Script> {
-    let bare = |step| Script { head: vec![step], ..Answer::text(0, "").script(false) };
-    let answer = match fault {
+fn without_file(request: &Request, fault: &Fault) -> Option<Script> {
+    let bare = |step| Script { head: vec![step], ..Response::text(0, "").script(false) };
+    let response = match fault {
         Fault::Hang => return Some(bare(Step::End(End::Hang))),
         Fault::ResetBeforeAnswer => return Some(bare(Step::End(End::Reset))),
         Fault::BadStatusLine => return Some(bare(Step::Frame(Bytes::from_static(b"HTP/9 banana\r\n\r\n")))),
-        Fault::Status(status) => Answer::text(*status, "this answer is a fault\n"),
+        Fault::Status(status) => Response::text(*status, "this answer is a fault\n"),
         Fault::StatusRetryAfter(status, when) => {
             let when = match when {
                 RetryAfter::Seconds(seconds) => seconds.to_string(),
                 RetryAfter::Date(date) => httpdate::fmt_http_date(*date),
                 RetryAfter::Raw(text) => text.clone(),
             };
-            Answer::text(*status, "come again\n").with("Retry-After", &when)
+            Response::text(*status, "come again\n").with("Retry-After", &when)
         }
         Fault::RefuseLongRange { status, bytes_max } => {
             let (first, end) = request.range.logged(None)?;
             let is_long = end.is_none_or(|end| end.saturating_sub(first) > *bytes_max);
-            is_long.then(|| Answer::text(*status, "the range is too long\n"))?
+            is_long.then(|| Response::text(*status, "the range is too long\n"))?
         }
-        Fault::NotFound => Answer::text(404, "no such file\n"),
-        Fault::ErrorPage => Answer::text(200, ERROR_PAGE).with("Content-Type", "text/html"),
-        Fault::RedirectLoop => Answer::text(302, "").with("Location", &request.target),
-        Fault::RedirectTo(url) => Answer::text(302, "").with("Location", url),
+        Fault::NotFound => Response::text(404, "no such file\n"),
+        Fault::ErrorPage => Response::text(200, ERROR_PAGE).with("Content-Type", "text/html"),
+        Fault::RedirectLoop => Response::text(302, "").with("Location", &request.target),
+        Fault::RedirectTo(url) => Response::text(302, "").with("Location", url),
         _ => return None,
     };
-    Some(answer.script(request.is_kept))
+    Some(response.script(request.keeps_alive))
 }
 
 fn of_file(request: &Request, mut file: File, fault: Option<&Fault>, nonce: u64) -> Script {
@@ -77,47 +77,47 @@ fn of_file(request: &Request, mut file: File, fault: Option<&Fault>, nonce: u64)
         Some(Fault::ETagEachTime) => file.etag = Some(format!("\"each-{nonce:x}\"")),
         Some(Fault::WeakEtag) => file.etag = file.etag.map(|etag| format!("W/{etag}")),
         Some(Fault::NoEtag) => file.etag = None,
-        Some(Fault::IgnoreRange) => range = Asked::Whole,
+        Some(Fault::IgnoreRange) => range = RequestedRange::Whole,
         _ => {}
     }
-    let answer = answer(request, &file, range);
+    let response = correct_response(request, &file, range);
     match fault {
-        Some(fault) if matches!(answer.status, 200 | 206) => {
-            damaged(headed(answer, &file, fault), request, fault)
+        Some(fault) if matches!(response.status, 200 | 206) => {
+            inject_into_transfer(inject_into_head(response, &file, fault), request, fault)
         }
-        _ => answer.script(request.is_kept),
+        _ => response.script(request.keeps_alive),
     }
 }
 
 /// Injects the faults that change the status or the headers, but leave them consistent with the body.
-fn headed(answer: Answer, file: &File, fault: &Fault) -> Answer {
-    let range = answer.range.clone();
+fn inject_into_head(response: Response, file: &File, fault: &Fault) -> Response {
+    let range = response.range.clone();
     match fault {
         Fault::WrongOffset => match shifted(&range, file.len) {
             Some(shifted) => part(file, shifted, file.len),
-            None => answer,
+            None => response,
         },
-        Fault::ShortRange { bytes_max } if answer.status == 206 => {
+        Fault::ShortRange { bytes_max } if response.status == 206 => {
             part(file, range.start..cut(&range, *bytes_max), file.len)
         }
-        Fault::WrongTotal if answer.status == 206 => part(file, range, file.len + 1),
+        Fault::WrongTotal if response.status == 206 => part(file, range, file.len + 1),
         Fault::WideRange { block_bytes } => {
             let block = (*block_bytes).max(1);
             let end = range.end.checked_next_multiple_of(block).unwrap_or(u64::MAX).min(file.len);
             part(file, range.start - range.start % block..end, file.len)
         }
-        Fault::OpenRange if answer.status == 206 => part(file, range.start..file.len, file.len),
-        Fault::UnknownTotal if answer.status == 206 => part(file, range, "*"),
-        Fault::PartAsOk => Answer { status: 200, ..answer },
-        Fault::BarePart { bytes_max } | Fault::ChunkedPart { bytes_max } if answer.status == 206 => {
-            answer::of_file(200, file, range.start..cut(&range, *bytes_max))
+        Fault::OpenRange if response.status == 206 => part(file, range.start..file.len, file.len),
+        Fault::UnknownTotal if response.status == 206 => part(file, range, "*"),
+        Fault::PartAsOk => Response { status: 200, ..response },
+        Fault::BarePart { bytes_max } | Fault::ChunkedPart { bytes_max } if response.status == 206 => {
+            response::of_file(200, file, range.start..cut(&range, *bytes_max))
         }
-        Fault::PartAsTotal if answer.status == 206 => part(file, range.clone(), range.end),
+        Fault::PartAsTotal if response.status == 206 => part(file, range.clone(), range.end),
         Fault::RefuseLongBody { bytes_max } if range.end - range.start > *bytes_max => {
-            Answer::text(403, "the body would be too long\n")
+            Response::text(403, "the body would be too long\n")
         }
-        Fault::GzipEncoding | Fault::StoredEncoding => answer.with("Content-Encoding", "gzip"),
-        _ => answer,
+        Fault::GzipEncoding | Fault::StoredEncoding => response.with("Content-Encoding", "gzip"),
+        _ => response,
     }
 }
 
@@ -131,18 +131,18 @@ fn shifted(range: &Range<u64>, len: u64) -> Option<Range<u64>> {
 }
 
 /// Injects the faults that happen while the response is sent, or that make its headers declare a wrong length.
-fn damaged(mut answer: Answer, request: &Request, fault: &Fault) -> Script {
-    let range = answer.range.clone();
-    answer.framing = match fault {
+fn inject_into_transfer(mut response: Response, request: &Request, fault: &Fault) -> Script {
+    let range = response.range.clone();
+    response.framing = match fault {
         Fault::Short => Framing::Length((range.end - range.start).saturating_add(SHORT_BY)),
         Fault::HugeLength => Framing::Length(HUGE_LENGTH),
         Fault::Long { .. } | Fault::Endless | Fault::GzipEncoding | Fault::ChunkedPart { .. } => {
             Framing::Chunked
         }
-        _ => answer.framing,
+        _ => response.framing,
     };
-    let head = answer.head(request.is_kept);
-    let mut script = answer.script(request.is_kept);
+    let head = response.head(request.keeps_alive);
+    let mut script = response.script(request.keeps_alive);
     match *fault {
         Fault::HugeHeaders { bytes } => {
             let line = Bytes::from(format!("X-Padding: {}\r\n", "a".repeat(1000)));
