@@ -23,6 +23,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         let at = dir.clone();
         // Opening reads the end of the log, so it does not belong on a thread of the runtime.
         let log = tokio::task::spawn_blocking(|| Log::open(at, Options::default())).await??;
+
         let mut producers = JoinSet::new();
         for mut messages in unsent.drain(..) {
             let log = log.clone();
@@ -34,10 +35,12 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
                 messages
             });
         }
+
         let outcome = deliver(&log, &mut delivered).await;
         // This ends the calls of all clones, and frees the directory.
         let closed = log.close_async().await;
         unsent = producers.join_all().await;
+
         match outcome.and(closed) {
             Ok(()) => {
                 println!("delivered {} messages after {restarts} restarts", delivered.len());

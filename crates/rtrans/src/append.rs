@@ -29,7 +29,7 @@ pub struct Batch<'a> {
     pub(crate) expect_last: Option<u64>,
     pub(crate) epoch: Option<u64>,
     pub(crate) key: Option<AppendKey>,
-    /// Their ids count from 1 at the first record of the batch.
+    /// The ids in these spans are relative to the batch, whose first record is 1.
     pub(crate) sources: Vec<SourceSpan>,
     pub(crate) timeline: Option<u64>,
 }

@@ -1,4 +1,4 @@
-//! The key by which an append is recognised when it is sent again.
+//! Idempotency keys, by which a caller recognises the retry of an append.
 
 use crate::ids::TransId;
 
@@ -11,7 +11,7 @@ pub struct AppendKey {
     pub digest: u32,
 }
 
-/// These tell the key of a series from every other one.
+/// The suffix and the digest that distinguish the key of a series from all other keys.
 const SERIES_MARK: [u8; 2] = *b"sq";
 const SERIES_DIGEST: u32 = u32::from_le_bytes(*b"SEQ1");
 

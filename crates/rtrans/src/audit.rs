@@ -1,4 +1,4 @@
-//! `Audit`: collects the findings of a check, which each format makes of its own files.
+//! `Audit`: collects the findings of an integrity check. Each format checks its own files, and reports them here.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::error::{Corruption, Error};
 use crate::findings::{CheckProgress, Finding, FindingKind, Findings, Severity};
 use crate::ids::TransId;
 
-/// How many findings are listed. Even a log in which every file is damaged needs no longer list.
+/// The limit on listed findings. Further findings are dropped.
 const FINDINGS_MAX: usize = 10_000;
 
 /// Collects the results of a check, for both formats.
@@ -29,19 +29,19 @@ impl<'a> Audit<'a> {
         Audit { findings, progress, next: 1, positions: BTreeMap::new(), watch }
     }
 
-    /// Notes which records there are: those from `first` to before `next`.
+    /// Sets the range of ids in the log to `first..next`.
     pub(crate) fn set_bounds(&mut self, first: u64, next: u64) {
         self.next = next;
         let ids = TransId::new(first).zip(TransId::new(next.saturating_sub(1)));
         self.findings.ids = ids.filter(|(first, last)| first <= last);
     }
 
-    /// Adds a finding that is not damage to records.
+    /// Adds a finding that involves no lost records.
     pub(crate) fn note(&mut self, severity: Severity, kind: FindingKind, at: Corruption) {
         self.push(Finding { severity, kind, at, gap: None });
     }
 
-    /// Adds a finding about missing records, from `first` to before `upto`. Adjacent gaps become one finding.
+    /// Adds a finding for the lost records `first..upto`. Adjacent gaps in one file are merged into one finding.
     pub(crate) fn note_gap(&mut self, at: Corruption, first: u64, upto: u64) {
         let follows =
             |last: &mut Finding| last.at.path == at.path && last.gap.is_some_and(|(_, after)| after == first);
@@ -54,7 +54,7 @@ impl<'a> Audit<'a> {
         self.push(Finding { severity: Severity::Damage, kind: FindingKind::Records, at, gap });
     }
 
-    /// Counts records that were read.
+    /// Counts records that were verified, and reports progress. An error from the callback aborts the check.
     pub(crate) fn count_records(&mut self, records: u64, bytes: u64) -> Result<(), Error> {
         self.findings.records = self.findings.records.saturating_add(records);
         self.findings.bytes = self.findings.bytes.saturating_add(bytes);

@@ -1,5 +1,5 @@
-//! How numbers, times and checksums are stored: little-endian fields at fixed offsets of a buffer. Reading beyond the
-//! end returns `None`; writing beyond the end is a bug.
+//! On-disk encoding of integers, timestamps and checksums: little-endian fields at fixed offsets of a buffer. Reading
+//! beyond the end returns `None`; writing beyond the end is a bug.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -32,7 +32,7 @@ pub(crate) fn crc32(bytes: &[u8]) -> u32 {
     crc32_of(&[bytes])
 }
 
-/// Returns the CRC-32 of several pieces, as if they were one.
+/// Returns the CRC-32 of the concatenation of `pieces`.
 #[inline]
 pub(crate) fn crc32_of(pieces: &[&[u8]]) -> u32 {
     let mut hasher = Hasher::new();
@@ -42,19 +42,19 @@ pub(crate) fn crc32_of(pieces: &[&[u8]]) -> u32 {
     hasher.finalize()
 }
 
-/// Converts a time on disk to a `SystemTime`. Scans do this for each record.
+/// Converts a stored timestamp to a `SystemTime`. Scans call this on their hot path.
 #[inline]
 pub(crate) fn time_of(micros: u64) -> SystemTime {
     UNIX_EPOCH.checked_add(Duration::from_micros(micros)).unwrap_or(UNIX_EPOCH)
 }
 
-/// Converts a time to its form on disk: microseconds since 1970, or 0 for earlier times.
+/// Converts a `SystemTime` to a stored timestamp: microseconds since 1970, or 0 for earlier times.
 pub(crate) fn micros_of(time: SystemTime) -> u64 {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// Returns what begins with a magic, and ends with the checksum of all before. `put_fields` writes what is in between.
+/// Encodes a fixed-size block: `magic`, the fields that `put_fields` writes, and a CRC-32 of all preceding bytes.
 pub(crate) fn with_crc<const LEN: usize>(magic: &[u8], put_fields: impl FnOnce(&mut [u8])) -> [u8; LEN] {
     let mut bytes = [0; LEN];
     put(&mut bytes, 0, magic);
@@ -70,7 +70,7 @@ pub(crate) fn has_crc(bytes: &[u8]) -> bool {
     bytes.split_last_chunk().is_some_and(|(checked, crc)| *crc == crc32(checked).to_le_bytes())
 }
 
-/// Declares a struct of numbers and flags, each of which is stored at a fixed offset. A flag takes four bytes.
+/// Declares a struct of integers and booleans, each stored at a fixed offset. A boolean takes four bytes.
 ///
 /// `put_into` writes all of them into a buffer, and `read_from` reads them back. It returns `None` if the buffer is too
 /// short.
@@ -97,7 +97,7 @@ macro_rules! on_disk {
     };
 }
 
-/// Converts a field of such a struct to its bytes, and back.
+/// Converts a field of an `on_disk!` struct to its bytes, and back.
 macro_rules! field {
     (bool, of $flag:expr) => {
         u32::from($flag).to_le_bytes()

@@ -1,4 +1,4 @@
-//! Compression and decompression in memory. Damaged input must not cause large allocations.
+//! Compression and decompression in memory. Corrupt input must not cause large allocations.
 
 use std::io::{Read, Write};
 
@@ -19,8 +19,8 @@ pub(crate) fn compress(codec: Codec, bytes: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
-/// The encoder is built on the stack, where it takes 64 KiB. A function touches every page of its frame when it
-/// begins, so inlining this would slow down each commit, whatever its codec is.
+/// Compresses with zlib. The encoder takes 64 KiB of stack, and a function probes every page of its stack frame on
+/// entry. Inlining this would therefore slow down every commit, whatever its codec.
 #[inline(never)]
 fn deflate(bytes: &[u8]) -> Option<Vec<u8>> {
     let mut encoder = ZlibEncoder::new(Vec::new(), Compression::default());
@@ -40,8 +40,8 @@ pub(crate) fn decompress(codec: Codec, packed: &[u8], raw_len: usize) -> Option<
     (raw.len() == raw_len).then_some(raw)
 }
 
-/// Decompresses damaged bytes as far as possible, to at most `bytes_max` bytes. The result may be wrong from
-/// any point on.
+/// Decompresses corrupt bytes as far as possible, to at most `bytes_max` bytes. The result may be wrong from any point
+/// on.
 pub(crate) fn decompress_leniently(codec: Codec, packed: &[u8], bytes_max: usize) -> Vec<u8> {
     let mut raw = vec![0; bytes_max];
     let len = match codec {
@@ -55,15 +55,15 @@ pub(crate) fn decompress_leniently(codec: Codec, packed: &[u8], bytes_max: usize
         Codec::Lz4 => lz4_flex::block::decompress_into(packed, &mut raw).ok(),
         Codec::Zstd => zstd::bulk::decompress_to_buffer(packed, &mut raw).ok(),
     };
-    // After an error the codec does not report how much it wrote. Zeros at the end are cut off, because they
-    // are no record.
+    // After an error the codec does not report how much it wrote. Trailing zeros are dropped, because they cannot be a
+    // record.
     let len = len.or_else(|| raw.iter().rposition(|byte| *byte != 0).map(|last| last.saturating_add(1)));
     raw.truncate(len.unwrap_or(0));
     raw
 }
 
-/// Inflates zlib data to at most `bytes_max` bytes. Returns `None` if there is more, or if the data is
-/// damaged. Its frame is nearly as large as that of [`deflate`].
+/// Inflates zlib data to at most `bytes_max` bytes. Returns `None` if there is more, or if the data is corrupt. Not
+/// inlined, because its stack frame is nearly as large as that of [`deflate`].
 #[inline(never)]
 pub(crate) fn inflate(packed: &[u8], bytes_max: usize) -> Option<Vec<u8>> {
     let mut raw = Vec::new();

@@ -1,4 +1,4 @@
-//! `ConsumerName`: a name that is safe as the name of a file.
+//! `ConsumerName`: a consumer's name, validated so that it is safe as a file name.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use crate::error::Error;
 
 const NAME_BYTES_MAX: usize = 64;
 
-/// The name of a consumer, checked.
+/// A validated consumer name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct ConsumerName(Arc<str>);
 

@@ -1,5 +1,7 @@
-//! Controls: what a log remembers besides its records. They are written in the same batches as records and
-//! are committed with them. The controls of a batch have a checksum of their own.
+//! *Controls*: the metadata entries that hold the state of a log, such as consumer positions and the trim point.
+//!
+//! Controls are written in the same batches as records, and are committed with them. Replaying them rebuilds the
+//! [`LogState`]. The controls of a batch have a checksum of their own.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -15,38 +17,38 @@ use crate::timelines::{Fork, Timelines};
 /// Bytes after the controls of a batch: their checksum and their length.
 const TRAILER_BYTES: usize = 8;
 
-/// The name in the control of a timeline that began because a writer opened the log.
+/// The name field of a fork control whose timeline began without a rollback, as when a writer opens the log.
 const OPENED: &[u8] = b"open";
 
-/// The bytes of a label in one control, whose name has at most 255 bytes and begins with the source's key.
+/// How many bytes of a label fit into one control. Its name field has at most 255 bytes, and begins with the source
+/// key.
 const LABEL_PIECE_BYTES: usize = 215;
 
-/// One thing to remember. It replaces an earlier control of the same kind and name.
+/// One change to the [`LogState`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Control {
     /// The position of a consumer. The generation grows with each commit, here and in the consumer's file.
     Position { name: ConsumerName, position: Position },
-    /// The position of a consumer in another log, committed together with the records that it made from that
-    /// log.
+    /// A consumer's position in another log, committed atomically with the records that it produced from that log.
     Elsewhere { name: ConsumerName, position: Position },
     /// All records before this one were trimmed.
     First(u64),
     /// Records up to this one cannot be rolled back; 0 for none.
     Finalized(u64),
-    /// Batches of a lower epoch are refused.
+    /// The fencing epoch: batches with a lower epoch are rejected.
     Epoch(u64),
-    /// Records that a repair or a recovery has given up: the first and the last.
+    /// The records `first..=last` are lost, or their ids were skipped.
     Lost { first: u64, last: u64 },
-    /// An append that had a key.
+    /// An append with an idempotency key.
     Keyed(KeyedAppend),
     /// A timeline began after a record, because the log was rolled back to it, or because a writer opened the
     /// log.
     Fork(Fork),
     /// Records of a source were appended.
     Source(SourceSpan),
-    /// More may have been appended from sources than the log remembers.
+    /// The tracked progress of sources may omit some appends.
     SourcesIncomplete,
-    /// The trimmed records from the first to the last may be lost.
+    /// The trimmed records `first..=last` may be lost, so their sources are doubtful.
     SourcesInDoubt { first: u64, last: u64 },
     /// The bytes of a source's label from `offset` on. All pieces of a label are in one batch.
     SourceLabel { key: SourceKey, offset: u64, piece: Vec<u8>, stored_at: u64 },
@@ -66,34 +68,35 @@ impl Control {
 }
 
 on_disk! {
-    /// The position of a consumer, and how often it was written. The offsets are those in the consumer's file.
+    /// The committed position of a consumer, with its version. The offsets are those in the consumer's position file.
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
     pub(crate) struct Position {
         /// The last record that the consumer has processed; 0 for none.
         pub(crate) transid: u64 at 0,
-        /// Of two positions, the one with the higher generation is the later one.
+        /// The version, which grows with each write. Of two positions, the one with the higher generation wins.
         pub(crate) generation: u64 at 8,
-        /// The timeline on which the consumer has read up to there. In the log's own state this is always the
-        /// present timeline, so it is not written to the log.
+        /// The timeline on which the consumer read the record. In [`LogState`] this is always the current timeline,
+        /// so controls do not store it.
         pub(crate) timeline: u64 at 16,
-        /// The consumer was removed. A later one of the same name starts with the first record, and with a higher
-        /// generation.
+        /// A tombstone: the consumer was removed. A later consumer of this name starts at the first record, with a
+        /// higher generation.
         pub(crate) is_removed: bool at 24,
     }
 }
 
 impl Position {
-    /// Moves the position to the present timeline. Records that were rolled back since no longer count.
+    /// Rebases the position onto the current timeline. If its record was rolled back, it moves back to the last
+    /// record that was kept.
     pub(crate) fn rebased(self, timelines: &Timelines) -> Position {
         let transid =
             timelines.rolled_back_to(self.timeline).map_or(self.transid, |after| self.transid.min(after));
-        // A higher number is from a future that a log does not know after it was restored from a backup.
+        // A timeline that is ahead of all known ones is kept: it shows that the log was restored from an older backup.
         let timeline = if timelines.is_ahead(self.timeline) { self.timeline } else { timelines.current() };
         Position { transid, timeline, ..self }
     }
 }
 
-/// Everything that a log remembers besides its records.
+/// The metadata of a log: the result of applying all its controls in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LogState {
     pub(crate) positions: BTreeMap<ConsumerName, Position>,
@@ -101,6 +104,7 @@ pub(crate) struct LogState {
     pub(crate) first: u64,
     pub(crate) finalized: u64,
     pub(crate) epoch: u64,
+    /// The ranges of lost records, each as its first and last id.
     pub(crate) lost: Vec<(u64, u64)>,
     pub(crate) timelines: Timelines,
     pub(crate) keys: Keys,
@@ -143,7 +147,7 @@ impl LogState {
         }
     }
 
-    /// Forgets what is known about the ids after `after`, because other records will get them.
+    /// Drops the state that refers to ids after `after`, because those ids will be reused.
     fn roll_back(&mut self, after: u64) {
         self.keys.roll_back(after);
         self.sources.roll_back(after);
@@ -155,15 +159,14 @@ impl LogState {
         }
     }
 
-    /// Returns true if a repair has given up all records from `first` to before `upto`. Both are equal for a
-    /// damaged place that contained no record.
+    /// Returns true if all records in `first..upto` are marked as lost. The range is empty for corruption that
+    /// affected no record.
     pub(crate) fn has_given_up(&self, first: u64, upto: u64) -> bool {
         self.lost.iter().any(|(from, last)| *from <= first && last.saturating_add(1) >= upto)
     }
 
-    /// Adjusts new positions to what is known. Records that were rolled back since they were read do not
-    /// count, and each position gets a higher generation than the one before it, because the highest
-    /// generation counts.
+    /// Prepares new positions for writing. Rebases each consumer's position onto the current timeline, and gives
+    /// every position a higher generation than the stored one, so that it wins.
     pub(crate) fn adjust(&self, controls: &mut [Control]) {
         for control in controls {
             let (positions, name, position) = match control {
@@ -179,19 +182,22 @@ impl LogState {
         }
     }
 
-    /// Returns everything as controls. Each data file begins with them, so that earlier files can be removed.
+    /// Returns a snapshot of the state as controls. Each data file begins with one, so that earlier files can be
+    /// deleted.
     pub(crate) fn controls(&self) -> Vec<Control> {
         let copy = |(name, position): (&ConsumerName, &Position)| (name.clone(), *position);
         let positions = self.positions.iter().map(copy);
         let positions = positions.map(|(name, position)| Control::Position { name, position });
         let elsewhere = self.elsewhere.iter().map(copy);
         let elsewhere = elsewhere.map(|(name, position)| Control::Elsewhere { name, position });
+
         let marks =
             [Control::First(self.first), Control::Finalized(self.finalized), Control::Epoch(self.epoch)];
         let lost = self.lost.iter().filter(|(_, last)| *last >= self.first);
         let lost = lost.map(|(first, last)| Control::Lost { first: *first, last: *last });
         let forks = self.timelines.forks.iter().map(|fork| Control::Fork(*fork));
         let keys = self.keys.all().into_iter().map(Control::Keyed);
+
         // Sources come last, so that no rollback or loss is applied to them a second time.
         let labels = self.sources.labels();
         let labels = labels.flat_map(|(key, label)| Control::of_label(key, &label.bytes, label.stored_at));
@@ -221,6 +227,7 @@ pub(crate) fn encode(controls: &[Control], buffer: &mut Vec<u8>) {
     if controls.is_empty() {
         return;
     }
+
     let start = buffer.len();
     for control in controls {
         let (kind, name, numbers) = parts_of(control);
@@ -229,6 +236,7 @@ pub(crate) fn encode(controls: &[Control], buffer: &mut Vec<u8>) {
         buffer.extend_from_slice(&name);
         buffer.extend(numbers.into_iter().flat_map(u64::to_le_bytes));
     }
+
     let controls = buffer.get(start..).unwrap_or_default();
     let crc = crc32(controls);
     let len = u32::try_from(controls.len()).expect("they fit into a batch");
@@ -236,7 +244,7 @@ pub(crate) fn encode(controls: &[Control], buffer: &mut Vec<u8>) {
     buffer.extend_from_slice(&len.to_le_bytes());
 }
 
-/// Returns the kind of a control, its name, and its numbers.
+/// Returns the stored fields of a control: its kind, its name, and its two integers.
 fn parts_of(control: &Control) -> (u8, Cow<'_, [u8]>, [u64; 2]) {
     let (kind, name, numbers): (u8, &[u8], _) = match control {
         Control::Position { name, position } => {
@@ -268,7 +276,7 @@ fn parts_of(control: &Control) -> (u8, Cow<'_, [u8]>, [u64; 2]) {
 }
 
 /// Splits the controls off the end of a batch's body. Returns the rest of the body and the controls, or
-/// `None` if the controls are damaged.
+/// `None` if the controls are corrupt.
 ///
 /// A control of an unknown kind is skipped, because its length is always known.
 pub(crate) fn decode(body: &[u8]) -> Option<(&[u8], Vec<Control>)> {
@@ -279,6 +287,7 @@ pub(crate) fn decode(body: &[u8]) -> Option<(&[u8], Vec<Control>)> {
     if crc32(bytes) != crc {
         return None;
     }
+
     let mut controls = Vec::new();
     while !bytes.is_empty() {
         let ([kind, name_len], rest) = bytes.split_first_chunk()?;

@@ -9,7 +9,7 @@ use host::{Clock, File, if_there};
 use crate::error::Error;
 use crate::read::read_only::open_dir;
 
-/// The test file, which is removed again.
+/// The name of the temporary file that is measured.
 const TRIAL: &str = ".doctor-trial";
 
 /// How many writes of each kind are measured. The slowest of a hundred is the 99th percentile, and a slow
@@ -29,7 +29,7 @@ const FLUSH_MIN: Duration = Duration::from_micros(8);
 /// it.
 const LARGE_EXTRA_MIN: Duration = Duration::from_micros(20);
 
-/// File systems that lose everything in a power cut, by their names in the kernel.
+/// File systems that lose everything in a power failure, by their names in the kernel.
 const VOLATILE: [&str; 2] = ["tmpfs", "ramfs"];
 
 /// The write latencies measured in a directory.
@@ -68,13 +68,14 @@ pub struct Sample {
 pub fn measure(dir: impl AsRef<Path>) -> Result<Report, Error> {
     let disk = open_dir(dir.as_ref())?;
     let trial = Path::new(TRIAL);
-    // A doctor that was killed may have left the file behind.
+    // A run that was killed may have left the file behind.
     if_there(disk.remove_file(trial))?;
     let file = disk.create_file(trial)?;
     let measured = measure_file(&file, &Clock::system());
     drop(file);
     if_there(disk.remove_file(trial))?;
     let (overwrite, extend, large) = measured?;
+
     let file_system = disk.file_system()?.to_owned();
     let mut warnings = warnings(&file_system, overwrite, large);
     if !disk.keeps_names()? {
@@ -97,6 +98,7 @@ fn measure_file(file: &File, clock: &Clock) -> Result<(Sample, Sample, Sample), 
         file.sync()?;
         Ok(clock.monotonic().saturating_sub(began))
     };
+
     let extend = sample((0..TRIALS).map(|number| time(small, number.saturating_mul(SMALL_BYTES as u64))))?;
     let overwrite = sample((0..TRIALS).map(|number| time(small, number.saturating_mul(SMALL_BYTES as u64))))?;
     time(&bytes, 0)?;

@@ -1,4 +1,4 @@
-//! `Errand`: work that blocks, done by a [`Worker`] for a future of any runtime.
+//! `BlockingTask`: runs blocking work on a [`Worker`] thread, like tokio's `spawn_blocking`, but for any runtime.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
@@ -10,7 +10,7 @@ use host::{Scheduling, locked};
 
 use crate::worker::Worker;
 
-/// The result of some work, once it is done. The work is done even if this is dropped.
+/// The future result of blocking work. Dropping it does not cancel the work.
 pub(crate) struct Errand<T> {
     shared: Arc<Shared<T>>,
 }
@@ -25,7 +25,7 @@ struct State<T> {
     waker: Option<Waker>,
 }
 
-/// Returns a worker for errands.
+/// Returns a new worker for blocking tasks.
 pub(crate) fn worker() -> Worker {
     Worker::new("rtrans-errand", Scheduling::Inherited)
 }
@@ -47,13 +47,13 @@ impl<T: Send + 'static> Errand<T> {
         errand
     }
 
-    /// Returns an errand that has its result already.
+    /// Returns a task that has already completed.
     pub(crate) fn done(result: T) -> Errand<T> {
         let state = Mutex::new(State { result: Some(Ok(result)), waker: None });
         Errand { shared: Arc::new(Shared { state, done: Condvar::new() }) }
     }
 
-    /// Waits for the result in this thread.
+    /// Blocks until the result is ready. A panic of the task is resumed here.
     pub(crate) fn wait(self) -> T {
         let mut state = locked(&self.shared.state);
         loop {

@@ -187,7 +187,7 @@ impl Corruption {
         Corruption { path: path.to_owned(), offset: None, ids: None, what: what.into() }
     }
 
-    /// Names the records that are lost, if there are any.
+    /// Sets the affected records to `first..=last`, unless that range is empty.
     #[must_use]
     pub(crate) fn losing(self, first: u64, last: u64) -> Corruption {
         let ids = TransId::new(first).zip(TransId::new(last)).filter(|(first, last)| first <= last);
@@ -214,17 +214,17 @@ impl fmt::Display for Corruption {
     }
 }
 
-/// What [`Error::Locked`] is about.
+/// Which lock an [`Error::Locked`] refers to.
 ///
-/// The fields of that variant are released and cannot grow, so the spelling of its path carries this. Paths compare
-/// equal whether or not they end with `/` or `/.`, and the root of a disk never ends with the latter.
+/// That variant is released and cannot get another field, so the spelling of its path encodes the lock. Paths compare
+/// equal whether or not they end with `/` or `/.`, and the root of a disk never ends with `/.`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Lock {
-    /// A log that has another writer for now. Its path gets a `/` if it would look like that of a consumer.
+    /// A log that currently has another writer. Its path gets a trailing `/` if it would look like that of a consumer.
     Log,
     /// A consumer: `transid/NAME`.
     Consumer,
-    /// A log that this writer has lost. Its path ends with `/.`.
+    /// A log that another writer has taken over from this one. Its path ends with `/.`.
     Lost,
 }
 
@@ -273,8 +273,8 @@ impl Error {
         Error::Locked { pid, path: dir.join(".") }
     }
 
-    /// Marks a failed write or sync as final, because it is not known what reached the disk. Errors that left
-    /// the log unchanged stay as they are.
+    /// Turns an I/O error into [`Error::Poisoned`]: after a failed write or fsync, the state on disk is unknown.
+    /// Other errors are returned unchanged.
     pub(crate) fn poison(self) -> Error {
         match self {
             Error::Io(error) => Error::Poisoned(error),
@@ -282,7 +282,7 @@ impl Error {
         }
     }
 
-    /// Returns the same error for a step that must not be tried again, because it may be half done.
+    /// Turns a retryable error into [`Error::Io`], for a step that may be half done and so must not be retried.
     pub(crate) fn unclean(self) -> Error {
         match self {
             Error::DiskFull(error) | Error::NoHandles(error) => Error::Io(error),
@@ -290,12 +290,12 @@ impl Error {
         }
     }
 
-    /// Returns true if this writer must not write any more, for any caller.
+    /// Returns true if the error is fatal: this writer must stop for all callers.
     pub(crate) fn ends_writing(&self) -> bool {
         matches!(self, Error::Poisoned(_)) || self.is_loss_of_log()
     }
 
-    /// Returns true if the files may belong to somebody else by now, so that even `tail` must not be written.
+    /// Returns true if the files may now belong to another writer, so that even `tail` must not be written.
     pub(crate) fn is_loss_of_log(&self) -> bool {
         matches!(self, Error::Replaced { .. } | Error::Locked { .. })
     }
@@ -315,7 +315,8 @@ impl Error {
 }
 
 impl From<io::Error> for Error {
-    /// Converts an error of the system. It gets a kind of its own where callers act differently.
+    /// Converts an OS error. A full disk and a lack of file descriptors get variants of their own, because callers
+    /// can retry them.
     fn from(error: io::Error) -> Error {
         match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Error::DiskFull(Arc::new(error)),

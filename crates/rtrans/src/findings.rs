@@ -1,4 +1,4 @@
-//! `Findings`: what a check of a whole log reports.
+//! `Findings`: the result of an integrity check of a log.
 
 use std::fmt;
 
@@ -31,8 +31,7 @@ pub struct Finding {
     pub kind: FindingKind,
     /// The location, the affected records, and a description.
     pub at: Corruption,
-    /// For damage to records: the first missing id, and the first id after it that exists. Both are equal if
-    /// the damaged bytes contained no record.
+    /// The lost records, as a half-open range of ids. The range is empty if the corrupt bytes contained no record.
     pub(crate) gap: Option<(u64, u64)>,
 }
 

@@ -1,12 +1,12 @@
-//! A frame: a record with its header, as it lies in memory before it is written, and in the data files of
-//! format 2. [`Outgoing`]: frames and controls on their way to disk.
+//! A *frame* is a record with its header: checksum, length and type. The write queue and the data files of format 2
+//! use the same encoding. A [`PendingBatch`] collects frames and controls until they are written.
 
 use std::ops::Range;
 
 use crate::bytes::{crc32, crc32_of, u32_at};
 use crate::control::Control;
 
-/// Bytes before each payload: check, length and type, 4 bytes each.
+/// The length of a frame header: checksum, payload length and type, 4 bytes each.
 pub(crate) const FRAME_HEAD_BYTES: usize = 12;
 
 /// The offset in a frame at which the checksummed bytes begin.
@@ -15,6 +15,7 @@ const CHECKED_FROM: usize = 4;
 /// The header of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FrameHead {
+    /// The CRC-32 of length, type and payload, XOR a hash of the record's id.
     pub(crate) check: u32,
     pub(crate) len: u32,
     pub(crate) type_no: u32,
@@ -26,13 +27,13 @@ impl FrameHead {
         Some(FrameHead { check: u32_at(bytes, 0)?, len: u32_at(bytes, 4)?, type_no: u32_at(bytes, 8)? })
     }
 
-    /// Returns true if this payload was written under this id.
+    /// Returns true if the checksum matches this id and payload.
     pub(crate) fn covers(&self, id: u64, payload: &[u8]) -> bool {
         sum_of(self.len, self.type_no, payload) ^ mark_of(id) == self.check
     }
 }
 
-/// A whole frame in a buffer.
+/// A verified frame in a buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Frame<'a> {
     pub(crate) id: u64,
@@ -41,8 +42,8 @@ pub(crate) struct Frame<'a> {
     pub(crate) payload: &'a [u8],
 }
 
-/// A record that has no id yet, and the checksum of everything but the id. It is computed early, so that
-/// other callers do not have to wait for it.
+/// A record that has no id yet, with the checksum of everything but the id. The checksum is computed before the queue
+/// is locked, so that other callers do not wait for it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Unframed<'a> {
     pub(crate) payload: &'a [u8],
@@ -59,7 +60,7 @@ impl<'a> Unframed<'a> {
         Unframed { payload, type_no, len, sum: sum_of(len, type_no, payload) }
     }
 
-    /// Appends the record to a buffer of frames, under this id. Returns its check.
+    /// Appends the record to `buffer` as a frame with this id. Returns the frame's checksum.
     #[inline]
     pub(crate) fn push_to(&self, buffer: &mut Vec<u8>, id: u64) -> u32 {
         let check = self.sum ^ mark_of(id);
@@ -91,8 +92,8 @@ pub(crate) fn read_frame(bytes: &[u8], id: u64) -> Option<(Frame<'_>, &[u8])> {
     is_whole.then_some((Frame { id, type_no: head.type_no, check: head.check, payload }, rest))
 }
 
-/// Verifies the frames at the beginning of a buffer, up to the first that is incomplete or is not its record.
-/// Returns how many bytes they take, and the id after the last of them. `joined` is room for the work.
+/// Verifies the frames at the start of `bytes` as the records `ids`, up to the first incomplete or invalid frame.
+/// Returns the length of the valid frames, and the id after the last one. `joined` is a scratch buffer.
 #[inline]
 pub(crate) fn verify_frames(bytes: &[u8], ids: Range<u64>, joined: &mut Vec<u8>) -> (usize, u64) {
     let mut rest = bytes;
@@ -115,7 +116,7 @@ pub(crate) fn verify_frames(bytes: &[u8], ids: Range<u64>, joined: &mut Vec<u8>)
     (bytes.len() - rest.len(), id)
 }
 
-/// How many bytes get one checksum. They and their copy fit into the cache that is next to a core.
+/// How many bytes are verified by one CRC-32. They and their copy fit into the L1 cache.
 const JOINED_BYTES: usize = 8 << 10;
 /// Longer payloads, and fewer frames, are verified as quickly one by one.
 const JOINED_PAYLOAD_MAX: u32 = 512;
@@ -123,12 +124,12 @@ const JOINED_FRAMES_MIN: u64 = 4;
 /// Any bytes, followed by their CRC-32 XOR this, have the CRC-32 of no bytes.
 const RESTART: u32 = 0x6DD9_0A9D;
 
-/// Verifies the complete frames in the first [`JOINED_BYTES`] by one CRC-32, which is three times as fast as
-/// one for each. Returns their length and the next id, or `None` if one is damaged or none is complete.
+/// Verifies the complete frames in the first [`JOINED_BYTES`] with a single CRC-32, which is three times as fast as one
+/// per frame. Returns their length and the next id, or `None` if a frame is corrupt or none is complete.
 ///
-/// In a copy, the check of each frame is replaced by the word that restarts the CRC after the previous frame.
-/// The CRC of it all is then that of the last frame. A frame that fails its own check leaves a difference that
-/// the later bytes never cancel, unless they are damaged too: then once in 2^32 times.
+/// In a copy of the bytes, each frame's checksum is replaced by the word that resets the CRC state after the previous
+/// frame. The CRC of the whole copy then equals that of the last frame. A corrupt frame leaves a difference that later
+/// bytes never cancel, unless they are corrupt too, and then with a probability of 2^-32.
 fn verify_joined(bytes: &[u8], ids: Range<u64>, joined: &mut Vec<u8>) -> Option<(usize, u64)> {
     let bytes = bytes.get(..JOINED_BYTES).unwrap_or(bytes);
     joined.clear();
@@ -146,47 +147,47 @@ fn verify_joined(bytes: &[u8], ids: Range<u64>, joined: &mut Vec<u8>) -> Option<
     (at > 0 && crc32(joined.get(..at)?) == sum).then_some((at, id))
 }
 
-/// Adds the check of one record to the sum of its batch. A batch that mixes old and new frames has another
-/// sum.
+/// Folds the checksum of one record into the digest of its batch. The digest detects a torn batch that mixes new
+/// frames with valid old ones.
 #[inline]
 pub(crate) fn digest(sum: u32, check: u32) -> u32 {
     (sum.rotate_left(5) ^ check).wrapping_mul(0x9E37_79B1)
 }
 
-/// Returns what an id adds to the checksum of its record, so that a valid frame in the place of another is
-/// detected.
+/// Hashes an id for its record's checksum, so that a valid frame is rejected if it is read as another record.
 #[inline]
 fn mark_of(id: u64) -> u32 {
     (id.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32) as u32
 }
 
-/// Room in front of the frames, for the head of a batch of format 2: the whole batch is one piece of memory.
+/// The length of a batch header in format 2. A [`PendingBatch`] reserves it before its frames, so that the whole
+/// batch is one buffer.
 pub(crate) const BATCH_HEAD_BYTES: usize = 48;
 
-/// Records and controls that are written together.
+/// Records and controls that will be written as one batch.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Outgoing {
-    /// The id of the first record; that of the next one when there is none.
+    /// The id of the first record. In a batch without records, the id of the log's next record.
     pub(crate) first: u64,
-    /// Where each frame begins, counted from the first.
+    /// The offset of each frame, relative to the first frame.
     pub(crate) offsets: Vec<u32>,
     /// The type of each record.
     pub(crate) types: Vec<u32>,
-    /// The sum of the frames' checks.
+    /// The digest of the frames' checksums.
     pub(crate) digest: u32,
-    /// Room for a head, then frames.
+    /// Space for the batch header, followed by the frames.
     pub(crate) buffer: Vec<u8>,
     pub(crate) controls: Vec<Control>,
     /// Microseconds since 1970.
     pub(crate) appended_at: u64,
-    /// The time that copied records keep, instead of the clock's.
+    /// The original timestamp of replicated records, which is stored instead of the current time.
     pub(crate) original_time: Option<u64>,
-    /// Bytes of all frames.
+    /// The total length of the frames.
     pub(crate) pushed: usize,
 }
 
 impl Outgoing {
-    /// An empty one, in a buffer that may be an old one.
+    /// Returns an empty batch that starts at id `first`. Reuses the capacity of `buffer` and `offsets`.
     pub(crate) fn new(first: u64, mut buffer: Vec<u8>, mut offsets: Vec<u32>) -> Outgoing {
         buffer.clear();
         offsets.clear();
@@ -194,7 +195,7 @@ impl Outgoing {
         Outgoing { first, offsets, buffer, ..Outgoing::default() }
     }
 
-    /// Adds a record under the next id. The caller has bounded its length.
+    /// Adds a record with the next id. The caller has checked its size.
     #[inline]
     pub(crate) fn push(&mut self, record: &Unframed<'_>) {
         let id = self.next();
@@ -220,12 +221,12 @@ impl Outgoing {
         self.offsets.is_empty() && self.controls.is_empty()
     }
 
-    /// Bytes of all records.
+    /// The total length of the payloads.
     pub(crate) fn payload_bytes(&self) -> u64 {
         (self.pushed as u64).saturating_sub(self.count().saturating_mul(FRAME_HEAD_BYTES as u64))
     }
 
-    /// The bytes that one more record of this size adds.
+    /// The length of the frame for a payload of this length.
     pub(crate) fn bytes_of(payload: usize) -> usize {
         payload.saturating_add(FRAME_HEAD_BYTES)
     }

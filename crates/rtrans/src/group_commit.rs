@@ -1,24 +1,24 @@
-//! The group commit: many callers put records into one buffer, and one of them writes and syncs it for all.
+//! Group commit: many callers add records to one buffer, and one of them, the *leader*, writes and fsyncs it for all.
 //!
-//! A round is one such buffer. It goes through four states:
+//! A *round* is one group commit. It goes through four states:
 //!
-//! 1. *Open*: callers add their records to the queue, and wait.
-//! 2. *Gathering*: a caller that finds no leader becomes the leader. It waits for a part of the time of a sync, until as
-//!    many callers have come as last time.
-//! 3. *Under way*: the leader takes the records and the store out of the queue, writes and syncs. Only then do
-//!    readers get the records. Other callers fill the next round meanwhile.
-//! 4. *Ended*: the leader returns the store, and wakes everybody who waits for the round. It also wakes one of those who
-//!    wait for the next round, to lead that. If only tickets wait, the log's own thread leads.
+//! 1. *Open*: callers add their entries to the queue, and wait.
+//! 2. *Gathering*: a caller that finds no leader becomes the leader. It waits until as many callers have arrived as in
+//!    the last round, but at most for a fraction of the fsync latency (like PostgreSQL's `commit_delay`).
+//! 3. *In progress*: the leader takes the records and the [`Store`] out of the queue, writes and fsyncs. Only then do
+//!    the records become visible to readers. Other callers fill the next round meanwhile.
+//! 4. *Ended*: the leader puts the store back, and wakes the round's waiters. It also wakes one waiter of the next
+//!    round to lead that round. If only tickets (asynchronous appends) wait, the log's commit thread leads.
 //!
-//! The queue has the only lock. A round writes, syncs and wakes without it, so that a future may take it.
+//! One mutex protects the queue. It is never held during a write or an fsync, so a future may lock it.
 //!
-//! | Where | What |
+//! | Module | Purpose |
 //! |---|---|
-//! | [`admission`] | how an entry gets into the open round, and waits for room |
-//! | [`reservation`] | work that needs the store for itself: trims, rollbacks, resting, closing |
-//! | [`own_thread`] | the thread that leads the rounds of tickets, for as long as there are some |
-//! | [`ending`] | why the log has ended, which all calls return from then on |
-//! | [`settled`] | the positions of consumers, for callers that must not wait for a round |
+//! | [`admission`] | adds an entry to the open round, with backpressure |
+//! | [`reservation`] | exclusive access to the store: trims, rollbacks, suspending and closing |
+//! | [`commit_thread`] | the on-demand thread that leads the rounds of tickets |
+//! | [`shutdown`] | why the log was shut down, which every later call returns |
+//! | [`committed_positions`] | a copy of the consumer positions, for callers that must not wait for a round |
 
 mod admission;
 mod ending;
@@ -51,7 +51,7 @@ use crate::sync::{Condvar, Mutex, MutexGuard, thread};
 use crate::tail_page::{Tail, TailPage};
 use crate::witness::Scrutiny;
 
-/// Buffers that are kept to be filled again.
+/// The limit on write buffers that are kept for reuse.
 const BUFFERS_MAX: usize = 32;
 
 /// A buffer that has grown beyond this is not kept.
@@ -60,31 +60,31 @@ const BUFFER_BYTES_MAX: usize = 1 << 20;
 /// The group commit of one log.
 #[derive(Debug)]
 pub(crate) struct Commit {
-    /// This one itself, for its thread.
+    /// A reference to this value, from which the commit thread gets its own `Arc`.
     this: Weak<Commit>,
     queue: Mutex<Queue>,
-    /// Room has become free.
+    /// Signalled when the queue may admit more entries.
     room: Condvar,
-    /// How many threads and futures wait for that. It changes under the queue's lock, so that a thread that makes room sees all of
-    /// them. Without it each round would pay for a system call that wakes nobody.
+    /// The number of threads and futures that wait for admission. It grows only under the queue's lock, so a thread
+    /// that frees space sees all waiters. It spares each round a system call that would wake nobody.
     room_waiters: AtomicUsize,
-    /// As many callers have come as the gathering leader waits for.
+    /// Signalled when all callers that the gathering leader expects have arrived.
     gathered: Condvar,
-    /// No round is under way, and a caller wants the store for itself.
+    /// Signalled when a round has ended and a caller waits for exclusive access to the store.
     idle: Condvar,
-    /// Some records of tickets are not readable yet. Readers have them committed first.
+    /// Whether tickets have records that are not visible yet. A reader's refresh then waits for their commit.
     is_pending: AtomicBool,
     pub(crate) options: Options,
     pub(crate) clock: Clock,
     tail: TailPage,
     jobs: BackgroundJobs,
     syncs: Times,
-    /// Callers that were woken by the end of their round.
+    /// The latency from the end of a round until each waiting caller runs again.
     wakes: Times,
     /// Wakes followers after each round that had records.
     pub(crate) moved: Signal,
     pub(crate) ending: Ending,
-    /// The names of the log's consumers, which are given up with its directory.
+    /// The locks on consumer names, which are released together with the directory lock.
     pub(crate) names: Arc<NameLocks>,
 }
 
@@ -116,21 +116,21 @@ impl Commit {
         })
     }
 
-    /// Waits for the round of an entry.
+    /// Waits for the round of an entry, and returns the durability level that the entry has reached.
     pub(crate) fn wait_for(&self, queued: &Queued) -> Result<Level, Error> {
         if let Some(outcome) = queued.round.outcome.get() {
             return outcome.of(queued.needed);
         }
         let queue = self.queue();
         if !Arc::ptr_eq(&queue.round, &queued.round) {
-            // The round is under way, and its leader wakes only the waiters that it took along.
+            // The round is in progress, and its leader unparks only the threads that were waiting when it began.
             drop(queue);
             return queued.round.wait().of(queued.needed);
         }
         self.wait_in(queue, queued)
     }
 
-    /// Waits for the round of a ticket. Its caller learns of a failure here, so no later sync has to report it.
+    /// Waits for the round of a ticket. A failure is marked as reported, so that no later sync returns it again.
     pub(crate) fn claim(&self, queued: &Queued) -> Result<Level, Error> {
         self.wait_for(queued).inspect_err(|_| {
             if let Some(number) = queued.round.outcome.get().and_then(|outcome| outcome.claim) {
@@ -139,20 +139,20 @@ impl Commit {
         })
     }
 
-    /// Makes everything durable that was put in so far, and returns the last record of it. A failure that no ticket
-    /// has claimed is returned instead, once.
+    /// Makes all earlier entries durable, and returns the id of the last record. If a failure has not been reported
+    /// by any ticket, returns that instead, once.
     pub(crate) fn sync(&self) -> Result<Option<TransId>, Error> {
         self.after_sync(self.put_and_wait(Entry::default()).map(|(queued, _)| queued))
     }
 
-    /// Returns the result of a sync, from that of its empty entry.
+    /// Completes a sync, given the result of the empty entry that it has queued.
     pub(crate) fn after_sync(&self, synced: Result<Queued, Error>) -> Result<Option<TransId>, Error> {
         let all_written = self.expect_claimed();
         let next = synced?.next;
         all_written.map(|()| TransId::new(next.saturating_sub(1)))
     }
 
-    /// Returns a failure that no ticket has claimed, once.
+    /// Fails, once, if an append has failed and no ticket has reported that.
     pub(crate) fn expect_claimed(&self) -> Result<(), Error> {
         self.queue().unclaimed.take().map_or(Ok(()), Err)
     }
@@ -166,7 +166,7 @@ impl Commit {
         }
     }
 
-    /// Wakes the gathering leader if all callers have come.
+    /// Unlocks the queue, and wakes the gathering leader if all expected callers have arrived.
     fn join(&self, queue: MutexGuard<'_, Queue>) {
         let is_gathered = queue.is_gathered();
         drop(queue);
@@ -175,10 +175,11 @@ impl Commit {
         }
     }
 
-    /// Waits for the open round, which has the entry. If it has no leader, this thread leads it.
+    /// Waits for the open round, which contains the entry. If the round has no leader, this thread leads it.
     fn wait_in(&self, mut queue: MutexGuard<'_, Queue>, queued: &Queued) -> Result<Level, Error> {
         queue.waiters.push(thread::current());
         self.lead_or_join(queue);
+
         let mut has_slept = false;
         loop {
             if let Some(outcome) = queued.round.outcome.get() {
@@ -187,12 +188,13 @@ impl Commit {
                 }
                 return outcome.of(queued.needed);
             }
+
             thread::park();
             has_slept = true;
-            // Without an outcome, the last leader has woken this thread to lead the round.
+            // If the round has no outcome yet, the previous leader has woken this thread to lead it.
             if queued.round.outcome.get().is_none() {
                 let queue = self.queue();
-                // A thread may also wake for no reason, while its round is under way or just ending.
+                // The wake-up may also be spurious, while the round is in progress or just ending.
                 if Arc::ptr_eq(&queue.round, &queued.round) {
                     self.lead_or_join(queue);
                 }
@@ -200,7 +202,7 @@ impl Commit {
         }
     }
 
-    /// Waits until everything that was put in so far has reached a level.
+    /// Waits until all earlier entries have reached a durability level.
     pub(crate) fn flush(&self, level: Level) -> Result<(), Error> {
         if level < Level::Disk && !self.is_pending.load(Ordering::Acquire) {
             return self.expect_open();
@@ -208,7 +210,8 @@ impl Commit {
         self.put_and_wait(Entry { level, ..Entry::default() }).map(drop)
     }
 
-    /// Puts in a position that makes trims keep more than before, and waits until it is durable.
+    /// Commits a position that holds back retention further than before (a new or rewound consumer), and waits until
+    /// it is durable.
     pub(crate) fn hold_back(&self, entry: Entry<'_>) -> Result<(), Error> {
         self.queue().holding_back += 1;
         let done = self.put_and_wait(entry);
@@ -216,8 +219,8 @@ impl Commit {
         done.map(drop)
     }
 
-    /// Calls `read` with the positions and the timelines after the last round. It waits for the round under way only
-    /// during [`Commit::hold_back`], because its caller may choose a trim by them.
+    /// Calls `read` with the positions and timelines as of the last completed round. Waits for the current round only
+    /// during [`GroupCommit::hold_back`], because the caller may compute a trim point from the positions.
     pub(crate) fn with_positions<T>(&self, read: impl FnOnce(&LogState) -> T) -> Result<T, Error> {
         let queue = self.queue();
         if queue.holding_back > 0 {
@@ -234,7 +237,7 @@ impl Commit {
         counted.with_times(&self.syncs, &self.wakes)
     }
 
-    /// Returns why the log accepts nothing any more; `None` while it does.
+    /// Returns why the log was shut down; `None` while it is open.
     pub(crate) fn failure(&self) -> Option<Error> {
         self.ending.get().cloned()
     }
@@ -251,7 +254,8 @@ impl Commit {
         self.hand_over(self.queue());
     }
 
-    /// Wakes a leader for the open round, if there is anything in it.
+    /// Wakes whoever uses the store next: a caller that waits for exclusive access, or else a leader for the open
+    /// round.
     fn hand_over(&self, queue: MutexGuard<'_, Queue>) {
         if queue.store.is_none() {
             return;
@@ -261,6 +265,7 @@ impl Commit {
             self.idle.notify_one();
             return;
         }
+
         let commit_thread = queue.commit_thread.as_ref().filter(|_| queue.has_tickets());
         let leader = queue.waiters.first().or(commit_thread).cloned();
         drop(queue);
@@ -270,7 +275,7 @@ impl Commit {
         self.wake_room_waiters();
     }
 
-    /// Writes the open round, and syncs it if a caller asked for that.
+    /// Runs the open round: writes its batches, fsyncs them if any caller requested that, and wakes the waiters.
     fn round(&self, mut queue: MutexGuard<'_, Queue>) {
         queue = self.gather(queue);
         let Some(mut store) = queue.store.take() else { return };
@@ -278,6 +283,7 @@ impl Commit {
         let (outgoing, round, level, waiters) = queue.take();
         let failure = queue.failure.clone();
         drop(queue);
+
         let is_open = failure.is_none();
         let mut error =
             failure.or_else(|| self.wake(&mut store).and_then(|()| self.expect_intact(&store, level)).err());
@@ -289,6 +295,7 @@ impl Commit {
             }
             self.give_back(batch, error.is_none());
         }
+
         let is_clean = error.as_ref().is_none_or(Error::is_harmless);
         if level == Level::Disk && is_clean {
             let began = self.clock.monotonic();
@@ -299,18 +306,21 @@ impl Commit {
         } else if is_clean {
             store.publish();
         }
+
         let upto = if error.as_ref().is_none_or(Error::is_harmless) { store.next() } else { 0 };
         let has_moved = store.next() != before;
         if is_open {
-            // After the sync, so that the tail never promises too much.
+            // `tail` is written after the fsync, so that it never claims more than is durable.
             self.write_tail(&store.tail_after_round(), error.as_ref());
-            // Before the store is returned: a caller that closes the log waits for the store, and then for the jobs.
+            // Jobs are queued before the store is put back, because closing the log waits first for the store and
+            // then for the jobs.
             self.jobs.put(store.take_jobs());
         }
         let error = error.map(Error::poison);
         if let Some(error) = error.as_ref().filter(|error| error.ends_writing()) {
             self.end(&mut store, error);
         }
+
         let mut queue = self.queue();
         queue.metrics.sync_waiters += synced.map_or(0, |_| waiters.len() as u64);
         queue.delay.note(waiters.len(), store.next().saturating_sub(before), synced.unwrap_or_default());
@@ -319,11 +329,12 @@ impl Commit {
         let later = error.as_ref().map(|error| queue.fail(error, tickets_need > upto));
         queue.renumber();
         if self.is_pending.load(Ordering::Relaxed) {
-            // Cleared only when the records can be read: the callers that put them in look for them.
+            // Cleared only once the records are visible, because their producers expect to read their own writes.
             self.is_pending.store(!queue.is_empty(), Ordering::Release);
         }
         let has_ended = queue.failure.is_some();
         drop(queue);
+
         if has_ended {
             self.moved.end();
         }
@@ -339,7 +350,7 @@ impl Commit {
         self.wake_room_waiters();
     }
 
-    /// Checks before a commit that readers will find its records.
+    /// Checks before a commit that this writer still owns the log, and that no other program has changed its files.
     fn expect_intact(&self, store: &Store, level: Level) -> Result<(), Error> {
         match store.expect_intact(level)? {
             Scrutiny::Length => Ok(()),
@@ -356,7 +367,7 @@ impl Commit {
         }
     }
 
-    /// Waits a little, until as many callers have come as in the last round.
+    /// Delays the commit briefly, until as many callers have arrived as in the last round.
     fn gather<'a>(&self, mut queue: MutexGuard<'a, Queue>) -> MutexGuard<'a, Queue> {
         let Some(delay_max) = queue.delay_max() else { return queue };
         queue.turn = Turn::Gathering;
@@ -367,7 +378,7 @@ impl Commit {
         queue
     }
 
-    /// Returns a buffer to the queue, to be filled again. Its records were appended if they found room.
+    /// Accounts for a batch that was written or has failed, and keeps its buffers for reuse.
     fn give_back(&self, batch: Outgoing, is_written: bool) {
         let mut queue = self.queue();
         if is_written {

@@ -1,14 +1,13 @@
-//! `Horizon`: how far a reader in another process may read. A record is in the files before it is durable, and the
-//! files do not say whether its producer asked for that.
+//! `ReadLimit`: the high watermark of a reader in another process. A record appears in the data files before it is
+//! durable, and the files do not say which durability level its producer requested.
 //!
-//! The file `tail` says up to where the writer has confirmed its records. What happens to later ones depends on the
-//! writer:
+//! The file `tail` says up to which record the writer has confirmed that level. Later records depend on the writer:
 //!
 //! | The writer | Records after the end in `tail` |
 //! |---|---|
 //! | keeps `tail` up to date | are being committed, and `tail` will confirm them |
-//! | has stopped after a failure | may never reach the disk, whatever a sync says; the next writer decides |
-//! | is gone, or is a program that does not attend `tail` | may have been acknowledged: the reader syncs them itself |
+//! | has stopped after a failure | may never reach the disk, even if an fsync succeeds; the next writer decides |
+//! | has exited, or does not maintain `tail` | may have been acknowledged: the reader fsyncs them itself |
 
 use std::io::{self, ErrorKind};
 
@@ -17,29 +16,29 @@ use host::lacks_handles;
 use crate::error::Error;
 use crate::tail_page::{Report, Tail};
 
-/// What one reader has done to make records durable.
+/// Tracks which unconfirmed records a reader has made durable itself.
 #[derive(Debug, Default)]
 pub(crate) struct Horizon {
-    /// The last sync. It counts only while `tail` stays the same, because a writer may roll records back.
+    /// The reader's last fsync. It is valid only while `tail` is unchanged, because a writer may roll records back.
     synced: Option<Synced>,
 }
 
 #[derive(Clone, Debug)]
 struct Synced {
     tail: Option<Tail>,
-    /// The id after the last record that the sync has covered. A failure is final, because a second sync would
+    /// The id after the last record that the fsync covered. A failure is permanent, because a second fsync would
     /// succeed without writing anything.
     outcome: Result<u64, Error>,
 }
 
 impl Horizon {
-    /// Returns the id after the last record that may be read, of those before `found`. The report must be no older
-    /// than the last rollback that those records have followed.
+    /// Returns the id after the last record that may be read, at most `found`. `status` must be no older than the
+    /// last rollback before those records.
     ///
-    /// `sync` makes the records durable. It gets the id up to which this reader has done so before.
+    /// `sync` makes the records durable. Its argument is the id up to which this reader has already synced them.
     ///
     /// # Errors
-    /// If the sync fails. The records before [`Report::confirmed`] may be read even so.
+    /// If the fsync fails. The records before [`TailStatus::confirmed`] may still be read.
     pub(crate) fn reach(
         &mut self,
         report: Report,
@@ -49,13 +48,15 @@ impl Horizon {
         if report.confirmed() >= found || report.is_binding() {
             return Ok(report.confirmed().min(found));
         }
+
         let synced = self.synced.clone().filter(|synced| synced.tail == report.tail);
         let from = synced.map_or(Ok(0), |synced| synced.outcome)?;
         if from >= found {
             return Ok(found);
         }
+
         let outcome = sync(from).map(|()| found);
-        // Without a file handle, the sync was not even tried.
+        // Without a file descriptor the fsync was never attempted, so it may be retried.
         if !matches!(outcome, Err(Error::NoHandles(_))) {
             self.synced = Some(Synced { tail: report.tail, outcome: outcome.clone() });
         }
@@ -63,9 +64,9 @@ impl Horizon {
     }
 }
 
-/// Judges the result of opening and syncing a file or a directory as a reader.
+/// Converts the result of a reader's attempt to open and fsync a file or a directory.
 ///
-/// A missing one was trimmed. A file system that cannot be written, such as an image, has nothing to sync.
+/// Two cases are no error: a missing file was trimmed, and a read-only file system has nothing to sync.
 pub(crate) fn as_reader(synced: io::Result<()>) -> Result<(), Error> {
     use ErrorKind::{InvalidInput, NotFound, ReadOnlyFilesystem, Unsupported};
     match synced {

@@ -1,5 +1,5 @@
-//! `TransId`, `Place` and `TypeNo`: the id, the place and the type of a record. The number 0 is no valid id,
-//! because it stands for "none" on disk.
+//! `TransId`, `Place` and `TypeNo`: a record's id, its id with its timeline, and its type. 0 is not a valid id, because
+//! it means "none" on disk.
 
 use std::fmt;
 use std::num::NonZeroU64;
@@ -56,6 +56,7 @@ impl fmt::Display for TransId {
 /// The text form is `10.1797897430123456`: the id, and the number of the record's timeline. See
 /// [`Reader::look`](crate::Reader::look).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[doc(alias("record position", "timeline"))]
 pub struct Place {
     /// The record's id.
     pub id: TransId,
@@ -97,8 +98,8 @@ impl FromStr for Place {
     }
 }
 
-/// Returns a number that is very unlikely to occur twice. It mixes the time with a number that differs
-/// between two callers at the same time.
+/// Returns a pseudo-random number that is never 0 and is very unlikely to repeat. `other` must differ between callers
+/// that may have the same timestamp.
 pub(crate) fn unique_number(micros: u64, other: u64) -> u64 {
     let mixed = micros.wrapping_mul(0x9E37_79B9_7F4A_7C15)
         ^ other.wrapping_add(1).wrapping_mul(0xD1B5_4A32_D192_ED03);

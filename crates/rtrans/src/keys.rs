@@ -1,20 +1,20 @@
-//! `Keys`: the last appends that had a key. Pure.
+//! `Keys`: the most recent appends that had an idempotency key. Pure.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use crate::append_key::KeyedAppend;
 
-/// How many single keys are remembered: enough for those that were under way when a server stopped.
+/// How many keys outside a series are retained: enough for the appends that were in flight when a server stopped.
 const KEYS_MAX: usize = 1024;
 
-/// How many series are remembered. The one whose last append is the oldest is evicted first.
+/// How many series are retained. The series whose last append is the oldest is evicted first.
 const SERIES_MAX: usize = 4096;
 
-/// How many appends of one series are remembered. Kafka's clients have five under way at most.
+/// How many appends of one series are retained. Kafka clients have at most five in flight.
 const OF_SERIES_MAX: usize = 8;
 
-/// Each list has the oldest append first.
+/// The retained keyed appends. Each list has the oldest append first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Keys {
     single: VecDeque<KeyedAppend>,
@@ -29,6 +29,7 @@ impl Keys {
             self.single.pop_front_if(|_| is_full);
             return self.single.push_back(append);
         };
+
         let in_series = Arc::make_mut(&mut self.in_series);
         if in_series.len() == SERIES_MAX
             && !in_series.contains_key(&series)
@@ -37,6 +38,7 @@ impl Keys {
         {
             in_series.remove(&oldest);
         }
+
         let own = in_series.entry(series).or_default();
         let is_full = own.len() == OF_SERIES_MAX;
         own.pop_front_if(|_| is_full);

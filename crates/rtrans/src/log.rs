@@ -73,7 +73,7 @@ pub(crate) struct Inner {
     reader: Reader,
     pub(crate) commit: Arc<Commit>,
     recovery: Recovery,
-    /// The result of closing the log. It is locked meanwhile, so that a second caller does not return before the first.
+    /// The result of closing the log. Locked during the close, so that a second caller waits for the first.
     closed: Mutex<Option<Result<(), Error>>>,
 }
 
@@ -116,29 +116,32 @@ impl Log {
         if !may_follow && ownership::is_follower(disk)? {
             return Err(Error::Follower { path: disk.root().to_owned() });
         }
+
         remove_unpublished(disk)?;
         let parameters = open_parameters(disk, &options)?;
         unshare(disk, &parameters)?;
-        // Without what it says of the end, a torn write would be kept as damage: a file that cannot be read ends the
-        // start.
+        // An unreadable `tail` fails the open. Recovery needs its durable position to tell a torn write from
+        // corruption.
         let tail = tail_page::try_read(disk)?;
         let ownership = Ownership::new(disk, lock);
         let (mut store, segments, mut recovery, pool) =
             Store::open(disk, clock, &parameters, tail, options.threads, ownership)?;
         let was_closed = tail.is_some_and(|tail| tail.is_clean);
         recovery.clamped = adopt_positions(disk, &mut store, was_closed, micros_of(clock.wall()))?;
+
         let tail = TailPage::open(disk)?;
-        // The tail must no longer say that the log was closed. It is synced, because a start after a power cut has to
-        // know what was durable, in a new log too.
+        // Clears the clean-shutdown flag. The write is synced, because recovery after a power failure needs the
+        // durable position, even in a new log.
         tail.rewrite(&store.tail())?;
         disk.sync_dir(Path::new(""))?;
+
         let jobs = BackgroundJobs::new(pool, &options);
         let first_jobs = store.take_jobs();
         let commit = Commit::new(store, options, clock, tail, jobs.clone());
         if commit.options.threads == Threads::Own {
             commit.try_thread()?;
         }
-        // This comes after all that can fail, so that no job writes to a log that is no longer locked.
+        // Jobs start after the last fallible step, so that none writes to a log that is no longer locked.
         jobs.put(first_jobs);
         let reader = Reader::new(segments, parameters, Source::Commit(Arc::clone(&commit)));
         Ok(Log { inner: Arc::new(Inner { reader, commit, recovery, closed: Mutex::new(None) }) })
@@ -457,7 +460,7 @@ impl Log {
         self.inner.reader.segments.disk()
     }
 
-    /// Checks the sizes of records that are appended together.
+    /// Builds a queue entry, after checking the size limits of its records.
     fn entry<'a>(
         &self,
         records: &'a [Unframed<'a>],
@@ -473,7 +476,8 @@ impl Log {
             }
             sum = sum.saturating_add(bytes).saturating_add(crate::frame::FRAME_HEAD_BYTES as u64);
         }
-        // A batch as a whole may be as large as one record, or as what is gathered into one.
+
+        // The limit for a whole batch is the larger of the record and batch limits, plus 1 MiB.
         let bytes_max =
             bytes_max.max(u64::from(self.inner.commit.options.batch_bytes_max)).saturating_add(1 << 20);
         if sum > bytes_max {
@@ -492,18 +496,19 @@ impl Log {
         Ok(Entry { expect_last: batch.expect_last, epoch: batch.epoch, ..entry })
     }
 
-    /// Returns what a batch stores besides its records.
+    /// Returns the controls that store a batch's positions, key, sources and timeline.
     fn controls_of(&self, batch: &Batch<'_>) -> Result<Vec<Control>, Error> {
         let mut controls = Vec::new();
         for (name, id) in &batch.positions {
             self.expect_controls()?;
-            // It gets its generation when it is written.
+            // The generation is assigned when the batch is written.
             let position = Position { transid: id.get(), ..Position::default() };
             controls.push(Control::Elsewhere { name: ConsumerName::new(name)?, position });
         }
+
         let count = u32::try_from(batch.records.len()).unwrap_or(u32::MAX);
         if let Some(key) = batch.key.filter(|_| count > 0 && self.parameters().format_version > 1) {
-            // Its first id is known when it gets its place.
+            // `first` is a placeholder until the queue assigns the ids.
             controls.push(Control::Keyed(KeyedAppend { key, first: TransId::FIRST, count }));
         }
         if self.parameters().format_version > 1 {
@@ -554,7 +559,8 @@ fn ensure_no_foreign_files(disk: &Disk) -> Result<(), Error> {
     Err(std::io::Error::new(std::io::ErrorKind::AlreadyExists, message).into())
 }
 
-/// The parameters of the log that is there, or of the one that is created now.
+/// Returns the parameters of the existing log. Creates the log, or restores its missing `metadata`, if the options
+/// allow it.
 fn open_parameters(disk: &Disk, options: &Options) -> Result<Parameters, Error> {
     match read_parameters(disk) {
         Ok(_) if options.create == Create::New => Err(Error::Exists { path: disk.root().to_owned() }),
@@ -581,7 +587,7 @@ fn open_parameters(disk: &Disk, options: &Options) -> Result<Parameters, Error> 
     }
 }
 
-/// Whether the file of parameters is all that is missing here, and these are the ones that were in it.
+/// Returns true if the file `metadata` is missing, and the data files were written with these parameters.
 fn is_written_under(disk: &Disk, parameters: &Parameters) -> Result<bool, Error> {
     let is_missing = if_there(disk.stat(Path::new(METADATA))).is_ok_and(|there| there.is_none());
     Ok(is_missing && format2::metadata_crc(disk)? == Some(parameters.checksum()))

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use host::Scheduling;
 
-/// The number of counters into which times are sorted. The last but one ends at 4 seconds.
+/// The number of buckets in a latency histogram. The last but one ends at about 4 seconds.
 const TIMES: usize = 24;
 
 /// The counters of a log since it was opened. All counters are monotonic.
@@ -55,7 +55,7 @@ fn name_of<S: serde::Serializer>(scheduling: &Scheduling, serializer: S) -> Resu
     serializer.serialize_str(scheduling.name())
 }
 
-/// How often something happened, and how long it took. Many threads can count at once.
+/// A lock-free latency histogram, with count, sum and maximum.
 #[derive(Debug, Default)]
 pub(crate) struct Times {
     count: AtomicU64,
@@ -77,7 +77,7 @@ impl Times {
 }
 
 impl Metrics {
-    /// Adds what was counted about syncs and about woken callers.
+    /// Fills in the latency statistics of fsyncs and wake-ups.
     pub(crate) fn with_times(self, syncs: &Times, wakes: &Times) -> Metrics {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         Metrics {
@@ -94,7 +94,7 @@ impl Metrics {
     }
 }
 
-/// Which counter of [`Metrics::syncs_by_time`] a time belongs to.
+/// Returns the histogram bucket of a latency, see [`Metrics::syncs_by_time`].
 fn bucket(micros: u64) -> usize {
     let bits = u64::BITS - micros.leading_zeros();
     usize::try_from(bits).map_or(TIMES - 1, |bits| bits.min(TIMES - 1))

@@ -1,5 +1,6 @@
-//! The locks by which a consumer has its name for itself. Most keep no file handle. The end of a log ends those of
-//! its consumers, even if they still exist, so that their names can be used again at once.
+//! The file locks that give each consumer exclusive use of its name. On most file systems they keep no file descriptor
+//! open. Shutting down a log releases the locks of its consumers, even of live ones, so that the names can be reused
+//! immediately.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -23,7 +24,7 @@ pub(crate) struct NameLocks {
 #[derive(Debug, Default)]
 struct Taken {
     locks: Vec<Weak<NameLock>>,
-    /// The log has ended, so no more locks are given out.
+    /// The log was shut down, so no more locks are granted.
     is_closed: bool,
 }
 
@@ -33,14 +34,14 @@ pub(crate) struct NameLock {
     name: ConsumerName,
     /// The mutex stays locked while the consumer's files are written, so that no write comes after a release.
     lock: Mutex<Option<DirLock>>,
-    /// The consumer was dropped, and the lock ends as soon as its last position is written.
+    /// The consumer was dropped, and the lock will be released as soon as its last position is written.
     is_leaving: Mutex<bool>,
     released: Condvar,
 }
 
 impl NameLocks {
-    /// Locks a name. If its last consumer is still leaving, this waits for it. `similar` has the existing consumers
-    /// whose names a file system may take for this one.
+    /// Locks a name. Waits if a dropped consumer of that name is still writing its last position. `similar` lists the
+    /// existing consumers whose names may collide with this one, as on a case-insensitive file system.
     ///
     /// # Errors
     /// [`Error::Locked`] while a consumer has the name; [`Error::Closed`].
@@ -53,11 +54,13 @@ impl NameLocks {
         for earlier in self.all().iter().filter(|earlier| earlier.name == *name) {
             drop(earlier.released.wait_while(locked(&earlier.is_leaving), |is_leaving| *is_leaving));
         }
+
         // This is held until the lock is in the list, so that closing the log cannot miss it.
         let mut taken = locked(&self.taken);
         if taken.is_closed {
             return Err(Error::Closed);
         }
+
         disk.ensure_dir(Path::new(LOCKS))?;
         let path = Path::new(LOCKS).join(name.as_str());
         // The first lock file decides which spelling is accepted. A backup has none, so existing consumers get theirs first.
@@ -69,6 +72,7 @@ impl NameLocks {
             }
         }
         disk.ensure_exact_name(&path)?;
+
         let mut lock = disk.lock(&path).map_err(|error| match error {
             LockError::Held { pid } => Error::busy_consumer(pid, &disk.root().join(positions::path_of(name))),
             LockError::Io(error) => error.into(),
@@ -76,6 +80,7 @@ impl NameLocks {
         // The file system may have created the file under another spelling.
         disk.ensure_exact_name(&path)?;
         lock.rest();
+
         let lock = Arc::new(NameLock {
             name: name.clone(),
             lock: Mutex::new(Some(lock)),
@@ -87,7 +92,7 @@ impl NameLocks {
         Ok(lock)
     }
 
-    /// Ends all locks, and gives out no more.
+    /// Releases all locks, and grants no more.
     pub(crate) fn close(&self) {
         locked(&self.taken).is_closed = true;
         self.all().iter().for_each(|lock| lock.release());
@@ -103,14 +108,14 @@ impl NameLocks {
 }
 
 impl NameLock {
-    /// Calls `write` unless the lock has ended, and keeps the lock meanwhile. It must not wait for a group commit,
-    /// because one that fails ends this lock.
+    /// Calls `write` while the lock cannot be released, or returns [`Error::Closed`] if it already was. `write` must
+    /// not wait for a group commit: a failing commit releases this lock, and would deadlock.
     pub(crate) fn while_held<T>(&self, write: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
         let lock = locked(&self.lock);
         if lock.is_some() { write() } else { Err(Error::Closed) }
     }
 
-    /// Makes the next consumer of the name wait for [`NameLock::release`], instead of being refused.
+    /// Makes the next consumer of the name wait for [`NameLock::release`], instead of being rejected.
     #[cfg(feature = "async")]
     pub(crate) fn begin_to_leave(&self) {
         *locked(&self.is_leaving) = true;

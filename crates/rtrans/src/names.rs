@@ -1,4 +1,4 @@
-//! Files and directories whose names end with a number, as both formats have them.
+//! Lists numbered files and directories, such as `0/data.3`, which both formats use.
 
 use std::io;
 use std::path::Path;
@@ -11,8 +11,8 @@ pub(crate) fn number_of<T: FromStr + ToString>(text: &str) -> Option<T> {
     text.parse().ok().filter(|number: &T| number.to_string() == text)
 }
 
-/// Returns the numbers of the files, or of the directories, that are named by this prefix and a number, in order.
-/// Others do not belong to a log.
+/// Returns the sorted numbers of the entries of this kind that are named `prefix` plus a number. Other entries do not
+/// belong to the log.
 pub(crate) fn numbered<T: FromStr + ToString + Ord>(
     disk: &Disk,
     dir: &Path,

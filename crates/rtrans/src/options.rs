@@ -1,4 +1,4 @@
-//! `Options`: how a log is opened. Values that no user would change are constants beside the code that they bound.
+//! `Options`: how a log is opened. Limits that no user would change are constants in the modules that apply them.
 
 use host::Scheduling;
 

@@ -1,4 +1,5 @@
-//! Who may write to a log: the process that holds its lock, unless the log follows that of another machine.
+//! The single-writer rule: only the process that holds the directory lock may write a log. A follower (replica) is
+//! marked by a file, which keeps ordinary writers out.
 
 use std::path::Path;
 
@@ -8,11 +9,11 @@ use crate::error::Error;
 use crate::parameters::{METADATA, METADATA_BYTES};
 use crate::witness::{Scrutiny, replaced};
 
-/// The lock of a log's directory. It ends with [`Ownership::release`], or when this is dropped.
+/// The lock on a log's directory. It is held until [`Ownership::release`], or until this is dropped.
 #[derive(Debug)]
 pub(crate) struct Ownership {
     lock: Option<DirLock>,
-    /// The writer may have none of its files open, and has written nothing that is not durable.
+    /// The log is suspended: everything written is durable, and the writer's files may be closed.
     pub(crate) is_resting: bool,
     disk: Disk,
 }
@@ -27,14 +28,14 @@ impl Ownership {
         self.is_resting || self.disk.has_stable_inodes()
     }
 
-    /// Gives up the handles of the lock and of the directory. The directory stays locked.
+    /// Closes the file descriptors of the lock and the directory. The directory stays locked.
     pub(crate) fn rest(&mut self) {
         self.is_resting = true;
         self.lock.iter_mut().for_each(DirLock::rest);
         self.disk.rest();
     }
 
-    /// Takes those handles again. The log still counts as resting, until its files are open too.
+    /// Reopens those file descriptors. The log stays suspended until the caller has reopened its files too.
     ///
     /// # Errors
     /// Those of [`Ownership::expect`]. After [`Error::NoHandles`] the call can be repeated.
@@ -54,8 +55,8 @@ impl Ownership {
         self.lock = None;
     }
 
-    /// Checks the log before a commit writes, which could damage the data of another writer. Returns how closely
-    /// the caller has to check the files that it writes.
+    /// Checks that this writer still owns the log. Call it before a commit writes, which could otherwise corrupt
+    /// another writer's data. Returns how thoroughly the caller must check its own files.
     ///
     /// # Errors
     /// [`Error::Replaced`] and [`Error::Locked`]: nothing may be written or acknowledged any more.
@@ -69,7 +70,8 @@ impl Ownership {
         there.map(|_| Scrutiny::Whole).ok_or_else(|| replaced(&self.disk, path))
     }
 
-    /// Checks the log again after the write, if that has taken long, or if the mount may let other writers in.
+    /// Repeats the ownership check after a write, if the last check is no longer recent, or if the mount may not
+    /// enforce locks.
     ///
     /// # Errors
     /// Those of [`Ownership::expect`].
@@ -77,7 +79,7 @@ impl Ownership {
         self.check(DirLock::look_ahead)
     }
 
-    /// Sets the directory whose files are written from now on.
+    /// Watches the directory that is written from now on, so that the next check notices changes to its files.
     pub(crate) fn follow(&self, dir: &Path) {
         if let Some(lock) = &self.lock {
             lock.follow(dir);
@@ -117,8 +119,8 @@ pub(crate) fn is_follower(disk: &Disk) -> Result<bool, Error> {
     Ok(if_there(disk.stat(Path::new(FOLLOWS)))?.is_some())
 }
 
-/// Makes the log a follower. The file comes first, because it keeps out the next writer. The present writer
-/// stops because its lock file is overwritten, and it checks its signature there.
+/// Demotes the log to a follower. The marker file is written first, because it keeps out the next writer. The current
+/// writer is then fenced by overwriting its lock file, in which it checks its signature.
 pub(crate) fn hand_over(disk: &Disk) -> Result<(), Error> {
     disk.publish_file(Path::new(FOLLOWS), TEXT)?;
     match disk.lock(Path::new(LOCK)) {

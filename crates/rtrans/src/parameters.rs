@@ -1,5 +1,6 @@
-//! `Parameters`: the seven numbers that a log is created with, and their 28 bytes in the file `metadata`. The
-//! error about a wrong value contains the value and what it has to be.
+//! `Parameters`: the seven fixed settings of a log, and their 28-byte encoding in the file `metadata`.
+//!
+//! "The original program" is the Ruby implementation that defined format 1.
 
 use std::path::Path;
 
@@ -108,6 +109,7 @@ impl Parameters {
         let expect = |is_good: bool, name, given: u64, wanted: &str| {
             if is_good { Ok(()) } else { Err(bad(name, given, wanted)) }
         };
+
         let size_per_index = u64::from(self.size_per_index);
         if is_2 {
             expect(
@@ -120,10 +122,12 @@ impl Parameters {
             let is_good = (36..=u64::from(SIZE_PER_INDEX_MAX)).contains(&size_per_index);
             expect(is_good, "size_per_index", size_per_index, "it must be 36 to 4096 in format 1")?;
         }
+
         let per_file = u64::from(self.index_num_per_file);
         let wanted = "it must be at least 1, and at most 2^28 in format 2";
         expect(per_file > 0 && (!is_2 || per_file <= 1 << 28), "index_num_per_file", per_file, wanted)?;
         expect(self.index_file_num_per_dir > 0, "index_file_num_per_dir", 0, "it must be at least 1")?;
+
         let blk = u64::from(self.data_blk_size);
         let is_good = blk > 0 && blk <= 1 << 20 && (!is_2 || blk.is_multiple_of(8));
         expect(is_good, "data_blk_size", blk, "it must be 1 to 2^20, in format 2 a multiple of 8")?;
@@ -132,12 +136,13 @@ impl Parameters {
         let sizes = FORMAT_2_FILE_BYTES_MIN.max(blk.saturating_mul(2))..=FORMAT_2_FILE_BYTES_MAX;
         let wanted = "format 2 requires 4096 bytes (and two blocks) to 2^30";
         expect(!is_2 || sizes.contains(&max_size), "max_size_data_file", max_size, wanted)?;
+
         let codecs = if is_2 { 3 } else { 1 };
         let wanted = "format 1 supports 0 and 1 (zlib), format 2 also 2 (LZ4) and 3 (zstd)";
         expect(self.need_compress <= codecs, "need_compress", u64::from(self.need_compress), wanted)
     }
 
-    /// Checks all bounds for a new log.
+    /// Validates the parameters of a new log.
     ///
     /// # Errors
     /// Those of [`Parameters::validate`], and one for parameters that only logs of the original program have.
@@ -150,7 +155,7 @@ impl Parameters {
         self.validate()
     }
 
-    /// Returns an error if these parameters differ from the wanted ones.
+    /// Returns [`Error::BadParameters`] for the first parameter that differs from `wanted`.
     pub(crate) fn expect(&self, wanted: &Parameters) -> Result<(), Error> {
         let pairs = |parameters: &Parameters| {
             [
@@ -181,8 +186,8 @@ impl Parameters {
 
     /// Decodes the file `metadata`. It has only 26 bytes in logs from before there was compression.
     ///
-    /// This does not validate the parameters, because logs of the original program break some bounds and are
-    /// read all the same.
+    /// Does not validate the parameters, because logs of the original program violate some limits and must still be
+    /// readable.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Parameters, Error> {
         let found = bytes.len();
         let mut whole = [0; METADATA_BYTES];

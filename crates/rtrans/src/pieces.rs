@@ -1,4 +1,4 @@
-//! Long writes, cut into pieces.
+//! Splits a large write into several system calls.
 
 use std::io;
 
@@ -7,7 +7,7 @@ use crate::error::Error;
 /// How many bytes are written at a time, in whole blocks. Larger writes are slower on some machines.
 pub(crate) const WRITE_BYTES: usize = 64 << 10;
 
-/// Calls `write` for pieces of some bytes, with the offset of each.
+/// Calls `write` for each piece of at most [`WRITE_BYTES`], with the file offset of that piece.
 pub(crate) fn in_pieces(
     bytes: &[u8],
     offset: u64,

@@ -1,10 +1,11 @@
-//! The positions of consumers. They are stored in the log, with its commits, or beside it in `transid/NAME`, where the
-//! original program kept them.
+//! Consumer position files. A position is stored either in the log, as a control, or in the file `transid/NAME`, where
+//! the original program kept it. The one with the higher generation wins.
 //!
-//! The file has two slots, which are written in turn. Each slot has 32 bytes: the last record that the
-//! consumer has processed (`u64`, 0 for none), a generation (`u64`) that grows with every write, the timeline
-//! on which the record was read (`u64`), 1 if the consumer was removed (`u32`, else 0), and the CRC-32 of
-//! those 28 bytes. The valid slot with the higher generation counts.
+//! The file has two slots, which are written alternately, so that a torn write leaves the previous position intact.
+//! Each slot has 32 bytes: the last record that the consumer has processed (`u64`, 0 for none), a generation (`u64`)
+//! that grows with every write, the timeline on which the record was read (`u64`), 1 if the consumer was removed
+//! (`u32`,
+//! else 0), and the CRC-32 of those 28 bytes. The valid slot with the higher generation wins.
 //!
 //! A position of the original program has eight bytes, and only zeros between them and the second slot. It
 //! cannot be confused with a slot, because a slot of generation 0 contains no number other than 0.
@@ -33,7 +34,7 @@ pub(crate) fn all(disk: &Disk, state: &LogState) -> Result<BTreeMap<ConsumerName
     Ok(positions)
 }
 
-/// Returns the position that was written last. Records that were rolled back since do not count.
+/// Returns the position with the higher generation. The one from the file is first rebased onto the current timeline.
 pub(crate) fn later(in_file: Option<Position>, in_log: Option<Position>, state: &LogState) -> Position {
     let in_file = in_file.map(|position| position.rebased(&state.timelines));
     let later = [in_file, in_log].into_iter().flatten().max_by_key(|position| position.generation);
@@ -46,11 +47,11 @@ pub(crate) const TRANSID: &str = "transid";
 const SLOT_BYTES: usize = 32;
 const FILE_BYTES: usize = 2 * SLOT_BYTES;
 
-/// Opens the file of a consumer with room for a position, so that a later write needs neither disk space nor a file
-/// handle. If it does not exist, it is created durably, with a position before the first record.
+/// Opens a consumer's file and allocates both slots, so that a later write needs neither disk space nor a file
+/// descriptor. A missing file is created durably, with the position before the first record.
 ///
 /// # Errors
-/// A harmless error leaves no file. A failed sync is not harmless.
+/// A retryable error leaves no file behind. A failed fsync is never retryable.
 pub(crate) fn open(disk: &Disk, name: &ConsumerName) -> Result<File, Error> {
     let path = own_path(disk, name)?;
     let file = if let Some(file) = if_there(disk.edit_file(&path))? {
@@ -78,8 +79,8 @@ pub(crate) fn write_to(file: &File, position: Position) -> Result<(), Error> {
 /// Writes a position into the slot of its generation, durably. The sync is the commit point.
 ///
 /// # Errors
-/// That of a failed sync is not harmless. A second sync would have nothing to write, and only the process that
-/// created the file syncs its name.
+/// A failed fsync is not retryable: a second one would have nothing to write, and only the process that created the
+/// file syncs its directory entry.
 pub(crate) fn write(disk: &Disk, name: &ConsumerName, position: Position) -> Result<(), Error> {
     let path = own_path(disk, name)?;
     let (file, is_new) = if let Some(file) = if_there(disk.edit_file(&path))? {
@@ -90,13 +91,15 @@ pub(crate) fn write(disk: &Disk, name: &ConsumerName, position: Position) -> Res
         file.overwrite_in_place();
         (file, true)
     };
+
     if let Err(error) = file.write_all_at(&encode(position), slot_of(position)) {
         if is_new {
-            // An empty file would look damaged.
+            // An empty file would look corrupt.
             drop(disk.remove_file(&path));
         }
         return Err(error.into());
     }
+
     let synced = file.sync().and_then(|()| if is_new { disk.sync_dir(Path::new(TRANSID)) } else { Ok(()) });
     synced.map_err(|error| Error::from(error).unclean())
 }
@@ -106,9 +109,9 @@ pub(crate) fn read(disk: &Disk, name: &ConsumerName) -> Result<Option<Position>,
     if_there(disk.open_file(&own_path(disk, name)?))?.map_or(Ok(None), |file| read_from(&file))
 }
 
-/// Reads the position from which a consumer is to continue, and makes it durable, because it must not go back
-/// after it was seen. The process that wrote it may have been killed before the sync, or the sync may have
-/// failed. No other process may write the file during this call.
+/// Reads the position at which a consumer resumes, and makes it durable, because a position must never go back once
+/// it was observed. Its writer may have been killed before the fsync, or the fsync may have failed. No other process
+/// may write the file during this call.
 pub(crate) fn read_durably(disk: &Disk, name: &ConsumerName) -> Result<Option<Position>, Error> {
     let Some(file) = if_there(disk.edit_file(&own_path(disk, name)?))? else { return Ok(None) };
     rewrite::rewrite(&file, 0)?;
@@ -130,14 +133,14 @@ pub(crate) fn is_half_damaged(disk: &Disk, name: &ConsumerName) -> Result<bool, 
     Ok(of_original(first).is_none() && is_damaged(first) || is_damaged(second))
 }
 
-/// Makes the names of the files durable. A process that was killed may have left them in memory, and a later
-/// writer of an existing file syncs only its bytes. This must be called before the first write.
+/// Fsyncs the directory of the position files. Call this before the first write: a killed process may have left a
+/// directory entry unsynced, and a write to an existing file syncs only its contents.
 pub(crate) fn sync_all(disk: &Disk) -> Result<(), Error> {
     if_there(disk.sync_dir(Path::new(TRANSID)))?;
     Ok(())
 }
 
-/// Removes a consumer's file durably. After that, the position in the log counts.
+/// Removes a consumer's file durably. The position in the log then applies.
 pub(crate) fn forget(disk: &Disk, name: &ConsumerName) -> Result<(), Error> {
     disk.remove_file(&own_path(disk, name)?)?;
     Ok(disk.sync_dir(Path::new(TRANSID))?)
@@ -162,7 +165,7 @@ pub(crate) fn path_of(name: &ConsumerName) -> PathBuf {
     Path::new(TRANSID).join(name.as_str())
 }
 
-/// Returns the path of a consumer's file, unless the file system takes it for that of another consumer.
+/// Returns the path of a consumer's file. Fails if the file system would resolve it to another consumer's file.
 fn own_path(disk: &Disk, name: &ConsumerName) -> Result<PathBuf, Error> {
     let path = path_of(name);
     disk.ensure_exact_name(&path)?;

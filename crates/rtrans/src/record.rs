@@ -1,5 +1,5 @@
-//! Records that were read from a log: a single [`Record`], many consecutive ones in a [`RecordBatch`], and some that were
-//! picked from others.
+//! Records as readers get them: a single [`Record`], consecutive records in a [`RecordBatch`], and the results of a
+//! scan by type.
 
 use std::fmt;
 use std::ops::Range;
@@ -10,7 +10,7 @@ use crate::bytes::{micros_of, time_of};
 use crate::frame::{FRAME_HEAD_BYTES, FrameHead, Unframed};
 use crate::ids::{TransId, TypeNo};
 
-/// About how many bytes are read at a time.
+/// The approximate size of one read of consecutive records (a *run*).
 pub(crate) const RUN_BYTES: usize = 256 << 10;
 
 /// A record, verified against its checksum.
@@ -129,7 +129,7 @@ impl RecordBatch {
         Records { batch: self, next: Next { at: self.start, ..Next::default() } }
     }
 
-    /// Returns the next record, and moves on.
+    /// Returns the record at the cursor `next`, and advances the cursor.
     #[inline]
     fn take(&self, next: &mut Next) -> Option<RecordRef<'_>> {
         if next.index >= self.count {
@@ -152,13 +152,13 @@ impl RecordBatch {
     }
 }
 
-/// How far an iterator has got in a batch.
+/// The cursor of an iterator over a batch.
 #[derive(Clone, Debug, Default)]
 struct Next {
     index: u32,
     /// Where the next frame begins.
     at: usize,
-    /// How many changes of the time were passed, and the time since the last of them.
+    /// The number of entries of [`AppendTimes`] that were consumed. `appended_at` is the timestamp of the last one.
     times: usize,
     appended_at: Option<SystemTime>,
 }
@@ -214,18 +214,18 @@ impl<'a> Iterator for Records<'a> {
     }
 }
 
-/// When the records of a batch were appended. Each entry is the index of the first record with a new time,
-/// and that time in microseconds since 1970.
+/// The run-length encoded timestamps of a batch. Each entry has the index of the first record with a new timestamp,
+/// and that timestamp in microseconds since 1970.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Times(Vec<(u32, u64)>);
 
 impl Times {
-    /// Gives all records the same time.
+    /// Gives all records the same timestamp.
     pub(crate) fn one(micros: u64) -> Times {
         Times(vec![(0, micros)])
     }
 
-    /// Sets the time of the records from index `from` on.
+    /// Sets the timestamp of the records from index `from` on.
     pub(crate) fn push(&mut self, from: u32, micros: u64) {
         if self.0.last().is_none_or(|(_, last)| *last != micros) {
             self.0.push((from, micros));
@@ -237,7 +237,7 @@ impl Times {
 /// only unusually large records need a new allocation each time.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 
-/// Some records, in the order of their ids, which may have gaps. The buffer is filled again and again.
+/// A reusable buffer for the records that a scan by type has selected, in id order.
 #[derive(Debug, Default)]
 pub(crate) struct Selected {
     /// Contains the records, and perhaps other bytes between them.
@@ -247,7 +247,7 @@ pub(crate) struct Selected {
     taken: usize,
 }
 
-/// Which record it is, and where its payload is in the buffer.
+/// The metadata of a selected record, and the range of its payload in the buffer.
 #[derive(Clone, Debug)]
 pub(crate) struct Row {
     pub(crate) id: TransId,

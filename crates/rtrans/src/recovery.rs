@@ -1,5 +1,5 @@
-//! `Recovery`: what was found and repaired when a log was opened. It lists everything that was cut off,
-//! rebuilt, set back or given up.
+//! `Recovery`: the report of crash recovery. It lists everything that was truncated, rebuilt, reset or found corrupt
+//! when a log was opened.
 
 use std::fmt;
 use std::path::PathBuf;

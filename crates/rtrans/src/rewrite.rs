@@ -1,5 +1,5 @@
-//! Writes the content of a file to disk again, past the page cache. After a failed sync, the page cache holds
-//! bytes that count as written although they may not be on disk.
+//! Rewrites a file's contents to disk, bypassing the page cache. After a failed fsync, the kernel marks the pages as
+//! clean although they may not be on disk, so another fsync would not write them.
 
 use std::ops::Range;
 use std::{iter, mem};
@@ -9,35 +9,37 @@ use host::File;
 use crate::error::Error;
 use crate::pieces::in_pieces;
 
-/// The bytes between two multiples of this are all read before any of them is written.
+/// The size of an aligned window, which is read completely before any of it is written.
 ///
-/// A write past the page cache removes whole folios from it, which may extend beyond the written range. Bytes
-/// that a failed sync has left there count as written, and would be lost with the folio. A folio begins at a
-/// multiple of its length. The length is a power of two, and at most 2 MiB where pages have 4 KiB.
+/// A direct write evicts whole folios from the page cache, which may extend beyond the written range. Bytes that a
+/// failed fsync has left only in such a folio would be lost. A folio is aligned to its length, which is a power of two,
+/// and at most 2 MiB with 4 KiB pages.
 const WINDOW_BYTES: u64 = 32 << 20;
 
 /// Writes a file again, from the block that contains `from` on, and syncs it. No other process may write to
 /// the file during this call.
 ///
-/// The last block is written as a whole, because only whole blocks can go past the page cache. The file gets
-/// its old length back before the sync. A crash in between leaves zeros after its end.
+/// The last block is written in full, because direct I/O needs whole blocks. The file is truncated to its old length
+/// before the fsync. A crash in between leaves trailing zeros.
 pub(crate) fn rewrite(file: &File, from: u64) -> Result<(), Error> {
     let len = file.len()?;
     let block = File::BLOCK_BYTES as u64;
     let from = from.min(len.saturating_sub(1)) / block * block;
+
     for window in windows(from..len) {
         let count = bytes_in(&window);
         let mut bytes = vec![0; count.next_multiple_of(File::BLOCK_BYTES)];
         file.read_exact_at(bytes.get_mut(..count).unwrap_or_default(), window.start)?;
         let write_again = |bytes| in_pieces(bytes, window.start, |piece, at| file.rewrite_at(piece, at));
         match write_again(&bytes) {
-            // On a disk with smaller blocks there may be no room for the rest of the last block. The write
-            // then goes through the page cache.
+            // On a disk with smaller blocks there may be no space for the rest of the last block. The write then goes
+            // through the page cache.
             Err(Error::DiskFull(_)) => write_again(bytes.get(..count).unwrap_or_default())?,
             written => written?,
         }
     }
-    // This is always necessary: a new length that the failed sync had to write is also only in memory.
+
+    // Needed even if the length looks right: after a failed fsync, the length too may be only in memory.
     file.set_len(len)?;
     Ok(file.sync()?)
 }

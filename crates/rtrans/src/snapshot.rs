@@ -1,4 +1,4 @@
-//! `Snapshot`: what a backup has to copy, as each format lists it.
+//! `Snapshot`: the list of files that a backup copies. Each format builds its own.
 
 use std::path::PathBuf;
 

@@ -11,7 +11,7 @@ use crate::ids::TransId;
 /// How many more sources than [`Sources::REMEMBERED`] are collected before an eviction, which sorts them all.
 const EVICTION_SLACK: usize = 1024;
 
-/// The limit on the spans that sources have besides their first one. Beyond it, the older half of them is merged.
+/// The limit on all spans other than the first of each source. Above it, the older half of those spans is merged.
 const EXTRA_SPANS_MAX: usize = 8192;
 
 /// Identifies a *source*: a sequence of input records, such as those of a file. The bytes are opaque to the log.
@@ -79,7 +79,7 @@ impl SourceSpan {
         is_known.then(|| self.start.saturating_add(id.get().saturating_sub(self.first.get())))
     }
 
-    /// Turns ids that count from the start of a batch into those of the log, where the batch begins at `first`.
+    /// Converts batch-relative ids to log ids, for a batch that begins at `first`.
     pub(crate) fn in_batch_at(self, first: TransId) -> SourceSpan {
         let place = |id: TransId| {
             TransId::new(first.get().saturating_add(id.get()).saturating_sub(1)).unwrap_or(first)
@@ -165,6 +165,7 @@ impl Sources {
             span.is_doubtful = true;
             mark_doubtful(spans);
         }
+
         match spans.last_mut() {
             Some(last) if span.end() <= last.end() => {}
             Some(last)
@@ -176,6 +177,7 @@ impl Sources {
             }
             _ => spans.push(span),
         }
+
         self.span_count = self.span_count.saturating_add(spans.len()).saturating_sub(count_before);
         if self.spans.len() > Sources::REMEMBERED.saturating_add(EVICTION_SLACK) {
             self.evict_oldest();
@@ -198,13 +200,14 @@ impl Sources {
         }
     }
 
-    /// Marks the sources as doubtful that may have a record with an id from `first` to `last`.
+    /// Marks as doubtful each source that may have a record with an id in `first..=last`.
     pub(crate) fn doubt(&mut self, first: u64, last: u64) {
         if first > last {
             return;
         }
         self.edit(|spans| {
-            // The records before a source's first span came from another source, so any earlier id may be theirs.
+            // If a source's first span does not start at 0, the earlier records came from another source, and may
+            // have any earlier id.
             let has_inherited = spans.first().is_some_and(|span| span.start > 0 && first <= span.first.get());
             if has_inherited || spans.iter().any(|span| span.first.get() <= last && first <= span.last.get())
             {
@@ -213,7 +216,7 @@ impl Sources {
         });
     }
 
-    /// Takes back the records after the id `after`.
+    /// Reverts the progress made by records after the id `after`.
     pub(crate) fn roll_back(&mut self, after: u64) {
         for label in Arc::make_mut(&mut self.labels).values_mut() {
             label.stored_at = label.stored_at.min(after.saturating_add(1));

@@ -1,4 +1,4 @@
-//! `Store` and `Segments`: the writing side and the reading side of a log, for both formats.
+//! `Store` and `Segments`: the write side and the read side of a log's files. Both dispatch to format 1 or format 2.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,15 +24,15 @@ use crate::timelines::PublishedTimelines;
 use crate::witness::Scrutiny;
 use crate::{format1, format2};
 
-/// The writing side. The leader of a group commit owns it.
+/// The write side of a log. The leader of a group commit has exclusive access to it.
 #[derive(Debug)]
 pub(crate) enum Store {
     Format1(Box<Format1>),
     Format2(Box<format2::Writer>),
 }
 
-/// A log of format 1. Its data files have no room for positions, so these are files of their own, which are
-/// written and synced after the records.
+/// The write side of format 1. Its data files cannot store consumer positions, so those go into position files, which
+/// are written and synced after the records.
 #[derive(Debug)]
 pub(crate) struct Format1 {
     disk: Disk,
@@ -40,17 +40,17 @@ pub(crate) struct Format1 {
     writer: format1::Writer,
     state: LogState,
     durable_next: u64,
-    /// The directory about which the lock reports.
+    /// The number of the directory that the lock watches for changes.
     followed: Option<u32>,
-    /// Positions that were accepted and not written yet. The records before them may not be durable, so a
-    /// position that was already in its file could be ahead of the log after a power cut.
+    /// Positions that wait for the next sync. Written any earlier, a position could be ahead of the log after a power
+    /// failure.
     positions: BTreeMap<ConsumerName, (File, Position)>,
 }
 
-/// A log that was opened for writing: its two sides, what was repaired, and the files for the log's background jobs.
+/// A log that was opened for writing.
 pub(crate) type OpenedStore = (Store, Segments, Recovery, Option<Arc<SegmentPool>>);
 
-/// The reading side, shared by all readers.
+/// The read side of a log, shared by all readers.
 #[derive(Clone, Debug)]
 pub(crate) enum Segments {
     Format1(Arc<format1::SegmentSet>),
@@ -76,10 +76,10 @@ impl Store {
     }
 
     /// Checks that the log still belongs to this writer, and that no other program has changed the files that new
-    /// records need. Returns how closely it has looked. At [`Level::Disk`] it may leave a part to the sync.
+    /// records need. Returns how thoroughly it has checked. At [`Level::Disk`] it may defer some checks to the sync.
     ///
-    /// This comes before the writes of a commit, so that they cannot damage a backup that was copied over the log.
-    /// A change during a commit is the same to its callers as one just after it.
+    /// Call this before a commit writes, so that the writes cannot corrupt a backup that was restored over the log.
+    /// To callers, a change during a commit is indistinguishable from one just after it.
     pub(crate) fn expect_intact(&self, level: Level) -> Result<Scrutiny, Error> {
         match self {
             Store::Format1(one) => {
@@ -90,11 +90,11 @@ impl Store {
         }
     }
 
-    /// Writes a batch to the system. Readers get its records after [`Store::sync`] or [`Store::publish`]. After an
-    /// error that [`is_harmless`](Error::is_harmless), the log is unchanged.
+    /// Writes a batch to the page cache. Its records become visible after [`Store::sync`] or [`Store::publish`].
+    /// After a [retryable](Error::is_retryable) error, the log is unchanged.
     pub(crate) fn write(&mut self, outgoing: &mut Outgoing) -> Result<(), Error> {
         if outgoing.first != self.next() {
-            // A hole or a repeated id would stay in the log for ever.
+            // A gap or a duplicate id would be permanent.
             let what = format!("bug: record {} was to be written as record {}", outgoing.first, self.next());
             return Err(io::Error::other(what).into());
         }
@@ -105,8 +105,8 @@ impl Store {
         }
     }
 
-    /// Makes everything durable that was written, and then readable. Errors are never harmless: after one,
-    /// nothing since the last sync counts as durable.
+    /// Makes all writes durable, and then visible. An error is never retryable: nothing written since the last sync
+    /// may count as durable.
     pub(crate) fn sync(&mut self) -> Result<(), Error> {
         if self.ownership().is_resting {
             return Ok(());
@@ -120,7 +120,7 @@ impl Store {
         Ok(())
     }
 
-    /// Makes everything readable that was written. It must be as durable as its producers asked.
+    /// Makes all writes visible to readers. They must have reached the durability level that their producers requested.
     pub(crate) fn publish(&self) {
         match self {
             Store::Format1(one) => one.writer.publish(),
@@ -128,7 +128,7 @@ impl Store {
         }
     }
 
-    /// Makes everything durable, and brings the files into their final form, because the log is being closed.
+    /// Makes all writes durable, and removes the padding of format 1, before the log is closed or suspended.
     pub(crate) fn finish(&mut self) -> Result<(), Error> {
         self.sync()?;
         if let Store::Format1(one) = self {
@@ -149,7 +149,7 @@ impl Store {
         }
     }
 
-    /// Opens the files again that new records need. It can be repeated after a harmless error.
+    /// Reopens the files that appends need. May be repeated after a retryable error.
     pub(crate) fn open_files(&mut self) -> Result<(), Error> {
         match self {
             Store::Format1(one) => one.writer.wake(),
@@ -186,7 +186,8 @@ impl Store {
         }
     }
 
-    /// Returns the tail after a round. Only one that has failed leaves records that are written and not readable.
+    /// Returns the contents of `tail` after a round. Records that are written but not visible mean that the round has
+    /// failed.
     pub(crate) fn tail_after_round(&self) -> Tail {
         let tail = self.tail();
         Tail { has_failed: tail.next < self.next(), ..tail }
@@ -207,8 +208,8 @@ impl Store {
         }
     }
 
-    /// Removes the files with only older records than `first`. In format 2 the new first id was already
-    /// written and synced.
+    /// Deletes the files whose records are all before `first`. In format 2, the caller must have committed the new
+    /// first id.
     pub(crate) fn drop_before(&mut self, first: u64) -> Result<(), Error> {
         match self {
             Store::Format1(one) => {
@@ -225,7 +226,7 @@ impl Store {
         self.note_all(vec![control])
     }
 
-    /// Like [`Store::note`], for controls that count together.
+    /// Like [`Store::commit_control`], but commits several controls atomically.
     pub(crate) fn note_all(&mut self, controls: Vec<Control>) -> Result<(), Error> {
         let mut outgoing = Outgoing::new(self.next(), Vec::new(), Vec::new());
         outgoing.controls = controls;
@@ -233,8 +234,8 @@ impl Store {
         self.sync()
     }
 
-    /// Notes what other processes have written besides the records, durably and with one sync. If there is no
-    /// room, the controls are known even so, and are written with the next batch.
+    /// Stores the controls that recovery has derived from position files, with one fsync. If disk space or file
+    /// descriptors run out, the controls are applied in memory only, and the call succeeds.
     fn write_controls(&mut self, controls: Vec<Control>) -> Result<(), Error> {
         let written = match self {
             Store::Format1(one) => {
@@ -250,14 +251,14 @@ impl Store {
                 if written.as_ref().is_err_and(Error::is_harmless) {
                     outgoing.controls.iter().for_each(|control| writer.state.apply(control));
                 }
-                // After a failed sync nothing is certain, not even when the disk was only full.
+                // A failed fsync is never retryable, even if the disk was only full.
                 written.and_then(|()| writer.sync().map_err(Error::unclean))
             }
         };
         if written.as_ref().is_err_and(Error::is_harmless) { Ok(()) } else { written }
     }
 
-    /// Returns true if the format can store marks, epochs and atomic batches.
+    /// Returns true if the format can store controls in its batches, as format 2 does.
     pub(crate) fn has_controls(&self) -> bool {
         matches!(self, Store::Format2(_))
     }
@@ -275,6 +276,7 @@ impl Format1 {
         let format1::Opened { mut writer, segments, mut recovery } =
             format1::open(disk, parameters, attested)?;
         writer.open_last_files()?;
+
         let mut state = match format1::marks::read(disk) {
             Err(Error::Corrupt(corruption)) => {
                 recovery.damaged.push(corruption);
@@ -284,6 +286,7 @@ impl Format1 {
         };
         state.apply(&Control::First(segments.bounds().0));
         segments.timelines.put(&state.timelines);
+
         let one = Format1 {
             disk: disk.clone(),
             ownership,
@@ -297,19 +300,21 @@ impl Format1 {
     }
 
     fn write(&mut self, outgoing: &mut Outgoing) -> Result<(), Error> {
-        // This comes first, because there may be no disk space and no file handle, and nothing is in the log
-        // yet.
+        // The position files are opened first. That may fail for lack of disk space or file descriptors, and the log
+        // is still unchanged then.
         let mut files = Vec::new();
         for control in &outgoing.controls {
             if let Control::Position { name, position } = control {
                 files.push((name.clone(), (positions::open(&self.disk, name)?, *position)));
             }
         }
+
         self.writer.write(outgoing)?;
         if let Some(dir) = self.writer.dir().filter(|dir| self.followed != Some(*dir)) {
             self.ownership.follow(&format1::dir_path(dir));
             self.followed = Some(dir);
         }
+
         outgoing.controls.iter().for_each(|control| self.state.apply(control));
         // Only the last position of each consumer is written. The other slot of its file keeps the durable
         // one.
@@ -341,7 +346,7 @@ impl Format1 {
     }
 
     fn roll_back(&mut self, after: u64, now_micros: u64) -> Result<(), Error> {
-        // Positions come first: after a crash in between they are too low, never too high.
+        // The positions are reset first, so that a crash in between leaves them too low, never too high.
         self.begin_timeline(after, now_micros)?;
         // Even if a later step fails, the removed records must not be reported as durable, or the next start
         // would report them as lost.
@@ -364,8 +369,8 @@ impl Format1 {
         }
     }
 
-    /// Sets back the positions in the existing files, because there is no room for a new file. A consumer in
-    /// another process that is working on removed records may still commit them.
+    /// Resets the positions in the existing position files, as a fallback if `marks` cannot be written. A consumer in
+    /// another process that is still processing removed records may commit them afterwards.
     fn set_back_files(&self) -> Result<(), Error> {
         for (name, position) in positions::all(&self.disk, &self.state)? {
             if positions::read(&self.disk, &name)?.is_some_and(|in_file| in_file.transid > position.transid) {
@@ -407,7 +412,7 @@ impl Segments {
         }
     }
 
-    /// `None` if only a read can tell.
+    /// Returns a record's length and timestamp, or `None` if finding them needs a full read.
     pub(crate) fn peek(&self, id: u64) -> Option<Peeked> {
         match self {
             Segments::Format1(_) => None,
@@ -415,8 +420,7 @@ impl Segments {
         }
     }
 
-    /// Reads the first of these records: at least one, and about `bytes_max` bytes. The
-    /// memory of `room` is used for them; its content does not matter.
+    /// Reads a prefix of `ids`: at least one record, and about `bytes_max` bytes. Reuses the capacity of `buffer`.
     pub(crate) fn run(&self, ids: Range<u64>, bytes_max: usize, room: Vec<u8>) -> Result<RecordBatch, Error> {
         match self {
             Segments::Format1(one) => one.read_run(ids.start, ids.end, bytes_max),
@@ -424,8 +428,8 @@ impl Segments {
         }
     }
 
-    /// Adds the first of the records that have these types, about [`RUN_BYTES`] at most. Returns the id at which
-    /// the search continues. There may be more records even if none was added.
+    /// Adds the first records in `ids` that have one of these types to `found`, up to about [`RUN_BYTES`]. Returns
+    /// the id at which the search continues. There may be more matches even if none was added.
     pub(crate) fn select(&self, types: &[u32], ids: Range<u64>, found: &mut Selected) -> Result<u64, Error> {
         match self {
             // The index entries contain the types, but reading them is no cheaper than reading the records.
@@ -451,7 +455,8 @@ impl Segments {
         }
     }
 
-    /// Counts bytes that were read in passing. Format 1 maps no files.
+    /// Counts bytes that were read with the hint [`Batches::in_passing`](crate::Batches::in_passing). Format 1 maps
+    /// no files, and ignores it.
     pub(crate) fn note_passed(&self, bytes: usize) {
         if let Segments::Format2(segments) = self {
             segments.note_passed(bytes);
@@ -468,14 +473,12 @@ impl Segments {
     }
 }
 
-/// Notes the positions that consumers in other processes have left in their files. This is durable and takes
-/// one step, however many there are. A position that was seen must not go back, and the process that wrote it
-/// may have been killed before its sync.
+/// Imports the positions that consumers in other processes have written to their files, durably and with one commit.
+/// A position must never go back once it was observed, and its writer may have been killed before its fsync.
 ///
-/// A position after the last record shows that records are missing that a consumer has seen: a power cut
-/// removed them, or a backup was restored. New records are then on a new timeline. In format 1, where a
-/// rollback has several steps, they are also on a new timeline if the log was not closed. Returns the
-/// consumers that are set back.
+/// A position past the last record shows that records which a consumer has seen are missing, after a power failure or
+/// a restore. A new timeline then begins. In format 1, where a rollback has several steps, one also begins after every
+/// unclean shutdown. Returns the consumers whose positions were reset.
 pub(crate) fn adopt_positions(
     disk: &Disk,
     store: &mut Store,
@@ -485,12 +488,14 @@ pub(crate) fn adopt_positions(
     positions::sync_all(disk)?;
     let (state, last) = (store.state(), store.next().saturating_sub(1));
     let positions = positions::all(disk, state)?;
+
     let beyond = positions.iter().filter(|(_, position)| position.transid > last);
     let clamped: Vec<Clamped> = beyond
         .map(|(name, position)| Clamped { name: name.as_str().to_owned(), from: position.transid, to: last })
         .collect();
     let timelines = positions.values().map(|position| position.timeline);
     let ahead = timelines.filter(|timeline| state.timelines.is_ahead(*timeline)).max();
+
     let mut controls = Vec::new();
     for (name, position) in positions {
         let known = state.positions.get(&name);
@@ -503,6 +508,7 @@ pub(crate) fn adopt_positions(
             state.timelines.fork(last, now_micros.max(ahead.unwrap_or(0).saturating_add(1))),
         ));
     }
+
     if !controls.is_empty() {
         store.write_controls(controls)?;
     }

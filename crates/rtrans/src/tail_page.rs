@@ -1,10 +1,10 @@
-//! The file `tail`: how far the writer has got. Readers in other processes use it, and so does the next start
-//! of a writer. It is written without a sync, and a log can be read without it.
+//! The file `tail`: the writer's progress, for readers in other processes and for crash recovery. A commit writes it
+//! without an fsync, and a log can be read without it.
 //!
-//! It shows that the last batch was durable, which a data file cannot show about its own end. It is written
-//! after the sync in question, so it never claims too much. After a power cut it may be out of date.
+//! The file proves that the last batch was durable, which a data file cannot prove about its own end. It is written
+//! after that batch's fsync, so it never claims too much. After a power failure it may be stale.
 //!
-//! The writer attends the file for as long as it keeps it up to date, so that readers can rely on it.
+//! The writer holds an advisory lock (`File::attend`) while it keeps the file current, so that readers can rely on it.
 
 use std::io;
 use std::path::Path;
@@ -24,19 +24,19 @@ pub(crate) const TAIL: &str = "tail";
 const MAGIC: &[u8; 8] = b"LOGHTAIL";
 const TAIL_BYTES: usize = 80;
 
-/// How often a reader reads the file while its writer runs. A read at the moment of a write may get a mixture.
+/// How many times a reader tries to read the file while a writer runs. A read that races with a write may be torn.
 const READS_MAX: usize = 3;
 
 on_disk! {
-    /// How far the writer has got.
+    /// The contents of the file `tail`.
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
     pub(crate) struct Tail {
         pub(crate) log_id: u64 at 8,
-        /// The id after the last record that is as durable as its producer asked.
+        /// The id after the last record that has reached the durability level that its producer requested.
         pub(crate) next: u64 at 16,
         /// The id after the last durable record.
         pub(crate) durable_next: u64 at 24,
-        /// The number of the last durable batch.
+        /// The sequence number of the last durable batch. In format 1, the id of the last durable record.
         pub(crate) durable_seq: u64 at 32,
         /// The data file that is being written, and the end of its durable data.
         pub(crate) number: u64 at 40,
@@ -52,7 +52,7 @@ on_disk! {
     }
 }
 
-/// What a reader learns from the file.
+/// The contents of the file as a reader sees them, and whether they are current.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Report {
     /// `None` if the file is missing, incomplete or unreadable.
@@ -64,7 +64,7 @@ pub(crate) struct Report {
 impl Report {
     pub(crate) fn read(disk: &Disk) -> Report {
         let Ok(file) = disk.open_file(Path::new(TAIL)) else { return Report::default() };
-        // This is asked first. If the writer is gone, the content that is read afterwards is its last one.
+        // The lock is checked first: if the writer has exited, the contents that are read afterwards are final.
         let is_attended = file.is_attended();
         let reads = if is_attended { READS_MAX } else { 1 };
         Report { tail: (0..reads).find_map(|_| read_from(&file).ok()?), is_attended }
@@ -96,7 +96,7 @@ pub(crate) fn read(disk: &Disk) -> Option<Tail> {
     try_read(disk).ok()?
 }
 
-/// Reads the file, and returns the errors of the system. Returns `None` if the file is missing or incomplete.
+/// Like [`read`], but returns I/O errors. Returns `None` if the file is missing or incomplete.
 pub(crate) fn try_read(disk: &Disk) -> io::Result<Option<Tail>> {
     if_there(disk.open_file(Path::new(TAIL)))?.map_or(Ok(None), |file| read_from(&file))
 }
@@ -107,14 +107,15 @@ fn read_from(file: &File) -> io::Result<Option<Tail>> {
     Ok(Tail::decode(&bytes).filter(|_| filled == TAIL_BYTES))
 }
 
-/// The file, as the writer keeps it open.
+/// The writer's handle on the file `tail`.
 #[derive(Debug)]
 pub(crate) struct TailPage {
     disk: Disk,
-    /// `None` while the log rests, and after it was closed. Only the owner of the store uses it.
+    /// `None` while the log is suspended, and after it was closed. Only the holder of the store uses it.
     file: Mutex<Option<File>>,
     inode: (u64, u64),
-    /// The last write has succeeded. The file is attended only then. Only the owner of the store changes this.
+    /// Whether the last write succeeded. The advisory lock is held only then. Only the holder of the store changes
+    /// this.
     is_current: AtomicBool,
 }
 
@@ -145,36 +146,36 @@ impl TailPage {
         if written.is_err() {
             self.leave();
         } else if !self.is_current.swap(true, Ordering::Relaxed) {
-            // If the system has no such locks, readers sync records themselves.
+            // If the OS has no such locks, readers fsync records themselves.
             drop(file.attend());
         }
         written
     }
 
-    /// Shows to readers that the file is no longer kept up to date.
+    /// Releases the advisory lock, which tells readers that the file is no longer kept current.
     pub(crate) fn leave(&self) {
         self.is_current.store(false, Ordering::Relaxed);
         locked(&self.file).iter().for_each(File::leave);
     }
 
-    /// Closes the file. Its content stays true, and [`TailPage::expect_intact`] still expects it.
+    /// Closes the file. Its contents stay valid, and [`TailFile::ensure_intact`] still checks them.
     pub(crate) fn rest(&self) {
         locked(&self.file).take().iter().for_each(File::leave);
     }
 
-    /// Opens the file again. Returns [`Error::Replaced`] if another file has its name, or none.
+    /// Reopens the file. Returns [`Error::Replaced`] if it was replaced or removed.
     pub(crate) fn wake(&self) -> Result<(), Error> {
         let file = reopen(&self.disk, Path::new(TAIL), self.inode)?;
         if self.is_current.load(Ordering::Relaxed) {
-            // If the system has no such locks, readers sync records themselves.
+            // If the OS has no such locks, readers fsync records themselves.
             drop(file.attend());
         }
         *locked(&self.file) = Some(file);
         Ok(())
     }
 
-    /// Returns [`Error::Replaced`] if the file is not the one that was written last, with this content. Readers
-    /// would not learn of new records then. A backup that is copied over the log always changes this file.
+    /// Returns [`Error::Replaced`] if the file was replaced, or no longer contains `written`. Readers would then miss
+    /// new records. Restoring a backup over the log always changes this file.
     pub(crate) fn expect_intact(&self, written: &Tail) -> Result<(), Error> {
         let path = Path::new(TAIL);
         let is_in_place = if_there(self.disk.identify(path))?.is_some_and(|there| there.inode == self.inode);

@@ -1,4 +1,4 @@
-//! `Ticket`: an append that was not waited for.
+//! `Ticket`: the pending result of an asynchronous append.
 
 use std::fmt;
 use std::sync::Arc;
@@ -80,7 +80,7 @@ impl Future for Ticket {
         use std::task::Poll;
 
         use crate::options::Threads;
-        // Without threads of the log, no other thread would lead the round.
+        // With `Threads::None` no other thread would lead the round, so the poll blocks.
         if self.commit.options.threads == Threads::Own && !self.queued.round.register(context.waker()) {
             return Poll::Pending;
         }

@@ -1,10 +1,9 @@
-//! `Timelines`: distinguish records that had the same id. An id is used again after a rollback, and copies of
-//! a log use the same ids.
+//! Timelines, as in PostgreSQL: they distinguish records that had the same id. An id is reused after a rollback, and
+//! copies of a log use the same ids.
 //!
-//! A timeline begins with each rollback. In format 2 it also begins with the first record that a writer
-//! appends after it opened the log. So each timeline has one writer, which uses each id once. A position
-//! contains the timeline on which it was read. However old it is, it is valid up to the record after which a
-//! later timeline began.
+//! Each rollback begins a timeline. In format 2, so does the first append of a writer after it opened the log. Each
+//! timeline therefore has one writer, which uses each id once. A consumer position stores the timeline on which it was
+//! read. However old the position is, it is valid up to the record at which a later timeline forked.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -12,8 +11,8 @@ use arc_swap::ArcSwap;
 
 use crate::ids::{Place, TransId, unique_number};
 
-/// How many timelines are remembered. A consumer that missed more rollbacks than this is set back to the
-/// lowest record to which the oldest of them went.
+/// How many forks are retained. Older rollbacks are merged into one, so a consumer that missed them may be reset
+/// further than necessary.
 const FORKS_MAX: usize = 1024;
 
 /// The point at which a timeline began.
@@ -31,6 +30,7 @@ pub(crate) struct Fork {
 
 /// The result of a divergence check: how the log relates to a record identified by its place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(alias = "divergence")]
 pub enum Likeness {
     /// The log has not diverged: it still has the record, and all earlier records are the same.
     Same,
@@ -42,7 +42,7 @@ pub enum Likeness {
     Other,
 }
 
-/// The last timelines of a log.
+/// The timeline history of a log: its most recent forks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Timelines {
     /// In the order in which they began. A log that follows another one also has the numbers of that log,
@@ -56,13 +56,12 @@ impl Timelines {
         self.forks.last().map_or(0, |fork| fork.timeline)
     }
 
-    /// Returns the last record of a timeline that all later rollbacks have left, or `None` if there was no
-    /// rollback.
+    /// Returns the last record of `timeline` that has survived all later rollbacks, or `None` if there was no rollback.
     pub(crate) fn rolled_back_to(&self, timeline: u64) -> Option<u64> {
         self.later(timeline).filter(|fork| fork.is_rollback).map(|fork| fork.after).min()
     }
 
-    /// Returns the timelines that began after this one. If this one is not known, the numbers decide.
+    /// Returns the forks after `timeline`. For an unknown timeline, these are the forks with higher numbers.
     fn later(&self, timeline: u64) -> impl Iterator<Item = &Fork> {
         let at = self.index_of(timeline);
         let from = at.map_or(0, |at| at.saturating_add(1));
@@ -95,10 +94,9 @@ impl Timelines {
         self.forks.iter().rev().find(|fork| fork.after < id).map_or(0, |fork| fork.timeline)
     }
 
-    /// Returns what became of a record.
+    /// Checks whether the log has diverged from the record at `place`.
     pub(crate) fn likeness(&self, place: Place) -> Likeness {
-        // Timelines up to the oldest remembered one may have been forgotten, so they are not taken for those
-        // of another log.
+        // Timelines up to the oldest retained one may have been evicted, so they are not attributed to another log.
         let oldest =
             if self.forks.len() < FORKS_MAX { 0 } else { self.forks.first().map_or(0, |fork| fork.timeline) };
         if place.timeline > oldest && self.index_of(place.timeline).is_none() {
@@ -122,7 +120,7 @@ impl Timelines {
         Fork { timeline: self.next(now_micros), after, is_rollback: true }
     }
 
-    /// Adds the beginning of a timeline. One that is already known changes nothing.
+    /// Adds a fork. Adding a known one changes nothing.
     pub(crate) fn note(&mut self, fork: Fork) {
         if fork.timeline == 0 || self.has(fork.timeline) {
             return;
@@ -146,7 +144,7 @@ impl Timelines {
     }
 }
 
-/// The timelines for readers, which take no lock.
+/// A copy of the timelines that readers can load without a lock.
 #[derive(Debug, Default)]
 pub(crate) struct PublishedTimelines {
     timelines: ArcSwap<Timelines>,

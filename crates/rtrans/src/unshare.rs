@@ -1,5 +1,5 @@
-//! Keeps copies of a log that were made by hard links, such as snapshots, unchanged. A file that the writer
-//! changes in place is copied first.
+//! Copy-on-write for logs that were copied with hard links, as snapshot tools do. The writer first replaces each file
+//! that it changes in place by a private copy, so that the snapshot stays unchanged.
 
 use std::path::{Path, PathBuf};
 
@@ -28,7 +28,7 @@ pub(crate) fn unshare(disk: &Disk, parameters: &Parameters) -> Result<(), Error>
     if disk.stat(Path::new(TAIL)).is_ok() {
         paths.push(TAIL.into());
     }
-    // The metadata is last, because it shows that there is something to do: after a crash all of this is
+    // `metadata` is unshared last, because its link count triggers this function: after a crash, all steps are
     // repeated.
     paths.push(METADATA.into());
     for path in &paths {

@@ -1,7 +1,7 @@
-//! `Witness`: a file that the writer has open, and what must be true of it unless another program has changed it.
+//! `WatchedFile`: a file that the writer has open, with checks that detect if another program has changed it.
 //!
-//! A handle stays usable whatever happens to its file. Without these checks, records would be written, synced and
-//! acknowledged in a file in which no reader finds them.
+//! A file descriptor stays usable after its file is removed or replaced. Without these checks, records would be
+//! written, synced and acknowledged in a file that no reader can find.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,22 +13,22 @@ use crate::error::Error;
 /// How many bytes of the last write are remembered. In both formats they contain a checksum.
 const MARK_BYTES: usize = 48;
 
-/// How closely the writer checks its files before a commit.
+/// How thoroughly the writer checks its files before a commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scrutiny {
-    /// The system has reported nothing, so only a cut can have happened, which it does not report.
+    /// The OS has reported no change. Only the length is checked, because truncation is not reported.
     Length,
-    /// Anything may have happened.
+    /// Anything may have changed. The inode, the length, the header and the last write are checked.
     Whole,
 }
 
 /// A file that the writer has open.
 #[derive(Debug)]
 pub(crate) struct Witness {
-    /// `None` while the log rests.
+    /// `None` while the log is suspended.
     file: Option<File>,
     path: PathBuf,
-    /// Which file it is, and the length that it has at least.
+    /// The file's inode, and its minimum length.
     known: Identity,
     /// The first bytes of the last write, and their offset. An older copy that was written over the file has the
     /// same inode and may have the same length, but lacks them.
@@ -54,18 +54,18 @@ impl Witness {
         self.file.as_ref().ok_or_else(|| io::Error::other("bug: a file is used while its log rests"))
     }
 
-    /// Returns the length that the file has at least.
+    /// Returns the minimum length of the file.
     pub(crate) fn len(&self) -> u64 {
         self.known.len
     }
 
-    /// Closes the file, and remembers what must be true of it. A later sync might miss a failure of earlier writes,
-    /// so these must be durable, or given up.
+    /// Closes the file, and keeps its expected state. Earlier writes must be durable or abandoned, because an fsync
+    /// on a new descriptor might miss their failure.
     pub(crate) fn rest(&mut self) {
         self.file = None;
     }
 
-    /// Opens the file again. Returns [`Error::Replaced`] if another file has its name, or none.
+    /// Reopens the file. Returns [`Error::Replaced`] if it was replaced or removed.
     pub(crate) fn wake(&mut self, disk: &Disk) -> Result<(), Error> {
         if self.file.is_none() {
             self.file = Some(reopen(disk, &self.path, self.known.inode)?);
@@ -73,7 +73,7 @@ impl Witness {
         Ok(())
     }
 
-    /// Notes a write that has succeeded.
+    /// Updates the expected state after a successful write.
     pub(crate) fn note_write(&mut self, bytes: &[u8], offset: u64) {
         self.known.len = self.known.len.max(offset.saturating_add(bytes.len() as u64));
         self.mark.clear();
@@ -81,7 +81,7 @@ impl Witness {
         self.mark_at = offset;
     }
 
-    /// Takes the bytes before an offset for the last write, in a file that an earlier writer has written.
+    /// Treats the bytes before `end` as the last write, for a file that an earlier writer has written.
     pub(crate) fn note_end(&mut self, end: u64) -> Result<(), Error> {
         let mut bytes = [0; MARK_BYTES];
         let offset = end.saturating_sub(MARK_BYTES as u64);
@@ -91,12 +91,12 @@ impl Witness {
         Ok(())
     }
 
-    /// Notes the first bytes of the file, which never change.
+    /// Sets the expected header, which never changes.
     pub(crate) fn note_head(&mut self, head: &[u8]) {
         self.head = head.to_vec();
     }
 
-    /// Notes that the writer itself cuts the file, to this length or a greater one.
+    /// Updates the expected state before the writer itself truncates the file, to `len` or more.
     pub(crate) fn note_cut(&mut self, len: u64) {
         self.known.len = self.known.len.min(len);
         if self.mark_at.saturating_add(self.mark.len() as u64) > len {
@@ -127,7 +127,7 @@ impl Witness {
     }
 }
 
-/// Opens a file for writing that the writer had open before. Returns [`Error::Replaced`] if it is no longer there.
+/// Reopens a file for writing. Returns [`Error::Replaced`] unless it still has the inode of `expected`.
 pub(crate) fn reopen(disk: &Disk, path: &Path, inode: (u64, u64)) -> Result<File, Error> {
     match if_there(disk.edit_file(path))? {
         Some(file) if file.identify()?.inode == inode => Ok(file),

@@ -1,5 +1,5 @@
-//! `Worker`: does tasks one after the other, in a thread that exists only while there are some. A program with
-//! many idle logs has no threads for them.
+//! `Worker`: runs tasks in order on an on-demand thread, which exits when it is idle. A program with many idle logs
+//! therefore has no threads for them.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -9,7 +9,7 @@ use std::{fmt, thread};
 
 use host::{Scheduling, locked};
 
-/// How long a thread of a log waits for more work before it ends. Starting one takes about a thousandth of this.
+/// How long a log's thread stays idle before it exits. Starting a thread takes about a thousandth of this.
 pub(crate) const IDLE_MAX: Duration = Duration::from_millis(100);
 
 /// A queue of tasks with its thread. All clones share them.
@@ -22,16 +22,16 @@ struct Shared {
     name: &'static str,
     scheduling: Scheduling,
     state: Mutex<State>,
-    /// A task has come, the thread has to end, or it has ended.
+    /// Signalled when a task is added, when the thread must exit, and when it has exited.
     changed: Condvar,
 }
 
 #[derive(Default)]
 struct State {
     tasks: VecDeque<Box<dyn FnOnce() + Send>>,
-    /// Some thread does the tasks. It is true whenever there are any.
+    /// Whether a thread is serving the queue. Always true while there are tasks.
     has_thread: bool,
-    /// Somebody waits for the end of that thread.
+    /// Whether a caller waits for that thread to exit.
     is_finishing: bool,
 }
 
@@ -41,12 +41,12 @@ impl Worker {
         Worker { shared: Arc::new(shared) }
     }
 
-    /// Returns how many tasks have not begun yet.
+    /// Returns the number of tasks that have not started yet.
     pub(crate) fn waiting(&self) -> usize {
         locked(&self.shared.state).tasks.len()
     }
 
-    /// Adds a task. If the system has no thread for it, the caller does it.
+    /// Adds a task. If no thread can be spawned, the caller runs the task.
     pub(crate) fn put(&self, task: impl FnOnce() + Send + 'static) {
         let mut state = locked(&self.shared.state);
         state.tasks.push_back(Box::new(task));
@@ -56,6 +56,7 @@ impl Worker {
             self.shared.changed.notify_all();
             return;
         }
+
         let shared = Arc::clone(&self.shared);
         let started = thread::Builder::new().name(shared.name.to_owned()).spawn(move || {
             shared.scheduling.apply_here();
@@ -89,7 +90,7 @@ impl Shared {
                 return;
             };
             drop(state);
-            // The panic was printed. Later tasks, and callers that wait for them, must not be left behind.
+            // The panic hook has printed the panic. Later tasks must still run, because callers wait for them.
             drop(catch_unwind(AssertUnwindSafe(task)));
         }
     }

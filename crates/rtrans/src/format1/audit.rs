@@ -1,4 +1,4 @@
-//! The check of a log of format 1. It reads the whole log, and reports what differs from what was written.
+//! The integrity check of format 1, which reads every record. Also has the helpers for repairs and backups.
 
 use host::Disk;
 
@@ -27,6 +27,7 @@ pub(crate) fn audit(disk: &Disk, parameters: &Parameters, audit: &mut Audit<'_>)
             audit.findings.files += 1;
         }
     }
+
     let missing: Vec<Unreadable> = missing_dirs(&segments.form, &found).collect();
     let bad = find_unreadable(&segments, first..next, u64::MAX, &missing, |batch| {
         let bytes: usize = batch.records().map(|record| record.bytes.len()).sum();
@@ -42,6 +43,7 @@ pub(crate) fn audit(disk: &Disk, parameters: &Parameters, audit: &mut Audit<'_>)
             audit.note_gap(at, from.get(), upto.next().get());
         }
     }
+
     if let Some(torn) = bad.iter().find(|bad| bad.last >= next) {
         let what = format!("an unfinished write: it is truncated when the log is opened ({})", torn.why.what);
         let at = Corruption { what, ids: None, ..torn.why.clone() };
@@ -63,8 +65,8 @@ pub(crate) fn entries(disk: &Disk, parameters: &Parameters) -> Result<u64, Error
     Ok(entries)
 }
 
-/// Returns the files that the log consists of now. Index files come first, so that the data for their entries
-/// exists when it is copied later.
+/// Lists the files for a backup. Index files are copied first, so that the data of every copied entry is in the data
+/// files that are copied later.
 pub(crate) fn snapshot(disk: &Disk, parameters: &Parameters) -> Result<Snapshot, Error> {
     let segments = SegmentSet::open(disk, parameters)?;
     let (first, next) = segments.bounds();

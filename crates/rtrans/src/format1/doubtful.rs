@@ -1,6 +1,7 @@
-//! Finds the records of a log of format 1 that a crash may have torn, and decides which were torn and which are damaged.
-//! They are in the last two directories, because a directory is begun only when everything before the previous one is
-//! durable.
+//! Finds the unreadable records at the end of a log of format 1, and classifies each as a torn write or as corruption.
+//!
+//! Only the last two directories can have torn writes, because the writer starts a directory only when everything
+//! before the previous one is durable.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -39,16 +40,18 @@ impl SegmentSet {
     /// # Errors
     /// [`Error::BadParameters`] if positions cannot be computed from the parameters.
     pub(crate) fn open(disk: &Disk, parameters: &Parameters) -> Result<Arc<SegmentSet>, Error> {
-        // This is read before the end is searched, because everything that it calls durable was written
-        // before it.
+        // `tail` is read before the end is searched, so every record that it calls durable is already in the files.
         let attested = tail_page::read(disk).map(|tail| tail.durable_seq);
-        // So are the timelines, so that a refresh takes no earlier rollback for a new one. It also reports their damage.
+        // The timelines are read first too, so that a refresh does not mistake an earlier rollback for a new one.
+        // Read errors are left to that refresh.
         let timelines = marks::read_whole(disk).unwrap_or_default().timelines;
+
         let mut segments = SegmentSet::as_found(disk, parameters)?;
         segments.timelines.put(&timelines);
         if let Some(first) = first_torn(&segments, attested) {
             segments.end_before(first);
         }
+
         let mut horizon = Horizon::default();
         // The confirmed records can be read even if a sync fails. The first refresh reports the failure.
         let (next, _) = segments.reach(&mut horizon, &list_dirs(&segments.files)?, segments.bounds().1);
@@ -58,7 +61,7 @@ impl SegmentSet {
     }
 }
 
-/// Adds what the directories show: all of them except the last two are complete and durable.
+/// Raises `known_durable` to what the directories prove: all except the last two are complete and durable.
 pub(super) fn at_least(form: &Form, attested: Option<u64>, first: u64, last: u64) -> Option<u64> {
     let before = first_doubtful(form, first, last).saturating_sub(1);
     attested.map(|attested| attested.max(before))
@@ -70,8 +73,8 @@ pub(super) fn first_doubtful(form: &Form, first: u64, last: u64) -> u64 {
     form.geometry.first_of(dir).unwrap_or(1).max(first)
 }
 
-/// Reads the end of the log, including `recheck` records that are known to have been durable. Returns the bad
-/// records in order. The search ends at the first torn record.
+/// Reads the end of the log with the records `ids`, including the last `recheck` records that are known to have been
+/// durable. Returns the unreadable records in order. The search ends at the first torn record.
 ///
 /// The result has no more entries than two directories have records.
 pub(super) fn scan(
@@ -86,8 +89,8 @@ pub(super) fn scan(
     find_unreadable(segments, ids, attested.unwrap_or(u64::MAX), &[], |_| Ok(()))
 }
 
-/// Reads records in order, and returns those that cannot be read. Adjacent ones become one entry. The search ends at
-/// the first one after `enough`. The `missing` ones are not looked for.
+/// Reads the records `ids` in order, and returns the ranges that cannot be read. The search ends at the first
+/// unreadable record after `enough`. The `missing` ranges are included without a read.
 pub(super) fn find_unreadable(
     segments: &SegmentSet,
     mut ids: Range<u64>,
@@ -103,6 +106,7 @@ pub(super) fn find_unreadable(
             ids.start = gone.last.saturating_add(1);
             continue;
         }
+
         match segments.read_run(id, ids.end, PIECE_BYTES) {
             Ok(batch) => {
                 ids.start = id.saturating_add(batch.len() as u64);
@@ -127,9 +131,9 @@ pub(super) fn find_unreadable(
     Ok(unreadable)
 }
 
-/// Returns where the next writer will cut the log. It uses the same rule: the first unreadable record after
-/// the last one that is known to have been durable, among the last [`CHECKED_MAX`] ones. Returns `None` if
-/// nothing will be cut, or if it is not known what was durable. A reader then gets an error for the damage.
+/// Returns where the next writer will truncate the log, by the same rule: at the first unreadable record after the
+/// last one known to be durable, among the last [`CHECKED_MAX`]. Returns `None` if nothing will be truncated, or if
+/// the durable position is unknown. A reader then gets an error for each unreadable record.
 pub(super) fn first_torn(segments: &SegmentSet, attested: Option<u64>) -> Option<u64> {
     let (first, next) = segments.bounds();
     let last = next.saturating_sub(1);
@@ -144,8 +148,7 @@ pub(super) fn first_torn(segments: &SegmentSet, attested: Option<u64>) -> Option
     Some(judge_unreadable(&segments.form, last, &unreadable, attested).0).filter(|cut| *cut <= last)
 }
 
-/// Decides what happens to the end of a log: see [`judge`]. Returns the id after the last record that is kept, and the
-/// damage before it. Each entry says why its first record cannot be read.
+/// Like [`classify`], but describes each corrupt range by the reason why its first record cannot be read.
 pub(super) fn judge_unreadable(
     form: &Form,
     last: u64,
@@ -169,17 +172,17 @@ pub(super) fn judge_unreadable(
 /// Consecutive records that cannot be read: the first and the last.
 type Bad = (u64, u64);
 
-/// Decides what happens to the end of a log. `last` is the last slot that was ever written, 0 for none, and
-/// `bad` has the bad records in order. Returns the id after the last record that is kept, and the records before it that
-/// cannot be read.
+/// Decides where recovery truncates the log. `last` is the last slot that was ever written, 0 for none, and `bad` has
+/// the unreadable ranges in order. Returns the id after the last record that is kept, and the corrupt ranges before
+/// it.
 ///
-/// `attested` is the last record that is known to have been durable, 0 for none; `None` if nothing is known. If it is
-/// known, the first bad record after `attested` is a torn write. Everything
-/// from there on is cut, because no later record was durable before it. A bad record up to `attested` is
-/// damage: it is reported, and everything else is kept. A log that ends before `attested` has lost the rest.
+/// `known_durable` is the last record that is known to have been durable, 0 for none. The first bad record after it
+/// is a torn write, and the log is truncated there, because no later record can have been durable. A bad record up to
+/// `known_durable` is corruption, which is reported and never truncated. A log that ends before `known_durable` has
+/// lost the rest.
 ///
-/// If nothing is known, a bad record that is followed by a good one may be either, and is kept, because
-/// nothing readable is ever cut on a guess. Only bad records at the very end are cut.
+/// If `known_durable` is `None`, a bad record before a good one may be either. It is kept, because no readable record
+/// is truncated on a guess. Only bad records at the very end are truncated.
 fn judge(last: u64, bad: &[Bad], attested: Option<u64>) -> (u64, Vec<Bad>) {
     let attested = attested.unwrap_or_else(|| match bad.last() {
         // Everything before the bad records at the very end counts as durable.

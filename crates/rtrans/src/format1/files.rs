@@ -1,5 +1,5 @@
-//! `Files`: the open files of a log of format 1. It also finds where the log begins and ends, from its directories and
-//! files. Every slot that was ever written counts, whether its record is good or not.
+//! `Files`: the cache of open file descriptors for reading a log of format 1. This module also lists the log's
+//! directories and files, and finds the last index slot that was ever written, whether or not its record is valid.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -34,8 +34,8 @@ impl Files {
         Files { disk: disk.clone(), is_read_from_device: false, open: ArcSwap::default() }
     }
 
-    /// Returns the file, and opens it if necessary. A file that was cut in the meantime is still the same
-    /// file.
+    /// Returns the file, and opens it if necessary. A cached descriptor stays valid after a rollback, which only
+    /// truncates files.
     pub(crate) fn get(&self, key: Key) -> io::Result<File> {
         let find = |open: &[(Key, File)]| open.binary_search_by_key(&key, |(other, _)| *other);
         let open = self.open.load();
@@ -79,16 +79,15 @@ impl Files {
     }
 }
 
-/// How the name of a directory begins while it is being removed. The rename is the commit point of a trim. If
-/// a directory cannot be moved, a file of that name stands for it, and the directory is removed in its place.
+/// The name prefix of a directory that is being deleted. The rename is the commit point of a trim. If a directory
+/// cannot be renamed, a marker file of that name hides it, and the directory is deleted in place.
 pub(crate) const TRIMMED_PREFIX: &str = ".trimmed-";
 
 /// How many bytes are read at once in the search for the last entry.
 const PIECE_BYTES: u32 = 64 << 10;
 
-/// How many zeros at the end of an index file are read one after the other. If there are more, a binary
-/// search finds where they begin, which assumes that all zeros are at the end. Only a file that was created
-/// at its full size has so many.
+/// How many trailing zeros of an index file are read sequentially. Beyond that, a binary search finds where they
+/// begin, assuming that all blank slots are at the end. Only a preallocated file has so many.
 const ZEROS_READ_MAX: u64 = 64 << 20;
 
 /// The directories of a log.
@@ -170,6 +169,7 @@ pub(crate) fn last_used_slot(file: &File, slots_max: u64, stride: u32) -> Result
             end = first_blank(file, end, stride)?;
             zeros = 0;
         }
+
         let start = end.saturating_sub(per_piece);
         bytes.resize(usize::try_from((end - start).saturating_mul(wide)).unwrap_or(0), 0);
         // The file may have been cut in the meantime.

@@ -1,4 +1,5 @@
-//! Where a record of format 1 is stored, which is computed from its id, and how its index entry and its header look.
+//! The address arithmetic of format 1: maps a record's id to its index slot, and a payload to its data blocks. Also
+//! defines the encodings of index entries and record headers.
 
 use std::path::PathBuf;
 
@@ -6,7 +7,7 @@ use crate::bytes::{on_disk, u32_at, u64_at};
 use crate::error::Error;
 use crate::parameters::{Parameters, RUBY_ENTRY_BYTES};
 
-/// The numbers from which positions are computed.
+/// The sizes from which addresses are computed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Geometry {
     /// Index entries in a file, at least 1.
@@ -19,7 +20,7 @@ pub(crate) struct Geometry {
     pub(crate) file_bytes_max: u64,
 }
 
-/// The place of an index entry.
+/// The location of an index entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Slot {
     pub(crate) dir: u32,
@@ -28,7 +29,7 @@ pub(crate) struct Slot {
     pub(crate) number: u32,
 }
 
-/// One file of a log.
+/// Identifies an index file or a data file of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Key {
     pub(crate) dir: u32,
@@ -44,8 +45,8 @@ pub(crate) enum FileKind {
 }
 
 impl Geometry {
-    /// Takes the numbers from the parameters. It checks only the bounds that it needs, because logs of the
-    /// original program break others.
+    /// Derives the sizes from the parameters. Checks only the limits that it depends on, because logs of the original
+    /// program violate others.
     pub(crate) fn new(parameters: &Parameters) -> Result<Geometry, Error> {
         let at_least_1 = |name, given: u32| match given {
             0 => Err(Error::BadParameters { name, given: 0, wanted: "it must be at least 1".to_owned() }),
@@ -191,7 +192,7 @@ mod placement_tests;
 pub(crate) const ENTRY_BYTES: u32 = 36;
 
 on_disk! {
-    /// What an index says about a record.
+    /// An index entry: the type, location and checksum of a record.
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
     pub(crate) struct Entry {
         pub(crate) transid: u64 at 0,
@@ -212,7 +213,8 @@ on_disk! {
 pub(crate) enum Layout {
     /// 36 bytes, followed by zeros up to the stride.
     Plain { stride: u32 },
-    /// 40 bytes: the number of the file has 64 bits, that of the block 32, and the checksum 64.
+    /// 40 bytes, as the original program writes them: a 64-bit file number, a 32-bit block number and a 64-bit
+    /// checksum.
     Ruby,
     /// 40 bytes, from before records had types.
     RubyUntyped,

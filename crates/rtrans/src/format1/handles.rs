@@ -1,4 +1,5 @@
-//! `Handles`: the files that a writer has open, what is gathered for them, and which of them are not durable yet.
+//! `Handles`: the open files of a writer of format 1, and which of them still need an fsync. Also has the write
+//! buffers, the zero padding, and the background sync of full files.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -13,8 +14,8 @@ use crate::error::Error;
 use crate::sync::thread;
 use crate::witness::{Scrutiny, Witness};
 
-/// How many files may be written but not synced, if the process may open so many. At this number, the writer
-/// leaves all of them to be synced, and continues with others.
+/// The limit on open unsynced files, if the process has that many descriptors. At the limit, the writer hands them
+/// all to a [`PendingSync`], and continues with new ones.
 const UNSYNCED_MAX: usize = 128;
 
 /// How many files stay open after a sync. The next write usually needs some of them.
@@ -33,7 +34,7 @@ pub(crate) struct Handles {
     unsynced_dirs: BTreeSet<u32>,
     /// Files that were written before the open ones, and are made durable before them.
     pending_sync: PendingSync,
-    /// Whether a thread syncs those files at once. Otherwise the writer does, when it can wait no longer.
+    /// Whether a thread syncs those files immediately. Otherwise the writer does, at its next sync or rotation.
     pub(crate) has_thread: bool,
 }
 
@@ -46,8 +47,7 @@ struct Handle {
 }
 
 impl Handle {
-    /// Writes zeros after the end of the file if this is worthwhile. If it fails, the next sync takes longer,
-    /// and nothing else happens.
+    /// Pads the file with zeros if that is worthwhile, see [`Padding`]. A failure only makes the next fsync slower.
     fn pad(&mut self, len_max: u64) {
         if let Some(zeros) = self.padding.extend(len_max) {
             let bytes = vec![0; usize::try_from(zeros.end.saturating_sub(zeros.start)).unwrap_or(0)];
@@ -55,7 +55,7 @@ impl Handle {
         }
     }
 
-    /// Cuts the zeros after the end of the file. If this fails or is not durable, they stay and do no harm.
+    /// Truncates the padding. If that fails or is not durable, the zeros stay, which is harmless.
     fn cut_padding(&mut self) {
         if let Some(len) = self.padding.cut() {
             self.witness.note_cut(len);
@@ -77,8 +77,7 @@ impl Handles {
         }
     }
 
-    /// Lets the next sync include the names in a directory, because the names of files that were found in it
-    /// may not be on disk yet.
+    /// Includes a directory in the next sync, because the entries of its existing files may not be durable yet.
     pub(crate) fn mark_unsynced(&mut self, dir: u32) {
         self.unsynced_dirs.insert(dir);
     }
@@ -93,8 +92,8 @@ impl Handles {
         Ok(())
     }
 
-    /// Returns [`Error::Replaced`] if another program has changed an open file. Without a reason for suspicion,
-    /// only the last file of each kind is checked.
+    /// Returns [`Error::Replaced`] if another program has changed an open file. At [`CheckLevel::Length`], only the
+    /// last file of each kind is checked.
     pub(crate) fn expect_intact(&self, scrutiny: Scrutiny) -> Result<(), Error> {
         let count = if scrutiny == Scrutiny::Whole { KEPT_MAX } else { 1 };
         for kind in [FileKind::Data, FileKind::Index] {
@@ -133,16 +132,18 @@ impl Handles {
     /// After any error it is not known what is durable, and the log must be opened again.
     pub(crate) fn sync(&mut self) -> Result<(), Error> {
         self.pending_sync.finish().map_err(Error::unclean)?;
+
         let closed = self.open.len().saturating_sub(KEPT_MAX);
         let (left, kept) = self.open.split_at_mut(closed);
         for handle in left {
-            // No later commit checks it.
+            // The file is about to be closed, so no later commit checks it.
             handle.witness.expect_intact(&self.disk, Scrutiny::Whole).map_err(Error::unclean)?;
             handle.cut_padding();
         }
         for handle in kept.iter_mut().filter(|handle| !handle.is_synced) {
             handle.pad(self.form.len_max(handle.key));
         }
+
         self.take_unsynced()?.sync(File::sync).map_err(Error::unclean)?;
         self.open.drain(..closed);
         for handle in &mut self.open {
@@ -151,12 +152,12 @@ impl Handles {
         Ok(())
     }
 
-    /// Cuts the files to the end of their records. More may be written later.
+    /// Truncates the files to the end of their records. More may be written later.
     pub(crate) fn cut_padding(&mut self) {
         self.open.iter_mut().for_each(Handle::cut_padding);
     }
 
-    /// Forgets how far the files were written, because the writer cuts them.
+    /// Resets the expected file lengths, because the writer is about to truncate the files.
     pub(crate) fn forget_ends(&mut self) {
         for handle in &mut self.open {
             handle.padding = Padding::default();
@@ -164,8 +165,8 @@ impl Handles {
         }
     }
 
-    /// Continues with other files. Those that were left earlier are made durable now. Those that are open now
-    /// become durable with the next sync or before it.
+    /// Hands the open files to a new [`PendingSync`], after finishing the previous one. They become durable with the
+    /// next sync at the latest.
     ///
     /// # Errors
     /// Those of [`Handles::sync`].
@@ -177,6 +178,7 @@ impl Handles {
         if unsynced.files.is_empty() && unsynced.dirs.is_empty() {
             return Ok(());
         }
+
         let thread = self.has_thread.then(|| {
             let unsynced = Arc::clone(&unsynced);
             thread::Builder::new().name("rtrans-sync".to_owned()).spawn(move || unsynced.sync_later())
@@ -230,7 +232,8 @@ const ZEROS_MAX: u64 = 64 << 10;
 /// The largest growth between two syncs for which zeros are worthwhile.
 const SMALL: u64 = ZEROS_MAX / 4;
 
-/// How far a file was written.
+/// Tracks the zero padding after the written end of a file. Small appends then overwrite zeros instead of extending
+/// the file, so their fsyncs write no metadata.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Padding {
     /// The end of what was written; 0 if nothing was.
@@ -282,7 +285,7 @@ const GAP_BYTES_MAX: u64 = 4096;
 /// How much memory a buffer keeps for the next batch.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 
-/// The bytes of one batch that are waiting to be written to one place.
+/// Coalesces nearby writes to one file into a single write.
 #[derive(Debug, Default)]
 pub(crate) struct WriteBuffer {
     /// The file, and the offset to which the bytes go.
@@ -291,8 +294,8 @@ pub(crate) struct WriteBuffer {
 }
 
 impl WriteBuffer {
-    /// Returns the buffer, to which the caller appends the bytes for this place. If they cannot be joined with
-    /// the gathered ones, those are written first.
+    /// Returns the buffer to which the caller appends the bytes for this file and offset. If they cannot be coalesced
+    /// with the buffered bytes, those are flushed first.
     pub(crate) fn at(&mut self, handles: &mut Handles, key: Key, offset: u64) -> Result<&mut Vec<u8>, Error> {
         if let Some(gap) = self.gap_to(key, offset) {
             self.bytes.resize(self.bytes.len().saturating_add(gap), 0);
@@ -303,7 +306,7 @@ impl WriteBuffer {
         Ok(&mut self.bytes)
     }
 
-    /// Writes what was gathered.
+    /// Writes the buffered bytes.
     pub(crate) fn flush(&mut self, handles: &mut Handles) -> Result<(), Error> {
         if let Some((key, mut offset)) = self.target {
             for piece in self.bytes.chunks(WRITE_BYTES_MAX) {
@@ -315,14 +318,14 @@ impl WriteBuffer {
         Ok(())
     }
 
-    /// Discards what was gathered.
+    /// Discards the buffered bytes.
     pub(crate) fn clear(&mut self) {
         self.target = None;
         self.bytes.clear();
         self.bytes.shrink_to(KEPT_BYTES_MAX);
     }
 
-    /// Returns how many bytes are between the gathered ones and an offset of the same file, if they are few.
+    /// Returns the distance from the end of the buffered bytes to `offset`, if it is small and in the same file.
     fn gap_to(&self, key: Key, offset: u64) -> Option<usize> {
         let (gathered, start) = self.target?;
         let gap = offset.checked_sub(start.saturating_add(self.bytes.len() as u64))?;
@@ -339,21 +342,20 @@ pub(crate) struct Unsynced {
 }
 
 impl Unsynced {
-    /// Syncs files that the writer no longer checks. A record without its index is lost, so it is enough to check
-    /// that the index files still have their names.
+    /// Syncs files that the writer no longer checks, and verifies that the index files were not deleted. That is
+    /// enough, because a record without its index entry is lost.
     fn sync_later(&self) -> Result<(), Error> {
         self.sync(File::sync_named)
     }
 
-    /// Makes all of this durable: first data, then index entries, then names.
+    /// Fsyncs the data files, then the index files, then the directories.
     ///
     /// # Errors
     /// After any error it is not known what is durable, and the log must be opened again.
     fn sync(&self, sync_index: fn(&File) -> io::Result<()>) -> Result<(), Error> {
         let is_data = |(key, _): &&(Key, File)| key.kind == FileKind::Data;
         let (data, index): (Vec<_>, Vec<_>) = self.files.iter().partition(is_data);
-        // While the first file is being synced, the device already takes the others. This halves the time to
-        // wait for them.
+        // Starts writeback of the other files while the first one is synced. This halves the total wait.
         for (_, file) in data.iter().chain(&index).skip(1) {
             file.begin_sync()?;
         }

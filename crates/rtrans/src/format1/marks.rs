@@ -1,5 +1,5 @@
-//! The file `marks`: what a log of format 1 remembers besides its records. Without this file the positions
-//! count as their own files say, and the log can still be read.
+//! The file `marks`: the timelines and consumer positions of a log of format 1, whose data files cannot store controls.
+//! Without this file the log can still be read, and the position files apply as they are.
 //!
 //! It contains controls with their checksum, like a batch of format 2, and is replaced as a whole.
 
@@ -16,7 +16,7 @@ pub(crate) const MARKS: &str = "marks";
 /// The largest valid size, which is enough for a million consumers.
 const BYTES_MAX: u64 = 128 << 20;
 
-/// Reads what the log remembers. If there is no file, this is nothing.
+/// Reads the log's state. A missing file gives the empty state.
 ///
 /// # Errors
 /// [`Error::Corrupt`] if the bytes differ from what was written.
@@ -38,7 +38,7 @@ pub(crate) fn read_whole(disk: &Disk) -> Result<LogState, Error> {
     }
 }
 
-/// Replaces the file by everything that is remembered now, durably.
+/// Replaces the file atomically and durably with the positions and timelines of `state`.
 pub(crate) fn write(disk: &Disk, state: &LogState) -> Result<(), Error> {
     let mut bytes = Vec::new();
     let kept = |control: &Control| matches!(control, Control::Position { .. } | Control::Fork(_));

@@ -1,13 +1,13 @@
-//! Format 1: the files of the original program, byte for byte, but written so that the log survives a crash.
-//! The format has no room for times, for atomic batches, or for a checksum over everything.
+//! Format 1: byte-compatible with the original Ruby program, but written in an order that survives a crash. The format
+//! has no timestamps, no atomic batches, and no checksum that covers all fields.
 //!
-//! | Where | What |
+//! | Module | Purpose |
 //! |---|---|
-//! | [`geometry`], [`stored`], [`files`] | where a record is and how it looks; the ends of a log, and who wrote it |
-//! | [`segments`], [`unconfirmed`] | the reading side; records that may not be durable yet |
-//! | [`writer`], [`handles`] | the writing side |
-//! | [`recover`], [`doubtful`] | opening a log for writing; what a crash may have torn |
-//! | [`audit`] | checking a whole log |
+//! | [`geometry`], [`stored`], [`files`] | addresses, encodings and their detection, open files and listings |
+//! | [`segments`], [`unconfirmed`] | the read side; records that may not be durable yet |
+//! | [`writer`], [`handles`] | the write side |
+//! | [`recover`], [`torn_tail`] | crash recovery; telling torn writes from corruption |
+//! | [`audit`] | the integrity check |
 
 mod audit;
 mod doubtful;

@@ -1,6 +1,5 @@
-//! Opening a log of format 1 for writing. It finds the end of the log, decides what was torn, and repairs it
-//! before anything is appended. The end is not trusted before it was read from the device and synced. Logs of
-//! the original program are refused.
+//! Crash recovery of format 1: finds the end of the log, and truncates torn writes before anything is appended. The end
+//! is trusted only after it was read from the device and synced. Logs of the original program are rejected.
 //!
 //! This lists the log's directory and the last directories in it. It reads those records of the last two
 //! directories that are not known to have been durable, and [`RECHECKED`] records before them. A directory is
@@ -29,10 +28,10 @@ const RECHECKED: u64 = 1024;
 
 /// Opens a log for writing, and repairs its end. The caller holds the lock and has read the parameters.
 ///
-/// `attested` is the highest record that is known to have been durable, 0 for none. `None` means that this is
-/// not known, as for a log that another program has written. Bad records after it were torn by a crash, and
-/// are cut. Bad records up to it are damage, which is reported and never cut. If it is not known, only bad
-/// records at the very end are cut.
+/// `known_durable` is the last record that is known to have been durable, 0 for none. It is `None` if that is
+/// unknown, as for a log that another program has written. Bad records after it are torn writes, and are truncated.
+/// Bad records up to it are corruption, which is reported and never truncated. With `None`, only bad records at the
+/// very end are truncated.
 ///
 /// The repair is durable before this returns, and so is every record that is left.
 ///
@@ -48,6 +47,7 @@ pub(crate) fn open(
     for trimmed in found.trimmed.drain(..) {
         remove_trimmed(disk, &trimmed)?;
     }
+
     let form = old.form;
     let (first, after) = old.bounds_of_slots(&found)?;
     let last = after.saturating_sub(1);
@@ -56,6 +56,7 @@ pub(crate) fn open(
     let attested = at_least(&form, attested.into(), first, last);
     let unreadable = scan(&old, (first, last), attested, RECHECKED)?;
     let (next, damaged) = judge_unreadable(&form, last, &unreadable, attested);
+
     let free = old.free_block(next)?;
     let torn = old.cut(&found.numbers, next, free)?;
     old.make_durable(&found.numbers, next, attested)?;
@@ -64,6 +65,7 @@ pub(crate) fn open(
     let doubtful = first_doubtful(&form, first, last);
     let missing = missing_dirs(&form, &found).filter(|gone| gone.first < doubtful);
     let damaged = missing.map(|gone| gone.why).chain(damaged).collect();
+
     let segments = Arc::new(SegmentSet::of(Files::new(disk), form));
     segments.publish_first(first);
     segments.publish_next(next);
@@ -74,7 +76,7 @@ pub(crate) fn open(
 }
 
 impl SegmentSet {
-    /// Creates a reading side that does not use the page cache, for a log that may be appended to.
+    /// Creates a read side that evicts the page cache first, for recovery. Fails for a log that cannot be appended to.
     fn of_device(disk: &Disk, parameters: &Parameters) -> Result<SegmentSet, Error> {
         let mut files = Files::new(disk);
         files.is_read_from_device = true;
@@ -88,16 +90,16 @@ impl SegmentSet {
         }
     }
 
-    /// Makes the cut durable, and all remaining records that are not known to have been durable. After the end of
-    /// a process they may be only in memory, and after a failed sync they may only look as if they were written.
-    /// They are written again, past the page cache, with the blocks of the next record in any case, because a cut
-    /// may not have been written there.
+    /// Makes the truncation durable, and all remaining records that are not known to be. After a process crash they
+    /// may be only in the page cache, and after a failed fsync they may wrongly count as clean. So they are rewritten
+    /// with direct I/O. The blocks of the next record are always included, because an earlier truncation may not have
+    /// reached them.
     fn make_durable(&self, dirs: &[u32], next: u64, attested: Option<u64>) -> Result<(), Error> {
         let SegmentSet { files, form, .. } = self;
         let last = next.saturating_sub(1);
         let first = first_doubtful(form, attested.unwrap_or(0).saturating_add(1).min(last), last);
         let Some(slot) = form.geometry.slot_of(first.max(1)) else { return Ok(()) };
-        // A record that cannot be read is damaged. Then all data of its directory is in doubt.
+        // If the record cannot be located, all data files of its directory are rewritten.
         let located = form.find(files, first);
         let (file, offset) = located.map_or((0, 0), |located| (located.entry.file_no, located.offset));
         let data = (Key { dir: slot.dir, kind: FileKind::Data, file }, offset);

@@ -1,5 +1,5 @@
-//! `SegmentSet`: the reading side of a log of format 1. It reads one record by its id with two reads, and
-//! also many consecutive records at once. The bounds of the log are two atomic numbers.
+//! `SegmentSet`: the read side of format 1. Reading a record by id takes two reads, of its index entry and of its data.
+//! Consecutive records are read together, as a *run*. The bounds of the log are two atomics.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -26,8 +26,8 @@ const RUN_ENTRIES_MAX: u64 = 1024;
 /// The largest gap between two records that is read along with them instead of being skipped.
 const GAP_BYTES_MAX: u64 = 4096;
 
-/// How much later than its entry a record may become visible on a mount with a cache: NFS asks for the length
-/// of a file once a minute. A record that cannot be read after this time is damaged.
+/// How long a record may lag behind its index entry on a caching mount: NFS refreshes the length of a file once a
+/// minute. A record that is still unreadable after this time is corrupt.
 const LATE_MAX: Duration = Duration::from_secs(90);
 
 /// How many of the last records are checked when one is late.
@@ -40,8 +40,8 @@ pub(crate) struct SegmentSet {
     pub(crate) form: Form,
     /// The writer, if there is one, is in another process, so the files decide where the log begins and ends.
     is_foreign: bool,
-    /// Keeps readers in other processes from records that are not durable yet. A check has none, because it reads all
-    /// that is there. The lock is held for a whole refresh, so that an older result cannot replace a newer one.
+    /// Hides records that are not durable yet from readers in other processes. `None` for an integrity check, which
+    /// reads everything. Locked for a whole refresh, so that an older result cannot replace a newer one.
     pub(super) horizon: Option<Mutex<Horizon>>,
     /// Records before this one are trimmed.
     first: AtomicU64,
@@ -49,7 +49,7 @@ pub(crate) struct SegmentSet {
     next: AtomicU64,
     /// The torn end that was found when the log was opened, if the log is only read.
     torn: Option<TornEnd>,
-    /// Since when a record is late, in milliseconds of a clock that never jumps; 0 if none is late.
+    /// Since when a record has lagged behind its index entry, in monotonic milliseconds; 0 if none does.
     late_since: AtomicU64,
     pub(crate) timelines: PublishedTimelines,
 }
@@ -142,6 +142,7 @@ impl SegmentSet {
         let mut horizon = self.horizon.as_ref().map(locked);
         let (found, first, next) = self.find_bounds()?;
         let next = self.still_torn(next).unwrap_or(next);
+
         // The timelines are read after the end of the log, and published before the new end. So a reader
         // knows a timeline before it sees records of it.
         let timelines = marks::read_whole(&self.files.disk)?.timelines;
@@ -151,6 +152,7 @@ impl SegmentSet {
             self.next.fetch_min(after.saturating_add(1), Ordering::AcqRel);
         }
         self.timelines.put(&timelines);
+
         let known = self.next.load(Ordering::Acquire);
         let next = if next > known { self.visible(known, next) } else { next };
         let (next, synced) = match &mut horizon {
@@ -160,6 +162,7 @@ impl SegmentSet {
             }
             _ => (next, Ok(())),
         };
+
         self.first.fetch_max(first, Ordering::AcqRel);
         if let Some(dir) = found.numbers.first() {
             self.files.forget_before(*dir);
@@ -174,10 +177,10 @@ impl SegmentSet {
         synced
     }
 
-    /// Returns up to where the new records can be read. A mount with a cache may show entries before their
-    /// records. A record that is not visible yet is no damage, and the next call looks for it again.
+    /// Returns the id up to which the new records `known..next` can be read. A caching mount may show index entries
+    /// before their data. Such a record is not corrupt, and the next call checks it again.
     fn visible(&self, known: u64, next: u64) -> u64 {
-        // Files that are opened again have the same content as on the server.
+        // Reopening the files revalidates the cache (close-to-open consistency).
         self.files.forget_all();
         let is_there = |id: &u64| self.read_here(*id).is_ok();
         let now = u64::try_from(Clock::system().monotonic().as_millis()).unwrap_or(u64::MAX).max(1);
@@ -187,6 +190,7 @@ impl SegmentSet {
             self.late_since.store(0, Ordering::Release);
             return next;
         }
+
         let checked = known.max(next.saturating_sub(LATE_RECORDS_MAX))..next;
         let visible = checked.into_iter().find(|id| !is_there(id)).unwrap_or(next);
         if since == 0 || visible > known {
@@ -195,17 +199,17 @@ impl SegmentSet {
         visible
     }
 
-    /// Returns the end of the log if no writer has cut its torn end yet. A writer that continued after that
-    /// end found it complete, and then an unreadable record there is damage.
+    /// Returns the first torn record, if no writer has truncated the torn end yet. If a writer has appended after
+    /// that end, it found the end complete, so an unreadable record there is corruption.
     fn still_torn(&self, next: u64) -> Option<u64> {
         let torn = self.torn.filter(|torn| torn.next == next)?;
         self.read_here(torn.first).is_err().then_some(torn.first)
     }
 
-    /// Returns where the log begins and ends.
+    /// Returns the directories, the first id, and the id after the last record.
     ///
-    /// If the log was closed and not opened again since, it ends where its writer said. Records that are
-    /// missing before that are lost, and must be reported as lost.
+    /// After a clean shutdown, the log ends where `tail` says. Records that are missing before that must be reported
+    /// as lost.
     fn find_bounds(&self) -> Result<(Dirs, u64, u64), Error> {
         let before = tail_page::read(&self.files.disk).filter(|tail| tail.is_clean);
         let found = list_dirs(&self.files)?;
@@ -267,6 +271,7 @@ impl SegmentSet {
         if self.files.read(first.key(), &mut bytes, first.offset)? < bytes.len() {
             return Ok(None);
         }
+
         let mut frames = Vec::with_capacity(bytes.len());
         let mut count = 0u32;
         for located in &run {
@@ -280,6 +285,7 @@ impl SegmentSet {
             }
             count = count.saturating_add(1);
         }
+
         let first = TransId::new(from).ok_or_else(|| beyond_numbers(from))?;
         let times = Times::default();
         let frames = Arc::new(frames);
@@ -304,6 +310,7 @@ impl SegmentSet {
         let mut entries = vec![0; usize::try_from(count.saturating_mul(u64::from(stride))).unwrap_or(0)];
         let read = self.files.read(slot.key(), &mut entries, slot.offset(stride))?;
         entries.truncate(read);
+
         let mut run: Vec<Located> = Vec::new();
         let slots = (slot.number..=u32::MAX).map(|number| Slot { number, ..slot });
         let places = (from..=u64::MAX).zip(slots);

@@ -1,5 +1,5 @@
-//! How records of format 1 are stored, and which program wrote them: this one, or the original in Ruby. A record is read
-//! by its index entry, its header and its bytes, which must all agree. An error names the file and the offset.
+//! Decodes and verifies the records of format 1, and detects which program wrote them: this one, or the original in
+//! Ruby. A record's index entry, header and payload must all agree. An error names the file and the offset.
 
 use std::borrow::Cow;
 use std::io;
@@ -39,7 +39,7 @@ pub(crate) enum Packing {
 }
 
 impl Packing {
-    /// Returns the payload as it was appended, or `None` if it cannot be unpacked.
+    /// Returns the payload as it was appended, or `None` if it cannot be decoded.
     pub(crate) fn unpack(self, stored: &[u8]) -> Option<Cow<'_, [u8]>> {
         match self {
             Packing::Raw => Some(stored.into()),
@@ -51,7 +51,7 @@ impl Packing {
     }
 }
 
-/// What is needed to read a record, besides its place.
+/// The variant of format 1 that a log uses: everything needed to locate and decode a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Form {
     pub(crate) geometry: Geometry,
@@ -59,7 +59,7 @@ pub(crate) struct Form {
     pub(crate) packing: Packing,
 }
 
-/// A record whose entry agrees with the place of the entry.
+/// A record's index entry, validated against the slot in which it was found.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Located {
     pub(crate) id: u64,
@@ -90,7 +90,7 @@ impl Form {
         }
     }
 
-    /// Decodes the entry of a record, and compares it with the place where it was found.
+    /// Decodes the index entry of a record, and validates it against its id and slot.
     pub(crate) fn locate(&self, id: u64, slot: Slot, bytes: &[u8]) -> Result<Located, Error> {
         let wrong = |what: String| damaged(id, slot.key(), slot.offset(self.layout.stride()), what);
         let entry = self.layout.decode(bytes).ok_or_else(|| wrong("it is not an index entry".to_owned()))?;
@@ -146,6 +146,7 @@ impl Form {
         if head.transid != id {
             return Err(wrong(format!("the record's header says transid {}, not {id}", head.transid)));
         }
+
         if head.checksum != entry.checksum {
             let in_data = head.checksum;
             let in_index = entry.checksum;
@@ -174,7 +175,7 @@ pub(crate) fn beyond_numbers(id: u64) -> Error {
     Error::BadParameters { name: "index_num_per_file", given: id, wanted: what }
 }
 
-/// A file that is missing or too short is damage. Any other failure is an error of the system.
+/// Converts a read error. A missing or short file is corruption, and any other failure is an I/O error.
 fn lost_or_failed(id: u64, key: Key, offset: u64, cause: io::Error) -> Error {
     let what = match cause.kind() {
         io::ErrorKind::NotFound => "the file is missing",
@@ -184,7 +185,7 @@ fn lost_or_failed(id: u64, key: Key, offset: u64, cause: io::Error) -> Error {
     damaged(id, key, offset, what)
 }
 
-/// Returns the error for a record that cannot be read because of the bytes at this place.
+/// Returns the error for a record that is corrupt at this offset of this file.
 fn damaged(id: u64, key: Key, offset: u64, what: impl Into<String>) -> Error {
     Corruption::at(&key.path(), offset, what).losing(id, id).into()
 }
@@ -192,11 +193,10 @@ fn damaged(id: u64, key: Key, offset: u64, what: impl Into<String>) -> Error {
 /// How many entries are compared. There are more than two, so that one damaged entry does not decide.
 const PROBED: u64 = 16;
 
-/// Finds out how entries and payloads are stored in the files.
+/// Detects the layout of the index entries and the encoding of the payloads.
 ///
-/// It looks for the entries of the first existing index file at a distance of 36 bytes (or what the
-/// parameters say) and of 40 bytes, and chooses the distance at which it finds more. The records themselves
-/// then show which of the variants with 40 bytes it is.
+/// Probes the first non-blank index file with the stride from the parameters (usually 36 bytes) and with 40 bytes,
+/// and chooses the stride that finds more entries. The records themselves then decide between the 40-byte variants.
 pub(crate) fn recognise(files: &Files, parameters: &Parameters, dirs: &Dirs) -> Result<Form, Error> {
     let geometry = Geometry::new(parameters)?;
     let plain = Layout::Plain { stride: parameters.size_per_index };
@@ -207,6 +207,7 @@ pub(crate) fn recognise(files: &Files, parameters: &Parameters, dirs: &Dirs) -> 
         (_, _) => Packing::Marshal,
     };
     let form = |layout| Form { geometry, layout, packing: packing(layout) };
+
     let Some((slot, head, len)) = first_entries(files, dirs)? else {
         return plain_or_refused(form(plain), parameters);
     };
@@ -220,6 +221,7 @@ pub(crate) fn recognise(files: &Files, parameters: &Parameters, dirs: &Dirs) -> 
     if found > found_wide || (found == found_wide && own != wide && !is_wide_file) {
         return plain_or_refused(form(plain), parameters);
     }
+
     let mut best = (0, Layout::Ruby);
     for layout in [Layout::Ruby, Layout::RubyUntyped, Layout::Plain { stride: RUBY_ENTRY_BYTES }] {
         let good = good_records(files, &form(layout), first)?;

@@ -1,4 +1,5 @@
-//! What a reader in another process does about records of format 1 that their writer has not confirmed.
+//! Lets a reader in another process fsync the records of format 1 that their writer has not confirmed in `tail`. See
+//! [`ReadLimit`].
 
 use super::doubtful::first_doubtful;
 use super::files::{Dirs, list_files};
@@ -9,7 +10,8 @@ use crate::horizon::{Horizon, as_reader};
 use crate::tail_page::Report;
 
 impl SegmentSet {
-    /// Returns the id after the last record that may be read, of those before `found`, and whether a sync has failed.
+    /// Returns the id after the last record that may be read, at most `found`, and the result of any fsync that this
+    /// needed.
     pub(super) fn reach(&self, horizon: &mut Horizon, dirs: &Dirs, found: u64) -> (u64, Result<(), Error>) {
         let report = Report::read(&self.files.disk);
         let durable = report.tail.map_or(0, |tail| tail.durable_next);
@@ -19,12 +21,12 @@ impl SegmentSet {
         }
     }
 
-    /// Makes the records from `from` to before `next` durable: their data, their entries, and the names of their files.
+    /// Makes the records `from..next` durable: their data files, index files and directories.
     fn sync_records(&self, dirs: &Dirs, from: u64, next: u64) -> Result<(), Error> {
         let SegmentSet { files, form, .. } = self;
         let first = first_doubtful(form, from.max(1), next.saturating_sub(1));
         let Some(slot) = form.geometry.slot_of(first) else { return Ok(()) };
-        // If the record cannot be found, any data file of its directory may be in doubt.
+        // If the record cannot be located, all data files of its directory are synced.
         let file = form.find(files, first).map_or(0, |located| located.entry.file_no);
         for dir in dirs.numbers.iter().filter(|dir| **dir >= slot.dir) {
             for from in [Key { dir: slot.dir, kind: FileKind::Data, file }, slot.key()] {

@@ -1,5 +1,5 @@
-//! The writing side of a log of format 1. It writes the data first and then the index entries. Each entry is
-//! written at a computed offset, because after a torn write an appended one would be at the wrong place.
+//! The write side of format 1. It writes the data first and then the index entries. Each entry is written at an offset
+//! computed from its id, because after a torn write an appended entry would be misaligned.
 
 use std::borrow::Cow;
 use std::io;
@@ -99,15 +99,15 @@ impl Writer {
         self.handles.expect_intact(scrutiny)
     }
 
-    /// Makes everything readable that was written.
+    /// Makes all writes visible to readers.
     pub(crate) fn publish(&self) {
         self.segments.publish_next(self.cursor.next);
     }
 
-    /// Writes records to the system. They are durable after [`Writer::sync`], and readable after
+    /// Writes records to the page cache. They are durable after [`Writer::sync`], and visible after
     /// [`Writer::publish`].
     ///
-    /// A crash before the sync leaves any number of the first ones, because a batch is not atomic in this format.
+    /// A crash before the sync leaves any prefix of the records, because a batch is not atomic in this format.
     ///
     /// # Errors
     /// After an error, none of the records is in the log. After [`Error::DiskFull`] and [`Error::NoHandles`],
@@ -125,7 +125,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Makes everything durable that was written: first data, then index entries, then names.
+    /// Makes all writes durable: first the data files, then the index files, then the directories.
     ///
     /// # Errors
     /// After an error it is not known what is durable, and the log must be opened again.
@@ -214,6 +214,7 @@ impl Writer {
             self.put(&frame, slot)?;
         }
         self.flush()?;
+
         if self.cursor.next == outgoing.next() {
             return Ok(());
         }
@@ -223,7 +224,7 @@ impl Writer {
         Err(io::Error::new(io::ErrorKind::InvalidData, what).into())
     }
 
-    /// Gathers one record and its entry.
+    /// Buffers one record and its index entry.
     fn put(&mut self, frame: &Frame<'_>, slot: Slot) -> Result<(), Error> {
         let form = self.segments.form;
         let stored = match form.packing {
@@ -235,6 +236,7 @@ impl Writer {
         };
         let too_large = |_| Error::TooLarge { bytes: stored.len() as u64, bytes_max: u64::from(u32::MAX) };
         let len = u32::try_from(stored.len()).map_err(too_large)?;
+
         let beyond = || beyond_numbers(frame.id);
         let address = form.geometry.place(self.cursor.free, len).ok_or_else(beyond)?;
         let offset = form.geometry.offset_of(address, len).ok_or_else(beyond)?;
@@ -262,8 +264,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes what was gathered. A record reaches the system before its entry, so that no reader finds the entry
-    /// alone.
+    /// Flushes both buffers. The data is written first, so that no reader finds an index entry without its record.
     fn flush(&mut self) -> Result<(), Error> {
         self.data.flush(&mut self.handles)?;
         self.index.flush(&mut self.handles)
@@ -288,7 +289,7 @@ impl Writer {
         match self.disk().create_dir(&path) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error.into()),
             Err(error) if self.disk().stat(&path)?.kind != Kind::Dir => return Err(error.into()),
-            // If this fails, no later sync would write the name either.
+            // A failure is not retryable, because a later fsync would not write the directory entry either.
             _ => self.disk().sync_dir(Path::new("")).map_err(|error| Error::from(error).unclean())?,
         }
         self.handles.mark_unsynced(dir);
@@ -307,7 +308,7 @@ impl Writer {
     }
 }
 
-/// How many bytes are searched to report how much was in use after a cut. Everything after them is cut too.
+/// How many of the truncated bytes are searched to report the size of a torn write. Later bytes are truncated too.
 const SEARCHED_BYTES_MAX: u64 = 1 << 20;
 
 impl SegmentSet {
@@ -335,9 +336,9 @@ impl SegmentSet {
     /// Removes the records from `next` on, and the data from the block `free` on, in these directories, which are
     /// in order. This is durable when it returns.
     ///
-    /// Index files are cut first, beginning with the highest, and each is synced before the next. So whenever the
-    /// power fails, the records up to some id are left. Files are emptied and not removed, so that a reader that
-    /// has one open sees the cut.
+    /// Index files are truncated first, the highest first, and each is synced before the next. So a power failure
+    /// always leaves a prefix of the records. Files are emptied and not deleted, so that a reader that has one open
+    /// sees the truncation.
     pub(super) fn cut(&self, dirs: &[u32], next: u64, free: BlockAddress) -> Result<Option<Torn>, Error> {
         let Form { geometry, layout, .. } = self.form;
         let slot = geometry.slot_of(next).ok_or_else(|| beyond_numbers(next))?;

@@ -1,6 +1,7 @@
-//! Data files that are absent: their bytes are somewhere else, and a short *stand-in* has their name until somebody reads them.
+//! Tiered storage: the bytes of an *absent* data file are in remote storage, and a short stub (a *stand-in*) takes its
+//! place on disk until the file is read.
 //!
-//! A stand-in has the head of the file, so the log knows which records it has. The last file of a log is never absent.
+//! A stub contains the file's header, so the log knows which records the file has. The last file is never absent.
 
 use std::path::Path;
 use std::{fmt, io};
@@ -13,10 +14,10 @@ use crate::error::Error;
 
 const MARK: &[u8; 8] = b"LOGHAWAY";
 
-/// A head, the mark, and the length of the file. No data file is as short.
+/// The length of a stub: the file's header, `MARK`, and the file's true length. No data file is this short.
 const STAND_IN_BYTES: usize = SEGMENT_HEAD_BYTES + 16;
 
-/// A fetched file has this name until it is whole.
+/// The temporary name of a file while it is being fetched.
 pub(crate) const FETCHED: &str = "fetched";
 
 /// Remote storage for a log's *absent* data files: those that have only a stub on the local disk.
@@ -29,6 +30,7 @@ pub trait AbsentFiles: fmt::Debug + Send + Sync {
 }
 
 /// Returns the contents of a stub file (a *stand-in*) for the absent data file with this header and length.
+#[doc(alias = "stub")]
 pub fn stand_in(head: &[u8], len: u64) -> Vec<u8> {
     [head, MARK, &len.to_le_bytes()].concat()
 }
@@ -53,7 +55,7 @@ pub(super) fn measure(disk: &Disk, path: &Path) -> Result<(u64, bool), Error> {
     Ok(len_in(&bytes).map_or((len, false), |len| (len, true)))
 }
 
-/// The error is not one of damage, because readers pass over damaged records.
+/// Returns the error for a read of an absent file. It is not [`Error::Corrupt`], because readers skip corrupt records.
 pub(super) fn error_of(path: &Path) -> Error {
     let what = format!("{} is only in the bucket: read these records through the server", path.display());
     io::Error::new(io::ErrorKind::NotConnected, what).into()
@@ -63,7 +65,7 @@ pub(super) fn is_error_of_absence(error: &Error) -> bool {
     matches!(error, Error::Io(error) if error.kind() == io::ErrorKind::NotConnected)
 }
 
-/// Writes a file from its beginning.
+/// Adapts a file to `io::Write`, by positioned writes at an advancing offset.
 pub(super) struct Filling<'a>(pub(super) &'a File, pub(super) u64);
 
 impl io::Write for Filling<'_> {

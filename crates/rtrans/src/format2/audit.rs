@@ -1,5 +1,5 @@
-//! The check of a log of format 2. It reads every batch of every file, and compares every index with its
-//! data.
+//! The integrity check of format 2, which reads every batch and compares every index with its data file. Also has the
+//! helpers for repairs and backups.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -28,10 +28,12 @@ pub(crate) fn audit(disk: &Disk, parameters: &Parameters, audit: &mut Audit<'_>)
     let first = found.state.first.max(lowest).max(1);
     audit.set_bounds(first, found.at.next);
     audit.positions.clone_from(&found.state.positions);
+
     for number in data_files(disk, parameters)? {
         let path = data_path(parameters, number);
         audit.progress.bytes_all = audit.progress.bytes_all.saturating_add(len_of(disk, &path)?.unwrap_or(0));
     }
+
     for (from, last) in found.state.lost.iter().filter(|(from, last)| *last >= first.max(*from)) {
         let at = Corruption::of(Path::new(""), "a repair has discarded them").losing(*from, *last);
         audit.note(Severity::Note, FindingKind::KnownGap, at);
@@ -39,12 +41,12 @@ pub(crate) fn audit(disk: &Disk, parameters: &Parameters, audit: &mut Audit<'_>)
     Files { disk, parameters, found: &found, first, audit }.read()
 }
 
-/// The files of a log while they are checked.
+/// The state of a check while it reads the data files.
 struct Files<'a, 'b> {
     disk: &'a Disk,
     parameters: &'a Parameters,
     found: &'a Found,
-    /// Records before this one are trimmed. Damage to them is no loss.
+    /// Records before this one are trimmed, so their corruption is not reported.
     first: u64,
     audit: &'a mut Audit<'b>,
 }
@@ -66,6 +68,7 @@ impl Files<'_, '_> {
                 self.read_file(&slot.head, later, end)?;
             }
         }
+
         for gap in &self.found.gaps {
             // A missing file was already reported with its records if the file before it was read.
             let is_it = |(first, upto): (u64, u64)| {
@@ -78,6 +81,7 @@ impl Files<'_, '_> {
                 self.audit.note_gap(gap.at.clone(), gap.first, gap.upto);
             }
         }
+
         if let Some(torn) = &self.found.recovery.torn {
             let what = format!(
                 "an unfinished write of {} bytes: it is truncated when the log is opened",
@@ -89,18 +93,19 @@ impl Files<'_, '_> {
         Ok(())
     }
 
-    /// Reads a file that ends where `later` begins. Its records before `end` count.
+    /// Verifies a full file. `later` is the header of the next file, and records from `end` on were rolled back.
     fn read_file(&mut self, head: &SegmentHead, later: SegmentHead, end: u64) -> Result<(), Error> {
         let path = data_path(self.parameters, head.number);
         // A writer may have trimmed it since the files were listed.
         let Some(file) = if_there(self.disk.open_file(&path))? else { return Ok(()) };
-        // The check is about the bytes on disk, so the page cache must not answer.
+        // The check must read the bytes on disk, and not the page cache.
         file.evict()?;
         drop(file);
         let segment = Segment::open(self.disk, *head, self.parameters)?;
         if absent::is_stand_in(&segment.map) {
             return Ok(());
         }
+
         let lost = segment.scan(later.first_seq, later.first)?;
         for Lost { position, first, upto } in lost.iter().copied() {
             if upto <= self.first || self.found.state.has_given_up(first, upto) {
@@ -117,11 +122,12 @@ impl Files<'_, '_> {
             };
             self.audit.note_gap(at, first, upto);
         }
+
         let lost: Vec<Range<u64>> = lost.iter().map(|lost| lost.first..lost.upto).collect();
         self.count(&segment, Some(later), end, &lost)
     }
 
-    /// Counts the records of a file before `end`, and compares its index with it if nothing in it is damaged.
+    /// Counts the records of a file before `end`. If the file has no corruption, also compares its index with it.
     fn count(
         &mut self,
         segment: &Segment,
@@ -173,7 +179,7 @@ pub(crate) fn rebuild_index(disk: &Disk, parameters: &Parameters, path: &Path) -
     Ok(disk.publish_file(path, &index_file::encode(&segment.head, &table))?)
 }
 
-/// Returns the files that the log consists of now. The last one counts up to its last complete batch.
+/// Lists the files for a backup. The last data file is copied only up to its last complete batch.
 pub(crate) fn snapshot(disk: &Disk, parameters: &Parameters) -> Result<Snapshot, Error> {
     let found = recover::find(disk, parameters, tail_page::read(disk), Threads::None)?;
     let mut files: Vec<(PathBuf, Option<u64>)> =
@@ -188,6 +194,7 @@ pub(crate) fn snapshot(disk: &Disk, parameters: &Parameters) -> Result<Snapshot,
             files.push((path, None));
         }
     }
+
     let tail = Tail {
         log_id: found.log_id,
         next: found.at.next,

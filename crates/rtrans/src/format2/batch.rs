@@ -1,7 +1,8 @@
-//! A batch of format 2: a head of 48 bytes, the frames of its records, and its controls. Either the whole
-//! batch is valid, or nothing of it. Bytes from an earlier use of the file are never valid, because the
-//! checksum of the head depends on the file's generation, and the head contains the sum of the records'
-//! checks.
+//! The encoding of a batch in format 2: a header of 48 bytes, the frames of its records, and its controls.
+//!
+//! A batch is atomic: it is valid only if all of it is. Leftover bytes in a recycled file are never valid, because the
+//! header's checksum depends on the file's generation, and the header contains a digest of the records' checksums.
+//! [`salvage`] recovers single records from a batch that was durable and is corrupt.
 
 use std::borrow::Cow;
 use std::ops::RangeInclusive;
@@ -13,7 +14,7 @@ use crate::frame::{
     BATCH_HEAD_BYTES, FRAME_HEAD_BYTES, FrameHead, Outgoing, digest, read_frame, verify_frames,
 };
 
-/// The offset that stands for lost records.
+/// The sentinel offset of a lost record.
 pub(crate) const HOLE: u32 = u32::MAX;
 
 /// The first two bytes of every batch.
@@ -32,8 +33,7 @@ on_disk! {
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub(crate) struct BatchHead {
         pub(crate) flags: u16 at 2,
-        /// The number of the batch: 1, 2, 3 and so on over all files of the log. Batches that were rolled back
-        /// count too.
+        /// The batch's sequence number, counted from 1 across all files of the log. A rollback does not reuse numbers.
         pub(crate) seq: u64 at 8,
         /// The id of the first record. If the batch has none, it is the id of the next record.
         pub(crate) first: u64 at 16,
@@ -42,19 +42,19 @@ on_disk! {
         /// Bytes after the head, without the padding to the next block.
         pub(crate) body_len: u32 at 32,
         pub(crate) count: u32 at 36,
-        /// The sum of the records' checks.
+        /// The digest of the records' checksums.
         pub(crate) digest: u32 at 40,
-        /// How far back the last batch is that was known to be durable when this one was built.
+        /// `seq` minus the sequence number of the last batch that was durable when this one was built.
         pub(crate) durable_lag: u32 at 44,
     }
 }
 
-/// Where a batch begins, and what it has to be.
+/// A position in the log: where the next batch begins, and which sequence number and first id it must have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Cursor {
     /// The position in the data file.
     pub(crate) position: u64,
-    /// The number of the batch.
+    /// The sequence number of the batch.
     pub(crate) seq: u64,
     /// The id of its first record.
     pub(crate) next: u64,
@@ -125,7 +125,7 @@ fn head_crc(bytes: &[u8; BATCH_HEAD_BYTES], generation: u64) -> u32 {
     crc32_of(&[&generation.to_le_bytes(), before, after])
 }
 
-/// The values that a batch gets when it is written, besides its records.
+/// The values that the writer supplies when it encodes a batch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Stamp {
     pub(crate) generation: u64,
@@ -134,7 +134,8 @@ pub(crate) struct Stamp {
     pub(crate) codec: Codec,
 }
 
-/// Completes a batch, whose bytes are in the buffer of `outgoing` afterwards. Returns its head.
+/// Encodes a batch in place in the buffer of `outgoing`: compresses the frames, appends the controls, and fills in
+/// the header, which it returns.
 pub(crate) fn encode(outgoing: &mut Outgoing, stamp: Stamp) -> BatchHead {
     let bytes = &mut outgoing.buffer;
     let mut flags = 0;
@@ -147,6 +148,7 @@ pub(crate) fn encode(outgoing: &mut Outgoing, stamp: Stamp) -> BatchHead {
         flags |= HAS_CONTROLS;
         control::encode(&outgoing.controls, bytes);
     }
+
     let body_len = bytes.len() - BATCH_HEAD_BYTES;
     let head = BatchHead {
         flags,
@@ -173,7 +175,7 @@ fn pack(frames: &[u8], stamp: Stamp) -> Option<Vec<u8>> {
     Some([&raw_len, crc.to_le_bytes().as_slice(), &packed].concat())
 }
 
-/// What is in a batch.
+/// The decoded body of a batch.
 #[derive(Debug)]
 pub(crate) struct Body<'a> {
     /// The decompressed frames.
@@ -233,8 +235,8 @@ fn verify(head: &BatchHead, frames: &[u8]) -> Option<(Vec<u32>, Vec<u32>)> {
     (sum == head.digest).then_some((offsets, types))
 }
 
-/// How many bytes are searched for frames after a damaged length. The search needs four bytes of memory for
-/// each.
+/// The limit on the bytes that are searched for frames after a corrupt length. The search needs four bytes of memory
+/// per byte.
 const SEARCH_BYTES_MAX: usize = 8 << 20;
 
 /// The limits for the size of decompressed frames if their checksum is wrong, because the length that is
@@ -246,8 +248,8 @@ pub(super) fn runs(offsets: &[u32]) -> impl Iterator<Item = &[u32]> {
     offsets.chunk_by(|one, next| (*one == HOLE) == (*next == HOLE))
 }
 
-/// Returns what is left in the body of a batch. `digest` is the sum of the records' checks, or `None` if it is not
-/// known, because the head is damaged too. `head` then contains what is known from the batches around it.
+/// Recovers the valid records and controls of a corrupt batch. `digest` is the digest from the header, or `None` if
+/// the header is corrupt too. `header` is then reconstructed from the neighbouring batches.
 pub(crate) fn salvage<'a>(head: &BatchHead, digest: Option<u32>, body: &'a [u8]) -> Body<'a> {
     let (frames, controls) =
         control::decode(body).filter(|_| head.has_controls()).unwrap_or_else(|| (body, Vec::new()));
@@ -260,24 +262,23 @@ pub(crate) fn salvage<'a>(head: &BatchHead, digest: Option<u32>, body: &'a [u8])
         }
     };
     let frames: Cow<'_, [u8]> = if unpacked.is_empty() { frames.into() } else { unpacked.into() };
+
     let (mut offsets, mut types, sum) = find_frames(head, &frames);
     if sum.zip(digest).is_some_and(|(sum, digest)| sum != digest) {
-        // Each record is complete, but they were not written together: some are from an earlier write to the
-        // same place.
+        // Each record is valid, but they were not written together: some are left from an earlier write at this offset.
         (offsets, types) = (Vec::new(), Vec::new());
     }
     Body { frames, offsets, types, controls }
 }
 
-/// Finds the records that match their checks. Returns their offsets and types, and the sum of their checks, or
-/// `None` if a record is lost.
+/// Finds the records that match their checksums, and marks the others as lost.
 fn find_frames(head: &BatchHead, frames: &[u8]) -> (Vec<u32>, Vec<u32>, Option<u32>) {
     let (mut offsets, mut types, mut sum) = (Vec::new(), Vec::new(), Some(0));
-    // There are more records than the bytes have room for. This number was never written, and must not cause
-    // a large allocation.
+    // The count is corrupt if that many records cannot fit into the bytes. It must not cause a large allocation.
     if head.count as usize > frames.len() / FRAME_HEAD_BYTES {
         return (offsets, types, None);
     }
+
     let mut at = 0;
     let mut id = head.first;
     let mut search = None;
@@ -290,11 +291,13 @@ fn find_frames(head: &BatchHead, frames: &[u8]) -> (Vec<u32>, Vec<u32>, Option<u
             id = id.saturating_add(1);
             continue;
         }
+
         sum = None;
         let next = next_frame(frames, at, id).filter(|(_, next)| *next < head.next());
         let next =
             next.or_else(|| search.get_or_insert_with(|| Search::new(frames, at)).find(head, frames, at, id));
         let Some((place, next)) = next else { break };
+
         let lost = usize::try_from(next.saturating_sub(id)).unwrap_or(0);
         offsets.resize(offsets.len().saturating_add(lost), HOLE);
         types.resize(offsets.len(), 0);
@@ -304,14 +307,14 @@ fn find_frames(head: &BatchHead, frames: &[u8]) -> (Vec<u32>, Vec<u32>, Option<u
     (offsets, types, sum)
 }
 
-/// Returns the frame after a damaged one, if the length of the damaged one is right.
+/// Returns the offset and id of the frame after a corrupt one, if the corrupt frame's length is intact.
 fn next_frame(frames: &[u8], at: usize, id: u64) -> Option<(usize, u64)> {
     let after = frame_end(frames, at)?;
     let id = id.checked_add(1)?;
     is_frame(frames, after, id).then_some((after, id))
 }
 
-/// Returns where the frame at a place ends, by its length.
+/// Returns the end of the frame at offset `at`, according to its length field.
 fn frame_end(frames: &[u8], at: usize) -> Option<usize> {
     let head = FrameHead::read(frames.get(at..)?)?;
     let end = at.checked_add(FRAME_HEAD_BYTES)?.checked_add(head.len as usize)?;
@@ -322,15 +325,13 @@ fn is_frame(frames: &[u8], at: usize, id: u64) -> bool {
     frames.get(at..).and_then(|rest| read_frame(rest, id)).is_some()
 }
 
-/// Finds frames after one whose length is damaged. The lengths lead from each frame to the next, up to the
-/// end. The number of steps from a place to the end says which record would begin at that place.
+/// Resynchronizes after a frame whose length is corrupt. Valid length fields chain from each frame to the end of the
+/// batch, so the number of steps from an offset to the end says which record would begin at that offset.
 struct Search {
     from: usize,
-    /// For each place from there on: the number of frames up to the end, or 0 if the lengths do not lead
-    /// there.
+    /// For each offset from `from` on: the number of frames up to the end, or 0 if the lengths do not chain to the end.
     steps: Vec<u32>,
-    /// How many bytes may still be verified. Lengths that were made to mislead must not keep the search busy
-    /// for ever.
+    /// How many more bytes may be verified. This bounds the work on crafted input.
     left: usize,
 }
 
@@ -351,7 +352,7 @@ impl Search {
         Search { from, steps, left: len.saturating_mul(4) }
     }
 
-    /// Returns the next record after the lost one at `at`, and its id.
+    /// Returns the offset and id of the next valid record after the record `lost`, which is at offset `at`.
     fn find(&mut self, head: &BatchHead, frames: &[u8], at: usize, lost: u64) -> Option<(usize, u64)> {
         let start = at.saturating_sub(self.from).saturating_add(1);
         for (place, steps) in self.steps.iter().enumerate().skip(start).filter(|(_, steps)| **steps > 0) {

@@ -1,6 +1,7 @@
-//! `index.N` of format 2: where each record of the full file `data.N` begins, which type it has, and when it
-//! was appended. The index can be rebuilt from the data. It has a checksum, and each record that it leads to
-//! has one too.
+//! The index file `index.N` of format 2: the offset, type and timestamp of each record in the full data file `data.N`.
+//!
+//! The index is derived data, and can be rebuilt. It has checksums, and each record that it points to is verified
+//! separately. A record's *ordinal* is its index within the file, counted from 0.
 
 use std::io;
 use std::ops::Range;
@@ -19,17 +20,17 @@ const MAGIC: &[u8; 8] = b"LOGHIDX2";
 const VERSION: u16 = 1;
 const HEAD_BYTES: usize = 96;
 
-/// Offsets have 32 bits each, because the offsets of some group do not fit into 16.
+/// Flag: offsets have 32 bits each, because the deltas of some group do not fit into 16.
 const IS_WIDE: u16 = 1;
-/// There are no offsets of records, because the batches are compressed. Records are found by their batch.
+/// Flag: there are no record offsets, because the batches are compressed. Records are found by their batch.
 const IS_BATCHED: u16 = 2;
-/// There is a column with the type of each record, as an index into the list of types.
+/// Flag: there is a column with the type of each record, as an index into the dictionary of types.
 const HAS_CODES: u16 = 4;
-/// There are more types than fit into the list, so that any type may occur.
+/// Flag: the types do not fit into the dictionary, so any type may occur.
 const HAS_MANY_TYPES: u16 = 8;
 
-/// How many records share one base offset. A group consists of the base, the number of the first record's
-/// batch, and a distance for each record.
+/// How many records share one base offset. A group consists of the base, the number of the first record's batch, and
+/// a 16-bit delta for each record.
 const GROUP: u32 = 64;
 const GROUP_HEAD_BYTES: u64 = 8;
 const GROUP_BYTES: u64 = GROUP_HEAD_BYTES + 2 * 64;
@@ -37,7 +38,7 @@ const GROUP_HOLE: u16 = u16::MAX;
 
 const BATCH_ENTRY_BYTES: usize = 16;
 
-/// How many types fit into the list. The code of each has one byte.
+/// The capacity of the dictionary of types. Each code has one byte.
 const TYPES_MAX: usize = 255;
 
 /// How many bytes of the column of types are searched at a time.
@@ -49,7 +50,7 @@ on_disk! {
     pub(crate) struct IndexHead {
         version: u16 at 8,
         flags: u16 at 10,
-        /// How many types are in the list.
+        /// The number of types in the dictionary.
         types: u32 at 12,
         pub(crate) number: u64 at 16,
         pub(crate) generation: u64 at 24,
@@ -102,6 +103,7 @@ pub(crate) fn encode(file: &SegmentHead, table: &Growing) -> Vec<u8> {
         batch.put_into(&mut entry);
         body.extend_from_slice(&entry);
     }
+
     let types = distinct(&table.types).unwrap_or_else(|| {
         flags |= HAS_MANY_TYPES;
         Vec::new()
@@ -114,6 +116,7 @@ pub(crate) fn encode(file: &SegmentHead, table: &Growing) -> Vec<u8> {
         };
         body.extend(table.types.iter().map(code));
     }
+
     let count = |len: usize| u32::try_from(len).unwrap_or(u32::MAX);
     let (time_min, time_max) = table.times().unwrap_or_default();
     let head = IndexHead {
@@ -136,7 +139,7 @@ pub(crate) fn encode(file: &SegmentHead, table: &Growing) -> Vec<u8> {
     [&head, body.as_slice()].concat()
 }
 
-/// Returns the distinct types in order, or `None` if there are more than fit into the list.
+/// Returns the sorted distinct types, or `None` if they do not fit into the dictionary.
 fn distinct(types: &[u32]) -> Option<Vec<u32>> {
     let mut distinct: Vec<u32> = Vec::new();
     for type_no in types {
@@ -151,7 +154,7 @@ fn distinct(types: &[u32]) -> Option<Vec<u32>> {
     Some(distinct)
 }
 
-/// Encodes offsets as groups of a base and 16-bit distances. Returns `None` if they do not fit.
+/// Encodes offsets as groups of a base and 16-bit deltas. Returns `None` if a delta does not fit.
 fn encode_narrow(table: &Growing) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
     for (first, group) in (0..).step_by(GROUP as usize).zip(table.offsets.chunks(GROUP as usize)) {
@@ -174,8 +177,8 @@ fn encode_narrow(table: &Growing) -> Option<Vec<u8>> {
 }
 
 impl IndexFile {
-    /// Opens the index of a data file. Returns `None` if it is missing, damaged or that of another file. It then has
-    /// to be rebuilt.
+    /// Opens the index of a data file. Returns `None` if the index is missing, is corrupt, or belongs to another
+    /// file, and so must be rebuilt.
     pub(crate) fn open(disk: &Disk, path: &Path, file: &SegmentHead) -> Option<IndexFile> {
         let index = disk.open_file(path).ok()?;
         let len = index.len().ok()?;
@@ -192,6 +195,7 @@ impl IndexFile {
         if !is_ours || head.types as usize > TYPES_MAX {
             return None;
         }
+
         let map = index.map(len).ok()?;
         let mut types = vec![0; head.types as usize * 4];
         map.read_exact_at(&mut types, head.types_at()).ok()?;
@@ -204,7 +208,7 @@ impl IndexFile {
         Some(index)
     }
 
-    /// Returns everything after the head, or `None` if it is not as it was written.
+    /// Returns everything after the header, or `None` if that does not match its checksum.
     pub(crate) fn whole_body(&self) -> Option<Vec<u8>> {
         let mut body = vec![0; self.head.body_len as usize];
         self.map.read_exact_at(&mut body, HEAD_BYTES as u64).ok()?;
@@ -265,8 +269,8 @@ impl IndexFile {
             // Each record of the group may have its own batch.
             high = high.min(low.saturating_add(ordinal % GROUP).saturating_add(1));
         }
-        // Batch `low` begins at the record or before it, as batch 0 always does. Batch `high` begins after
-        // it.
+        // Binary search. Batch `low` begins at or before the record, as batch 0 always does, and batch `high` begins
+        // after it.
         while high - low > 1 {
             let middle = low + (high - low) / 2;
             let first = self.u32_at(self.head.batch_at(middle) + 4)?;
@@ -295,6 +299,7 @@ impl IndexFile {
         if self.head.flags & HAS_CODES == 0 {
             return Ok(ids.take(count_max).collect());
         }
+
         let column = self.head.types_at() + u64::from(self.head.types) * 4;
         let mut window = [0; WINDOW_BYTES];
         let mut found = Vec::with_capacity(count_max);

@@ -1,4 +1,4 @@
-//! `BackgroundJobs`: who does the work that no append has to wait for.
+//! `BackgroundJobs`: runs the file maintenance that no append waits for, such as indexing and preallocation.
 
 use std::sync::Arc;
 
@@ -8,17 +8,17 @@ use super::pool::{BackgroundJob, SegmentPool};
 use crate::options::{Options, Threads};
 use crate::worker::Worker;
 
-/// The length of the queue. A job that finds it full is dropped: a later look finds the work undone.
+/// The limit on queued jobs. Further jobs are dropped, which is safe because missing work is detected later.
 const JOBS_MAX: usize = 1024;
 
-/// Where jobs go.
+/// The executor of a log's background jobs.
 #[derive(Clone, Debug)]
 pub(crate) enum BackgroundJobs {
     /// Format 1 has no jobs.
     Nowhere,
-    /// Done by the thread that puts them.
+    /// Jobs run on the thread that submits them.
     Inline(Arc<SegmentPool>),
-    /// Done by a thread, which ends when there are none.
+    /// Jobs run on a worker thread, which exits when it is idle.
     Thread(Arc<SegmentPool>, Worker),
 }
 
@@ -35,7 +35,7 @@ impl BackgroundJobs {
         }
     }
 
-    /// Has jobs done. No acknowledged record needs one, and a later look finds a failed one undone.
+    /// Submits jobs. Failures are ignored: no acknowledged record depends on a job, and missing work is detected later.
     pub(crate) fn put(&self, jobs: Vec<BackgroundJob>) {
         for job in jobs {
             match self {
@@ -49,7 +49,7 @@ impl BackgroundJobs {
         }
     }
 
-    /// Waits for all jobs that were put before.
+    /// Waits for all submitted jobs.
     pub(crate) fn finish(&self) {
         if let BackgroundJobs::Thread(pool, worker) = self {
             pool.hurry();

@@ -1,5 +1,5 @@
-//! `SegmentPool`: data files that are prepared before they are needed, and old ones that are removed or used
-//! again. If no file is prepared, the writer creates one itself. The work for this is done in the background.
+//! `SegmentPool`: preallocates data files, and deletes or recycles trimmed ones, as PostgreSQL does with WAL segments.
+//! Background jobs do this work. If no file is ready, the writer creates one itself.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,14 +19,13 @@ use crate::witness::{Scrutiny, Witness};
 /// The length of the first file of a log, which is all the space that a small log takes. Later files grow from it.
 pub(super) const FIRST_BYTES: u64 = 256 << 10;
 
-/// The length of a file that the writer waits for, because none was prepared. It is short, because it is filled
-/// with zeros at once.
+/// The length of a zero-filled file that the writer creates itself. It is short, because an append waits for the zeros.
 const SHORT_BYTES: u64 = 1 << 20;
 
-/// How many files are kept after a trim to be used again. Further ones are removed.
+/// How many trimmed files are kept for recycling. Further ones are deleted.
 const RETIRED_MAX: usize = 2;
 
-/// Work that can be done later.
+/// File maintenance that no append waits for.
 #[derive(Debug)]
 pub(crate) enum BackgroundJob {
     /// Write the index of a full data file.
@@ -36,11 +35,11 @@ pub(crate) enum BackgroundJob {
     /// Prepare the data file with this number and length. If it is filled with zeros, later syncs of it write no
     /// metadata.
     Prepare { number: u64, len: u64, is_zeroed: bool },
-    /// Remove these data files and their indexes, or keep some of the files to be used again.
+    /// Delete these trimmed data files and their indexes, but keep some of the data files for recycling.
     Retire(Vec<u64>),
 }
 
-/// The prepared and the old files, shared by the writer and the thread that does the jobs.
+/// The preallocated and the recyclable files, shared by the writer and the background thread.
 #[derive(Debug)]
 pub(crate) struct SegmentPool {
     disk: Disk,
@@ -50,7 +49,7 @@ pub(crate) struct SegmentPool {
     prepared: Condvar,
 }
 
-/// Locked only to take or to add something. No file is touched under this lock.
+/// The state of the pool. Its lock is never held during I/O.
 #[derive(Debug, Default)]
 struct Stock {
     /// A data file that is ready to be written, and its number. It has its length, and its name is durable.
@@ -63,13 +62,12 @@ struct Stock {
     taken: u64,
     /// A directory was created, and its name is not durable yet.
     has_unsynced_dir: bool,
-    /// The numbers of files that are no longer needed.
+    /// The numbers of trimmed files that are kept for recycling.
     retired: Vec<u64>,
-    /// No file is kept to be used again.
+    /// Recycling is disabled.
     never_reuses: bool,
-    /// The error of a directory that could not be synced, perhaps in a job for which no caller waited. Names
-    /// in it may never become durable, and a second sync that succeeds proves nothing. No more files are
-    /// handed out after this.
+    /// The error of a failed directory fsync, possibly from a background job. Entries of that directory may never
+    /// become durable, and a later successful fsync proves nothing, so no more files are handed out.
     failure: Option<Arc<io::Error>>,
 }
 
@@ -86,23 +84,24 @@ impl SegmentPool {
     /// Returns the prepared file with this number, or creates one: a short one that is filled with zeros, or
     /// one of the planned length. In any case it has at least `len` bytes.
     pub(crate) fn take(&self, number: u64, len: u64, planned: u64, is_zeroed: bool) -> Result<File, Error> {
-        // Another program may have cut, replaced or removed the prepared file. It has no records yet, so another
-        // one can take its place.
+        // Another program may have truncated, replaced or removed the prepared file. It has no records yet, so a new
+        // one can be used instead.
         if let Some(mut spare) = self.claim(number)?.filter(|spare| len <= spare.len())
             && spare.wake(&self.disk).and_then(|()| spare.expect_intact(&self.disk, Scrutiny::Whole)).is_ok()
         {
             return Ok(spare.file()?.clone());
         }
+
         let wanted = if is_zeroed { planned.min(SHORT_BYTES) } else { planned };
         let made = self.make(number, len.max(wanted), is_zeroed && len <= wanted);
         if !matches!(made, Err(Error::DiskFull(_))) {
             return made;
         }
+
         if len <= self.parameters.max_size_data_file
             && let Some(old) = self.stock(|stock| stock.retired.pop())
         {
-            // A file that a trim has freed waits to be used again. On a full disk, this is the space that the trim has
-            // made available.
+            // On a full disk, the space that a trim has freed may be in a file that is kept for recycling.
             return self.reuse(old, number);
         }
         // A trim may have freed only the short files with which the log began.
@@ -120,7 +119,7 @@ impl SegmentPool {
         if let Some(failure) = &stock.failure {
             return Err(Error::Io(Arc::clone(failure)));
         }
-        // From now on the file is the writer's. A late job to prepare it must not take its name away.
+        // The file now belongs to the writer. A late `Prepare` job must not replace it.
         stock.taken = stock.taken.max(number.saturating_add(1));
         Ok(stock.spare.take_if(|(spare, _)| *spare == number).map(|(_, spare)| spare))
     }
@@ -135,7 +134,7 @@ impl SegmentPool {
         self.stock(|stock| stock.spare.iter_mut().for_each(|(_, spare)| spare.rest()));
     }
 
-    /// Keeps no file from now on. Those that were kept stay until [`SegmentPool::remove_before`].
+    /// Disables recycling. Files that were already kept stay on disk until [`SegmentPool::remove_before`].
     pub(crate) fn never_reuse(&self) {
         self.stock(|stock| (stock.never_reuses, stock.retired) = (true, Vec::new()));
     }
@@ -165,7 +164,7 @@ impl SegmentPool {
         self.stock(|stock| stock.is_urgent = true);
     }
 
-    /// Does a job. A failure does no harm, and the job is tried again when it is next requested.
+    /// Runs a job. After a failure, the job is retried when it is next requested.
     pub(crate) fn run_job(&self, job: BackgroundJob) -> Result<(), Error> {
         match job {
             BackgroundJob::Index(segment) => self.write_index(&segment),
@@ -194,8 +193,7 @@ impl SegmentPool {
         Ok(())
     }
 
-    /// Removes files that were found after the end of the log, so that a later start does not take them for a
-    /// part of it.
+    /// Deletes data files with their indexes, so that a later recovery does not treat them as part of the log.
     pub(crate) fn discard(&self, numbers: &[u64]) -> Result<(), Error> {
         for number in numbers {
             if_there(self.disk.remove_file(&data_path(&self.parameters, *number)))?;
@@ -204,9 +202,9 @@ impl SegmentPool {
         Ok(())
     }
 
-    /// Makes the names of the files after the last one durable, including the changes of an earlier start
-    /// that was killed. Otherwise a power cut could bring back a file that this start had removed. The file
-    /// would then follow records that were appended since, and replace them.
+    /// Fsyncs the directories from that of file `last` on, which also covers the changes of an earlier recovery that
+    /// was killed. Otherwise a power failure could bring back a file that recovery has deleted. That file would then
+    /// follow the records appended since, and supersede them.
     pub(crate) fn sync_names_after(&self, last: Option<u64>) -> Result<(), Error> {
         let last_dir = last.unwrap_or_default() / u64::from(self.parameters.index_file_num_per_dir);
         let dirs: Vec<u64> = numbered(&self.disk, Path::new(""), Kind::Dir, "")?;
@@ -225,7 +223,7 @@ impl SegmentPool {
         // The index is not synced, because it has checksums and is rebuilt if a crash removes it.
         let file = self.disk.create_file(path)?;
         if let Err(error) = in_pieces(&bytes, 0, |piece, at| file.write_all_at(piece, at)) {
-            // Half an index would look damaged. A missing one is written at the next start.
+            // A partial index would look corrupt. A missing one is rebuilt at the next open.
             drop(self.disk.remove_file(path));
             return Err(error);
         }
@@ -246,6 +244,7 @@ impl SegmentPool {
             Some(stock.retired.pop())
         });
         let Some(retired) = retired else { return Ok(()) };
+
         let reused = retired.and_then(|old| self.reuse(old, number).ok());
         let made = reused.map_or_else(|| self.make(number, len, is_zeroed), Ok);
         let made = made.and_then(|file| Witness::new(&data_path(&self.parameters, number), file));
@@ -272,13 +271,13 @@ impl SegmentPool {
         Ok(file.sync()?)
     }
 
-    /// Renames an old file for its new use. Its head contains the old number, so it does not belong to the
+    /// Recycles a trimmed file by renaming it. Its header still has the old number, so the file is not part of the
     /// log until it is written. Its old batches do not match the new generation.
     fn reuse(&self, old: u64, number: u64) -> Result<File, Error> {
         let from = data_path(&self.parameters, old);
         let to = data_path(&self.parameters, number);
         if self.disk.open_file(&from)?.has_other_names()? {
-            // A copy of the log by hard links contains the file, and must not change.
+            // A hard-linked copy of the log shares the file, and must not change.
             if_there(self.disk.remove_file(&from))?;
             return self.make(number, self.parameters.max_size_data_file, false);
         }
@@ -297,17 +296,18 @@ impl SegmentPool {
     /// a later write.
     fn make(&self, number: u64, len: u64, is_zeroed: bool) -> Result<File, Error> {
         let path = data_path(&self.parameters, number);
-        // A file that has not the usual length also needs whole blocks, because only these can be written past
-        // the page cache. See `rewrite_at`.
+        // A file with a non-default length is rounded up to whole blocks, because direct I/O needs them. See
+        // `rewrite_at`.
         let usual = self.parameters.max_size_data_file;
         let whole = len.next_multiple_of(File::BLOCK_BYTES as u64);
         let len = if len > usual { whole } else { whole.min(usual) };
+
         self.make_dir(&path)?;
         if_there(self.disk.remove_file(&path))?;
         let file = self.disk.create_file(&path)?;
         file.overwrite_in_place();
         if let Err(error) = file.preallocate(len).and_then(|()| file.sync()) {
-            // The next try creates another file, so a failed sync does no harm here.
+            // A retry creates a new file, so this failed fsync does not poison the log.
             drop(self.disk.remove_file(&path));
             return Err(error.into());
         }
@@ -332,8 +332,7 @@ impl SegmentPool {
         Ok(())
     }
 
-    /// Makes the names in a directory durable. A failure is final for all callers, unless the sync was not
-    /// even tried.
+    /// Fsyncs a directory. A failure is permanent for all callers, unless it was only a lack of file descriptors.
     fn sync_dir(&self, dir: &Path) -> Result<(), Error> {
         self.disk.sync_dir(dir).map_err(|error| {
             if host::lacks_handles(&error) {

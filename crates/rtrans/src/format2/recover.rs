@@ -1,5 +1,5 @@
-//! Opening a log of format 2: which files count, where the log ends, and whether it ends with a torn write or
-//! with damage.
+//! Crash recovery of format 2: finds which files belong to the log, where the log ends, and whether it ends with a torn
+//! write or with corruption. This module only reads. The writer applies the repairs.
 //!
 //! Let `r` be the first batch that is not complete, and `D` the highest batch that anything on disk reports
 //! as durable: the head of a later batch, the head of a later file, or the file `tail`. If `r > D`, neither
@@ -28,11 +28,11 @@ use crate::tail_page::Tail;
 /// The message about damaged batches.
 pub(crate) const DAMAGED: &str = "synced records do not match their checksums";
 
-/// The message if nothing was ever written to a place that had been durable according to the file `tail`.
+/// The message for a range that is blank, although the file `tail` says that it was durable.
 const CUT_SHORT: &str = "the data ends here, but more had been synced: this may be a copy taken while the log was being \
      written (`loghold log backup` creates consistent copies)";
 
-/// A log as it was found on disk.
+/// The result of scanning a log's files.
 #[derive(Debug, Default)]
 pub(crate) struct Found {
     /// The files in the order of their numbers. New records go into the last one. Empty if the log has no
@@ -42,20 +42,20 @@ pub(crate) struct Found {
     pub(crate) state: LogState,
     /// Where the next batch begins, in the last file.
     pub(crate) at: Cursor,
-    /// The time of the last batch.
+    /// The timestamp of the last batch.
     pub(crate) time: u64,
-    /// The positions of heads after the end of the log. They must not be taken for batches of this log later.
+    /// The offsets of batch headers after the end of the log. They must be erased, or they could pass for later
+    /// batches.
     pub(crate) stale: Vec<u64>,
-    /// Data files that were begun after the end of the log. Nothing in them counts, and a later start must
-    /// not use them.
+    /// Data files that were started after the end of the log. They must be deleted, so that no later recovery uses
+    /// them.
     pub(crate) discarded: Vec<u64>,
     /// Data files after the end of the log whose heads are damaged. They are renamed and kept, because they
     /// may contain what is missing.
     pub(crate) strays: Vec<u64>,
     /// The data file to which the file `tail` refers, and the position up to which it was durable.
     pub(crate) durable: Option<(u64, u64)>,
-    /// All damage that was found. It includes what an earlier repair has given up, which `recovery` does not
-    /// repeat.
+    /// All corruption that was found. Unlike `recovery`, it includes what an earlier repair has marked as lost.
     pub(crate) gaps: Vec<Gap>,
     pub(crate) recovery: Recovery,
 }
@@ -65,7 +65,7 @@ pub(crate) struct Found {
 pub(crate) struct Gap {
     /// The first lost record. It is the same as `upto` if no record is lost, or if it is not known which.
     pub(crate) first: u64,
-    /// The first record after the damage that exists.
+    /// The first existing record after the corruption.
     pub(crate) upto: u64,
     pub(crate) at: Corruption,
 }
@@ -76,7 +76,7 @@ impl Gap {
     }
 }
 
-/// What is known while the files are read.
+/// The state of a scan in progress.
 struct Reading<'a> {
     disk: &'a Disk,
     parameters: &'a Parameters,
@@ -89,7 +89,7 @@ struct Reading<'a> {
     found: Found,
 }
 
-/// Reads a log. `tail` is the content of the file `tail`, and is ignored if it belongs to another log.
+/// Scans a log. `tail` is the content of the file `tail`, and is ignored if it belongs to another log.
 pub(crate) fn find(
     disk: &Disk,
     parameters: &Parameters,
@@ -104,19 +104,22 @@ pub(crate) fn find(
     let id_in_tail = tail.filter(|tail| is_damaged || tail.durable_seq > 0).map_or(0, |tail| tail.log_id);
     let log_id = heads.last().map_or(id_in_tail, |head| head.log_id);
     let tail = tail.filter(|tail| tail.log_id == log_id);
+
     let durable_upto =
         heads.iter().map(|head| head.durable_seq).chain(tail.map(|tail| tail.durable_seq)).max().unwrap_or(0);
     let durable = tail.map(|tail| (tail.number, tail.position));
     let found = Found { log_id, at: Cursor::START, durable, ..Found::default() };
+
     let mut reading = Reading { disk, parameters, tail, threads, files, durable_upto, found };
     reading.read(&heads)?;
     reading.discard_island();
     reading.skip_lost_ids();
     reading.note_gaps()?;
     reading.sort_later_files();
+
     let mut found = reading.found;
-    // The files of trimmed records are removed in any order, and some are kept to be used again, so that missing
-    // records are no damage there.
+    // Trimmed files are deleted in any order, and some are kept for recycling, so missing records before `first` are
+    // not corruption.
     let first = found.state.first;
     found.gaps.retain(|gap| gap.at.ids.is_none_or(|(_, last)| last.get() >= first));
     let unknown = found.gaps.iter().filter(|gap| !found.state.has_given_up(gap.first, gap.upto));
@@ -125,8 +128,7 @@ pub(crate) fn find(
 }
 
 impl Reading<'_> {
-    /// Reads the last files, as far back as the log may end there. Earlier files are taken without reading
-    /// them.
+    /// Scans the last files, going back as far as the log may end. Earlier files are accepted without reading them.
     fn read(&mut self, heads: &[SegmentHead]) -> Result<(), Error> {
         // Finds the last file with a batch. If a file has none, its first write was never completed.
         let mut last = heads.len();
@@ -136,10 +138,11 @@ impl Reading<'_> {
             }
             last = last.saturating_sub(1);
         }
+
         let heads = heads.get(..last).unwrap_or_default();
-        // If anything on disk says so, all data before a file was durable. Otherwise the log may end in an
-        // earlier file. A file begins with everything that the log remembers. If that part is damaged, the
-        // file before it is needed too.
+        // The scan starts at the last file that meets two conditions. All data before it is known to have been
+        // durable, or else the log may end in an earlier file. And its first batch, which has the snapshot of the
+        // log's state, is intact.
         let is_whole = |head: &SegmentHead| {
             self.open(head).is_ok_and(|segment| matches!(segment.walk().next_batch(), Ok(Some(_))))
         };
@@ -148,6 +151,7 @@ impl Reading<'_> {
         while start > 0 && heads.get(start).is_some_and(|head| !is_enough(head)) {
             start = start.saturating_sub(1);
         }
+
         let (earlier, walked) = heads.split_at_checked(start).unwrap_or_default();
         self.found.slots.extend(earlier.iter().map(|head| Slot::closed(*head)));
         for (index, head) in walked.iter().enumerate() {
@@ -170,9 +174,8 @@ impl Reading<'_> {
         self.durable_upto.saturating_add(1) >= head.first_seq
     }
 
-    /// Discards all files if the one before them is missing. That file never reached the disk although it was
-    /// not trimmed, and nothing says that its data had been durable. Then nothing after it was acknowledged
-    /// either.
+    /// Discards all files if the first one's predecessor is missing, was not trimmed, and is not known to have been
+    /// durable. That predecessor never reached the disk, so nothing after it was acknowledged as durable.
     fn discard_island(&mut self) {
         let Some(head) = self.found.slots.first().map(|slot| slot.head) else { return };
         let Some(before) = head.number.checked_sub(1) else { return };
@@ -197,9 +200,8 @@ impl Reading<'_> {
         if walk.next_batch()?.is_some() {
             return Ok(true);
         }
-        // If its first batch had been durable, the batch is damaged and not unfinished. What follows an
-        // unfinished batch does not count: it was being written at the same time, and it does not contain
-        // what the log remembers.
+        // If the first batch had been durable, it is corrupt and not torn. Whatever follows a torn first batch is
+        // ignored: it was written at the same time, and lacks the snapshot of the log's state.
         Ok(head.first_seq <= self.durable_upto.max(walk.beyond()?.durable_upto))
     }
 
@@ -230,15 +232,16 @@ impl Reading<'_> {
                 self.add(segment, &batch);
                 continue;
             }
-            // The next file says how many batches this one has. They are followed by bytes from an earlier
-            // use of the file.
+
+            // The next file's header says how many batches this file has. Any later bytes are left from before it was
+            // recycled.
             if later.first().is_some_and(|later| expected.seq >= later.first_seq)
                 || is_last && self.is_clean_end(&segment.head, expected)
             {
                 break;
             }
-            // The first search shows which batches had been durable. It is repeated only for a damaged place
-            // after the last of them.
+            // The first search establishes which batches had been durable. It is repeated only for an invalid batch
+            // after those.
             if !is_searched || expected.seq > self.durable_upto {
                 is_searched = true;
                 let beyond = self.search_beyond(&mut walk, later)?;
@@ -253,6 +256,7 @@ impl Reading<'_> {
                     break;
                 }
             }
+
             let Some(batch) = walk.next_salvaged(self.durable_upto)? else {
                 // The damage reaches the end of the file.
                 let what = if is_last && walk.is_blank()? { CUT_SHORT } else { DAMAGED };
@@ -266,6 +270,7 @@ impl Reading<'_> {
                 });
                 break;
             };
+
             for lost in batch.lost_since(expected) {
                 self.note_lost(Corruption::at(&segment.path, lost.position, DAMAGED), lost.first, lost.upto);
             }
@@ -276,7 +281,7 @@ impl Reading<'_> {
         Ok(())
     }
 
-    /// Adds a batch to its file, and to what is known of the log.
+    /// Adds a batch to the offset table of its file, and applies its controls.
     fn add(&mut self, segment: &Segment, batch: &FoundBatch) {
         self.durable_upto = self.durable_upto.max(batch.head.durable_upto());
         self.found.time = batch.head.appended_at;
@@ -302,8 +307,8 @@ impl Reading<'_> {
     /// Returns true if the writer closed the log here, so that nothing has to be searched after this
     /// position.
     ///
-    /// If a writer found that the end of the log was missing, it closed the log at the same position, but
-    /// with the higher batch number from after the loss. This does not count as a clean end.
+    /// A writer that found the end of the log missing has closed it at the same position, but with the higher
+    /// sequence number from after the loss. That is not a clean end.
     fn is_clean_end(&self, head: &SegmentHead, at: Cursor) -> bool {
         self.tail.is_some_and(|tail| {
             tail.is_clean
@@ -324,18 +329,17 @@ impl Reading<'_> {
         Cursor { position: at.position.max(durable), seq, next: tail.durable_next.max(at.next) }
     }
 
-    /// Notes damage, and the loss of the records from `first` to before `upto`, if there are any.
+    /// Records a corruption, and the loss of the records `first..upto`, which may be empty.
     fn note_lost(&mut self, corruption: Corruption, first: u64, upto: u64) {
         let gap = Gap::new(corruption, first, upto);
         match self.found.gaps.last_mut().filter(|last| last.at.path == gap.at.path && last.upto == first) {
-            // Adjacent damaged batches are one place.
+            // Adjacent corrupt batches are merged into one gap.
             Some(last) => *last = Gap::new(last.at.clone(), last.first, upto),
             None => self.found.gaps.push(gap),
         }
     }
 
-    /// Continues after the last known id if there were files but none of them is valid any more, so that no
-    /// id is given twice.
+    /// If the log had files but none is valid any more, continues after the last id in `tail`, so that no id is reused.
     fn skip_lost_ids(&mut self) {
         let (Some(tail), true) = (self.tail, self.found.slots.is_empty()) else { return };
         let damaged = self.files.iter().find(|(_, kind)| matches!(kind, Head::Damaged));
@@ -351,11 +355,10 @@ impl Reading<'_> {
         self.found.at.seq = tail.durable_seq.saturating_add(1);
     }
 
-    /// Notes records that are in no file although they were not trimmed, because a file between two others is
-    /// missing or damaged.
+    /// Records the gaps that missing or corrupt files leave in the untrimmed part of the log.
     fn note_gaps(&mut self) -> Result<(), Error> {
         let trimmed = self.found.state.first.max(1);
-        // Files that a rollback has made invalid are left out, because none of their records is missing.
+        // Files that a rollback has superseded are skipped, because none of their records is missing.
         let slots = in_line(self.found.slots.clone());
         if let Some(head) = slots.first().map(|slot| slot.head).filter(|head| head.first > trimmed) {
             self.note_lost(self.missing(head.number.saturating_sub(1)), trimmed, head.first);
@@ -383,7 +386,7 @@ impl Reading<'_> {
         Corruption::of(&path, what)
     }
 
-    /// Decides what happens to the files after the last one that counts.
+    /// Decides for each file after the end of the log whether it is set aside, deleted or kept.
     fn sort_later_files(&mut self) {
         let last = self.found.slots.last().map(|slot| slot.head.number);
         for (number, kind) in self.files.iter().filter(|(number, _)| last.is_none_or(|last| *number > last)) {
@@ -396,8 +399,7 @@ impl Reading<'_> {
                     self.found.strays.push(*number);
                 }
                 Head::Whole(_) => self.found.discarded.push(*number),
-                // It stays until its number is needed again, because it takes a while to remove a file of up
-                // to a gigabyte.
+                // A blank file stays until its number is needed again, because deleting up to a gigabyte is slow.
                 Head::Blank => {}
             }
         }
@@ -432,14 +434,14 @@ fn read_heads(disk: &Disk, parameters: &Parameters) -> Result<Vec<(u64, Head)>, 
     for number in data_files(disk, parameters)? {
         let path = data_path(parameters, number);
         let kind = match probe_head(disk, &path)? {
-            // This is checked before the number. With other parameters the files would have other numbers,
-            // and none would count.
+            // Checked before the file number: with wrong parameters all numbers would be wrong, and every file would
+            // look blank.
             Head::Whole(head) if head.metadata_crc != parameters.checksum() => {
                 let what = "it does not match the parameters that the data files were written with: `loghold \
                      log repair` can often restore it";
                 return Err(Corruption::of(Path::new(METADATA), what).into());
             }
-            // The file waits to be used: its head still has the number of its earlier use.
+            // A recycled file that has not been written yet still has its old number in its header.
             Head::Whole(head) if head.number != number => Head::Blank,
             Head::Whole(head) if *log_id.get_or_insert(head.log_id) != head.log_id => Head::Damaged,
             head => head,

@@ -1,5 +1,5 @@
-//! `Segment`: one data file of format 2, mapped into memory, with the table that is used to find its records.
-//! A record that does not match its checksum is reported as damaged.
+//! `Segment`: one memory-mapped data file of format 2, with the offset table that locates its records. Every record
+//! that is read is verified against its checksum.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -23,7 +23,7 @@ use crate::record::{Peeked, Record, RecordBatch, Times};
 /// How many bytes are read together with a record's header, before the record's length is known.
 const NEAR_BYTES: usize = 256;
 
-/// How many bytes are copied before their checksums are verified, so that they are still next to the core.
+/// How many bytes are copied before their checksums are verified, so that they are still in the CPU cache.
 const STEP_BYTES: usize = 8 << 10;
 
 /// A data file that is open for reading.
@@ -101,8 +101,8 @@ impl Segment {
         Ok(segment)
     }
 
-    /// Fills the table by reading a full file, which ends before the batch `seq` and before the record `next`. The
-    /// number of the batch may be unknown, and is `u64::MAX` then. Returns the damage.
+    /// Builds the offset table by reading a full file, which ends before the batch `seq` and before the record
+    /// `next`. `seq` is `u64::MAX` if it is unknown. Returns the corrupt ranges.
     pub(crate) fn scan(&self, seq: u64, next: u64) -> Result<Vec<Lost>, Error> {
         let mut walk = self.walk();
         let mut growing = Growing::new(&self.head, self.data_blk_size, self.map.len());
@@ -112,7 +112,7 @@ impl Segment {
             let batch = if let Some(batch) = walk.next_batch()? {
                 batch
             } else {
-                // The file is full, and all of it was durable before the next file counted. So this is damage,
+                // The file is full, so all of it was durable before the next file became valid. This is corruption,
                 // and not a torn write.
                 let salvaged = walk.next_salvaged(seq.saturating_sub(1))?;
                 let Some(batch) = salvaged.filter(|batch| batch.head.seq < seq) else {
@@ -126,12 +126,13 @@ impl Segment {
             };
             growing.push(&batch.head, batch.offset, &batch.offsets, &batch.types);
         }
+
         growing.push_hole(next);
         *self.table.write().unwrap_or_else(PoisonError::into_inner) = Table::Growing(growing);
         Ok(lost)
     }
 
-    /// Adds to the table. A table on disk does not change.
+    /// Calls `add` with the in-memory table. Does nothing if the table is on disk.
     pub(crate) fn grow(&self, add: impl FnOnce(&mut Growing)) {
         let mut table = self.table.write().unwrap_or_else(PoisonError::into_inner);
         if let Table::Growing(growing) = &mut *table {
@@ -139,7 +140,7 @@ impl Segment {
         }
     }
 
-    /// Adds a batch that a walk found.
+    /// Adds a batch that a scanner has found.
     pub(crate) fn add(&self, batch: &FoundBatch) {
         self.grow(|growing| growing.push(&batch.head, batch.offset, &batch.offsets, &batch.types));
     }
@@ -164,7 +165,7 @@ impl Segment {
         }
     }
 
-    /// Stops counting the file and its index as memory of this process, until they are read again.
+    /// Releases the resident pages of the file and its index, until they are read again.
     pub(crate) fn release(&self) {
         self.map.release();
         if let Some(index) = self.index() {
@@ -178,7 +179,7 @@ impl Segment {
         self.id(count)
     }
 
-    /// Returns the latest time of a batch with records, or `None` if there are no records.
+    /// Returns the latest timestamp of a batch with records, or `None` if there are no records.
     pub(crate) fn latest_time(&self) -> Option<u64> {
         match &*self.table() {
             Table::Growing(growing) => growing.times().map(|(_, latest)| latest),
@@ -203,7 +204,8 @@ impl Segment {
         if offset == HOLE {
             return Err(self.lost(id));
         }
-        // Header and payload are copied in one step, so that the processor waits for the memory only once.
+
+        // Header and payload are copied in one step, so that the CPU stalls on memory only once.
         let mut near = [0; NEAR_BYTES];
         let len = self.map.len().saturating_sub(offset.into()).min(NEAR_BYTES as u64);
         let near = near.get_mut(..usize::try_from(len).unwrap_or(0)).unwrap_or_default();
@@ -216,6 +218,7 @@ impl Segment {
             let bytes = frame.payload.to_vec();
             return Ok(Record { id: trans_id, type_no, appended_at, bytes });
         }
+
         let start = u64::from(offset) + FRAME_HEAD_BYTES as u64;
         let head = FrameHead::read(near).filter(|head| start + u64::from(head.len) <= self.map.len());
         let Some(head) = head else { return self.read_again(id, offset) };
@@ -227,8 +230,8 @@ impl Segment {
         Ok(Record { id: trans_id, type_no: TypeNo(head.type_no), appended_at, bytes })
     }
 
-    /// Handles a record that is not where the table says. The damage may be in the index, and then the record
-    /// is read again without it.
+    /// Handles a record that fails verification. If the index file is corrupt, rebuilds the table from the data, and
+    /// reads the record again.
     #[cold]
     fn read_again(&self, id: u64, offset: u32) -> Result<Record, Error> {
         if self.index().is_none_or(|index| index.whole_body().is_some()) {
@@ -238,7 +241,7 @@ impl Segment {
         self.read(id)
     }
 
-    /// Returns a decompressed batch, or what is left of it.
+    /// Decompresses a batch, or returns it from the one-entry cache. A corrupt batch is salvaged.
     fn unpack(&self, id: u64, batch: BatchEntry) -> Result<Arc<Unpacked>, Error> {
         if batch.offset == HOLE {
             return Err(self.lost(id));
@@ -247,6 +250,7 @@ impl Segment {
         if let Some(unpacked) = last.filter(|unpacked| unpacked.offset == batch.offset) {
             return Ok(unpacked);
         }
+
         let mut walk = self.walk();
         let Some((head, body)) = walk.batch_at(batch.offset.into())? else {
             let (first, last) = self.run_of(id);
@@ -261,7 +265,7 @@ impl Segment {
         Ok(unpacked)
     }
 
-    /// Reads the first of these records: at least one, and about `bytes_max` bytes.
+    /// Reads a prefix of `ids`: at least one record, and about `bytes_max` bytes. Reuses the capacity of `buffer`.
     pub(crate) fn run(&self, ids: Range<u64>, bytes_max: usize, room: Vec<u8>) -> Result<RecordBatch, Error> {
         let Range { start: from, end } = ids;
         let ordinal = self.ordinal(from);
@@ -281,6 +285,7 @@ impl Segment {
             let limit = offset.saturating_add(u32::try_from(bytes_max).unwrap_or(u32::MAX));
             (offset, table.pieces(ordinal, self.ordinal(end), limit)?)
         };
+
         let mut head = [0; FRAME_HEAD_BYTES];
         let head = if self.is_copied(&mut head, offset.into())? { FrameHead::read(&head) } else { None };
         // The first record alone may be larger than `bytes_max`.
@@ -291,7 +296,7 @@ impl Segment {
         }
     }
 
-    /// `None` for a record that is compressed or lost.
+    /// Returns a record's length and timestamp without reading its payload. `None` if it is compressed or lost.
     pub(crate) fn peek(&self, id: u64) -> Option<Peeked> {
         let (ordinal, table, mut head) = (self.ordinal(id), self.table(), [0; FRAME_HEAD_BYTES]);
         let offset = table.offset(ordinal).ok()??;
@@ -322,6 +327,7 @@ impl Segment {
             if bytes.len() < after {
                 bytes.resize(after, 0);
             }
+
             let place = bytes.get_mut(filled..after).unwrap_or_default();
             let (len, next) = self.copy_frames(place, piece.offset.into(), id, piece.count)?;
             if next > id {
@@ -378,9 +384,8 @@ impl Segment {
         Ok(RecordBatch { first, count: narrow(count), times, frames, start: start as usize })
     }
 
-    /// Calls `is_it` for each batch with records in a range of ids, in order, until it returns true. Its
-    /// arguments are the first of these records in the batch, and the batch. Returns whether `is_it` has
-    /// returned true.
+    /// Calls `is_match` for each batch with records in `ids`, in order, until it returns true. Its arguments are the
+    /// batch's first id within `ids`, and the batch. Returns whether a batch matched.
     pub(crate) fn find_batch(
         &self,
         ids: &Range<u64>,
@@ -397,8 +402,8 @@ impl Segment {
         Ok(false)
     }
 
-    /// Copies bytes of the file. Returns false if the file ends earlier, because the index of a file that was
-    /// cut may still point beyond its end.
+    /// Copies bytes of the file. Returns false if the file ends earlier: the index of a truncated file may point
+    /// beyond its end.
     fn is_copied(&self, into: &mut [u8], at: u64) -> Result<bool, Error> {
         match self.map.read_exact_at(into, at) {
             Ok(()) => Ok(true),
@@ -459,13 +464,13 @@ fn is_cut(bytes: &[u8]) -> bool {
     len.is_none_or(|len| len > bytes.len())
 }
 
-/// What the first bytes of a data file are.
+/// The state of a data file's header.
 #[derive(Debug)]
 pub(crate) enum Head {
     Whole(SegmentHead),
     /// Zeros, or nothing: the head was never completely written.
     Blank,
-    /// Something else. A head is written in one piece, so that a crash cannot cause this.
+    /// Neither valid nor blank. A header is written in one piece, so a crash cannot cause this.
     Damaged,
 }
 

@@ -1,13 +1,14 @@
-//! The head of a data file of format 2: which file of which log it is, and the generation on which its
-//! checksums depend. It contains the file's own number. A file that was renamed to be used again has another
-//! number there, and does not count until it is written.
+//! The header of a data file of format 2. It identifies the file and its log, and has the generation that salts the
+//! checksums of the file's batches.
+//!
+//! A recycled file still has its old number in its header, so it is not part of the log until it is written.
 
 use crate::bytes::{has_crc, on_disk, with_crc};
 
 /// The length of a head. The first batch begins at the next block after it.
 pub(crate) const SEGMENT_HEAD_BYTES: usize = 80;
 
-/// How a head begins: with a name, and the version 1.
+/// The magic number, followed by the header version 1.
 const MAGIC: &[u8; 10] = b"LOGHOLD2\x01\x00";
 
 on_disk! {
@@ -22,9 +23,9 @@ on_disk! {
         pub(crate) log_id: u64 at 16,
         /// The number of the data file in its log, over all directories, from 0.
         pub(crate) number: u64 at 24,
-        /// A new number each time that the file is used. The checksums of its batches depend on it.
+        /// A new number each time that the file is created or recycled. The checksums of its batches depend on it.
         pub(crate) generation: u64 at 32,
-        /// The id of its first record. Records with this id or a higher one in earlier files no longer count.
+        /// The id of the file's first record. It supersedes all records in earlier files with this id or a higher one.
         pub(crate) first: u64 at 40,
         /// The number of its first batch.
         pub(crate) first_seq: u64 at 48,

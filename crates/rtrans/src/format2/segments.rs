@@ -1,5 +1,5 @@
-//! `SegmentSet`: the data files of a log of format 2 in their order, for all readers. Readers find a file in
-//! a list that never changes but is replaced as a whole. The bounds of the log are atomic numbers.
+//! `SegmentSet`: the read side of format 2, an ordered list of data files that all readers share. Finding a file takes
+//! no lock: the list is copy-on-write, and the bounds of the log are atomics.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -26,10 +26,11 @@ use crate::timelines::PublishedTimelines;
 /// mapping, and a process can usually have 65,530 of them.
 const OPENED_MAX: u64 = 1024;
 
-/// If open files keep their handles, so many logs that are read at once share the spare handles of the process.
+/// If mapped files keep their descriptors open, each log may use this fraction (1/N) of the process's spare
+/// descriptors.
 const LOGS_SHARING_HANDLES: u64 = 16;
 
-/// After so many bytes were read in passing, the mapped files leave the memory of the process.
+/// After this many bytes were read with the hint `in_passing`, the resident pages of all mapped files are released.
 const PASSED_BYTES_MAX: u64 = 8 << 20;
 
 /// The reading side of a log.
@@ -40,18 +41,18 @@ pub(crate) struct SegmentSet {
     line: ArcSwap<Vec<Arc<Slot>>>,
     /// How many files were opened.
     opened: AtomicU64,
-    /// How many bytes were read in passing since the files last left the memory.
+    /// The bytes read with the hint `in_passing` since the resident pages were last released.
     passed: AtomicU64,
     /// Records before this one are trimmed.
     pub(crate) first: AtomicU64,
     /// The id after the last record that may be read. It is published after the record's bytes and its entry
     /// in the table.
     next: AtomicU64,
-    /// Readers get no record from this one on, although it may be durable here.
+    /// The visibility limit: records from this id on are hidden from readers, even if they are durable.
     hidden: AtomicU64,
     /// The number of the last batch that the writer has written.
     batches: AtomicU64,
-    /// Where absent files come from. Locked while one is fetched.
+    /// The remote storage of absent files. Locked during a fetch.
     elsewhere: OnceLock<Mutex<Arc<dyn AbsentFiles>>>,
     /// Files whose index was missing or invalid when they were read.
     unindexed: Mutex<Vec<Weak<Segment>>>,
@@ -119,7 +120,7 @@ impl SegmentSet {
         self.batches.load(Ordering::Acquire)
     }
 
-    /// Notes that the batches before this one are written.
+    /// Records that all batches before `next_seq` are written.
     pub(crate) fn note_written(&self, next_seq: u64) {
         self.batches.store(next_seq.saturating_sub(1), Ordering::Release);
     }
@@ -165,7 +166,7 @@ impl SegmentSet {
             && absent::measure(&self.disk, &self.path_of(slot)).is_ok_and(|(_, is_absent)| is_absent)
     }
 
-    /// Puts a file in the place of its stand-in, if it has one and somebody knows its bytes.
+    /// Replaces a stub by the file from remote storage. Does nothing if the file is local, or no remote storage is set.
     pub(crate) fn fetch(&self, slot: &Slot) -> Result<(), Error> {
         let Some(source) = self.elsewhere.get() else { return Ok(()) };
         let (source, path) = (source.lock().unwrap_or_else(PoisonError::into_inner), self.path_of(slot));
@@ -176,7 +177,9 @@ impl SegmentSet {
             |file: &host::File| source.fetch(slot.head.number, &slot.head.encode(), &mut Filling(file, 0));
         self.disk.publish_written(Path::new(FETCHED), fill)?;
         self.disk.replace(Path::new(FETCHED), &path)?;
-        // A trim takes a file out of the list first, and removes it then. If it has come meanwhile, the file must not stay.
+
+        // A trim first removes a file from the list, and then deletes it. If one ran during the fetch, the file must
+        // not stay.
         if self.line().iter().all(|kept| kept.head != slot.head) {
             if_there(self.disk.remove_file(&path))?;
         }
@@ -188,7 +191,7 @@ impl SegmentSet {
         self.first.fetch_max(first, Ordering::AcqRel);
     }
 
-    /// Takes back the trim of the ids from `first` on, after a rollback to there.
+    /// Moves the trim point back to `first`, after a rollback into trimmed ids.
     pub(crate) fn untrim(&self, first: u64) {
         self.first.fetch_min(first, Ordering::AcqRel);
     }
@@ -223,7 +226,7 @@ impl SegmentSet {
         Ok(appends)
     }
 
-    /// Adds a new file at the end. It replaces the records of earlier files from its own first record on.
+    /// Appends a new file. It supersedes the records of earlier files from its own first id on.
     pub(crate) fn push(&self, segment: Arc<Segment>) {
         self.count_opened(&segment);
         let mut slots = self.line().to_vec();
@@ -231,8 +234,8 @@ impl SegmentSet {
         self.line.store(Arc::new(in_line(slots)));
     }
 
-    /// Closes the third last file. It was opened while it grew, so its table is in memory, but by now its
-    /// index is on disk. The last two files stay as they are.
+    /// Closes the third last file, to free its in-memory table: by now its index is on disk. The last two files stay
+    /// open.
     pub(crate) fn close_full(&self) {
         let mut slots = self.line().to_vec();
         let full = slots.len().saturating_sub(2);
@@ -274,7 +277,7 @@ impl SegmentSet {
         segment.read(id).map_err(|error| self.whole_gap(error, segment, id, end))
     }
 
-    /// Reads the first of these records: at least one, and about `bytes_max` bytes.
+    /// Reads a prefix of `ids`: at least one record, and about `bytes_max` bytes. Reuses the capacity of `buffer`.
     pub(crate) fn run(&self, ids: Range<u64>, bytes_max: usize, room: Vec<u8>) -> Result<RecordBatch, Error> {
         let line = self.line.load();
         let (segment, end) = self.segment_of(&line, ids.start)?;
@@ -292,14 +295,14 @@ impl SegmentSet {
         }
     }
 
-    /// Stops counting the mapped files as memory of this process, until they are read again.
+    /// Releases the resident pages of all mapped files, until they are read again.
     pub(crate) fn release(&self) {
         self.passed.store(0, Ordering::Relaxed);
         self.line().iter().filter_map(|slot| slot.get()).for_each(|segment| segment.release());
     }
 
-    /// Adds the first of the records that have these types, about [`RUN_BYTES`] at most. At least one is added,
-    /// unless there are no more before `end`. Returns the id at which the search continues.
+    /// Adds the first records in `ids` that have one of these types to `found`, up to about one run. Adds at least
+    /// one, unless none matches. Returns the id at which the search continues.
     pub(crate) fn select(&self, types: &[u32], ids: Range<u64>, found: &mut Selected) -> Result<u64, Error> {
         let Range { start: mut from, end } = ids;
         while from < end && found.is_empty() {
@@ -322,7 +325,7 @@ impl SegmentSet {
             let line = self.line.load();
             let Some(slot) = line.first() else { break };
             from = from.max(slot.head.first);
-            // The times at which files were begun spare the search all absent ones but one.
+            // The creation times in the headers let the search skip absent files, so that it fetches at most one.
             let after = line.partition_point(|slot| slot.head.first <= from);
             if let Some([own, later]) = line.get(after.saturating_sub(1)..=after)
                 && self.elsewhere.get().is_some()
@@ -337,6 +340,7 @@ impl SegmentSet {
                     return Ok(search.first.or(Some(from)));
                 }
             }
+
             let (segment, end) = self.segment_of(&line, from)?;
             if search.visit(segment, &(from..end.min(next)))? {
                 break;
@@ -373,7 +377,7 @@ impl SegmentSet {
         Ok(slot.segment.get_or_init(|| segment))
     }
 
-    /// Closes the unused files each time that enough files were opened. A later read opens them again.
+    /// Counts an opened file, and closes the unused ones whenever the count reaches a multiple of the limit.
     fn count_opened(&self, opened: &Segment) {
         let limit = if opened.map.keeps_handle() {
             (host::spare_handles() as u64 / LOGS_SHARING_HANDLES).clamp(1, OPENED_MAX)
@@ -397,8 +401,7 @@ impl SegmentSet {
         });
     }
 
-    /// Returns the error for a record that is missing at the end of its file. It names all missing records up
-    /// to the next file.
+    /// If record `id` is missing at the end of its file, widens the error to all missing records up to the next file.
     #[cold]
     fn whole_gap(&self, error: Error, segment: &Segment, id: u64, end: u64) -> Error {
         let first = segment.next();
@@ -422,7 +425,7 @@ fn missing(id: u64, line: &[Arc<Slot>], next: u64) -> Error {
     Corruption::of(Path::new(""), "a data file is missing").losing(id, last.max(id)).into()
 }
 
-/// Leaves out the files whose records were all replaced by a later file, after a rollback.
+/// Drops the files that a later file has completely superseded, after a rollback.
 pub(crate) fn in_line(slots: Vec<Arc<Slot>>) -> Vec<Arc<Slot>> {
     let mut line: Vec<Arc<Slot>> = Vec::with_capacity(slots.len());
     for slot in slots {
@@ -438,17 +441,16 @@ pub(crate) fn in_line(slots: Vec<Arc<Slot>>) -> Vec<Arc<Slot>> {
 #[path = "../../tests/unit/segments.rs"]
 mod file_tests;
 
-/// How far a clock may be set back before its earlier time counts as wrong. Up to this limit, the times of
-/// new records stand still until the clock has caught up.
+/// The tolerance for a clock that steps back. Within it, new timestamps stand still until the clock has caught up.
+/// Beyond it, the earlier timestamps count as wrong.
 const STEP_MICROS: u64 = 60_000_000;
 
 /// The year 2020, in which this format did not exist yet. A clock with an earlier time was never set.
 const SET_MICROS: u64 = 1_577_836_800_000_000;
 
-/// Returns the time of a new batch that follows one with the time `last`.
+/// Returns the timestamp of a new batch, given the timestamp `last` of the previous one.
 ///
-/// Times go back only if the clock was clearly ahead before. They never go back because the clock is clearly
-/// not set now.
+/// Timestamps are monotonic, unless the clock was clearly ahead before. An unset clock never moves them back.
 pub(crate) fn next_time(last: u64, now: u64) -> u64 {
     let was_ahead = last > now.saturating_add(STEP_MICROS) && now >= SET_MICROS;
     if was_ahead { now } else { last.max(now) }
@@ -456,8 +458,8 @@ pub(crate) fn next_time(last: u64, now: u64) -> u64 {
 
 /// The search for the first record that was appended at a given time or later, file by file.
 ///
-/// A time in the future is wrong and says nothing. Its record was appended at some time before the next
-/// record whose time can be right.
+/// A timestamp in the future comes from a wrong clock, and is ignored. Its record was appended at some time before
+/// the next record with a plausible timestamp.
 #[derive(Debug)]
 pub(crate) struct TimeSearch {
     micros: u64,

@@ -1,5 +1,5 @@
-//! Reads only the records of some types from a data file, many at a time. The type is also checked in the
-//! record itself, which has a checksum.
+//! Scans a data file for records of certain types. The offset table supplies the candidates, and each type is checked
+//! again in the record itself, which has a checksum.
 
 use std::ops::Range;
 
@@ -12,12 +12,12 @@ use crate::frame::{FRAME_HEAD_BYTES, FrameHead, read_frame};
 use crate::ids::{TransId, TypeNo};
 use crate::record::{RUN_BYTES, Row, Selected};
 
-/// How many records are looked up at a time. With this many, the processor can fetch several from memory at
-/// once.
+/// How many records are looked up at a time, so that the CPU can overlap their memory loads.
 const SPOTS_MAX: usize = 64;
 
 impl Segment {
-    /// Adds the first of the records that have one of these types, about [`RUN_BYTES`] at most. Returns the id at which the search continues, which is `end` if the file has no more.
+    /// Adds the first records in `ids` that have one of these types to `found`, up to about [`RUN_BYTES`]. Returns
+    /// the id at which the search continues, which is `ids.end` if the file has no more.
     pub(crate) fn select(&self, types: &[u32], ids: Range<u64>, found: &mut Selected) -> Result<u64, Error> {
         let Range { start: from, end } = ids;
         let (mut spots, mut next) = {
@@ -30,14 +30,16 @@ impl Segment {
         if next <= from {
             return self.select_one(types, from, found);
         }
-        // First all headers, then all frames, then all checksums: in each loop the processor can fetch many
-        // places from memory at once.
+
+        // Three passes read all headers, copy all frames, and verify all checksums. In each pass the CPU can overlap
+        // many memory loads.
         let lens = self.lens(&spots);
         if let Some(left) = spots.get(lens.len()) {
             next = self.id(left.ordinal);
             spots.truncate(lens.len());
         }
         let places = self.gather(&spots, &lens, &mut found.bytes);
+
         for (spot, place) in spots.iter().zip(places) {
             let id = self.id(spot.ordinal);
             let frame = found.bytes.get(place.clone()).and_then(|bytes| read_frame(bytes, id));
@@ -50,9 +52,9 @@ impl Segment {
                 }
                 continue;
             }
+
             let after = self.select_one(types, id, found)?;
-            // The lengths of records are not known before. Compressed records may be many times larger than
-            // requested.
+            // The size of a compressed record is unknown until it is read, so the limit is checked after each one.
             if after == id || found.bytes.len() >= RUN_BYTES {
                 return Ok(after);
             }
@@ -73,8 +75,8 @@ impl Segment {
         Ok(id.saturating_add(1))
     }
 
-    /// Returns the lengths that the frames seem to have, for as many as are read at a time, and at least for
-    /// the first one. The length is 0 for a frame that is compressed or not where the table says.
+    /// Returns the unverified frame lengths of as many records as fit into [`RUN_BYTES`], and at least of the first.
+    /// The length is 0 for a frame that is compressed, lost or out of bounds.
     fn lens(&self, spots: &[Spot]) -> Vec<usize> {
         let mut left = RUN_BYTES;
         let mut lens: Vec<usize> = Vec::with_capacity(spots.len());

@@ -1,4 +1,5 @@
-//! The table of a data file: where its records and batches begin. It is in memory or in `index.N`.
+//! `OffsetTable`: locates the records and batches of one data file. The table is in memory while the file grows, and in
+//! `index.N` once the file is full. A record's *ordinal* is its index within the file, counted from 0.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -10,18 +11,18 @@ use crate::format2::segment_head::SegmentHead;
 use crate::format2::walk::first_batch_at;
 use crate::frame::BATCH_HEAD_BYTES;
 
-/// Where records begin.
+/// The offsets, types and timestamps of a data file's records.
 #[derive(Debug)]
 pub(crate) enum Table {
     Growing(Growing),
     OnDisk(Arc<IndexFile>),
 }
 
-/// The records of one batch that are read together.
+/// Consecutive records of one batch, which are read together.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Piece {
     pub(crate) offset: u32,
-    /// They end here or earlier.
+    /// An upper bound on the offset at which the records end.
     pub(crate) end: u32,
     pub(crate) count: u32,
     pub(crate) appended_at: u64,
@@ -108,9 +109,9 @@ impl Table {
         Ok(pieces)
     }
 
-    /// Finds records from `from` to before `end` that may have one of these types, at most `count_max`. Lost
-    /// records may have any type. Also returns the record at which the search continues. It stops early at a
-    /// record for which the table has no batch.
+    /// Finds at most `count_max` records in `range` that may have one of these types. Lost records may have any type.
+    /// Also returns the ordinal at which the search continues. Stops early at a record for which the table has no
+    /// batch.
     pub(crate) fn find(
         &self,
         types: &[u32],
@@ -127,11 +128,13 @@ impl Table {
             // In the table, lost records have the type 0.
             types.push(0);
         }
+
         let ordinals = match self {
             Table::Growing(growing) => growing.find(&types, from..end, count_max),
             Table::OnDisk(index) => index.find(&types, from..end, count_max)?,
         };
         let next = ordinals.last().filter(|_| ordinals.len() == count_max).map_or(end, |last| last + 1);
+
         let mut spots = Vec::with_capacity(ordinals.len());
         // Consecutive records are mostly in the same batch.
         let mut batch = (0..0, 0);
@@ -149,11 +152,11 @@ impl Table {
     }
 }
 
-/// Bytes before the frames of a batch.
+/// The length of a batch header, as a `u32`.
 pub(crate) const BATCH_HEAD: u32 = 48;
 const _: () = assert!(BATCH_HEAD as usize == BATCH_HEAD_BYTES);
 
-/// How many lost records a table can list, besides those for which a file of its size has room.
+/// How many lost records a table can list, in addition to the records that fit into a file of its size.
 const HOLE_RECORDS_MAX: u64 = 1 << 21;
 
 /// Returns the highest id that can be in a file, or lost from it. Ids on disk may be wrong, and must not cause large
@@ -162,7 +165,7 @@ pub(super) fn last_possible(first: u64, file_bytes: u64) -> u64 {
     first.saturating_add(HOLE_RECORDS_MAX).saturating_add(file_bytes / 8)
 }
 
-/// A table that grows. Batches without records have no entry.
+/// The in-memory form of an [`OffsetTable`]. Batches without records have no entry.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Growing {
     /// The id of the first record.
@@ -171,6 +174,7 @@ pub(crate) struct Growing {
     last_possible: u64,
     /// The size of a block in the data file.
     block: u64,
+    /// Whether the batches are compressed, so that records are found only by their batch.
     pub(crate) is_batched: bool,
     /// The offset of each record. Empty if the batches are compressed.
     pub(crate) offsets: Vec<u32>,
@@ -215,14 +219,15 @@ impl Growing {
                 self.push_hole(head.first.saturating_add(end as u64));
                 continue;
             };
-            // The records of a batch are expected directly after its head, so the entry points to the place
-            // where the head of this run would be.
+            // Readers expect records directly after a batch header, so the entry points to where this run's header
+            // would be.
             let skipped = if self.is_batched { 0 } else { u64::from(first) };
             self.batches.push(BatchEntry {
                 offset: narrow(offset + skipped),
                 ordinal: self.count(),
                 appended_at: head.appended_at,
             });
+
             if !self.is_batched {
                 let frames_at = offset + u64::from(BATCH_HEAD);
                 self.offsets.extend(run.iter().map(|frame| narrow(frames_at + u64::from(*frame))));
@@ -235,9 +240,9 @@ impl Growing {
         self.next_seq = after.seq;
     }
 
-    /// Notes that the records after the last one in the table, up to the one before `upto`, are lost. A hole
-    /// that is too long for the table is left out of it. The error is still the same, because the next file says
-    /// where its own records begin.
+    /// Marks the records from the end of the table to before `upto` as lost (a *hole*). A hole that is too long for
+    /// the table is omitted. Readers still get the same error, because the next file's header says where its records
+    /// begin.
     pub(crate) fn push_hole(&mut self, upto: u64) {
         let count = upto.saturating_sub(self.first.saturating_add(self.count().into()));
         if count == 0 || upto > self.last_possible {
@@ -280,8 +285,8 @@ impl Growing {
     }
 }
 
-/// Converts a count or an offset within a file. These are below 2^32, because the sizes of files and records
-/// are limited. A larger number from an invalid file is reduced, and never becomes the mark of a lost record.
+/// Narrows a count or an offset within a file to 32 bits, which the size limits guarantee to be enough. A larger
+/// number from a corrupt file saturates below `HOLE`.
 pub(super) fn narrow(number: u64) -> u32 {
     u32::try_from(number).unwrap_or(u32::MAX).min(HOLE - 1)
 }

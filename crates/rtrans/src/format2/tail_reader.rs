@@ -1,5 +1,4 @@
-//! `TailReader`: reads the new records of a log of format 2 that another process writes, perhaps at this
-//! moment.
+//! `TailReader`: tails the files of a log of format 2 that another process may be writing concurrently.
 
 use std::sync::Arc;
 
@@ -21,7 +20,7 @@ use crate::timelines::Fork;
 /// How often the files are listed again because one has vanished.
 const RETRIES_MAX: usize = 8;
 
-/// How far a reader has read.
+/// The position of a read-only log in its files, and the state replayed up to there.
 #[derive(Debug)]
 pub(crate) struct TailReader {
     pub(crate) segments: Arc<SegmentSet>,
@@ -29,9 +28,9 @@ pub(crate) struct TailReader {
     /// The next batch, in that file.
     at: Cursor,
     pub(crate) state: LogState,
-    /// What the file `tail` said last. As long as that stays the same, there is nothing new.
+    /// The last status of the file `tail`. While that is unchanged, there is nothing new.
     report: Option<Report>,
-    /// A writer has failed, and records were read that the next one may not find.
+    /// The writer has failed, and records were read that the next writer's recovery may discard.
     is_in_doubt: bool,
     horizon: Horizon,
 }
@@ -60,6 +59,7 @@ impl TailReader {
         if self.report == Some(report) {
             return Ok(());
         }
+
         self.report = None;
         if self.is_in_doubt || !self.read_batches(report)? {
             self.start_over()?;
@@ -76,8 +76,7 @@ impl TailReader {
         self.segment.as_ref().is_none_or(|segment| segment.head.log_id == tail.log_id)
     }
 
-    /// Reads the new batches of the last file and of the files after it. Returns false if the log has to be read
-    /// from the beginning.
+    /// Reads the new batches of the current file and of later files. Returns false if the log must be rescanned.
     fn read_batches(&mut self, report: Report) -> Result<bool, Error> {
         let Report { tail, is_attended } = report;
         let Some(mut segment) = self.segment.clone() else { return Ok(false) };
@@ -88,6 +87,7 @@ impl TailReader {
             if is_attended && tail.is_some_and(|tail| (tail.log_id, tail.number, tail.next) == here) {
                 return Ok(true);
             }
+
             let Some(head) = self.head_after(&segment)? else {
                 // There is nothing new, or the writer is far ahead and has already trimmed and reused the
                 // files in between.
@@ -96,10 +96,11 @@ impl TailReader {
                 return Ok(is_last && own == Some(segment.head));
             };
             if head.first_seq != self.at.seq {
-                // The file was begun after batches that are not all visible yet, or this reader has read
-                // batches that did not count.
+                // Either the batches before the new file are not all visible yet, or this reader has read batches
+                // that recovery discarded.
                 return Ok(head.first_seq > self.at.seq);
             }
+
             segment = Arc::new(Segment::open(&self.segments.disk, head, &self.segments.parameters)?);
             let mut walk = segment.walk();
             let begin = walk.at;
@@ -111,6 +112,7 @@ impl TailReader {
                 self.begin_timeline();
                 self.retreat();
             }
+
             self.segments.push(Arc::clone(&segment));
             self.segments.close_full();
             self.segment = Some(Arc::clone(&segment));
@@ -138,7 +140,7 @@ impl TailReader {
         Ok(())
     }
 
-    /// Begins another timeline after the log was cut, even if its writer did not note one.
+    /// Begins a new timeline after the log was truncated, unless its writer has stored one.
     fn begin_timeline(&mut self) {
         let known = self.segments.timelines.current();
         if self.state.timelines.current() == known {
@@ -156,10 +158,10 @@ impl TailReader {
         self.segments.publish(self.segments.bounds().1.min(kept).min(self.at.next));
     }
 
-    /// Makes those records readable that are as durable as their producers asked. The report is from before they
-    /// were read.
+    /// Makes the records visible that have reached their requested durability level. `before` is the status of `tail`
+    /// from before they were read.
     fn publish(&mut self, before: Report) -> Result<(), Error> {
-        // After a rollback, an earlier report confirms other records with the same ids.
+        // After a rollback, the earlier status refers to other records with the same ids.
         let has_forked = self.state.timelines.current() != self.segments.timelines.current();
         let mut report = if has_forked { Report::read(&self.segments.disk) } else { before };
         report.tail = report.tail.filter(|tail| self.is_of(tail));
@@ -168,6 +170,7 @@ impl TailReader {
         let durable_seq = report.tail.map_or(0, |tail| tail.durable_seq);
         let reached = self.horizon.reach(report, found, |_| sync_after(segments, durable_seq));
         let next = reached.clone().unwrap_or(report.confirmed()).max(segments.bounds().1).min(found);
+
         segments.timelines.put(&self.state.timelines);
         segments.publish(next);
         segments.trim(self.state.first);
@@ -179,7 +182,7 @@ impl TailReader {
         Ok(())
     }
 
-    /// Reads the log as if for the first time. Readers keep the files that they are using.
+    /// Rescans the log from scratch. Readers keep the files that they are using.
     fn start_over(&mut self) -> Result<(), Error> {
         let found = self.find()?;
         self.segment = found.slots.last().and_then(|slot| slot.get()).cloned();
@@ -208,7 +211,8 @@ impl TailReader {
     }
 }
 
-/// Syncs the files that may have batches after a durable one. Their names were durable before they were written.
+/// Fsyncs the files that may have batches after `durable_seq`. Their directory entries were durable before they were
+/// written.
 fn sync_after(segments: &SegmentSet, mut durable_seq: u64) -> Result<(), Error> {
     for slot in segments.line().iter().rev() {
         let path = data_path(&segments.parameters, slot.head.number);

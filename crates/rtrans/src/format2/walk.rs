@@ -1,5 +1,5 @@
-//! `Walk`: reads a data file batch by batch, and verifies each batch completely. It also searches for what is
-//! left after damage. Whether a walk has ended at a torn write or at damage is decided in `recover`.
+//! `BatchScanner`: reads a data file batch by batch, and verifies each batch completely. It can also search for the
+//! next valid batch after an invalid one. `recover` decides whether an invalid batch is a torn write or corruption.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -17,26 +17,24 @@ use crate::error::Error;
 use crate::frame::BATCH_HEAD_BYTES;
 use crate::tail_page::Tail;
 
-/// How many bytes are read at a time at most. This fits into the cache that is next to a core. A larger batch
-/// is read as a whole.
+/// The size limit of the read buffer, which fits into the CPU cache. A larger batch is still read at once.
 const WINDOW_BYTES: u64 = 64 << 10;
 
-/// How many bytes are read first. A reader that looks for new records mostly finds a single batch. The number
-/// doubles with each read.
+/// The size of the first read, which is small because a tailing reader usually finds a single batch. Each further
+/// read doubles it.
 const FIRST_BYTES: u64 = 4 << 10;
 
-/// How much is verified in the search after one damaged place, in multiples of the file's length. Batches do
-/// not overlap, so once is enough for valid files. Heads that were made to overlap must not keep the search
-/// busy for ever.
+/// The limit on bytes verified by one search after corruption, in multiples of the file's length. Batches of a valid
+/// file do not overlap, so the limit only bounds the work on crafted input.
 const SEARCH_FILES_MAX: u64 = 2;
 
 /// The largest size of a decompressed batch: a record of the largest size, and its header.
 const RAW_BYTES_MAX: usize = (1 << 30) + (1 << 20);
 
-/// A batch that was found.
+/// A batch that a scanner has read.
 #[derive(Debug)]
 pub(crate) struct FoundBatch {
-    /// Where it begins.
+    /// The offset of the batch in its file.
     pub(crate) offset: u64,
     pub(crate) head: BatchHead,
     /// Where its records begin, counted from the first one. These offsets have no meaning if the batch is
@@ -46,7 +44,7 @@ pub(crate) struct FoundBatch {
     pub(crate) controls: Vec<Control>,
 }
 
-/// A damaged place, and the records that are lost there.
+/// A corrupt range of a data file, and the records lost in it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Lost {
     /// The position in the data file.
@@ -58,7 +56,7 @@ pub(crate) struct Lost {
 }
 
 impl FoundBatch {
-    /// Returns the damage between the place at which a batch was expected and the end of this batch.
+    /// Returns the corrupt ranges between `expected`, where a batch should have begun, and the end of this batch.
     pub(crate) fn lost_since(&self, expected: Cursor) -> Vec<Lost> {
         let mut lost = Vec::new();
         let mut first = self.head.first;
@@ -79,7 +77,7 @@ impl FoundBatch {
     }
 }
 
-/// What the heads after a place say.
+/// A summary of the batch headers at and after the position where a scan has stopped.
 #[derive(Debug, Default)]
 pub(crate) struct Beyond {
     /// The positions of heads of this generation, whether or not their batches are complete.
@@ -90,7 +88,7 @@ pub(crate) struct Beyond {
     pub(crate) end: u64,
 }
 
-/// The batches that other threads find in parts of a file.
+/// The batches that helper threads verify in later parts of a file.
 #[derive(Debug, Default)]
 pub(crate) struct ReadAhead {
     /// Where each part begins, and the channel that delivers all of its batches at once.
@@ -103,8 +101,7 @@ impl ReadAhead {
     /// Returns the batch that begins here, if a thread has found it complete.
     pub(crate) fn take(&mut self, position: u64) -> Option<FoundBatch> {
         while let Some((_, found)) = self.parts.pop_front_if(|(from, _)| *from <= position) {
-            // A thread that failed or could not be started delivers nothing. The walk then reads that part by
-            // itself.
+            // A thread that failed or could not be started delivers nothing. The scanner then reads that part itself.
             self.batches.extend(found.recv().unwrap_or_default());
         }
         while self.batches.pop_front_if(|batch| batch.offset < position).is_some() {}
@@ -112,7 +109,7 @@ impl ReadAhead {
     }
 }
 
-/// A walk through a data file.
+/// A sequential reader of the batches in a data file.
 #[derive(Debug)]
 pub(crate) struct Walk<'a> {
     segment: &'a Segment,
@@ -130,7 +127,7 @@ pub(crate) struct Walk<'a> {
 }
 
 impl Segment {
-    /// Returns a walk that begins with the first batch of the file.
+    /// Returns a scanner at the first batch of the file.
     pub(crate) fn walk(&self) -> Walk<'_> {
         let head = &self.head;
         let block = self.data_blk_size;
@@ -161,12 +158,12 @@ impl Walk<'_> {
         Ok(batch)
     }
 
-    /// Continues after a batch that another search found.
+    /// Moves the cursor past `batch`.
     pub(crate) fn resume(&mut self, batch: &FoundBatch) {
         self.at = batch.head.after(batch.offset, self.block);
     }
 
-    /// Finds the heads of the next batch and of later ones, after the position where the walk ended.
+    /// Searches the rest of the file for headers of the expected batch and of later ones.
     pub(crate) fn beyond(&mut self) -> Result<Beyond, Error> {
         let mut beyond = Beyond::default();
         let mut position = self.at.position;
@@ -180,8 +177,8 @@ impl Walk<'_> {
         Ok(beyond)
     }
 
-    /// Returns the position after the last byte before `end` that is not zero. If there is none, this is
-    /// where the walk ended.
+    /// Returns the offset after the last non-zero byte between the cursor and `end`, or the cursor's offset if there
+    /// is none.
     fn end_of_bytes(&mut self, end: u64) -> Result<u64, Error> {
         let start = self.at.position;
         let mut end = end;
@@ -202,14 +199,13 @@ impl Walk<'_> {
         Ok(self.end_of_bytes(end)? == self.at.position)
     }
 
-    /// Returns the first complete batch with this number or a higher one, after the position where the walk
-    /// ended.
+    /// Searches from the cursor on for the first intact batch with sequence number `seq` or higher.
     pub(crate) fn next_whole(&mut self, seq: u64) -> Result<Option<FoundBatch>, Error> {
         self.search(seq, 0)
     }
 
-    /// Returns what comes next if the next batch is damaged: what is left of it, or of the first later batch
-    /// that can be identified. Batches up to `durable_upto` had been durable.
+    /// Continues after a corrupt batch: returns its salvageable part, or that of the first later batch that can be
+    /// identified. Batches up to `durable_upto` had been durable.
     pub(crate) fn next_salvaged(&mut self, durable_upto: u64) -> Result<Option<FoundBatch>, Error> {
         let Cursor { seq, next, .. } = self.at;
         let last_possible = last_possible(self.segment.head.first, self.segment.map.len());
@@ -250,8 +246,8 @@ impl Walk<'_> {
         Ok(None)
     }
 
-    /// Returns the batch before `next` if only its head is damaged. Its records are then between the walk's
-    /// position and `next`.
+    /// Salvages the batch before `next`, assuming that only its header is corrupt. Its records are then between the
+    /// cursor and `next`.
     fn headless(&mut self, next: &FoundBatch) -> Result<Option<FoundBatch>, Error> {
         let Cursor { position, seq, next: first } = self.at;
         let body = next.offset.saturating_sub(position).saturating_sub(BATCH_HEAD_BYTES as u64);
@@ -264,7 +260,7 @@ impl Walk<'_> {
         Ok((!batch.offsets.is_empty()).then_some(batch))
     }
 
-    /// Returns what is left of the batch at a position. `head` is its head, or what the head must have been.
+    /// Salvages the batch at `position`. `header` is its header, or a reconstruction of it.
     fn salvage(&mut self, position: u64, head: BatchHead, digest: Option<u32>) -> Result<FoundBatch, Error> {
         let body_at = position.saturating_add(BATCH_HEAD_BYTES as u64);
         let len = u64::from(head.body_len).min(self.segment.map.len().saturating_sub(body_at));
@@ -278,7 +274,7 @@ impl Walk<'_> {
         let left = self.segment.map.len().saturating_sub(position);
         let window = self.bytes(position, left.min(WINDOW_BYTES))?;
         let stride = usize::try_from(block).unwrap_or(usize::MAX);
-        // A start after a crash searches the whole empty rest of the last file.
+        // This must be fast: recovery after a crash searches the whole unused rest of the last file.
         let found = memmem::find_iter(window, &batch::MAGIC).find(|at| *at > 0 && at.is_multiple_of(stride));
         let blocks = found.unwrap_or(window.len()) / stride.max(1);
         Ok(position.saturating_add(block.saturating_mul(blocks.max(1) as u64)))
@@ -323,7 +319,7 @@ impl Walk<'_> {
             if self.window.len() < wanted {
                 self.window.resize(wanted, 0);
             }
-            // If the read fails half way, nothing in the buffer counts.
+            // If the read fails partway, the buffer is invalid.
             self.window_len = 0;
             self.segment.map.read_exact_at(self.window.get_mut(..wanted).unwrap_or_default(), position)?;
             self.window_at = position;
@@ -350,8 +346,8 @@ const PARTS_MAX: u64 = 4;
 /// How many batches each thread keeps at most, at about 200 bytes each. A file of tiny batches has a million.
 const BATCHES_MAX: usize = 1 << 16;
 
-/// Estimates up to where a file with this number and length contains batches. Only the duration of a start
-/// depends on it.
+/// Estimates the offset up to which the file with this number and length contains batches. The estimate affects only
+/// the speed of recovery.
 pub(crate) fn written_upto(tail: Option<Tail>, (number, len): (u64, u64), is_last: bool) -> u64 {
     match tail.filter(|tail| tail.number == number) {
         Some(tail) => tail.position.min(len),
@@ -372,7 +368,7 @@ pub(crate) fn cores() -> u64 {
     thread::available_parallelism().map_or(1, |cores| cores.get() as u64)
 }
 
-/// Calls `walk` with a walk through a file. Meanwhile, threads verify all but the first of `parts` equal
+/// Calls `scan` with a scanner for the file. Meanwhile, helper threads verify all but the first of `parts` equal
 /// parts of the data before `upto`.
 pub(crate) fn walk_in_parts<T>(
     segment: &Segment,
@@ -397,8 +393,8 @@ pub(crate) fn walk_in_parts<T>(
     })
 }
 
-/// Finds the complete batches that begin in a part of a file. It stops at a batch that cannot be read and when it
-/// has found too many. The walk then reads the rest itself, and reports the damage.
+/// Finds the intact batches that begin in a part of a file. Stops at an error or after [`BATCHES_MAX`] batches. The
+/// main scanner reads whatever is left, and reports any corruption.
 fn read_part(segment: &Segment, part: Range<u64>) -> Vec<FoundBatch> {
     let mut walk = segment.walk();
     walk.at.position = part.start;

@@ -1,5 +1,5 @@
-//! The writing side of format 2. Batches are added at the end of the last data file, and a sync makes them
-//! durable.
+//! The write side of format 2. Batches are appended to the last data file, and an fsync makes them durable. When that
+//! file is full, the writer rotates to a new one, which begins with a snapshot of the log's state.
 
 use std::path::Path;
 use std::sync::{Arc, Weak};
@@ -30,28 +30,28 @@ use crate::tail_page::Tail;
 use crate::timelines::Fork;
 use crate::witness::{Scrutiny, Witness};
 
-/// Space at the end of each file that only positions, marks and trims may use, so that they still work when
-/// the disk is full.
+/// The space reserved at the end of each file for batches without records, so that position commits and trims still
+/// work on a full disk.
 const RESERVE_BYTES_MAX: u64 = 64 << 10;
 
-/// One in this many bytes of that space is for trims only. They free disk space, and must be possible however
-/// many positions were written before. A tiny file has room for one of them.
+/// The fraction (1/N) of the reserve that only trims may use. Trims free disk space, so they must be possible however
+/// many positions were written before. A tiny file reserves `TRIM_BYTES`, enough for one trim.
 const TRIMS_OF_RESERVE: u64 = 4;
 const TRIM_BYTES: u64 = 128;
 
-/// How many full files stay open until a sync is requested, if the process may open so many. At this number,
-/// they are synced without a request.
+/// The limit on full files that stay open and unsynced, if the process has that many descriptors. At the limit, they
+/// are synced without a request.
 const UNSYNCED_MAX: usize = 1024;
 
-/// How many of those files are checked before a commit, the last ones. All of them are checked before their sync.
+/// How many of the newest unsynced files are checked before a commit. All of them are checked before their fsync.
 const CHECKED_MAX: usize = 8;
 
 /// How many syncs of one file make it worthwhile to fill the next one with zeros. A few large commits gain
 /// nothing by it.
 const SYNCS_TO_ZERO: u32 = 16;
 
-/// How many times as long as a used file the next one is, up to the length in the parameters. A busy log gets there
-/// with its fourth file.
+/// The growth factor of data files, up to `max_size_data_file`. A busy log reaches the default size with its fourth
+/// file.
 const GROWTH: u64 = 4;
 
 /// How many files fit on a disk at least, after [`Writer::fit_files_to_disk`].
@@ -62,7 +62,7 @@ const FILES_PER_DISK_MIN: u64 = 64;
 pub(crate) struct Writer {
     clock: Clock,
     log_id: u64,
-    /// Read only once, because every commit writes it.
+    /// Cached, because every commit writes it to `tail`.
     pid: u32,
     pub(crate) ownership: Ownership,
     /// When the log was opened, in microseconds.
@@ -73,18 +73,19 @@ pub(crate) struct Writer {
     pub(crate) pool: Arc<SegmentPool>,
     /// The file that is being written, or `None` before the first record.
     active: Option<Active>,
-    /// The length of data files that the log has grown to.
+    /// The current length of data files, which grows with use.
     file_bytes: u64,
-    /// The length beyond which they do not grow.
+    /// A limit on that length, derived from the size of the disk.
     file_bytes_max: u64,
     /// Earlier files with bytes that are not synced yet.
     unsynced: Vec<Witness>,
     /// The next batch, in the file that is being written.
     pub(crate) at: Cursor,
-    /// The same when everything was last durable.
+    /// The value of `at` at the last fsync.
     durable: Cursor,
-    /// The time of the last batch.
+    /// The timestamp of the last batch.
     time: u64,
+    /// The number of fsyncs of the active file.
     syncs: u32,
     pub(crate) state: LogState,
     jobs: Vec<BackgroundJob>,
@@ -124,6 +125,7 @@ pub(crate) fn open(
         pool.remove_index(last)?;
     }
     pool.sync_names_after(last)?;
+
     let now = micros_of(clock.wall());
     if found.log_id == 0 {
         found.log_id = unique_number(now, u64::from(std::process::id()));
@@ -133,14 +135,16 @@ pub(crate) fn open(
     if let Some(active) = &active {
         ownership.follow(active.dir());
     }
-    // Only the mark of the last trim counts. If records are missing before the first file and were not
-    // trimmed, they are lost, and must be reported as lost.
+
+    // Only the stored trim point defines the first id. Untrimmed records that are missing before the first file must
+    // be reported as lost.
     let first = found.state.first.max(1);
     let segments = Arc::new(SegmentSet::new(disk, parameters));
     segments.replace(found.slots.clone());
     segments.publish(found.at.next);
     segments.note_written(found.at.seq);
     segments.timelines.put(&found.state.timelines);
+
     let mut writer = Writer {
         clock: clock.clone(),
         log_id: found.log_id,
@@ -161,6 +165,7 @@ pub(crate) fn open(
         state: found.state,
         jobs: Vec::new(),
     };
+
     writer.state.first = first;
     writer.drop_before(first);
     writer.note_missing_indexes(&found.slots);
@@ -169,9 +174,8 @@ pub(crate) fn open(
 
 /// Opens the last file to continue writing it.
 ///
-/// Data that has survived only the end of a process may be in the page cache alone. It is synced before it
-/// counts as durable. The heads of batches after the end are overwritten, because they could look like the
-/// successors of new batches.
+/// Data that has survived a process crash may be only in the page cache, so it is synced before it counts as durable.
+/// Batch headers after the end of the log are zeroed, because they could pass for the successors of new batches.
 fn reopen(disk: &Disk, found: &Found) -> Result<Option<Active>, Error> {
     let Some(segment) = found.slots.last().and_then(|slot| slot.get()) else { return Ok(None) };
     let file = disk.edit_file(&segment.path)?;
@@ -187,6 +191,7 @@ fn reopen(disk: &Disk, found: &Found) -> Result<Option<Active>, Error> {
         }
     }
     file.sync()?;
+
     let mut head = [0; SEGMENT_HEAD_BYTES];
     file.read_exact_at(&mut head, 0)?;
     let mut witness = Witness::new(&segment.path, file)?;
@@ -203,9 +208,8 @@ fn durable_in(found: &Found, segment: &Segment) -> u64 {
 /// Writes existing bytes again, with the whole blocks that contain them, and always including the block of
 /// the next write.
 ///
-/// After a failed sync these bytes are in the page cache as if they had been written, and the next sync would
-/// skip them. The failed sync may have been that of an earlier start, which writes after the data that is
-/// known to be durable.
+/// After a failed fsync the page cache treats these bytes as clean, and the next fsync would skip them. The failed
+/// fsync may have been that of an earlier recovery, which writes after the data that is known to be durable.
 fn rewrite(file: &File, segment: &Segment, from: u64, to: u64) -> Result<(), Error> {
     let block = File::BLOCK_BYTES as u64;
     let from = from.min(to) / block * block;
@@ -225,14 +229,14 @@ impl Active {
 }
 
 impl Writer {
-    /// Returns the work that can be done later. The caller passes it on to the thread that does it.
+    /// Takes the pending background jobs, which the caller submits.
     pub(crate) fn take_jobs(&mut self) -> Vec<BackgroundJob> {
         let unindexed = self.segments.take_unindexed();
         self.jobs.extend(unindexed.iter().filter_map(Weak::upgrade).map(BackgroundJob::Index));
         std::mem::take(&mut self.jobs)
     }
 
-    /// Returns how far the log has got.
+    /// Returns the current contents for the file `tail`.
     pub(crate) fn tail(&self) -> Tail {
         Tail {
             log_id: self.log_id,
@@ -252,8 +256,8 @@ impl Writer {
         self.durable.seq.saturating_sub(1)
     }
 
-    /// Checks the log and its files before a commit. Earlier files count until they are synced, because a start ends the log at the
-    /// first unsynced batch that is missing.
+    /// Checks the log and its files before a commit. Earlier files are included until they are synced, because
+    /// recovery ends the log at the first unsynced batch that is missing.
     pub(crate) fn expect_intact(&self, level: Level) -> Result<Scrutiny, Error> {
         let scrutiny = self.ownership.expect()?;
         if (scrutiny, level) == (Scrutiny::Length, Level::Disk) {
@@ -277,7 +281,7 @@ impl Writer {
         self.segments.release();
     }
 
-    /// Closes the last file too, once the log has ended. NFS and FUSE cannot remove the directory of an open file.
+    /// Closes the last file too, at shutdown. NFS and FUSE cannot remove the directory of an open file.
     pub(crate) fn close_last_file(&mut self) {
         self.active = None;
         self.segments.replace(self.segments.line().iter().map(|slot| Slot::closed(slot.head)).collect());
@@ -290,13 +294,13 @@ impl Writer {
         active.witness.wake(&self.segments.disk)
     }
 
-    /// Makes everything readable that was written.
+    /// Makes all writes visible to readers.
     pub(crate) fn publish(&self) {
         self.segments.timelines.put(&self.state.timelines);
         self.segments.publish(self.at.next);
     }
 
-    /// Writes a batch to the system. It is durable after [`Writer::sync`], and readable after [`Writer::publish`].
+    /// Writes a batch to the page cache. It is durable after [`Writer::sync`], and visible after [`Writer::publish`].
     ///
     /// After an error the log is unchanged: the next batch overwrites what was written of this one.
     pub(crate) fn write(&mut self, outgoing: &mut Outgoing) -> Result<(), Error> {
@@ -308,6 +312,7 @@ impl Writer {
             let after = self.at.next.saturating_sub(1);
             outgoing.controls.insert(0, Control::Fork(Fork { timeline, after, is_rollback: false }));
         }
+
         let len = outgoing.buffer.len().saturating_add(control::len_of(&outgoing.controls));
         if !self.has_room(len as u64, outgoing) {
             self.rotate(self.at.next, len as u64)?;
@@ -348,8 +353,8 @@ impl Writer {
 
     /// Removes the records after `after`, durably.
     ///
-    /// The commit point is the sync of a new data file whose head says that it begins after that record.
-    /// Later records in earlier files no longer count then. Positions after it are set back.
+    /// The commit point is the fsync of a new data file that begins after that record, and so supersedes the later
+    /// records in earlier files. Consumer positions after the record are reset.
     pub(crate) fn roll_back(&mut self, after: u64, now_micros: u64) -> Result<(), Error> {
         let before = self.state.clone();
         let fork = before.timelines.fork(after, now_micros);
@@ -371,6 +376,7 @@ impl Writer {
             return Ok(());
         }
         self.sync().map_err(Error::unclean)?;
+
         let before = self.state.clone();
         self.state.apply(&Control::Fork(Fork {
             timeline,
@@ -382,6 +388,7 @@ impl Writer {
         } else {
             self.state.apply(&Control::Lost { first, last: next.saturating_sub(1) });
         }
+
         // Files grow anew, so that a series of gaps does not allocate a full-length file each.
         self.file_bytes = FIRST_BYTES;
         if let Err(error) = self.rotate(next, 0) {
@@ -395,9 +402,9 @@ impl Writer {
         Ok(())
     }
 
-    /// Lets a log without a file begin at this record, durably. The commit point is the sync of its first file.
+    /// Durably sets the first id of a log that has no file yet. The commit point is the fsync of its first file.
     ///
-    /// The earlier ids get a timeline, so that this log can be told from every other one before it has a record.
+    /// The earlier ids get a timeline, so that this log is distinguishable from all others even before it has a record.
     pub(crate) fn begin_at(&mut self, first: u64) -> Result<(), Error> {
         if self.active.is_some() || self.at.next > 1 {
             return Err(Error::Unsupported {
@@ -405,6 +412,7 @@ impl Writer {
                 instead: "create a new log",
             });
         }
+
         let before = self.state.clone();
         let timeline = self.state.timelines.next(self.opened_at);
         self.state.apply(&Control::Fork(Fork { timeline, after: 0, is_rollback: false }));
@@ -419,15 +427,14 @@ impl Writer {
         Ok(())
     }
 
-    /// Removes the files whose records are all trimmed. The mark of the trim was already written and synced
-    /// as a control.
+    /// Retires the files whose records are all before `first`. The caller must have committed that trim point.
     pub(crate) fn drop_before(&mut self, first: u64) {
         self.segments.trim(first);
         let mut gone = self.segments.drop_before(first);
         if gone.is_empty() {
             return;
         }
-        // Files that a rollback has made invalid are between those in the list, and are removed with them.
+        // Files that a rollback has superseded are not in the list, and are retired together with their neighbours.
         let mut kept = self.segments.line().first().map_or(0, |slot| slot.head.number);
         while let Some(before) = kept.checked_sub(1)
             && self.segments.disk.stat(&data_path(&self.segments.parameters, before)).is_ok()
@@ -438,7 +445,7 @@ impl Writer {
         self.jobs.push(BackgroundJob::Retire(gone.into_iter().rev().collect()));
     }
 
-    /// Returns the first record of the file after the one with this record, and begins that file if there is none.
+    /// Returns the first id of the file after the one that contains `id`. Rotates if there is no such file yet.
     pub(crate) fn end_file_of(&mut self, id: u64) -> Result<u64, Error> {
         let line = self.segments.line();
         if let Some(later) = line.iter().find(|slot| slot.head.first > id) {
@@ -490,7 +497,7 @@ impl Writer {
             if let Some(segment) = slot.get() {
                 self.jobs.push(BackgroundJob::Index(Arc::clone(segment)));
             } else if disk.stat(&index_path(parameters, slot.head.number)).is_err() {
-                // The job reads the file, so that the start takes no longer.
+                // The file is read by the job, so that opening the log takes no longer.
                 self.jobs.push(BackgroundJob::Reindex { head: slot.head, end: after.head.first });
             }
         }
@@ -522,12 +529,14 @@ impl Writer {
         let SegmentHead { generation, codec, .. } = active.segment.head;
         let codec = Codec::from_number(codec).unwrap_or_default();
         let batch = batch::encode(outgoing, Stamp { generation, seq: self.at.seq, durable_upto, codec });
+
         // This is set before the first byte, because a write that fails half way leaves bytes that a later
         // sync has to cover.
         active.is_dirty = true;
         let offset = self.at.position;
         in_pieces(&outgoing.buffer, offset, |piece, at| active.witness.file()?.write_all_at(piece, at))?;
         active.witness.note_write(&outgoing.buffer, offset);
+
         active.segment.grow(|growing| growing.push(&batch, offset, &outgoing.offsets, &outgoing.types));
         self.at = batch.after(offset, self.segments.parameters.data_blk_size.into());
         self.segments.note_written(self.at.seq);
@@ -556,7 +565,8 @@ impl Writer {
         self.active.as_ref().is_some_and(|active| end >= active.segment.map.len() / 2)
     }
 
-    /// Returns the length of the next file. Files grow only with their use, so that a rollback makes none longer.
+    /// Returns the length of the next file. Files grow only if the current one is half full, so a rollback causes no
+    /// growth.
     /// A `pending` batch counts as use, or batches of just under half a file would each get a file of their own.
     fn next_file_bytes(&self, pending: u64) -> u64 {
         let growth = if self.is_half_full(pending) { GROWTH } else { 1 };
@@ -572,8 +582,8 @@ impl Writer {
         }
     }
 
-    /// Continues in a new data file, which begins with record `first` and with everything that the log
-    /// remembers.
+    /// Rotates to a new data file, which begins at record `first` with a snapshot of the log's state, and has space
+    /// for a batch of `len` bytes.
     fn rotate(&mut self, first: u64, len: u64) -> Result<(), Error> {
         self.rotate_to(first, len, self.next_file_bytes(len))
     }
@@ -590,11 +600,13 @@ impl Writer {
         let needed = [start, snapshot as u64, len, self.reserve(), block, block]
             .into_iter()
             .fold(0, u64::saturating_add);
+
         let is_synced_often = self.active.is_none() || self.syncs >= SYNCS_TO_ZERO;
         if self.unsynced.len() >= UNSYNCED_MAX.min(spare_handles()) {
             self.sync().map_err(Error::unclean)?;
         }
         let file = self.pool.take(number, needed, file_bytes, is_synced_often)?;
+
         let now = micros_of(self.clock.wall());
         let head = SegmentHead {
             codec: self.segments.parameters.need_compress,
@@ -614,6 +626,7 @@ impl Writer {
         let mut bytes = head.encode().to_vec();
         bytes.resize(usize::try_from(start).unwrap_or(0), 0);
         bytes.extend_from_slice(&first_batch.buffer);
+
         // This comes before the first byte, so that a failure leaves the log unchanged.
         let segment = Arc::new(Segment::open(&self.segments.disk, head, &self.segments.parameters)?);
         let mut witness = Witness::new(&segment.path, file)?;
@@ -621,6 +634,7 @@ impl Writer {
         witness.note_head(&head.encode());
         witness.note_write(&bytes, 0);
         segment.grow(|growing| growing.push(&batch, start, &[], &[]));
+
         // From here on nothing can fail, and the new file takes over.
         let active = Active { segment: Arc::clone(&segment), witness, is_dirty: true };
         self.ownership.follow(active.dir());
@@ -630,6 +644,7 @@ impl Writer {
             }
             self.jobs.push(BackgroundJob::Index(full.segment));
         }
+
         self.at = batch.after(start, block);
         self.segments.note_written(self.at.seq);
         self.syncs = 0;

@@ -1,4 +1,5 @@
-//! How an entry gets into the open round. It waits while the queue is full, and while the next id may change.
+//! Admission: adds an entry to the open round. The caller waits while the queue is full (backpressure), and during
+//! work that may change the next id, such as a rollback.
 
 use std::sync::PoisonError;
 #[cfg(feature = "async")]
@@ -14,7 +15,7 @@ use crate::sync::MutexGuard;
 use crate::sync::atomic::Ordering;
 
 impl Commit {
-    /// Puts an entry into the open round, and waits until it has reached its level.
+    /// Adds an entry to the open round, and waits until the entry has reached its durability level.
     pub(crate) fn put_and_wait(&self, entry: Entry<'_>) -> Result<(Queued, Level), Error> {
         let mut queue = self.admit(&entry)?;
         let queued = queue.push(&entry, &self.options);
@@ -22,18 +23,19 @@ impl Commit {
         Ok((queued, level))
     }
 
-    /// Puts an entry into the open round, and returns without waiting for that round.
+    /// Adds an entry to the open round, and returns without waiting for that round.
     pub(crate) fn put(&self, entry: Entry<'_>) -> Result<Queued, Error> {
         Ok(self.push_ticket(self.admit(&entry)?, &entry))
     }
 
-    /// Like [`Commit::put`], but has a future woken instead of waiting for room.
+    /// Like [`GroupCommit::put`], but registers `waker` instead of blocking for admission.
     #[cfg(feature = "async")]
     pub(crate) fn poll_put(&self, entry: Entry<'_>, waker: &Waker) -> Poll<Result<Queued, Error>> {
         if self.options.threads == Threads::None {
-            // No other thread would make room.
+            // No other thread would drain the queue.
             return Poll::Ready(self.put(entry));
         }
+
         let mut queue = self.queue();
         if queue.admits(&entry, &self.options)? {
             return Poll::Ready(Ok(self.push_ticket(queue, &entry)));
@@ -48,7 +50,7 @@ impl Commit {
         Poll::Pending
     }
 
-    /// Wakes the threads and futures that wait for room.
+    /// Wakes the threads and futures that wait for admission.
     pub(super) fn wake_room_waiters(&self) {
         if self.room_waiters.load(Ordering::Relaxed) == 0 {
             return;
@@ -61,15 +63,16 @@ impl Commit {
         }
     }
 
-    /// Adds an admitted entry for which no thread waits, and finds a leader for it.
+    /// Adds the admitted entry of a ticket, for which no thread waits, and finds a leader for its round.
     fn push_ticket(&self, mut queue: MutexGuard<'_, Queue>, entry: &Entry<'_>) -> Queued {
         let queued = queue.push(entry, &self.options);
         queue.tickets_need = queue.tickets_need.max(queued.needed);
-        // It is set and cleared under the lock.
+        // The flag changes only under the queue's lock, so this check does not race.
         if !self.is_pending.load(Ordering::Relaxed) {
             self.is_pending.store(true, Ordering::Release);
         }
-        // A leader that is at work chooses the next one itself.
+
+        // An active leader wakes its successor itself.
         let is_free = queue.is_free();
         match &queue.commit_thread {
             Some(commit_thread) if is_free => {
@@ -86,7 +89,8 @@ impl Commit {
         queued
     }
 
-    /// Locks the queue when it admits the entry.
+    /// Waits until the queue admits the entry, and returns the locked queue. Without a commit thread, the caller
+    /// leads rounds to free space.
     fn admit(&self, entry: &Entry<'_>) -> Result<MutexGuard<'_, Queue>, Error> {
         let mut queue = self.queue();
         while !queue.admits(entry, &self.options)? {

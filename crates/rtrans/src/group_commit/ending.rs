@@ -1,24 +1,25 @@
-//! `Ending`: why a log has ended, by a close or by a failure.
+//! `Shutdown`: why a log was shut down, by a close or by a failure.
 //!
-//! To callers, the end and the unlocking of the directory are one step. Whoever learns of the end can open the log
-//! again, and whoever finds no end after a read knows that no later writer has changed the bytes.
+//! To callers, the shutdown and the unlocking of the directory are atomic. A caller that sees the shutdown can reopen
+//! the log. A caller that sees no shutdown after a read knows that no later writer has changed the bytes that it read.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::error::Error;
 
-/// The end of a log, once it has come.
+/// The shutdown state of a log, which is set once.
 #[derive(Debug, Default)]
 pub(crate) struct Ending {
     /// Set before the directory is unlocked.
     has_begun: AtomicBool,
-    /// Set after that.
+    /// Set after the directory is unlocked.
     why: OnceLock<Error>,
 }
 
 impl Ending {
-    /// Ends the log, unless it has ended. Callers that ask meanwhile wait for `unlock`, so it must be quick.
+    /// Shuts the log down, unless it already is. Concurrent callers of `get` block during `unlock`, so it must be
+    /// quick.
     pub(super) fn end(&self, why: &Error, unlock: impl FnOnce()) {
         self.why.get_or_init(|| {
             self.has_begun.store(true, Ordering::SeqCst);
@@ -27,13 +28,13 @@ impl Ending {
         });
     }
 
-    /// Returns why the log has ended. While it has not, this costs one load.
+    /// Returns why the log was shut down. While the log is open, this costs one atomic load.
     #[inline]
     pub(super) fn get(&self) -> Option<&Error> {
         self.has_begun.load(Ordering::Acquire).then(|| self.why.wait())
     }
 
-    /// Waits for an end that is under way.
+    /// Waits for a shutdown that is in progress, and returns its reason.
     pub(crate) fn wait(&self) -> &Error {
         self.why.wait()
     }

@@ -1,7 +1,8 @@
-//! The log's own thread, which leads the rounds that only tickets wait for. A ticket starts it, and it ends when
-//! none has come for a while.
+//! The commit thread, which leads the rounds that only tickets wait for. A ticket starts the thread, and it exits after
+//! an idle timeout.
 //!
-//! It ends only under the queue's lock, and only if the queue has no tickets. So every ticket finds it, or starts it.
+//! The thread decides to exit only under the queue's lock, and only if the queue has no tickets. So every ticket either
+//! finds the thread running, or starts it.
 
 use std::io;
 use std::time::Duration;
@@ -15,12 +16,13 @@ use crate::sync::{MutexGuard, thread};
 use crate::worker::IDLE_MAX;
 
 impl Commit {
-    /// Runs the thread once when the log is opened. That shows whether the system has one, and how it is scheduled.
+    /// Starts the thread once when the log is opened, to check that it can be spawned and to learn its scheduling
+    /// policy.
     pub(crate) fn try_thread(&self) -> io::Result<()> {
         self.start(self.queue(), Duration::ZERO)
     }
 
-    /// Starts the thread for the tickets in the queue. If the system has none, the caller leads their round.
+    /// Starts the thread for the queued tickets. If it cannot be spawned, the caller leads their round.
     pub(super) fn start_for_tickets(&self, queue: MutexGuard<'_, Queue>) {
         if self.start(queue, IDLE_MAX).is_err() {
             // The tickets report a failure.
@@ -28,27 +30,28 @@ impl Commit {
         }
     }
 
-    /// Ends the thread, and waits for it.
+    /// Stops the thread, and joins it.
     pub(super) fn end_thread(&self) {
         let mut queue = self.queue();
         queue.is_closed = true;
         let commit_thread = queue.commit_thread.take();
         let started = queue.started.take();
         drop(queue);
+
         if let Some(commit_thread) = commit_thread {
             commit_thread.unpark();
         }
-        // A future that is woken by this thread may drop the last handle of the log there.
+        // A future that the commit thread wakes may drop the last `Log` on that thread, which must not join itself.
         if let Some(started) = started.filter(|started| started.thread().id() != thread::current().id()) {
-            // A thread that panicked has done no harm that is not found at the next start.
+            // A panic is ignored: recovery at the next open finds whatever it has left.
             drop(started.join());
         }
     }
 
-    /// Leads the rounds of tickets in this thread, until the log is closed or has been idle for so long.
+    /// The body of the commit thread: leads the rounds of tickets until the log is closed, or is idle for `idle_max`.
     pub(crate) fn serve(&self, idle_max: Duration) {
         let scheduling = self.options.scheduling.apply_here();
-        // The log's own clock may stand still.
+        // The log's clock may be simulated, and stand still.
         let clock = Clock::system();
         let mut idle_max = idle_max;
         let mut slept = Duration::ZERO;
@@ -67,6 +70,7 @@ impl Commit {
                 queue.commit_thread = None;
                 return;
             }
+
             queue.has_thread = true;
             queue.commit_thread.get_or_insert_with(thread::current);
             drop(queue);

@@ -1,4 +1,4 @@
-//! `Queue`: the state that callers share, with the records of the next round. One lock protects it.
+//! `Queue`: the write queue, and all other state that the callers of the group commit share. One mutex protects it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,76 +20,77 @@ use crate::store::Store;
 use crate::sync::thread::{JoinHandle, Thread};
 use crate::timelines::Fork;
 
-/// What callers share.
+/// The shared state of the group commit.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
-    /// Records of the open round: full buffers, then the one that is filled.
+    /// The full batches of the open round. `open` is the batch that is being filled.
     pub(crate) full: VecDeque<Outgoing>,
     pub(crate) open: Outgoing,
     pub(crate) round: Arc<Round>,
-    /// The highest level that a caller in the open round asked for.
+    /// The highest durability level that a caller in the open round has requested.
     pub(crate) level: Level,
     /// Threads that wait for the open round. Any of them may lead it.
     pub(crate) waiters: Vec<Thread>,
-    /// The highest [`Queued::needed`] of the tickets in the open round, for which no thread has to wait; 0 if it has
-    /// none.
+    /// The highest [`QueuedEntry::needed`] of the tickets in the open round; 0 if the round has no tickets.
     pub(crate) tickets_need: u64,
     pub(crate) unclaimed: Unclaimed,
-    /// The store. A leader takes it out for its round.
+    /// `None` while a leader or a reservation has taken the store out.
     pub(crate) store: Option<Store>,
     pub(crate) turn: Turn,
     pub(crate) delay: BatchDelay,
-    /// Callers that want the store for themselves, and wait until no round is under way. They come before the next round.
+    /// The number of callers that wait for or have exclusive access to the store. They have priority over the next
+    /// round.
     pub(crate) exclusive_waiters: usize,
     /// Bytes in all buffers, including those that are being written.
     pub(crate) bytes: usize,
+    /// The `buffer` and `offsets` of written batches, kept for reuse.
     pub(crate) spare: Vec<(Vec<u8>, Vec<u32>)>,
     pub(crate) epoch: u64,
     /// The first record that is not trimmed.
     pub(crate) first: u64,
     pub(crate) settled: Settled,
-    /// How many callers wait for a position that makes trims keep more than the settled ones do.
+    /// The number of callers in `GroupCommit::hold_back`, whose positions are not in `committed` yet.
     pub(crate) holding_back: usize,
-    /// All counters but those of times.
+    /// All metrics except the latency histograms.
     pub(crate) metrics: Metrics,
-    /// Why the log accepts nothing any more.
+    /// The reason for the log's shutdown. Once set, every entry is rejected.
     pub(crate) failure: Option<Error>,
-    /// Futures that wait for room.
+    /// Futures that wait for admission.
     pub(crate) room_wakers: Vec<Waker>,
-    /// The log is being closed, so it accepts only entries that wait for earlier ones to be readable.
+    /// The log is being closed, so it admits only entries that wait for earlier ones to become visible.
     pub(crate) is_closing: bool,
-    /// The thread that leads when no caller waits runs, or is being started.
+    /// Whether the commit thread is running or starting.
     pub(crate) has_thread: bool,
-    /// That thread, once it has slept and may have to be woken.
+    /// The commit thread, once it has parked and may need to be woken.
     pub(crate) commit_thread: Option<Thread>,
-    /// The one that was started last, so that closing can wait for it.
+    /// The join handle of the most recent commit thread, so that closing can wait for it.
     pub(crate) started: Option<JoinHandle<()>>,
-    /// That thread has to end.
+    /// Tells the commit thread to exit.
     pub(crate) is_closed: bool,
 }
 
 /// What the store is reserved for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Turn {
-    /// Nothing. A round is under way if the store is taken out.
+    /// Not reserved. If the store is taken out, a round is in progress.
     #[default]
     Free,
     /// A leader waits for other callers to join its round.
     Gathering,
-    /// Work that leaves the ids as they are. The next round fills meanwhile.
+    /// Work that does not change the next id. The next round fills meanwhile.
     Reserved,
     /// Work that may change the next id: no append gets an id until it is done.
     Exclusive,
 }
 
-/// An entry that was put into a round.
+/// An entry that was added to a round, with its assigned ids.
 #[derive(Clone, Debug)]
 pub(crate) struct Queued {
     pub(crate) round: Arc<Round>,
     /// The first record, and the id after the last one.
     pub(crate) first: u64,
     pub(crate) next: u64,
-    /// If the round fails in part, the entry was written if all records below this id were.
+    /// If the round fails partway, the entry has succeeded only if all records below this id were written.
     pub(crate) needed: u64,
 }
 
@@ -104,7 +105,7 @@ impl Queued {
     }
 }
 
-/// What is put into a round.
+/// One request to the group commit: records and controls, with their preconditions. An empty entry is a barrier.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Entry<'a> {
     pub(crate) records: &'a [Unframed<'a>],
@@ -113,7 +114,7 @@ pub(crate) struct Entry<'a> {
     /// The record that the log has to end with; 0 if it must have no records.
     pub(crate) expect_last: Option<u64>,
     pub(crate) epoch: Option<u64>,
-    /// A record that has to be in the log, or on its way there.
+    /// A record that must be in the log or in the queue.
     pub(crate) expect_id: Option<TransId>,
 }
 
@@ -122,13 +123,14 @@ impl Entry<'_> {
         self.records.iter().map(|record| Outgoing::bytes_of(record.payload.len())).sum()
     }
 
-    /// Whether it has only positions of consumers. These are adjusted to a rollback when they are written.
+    /// Whether the entry only commits consumer positions. It need not wait for a rollback, because positions are
+    /// rebased when they are written.
     fn is_of_consumers(&self) -> bool {
         let is_position = |control: &Control| matches!(control, Control::Position { .. });
         !self.controls.is_empty() && self.controls.iter().all(is_position) && self.expect_id.is_none()
     }
 
-    /// Whether it only waits until earlier entries are readable.
+    /// Whether the entry only waits until earlier entries are visible.
     fn is_refresh(&self) -> bool {
         self.records.is_empty() && self.controls.is_empty() && self.level < Level::Disk
     }
@@ -148,10 +150,11 @@ impl Queue {
         }
     }
 
-    /// Whether an entry can be added now. Otherwise it has to wait.
+    /// Returns whether the entry can be added now. Otherwise the caller must wait.
     ///
     /// # Errors
-    /// If the log has ended, if it is full and callers do not wait, and if a condition of the entry does not hold.
+    /// If the log is shut down, if the queue is full and the policy is to reject, or if a precondition of the entry
+    /// fails.
     pub(crate) fn admits(&self, entry: &Entry<'_>, options: &Options) -> Result<bool, Error> {
         if let Some(failure) = &self.failure {
             return Err(failure.clone());
@@ -162,6 +165,7 @@ impl Queue {
         if self.turn == Turn::Exclusive && !entry.is_of_consumers() {
             return Ok(false);
         }
+
         let bytes = entry.bytes();
         let bytes_max = options.in_flight_bytes_max;
         // An entry that is larger than the limit is accepted when nothing else is in flight.
@@ -171,6 +175,7 @@ impl Queue {
                 WhenFull::Refuse => Err(Error::Full { in_flight_bytes_max: bytes_max as u64 }),
             };
         }
+
         if entry.epoch.is_some_and(|epoch| epoch < self.epoch) {
             return Err(Error::Fenced { epoch: self.epoch });
         }
@@ -180,7 +185,7 @@ impl Queue {
         entry.expect_last.map_or(Ok(()), |expected| self.expect_last(expected)).map(|()| true)
     }
 
-    /// Adds an admitted entry.
+    /// Adds an admitted entry, and assigns ids to its records.
     pub(crate) fn push(&mut self, entry: &Entry<'_>, options: &Options) -> Queued {
         let len = entry.bytes();
         if self.open.pushed.saturating_add(len) > options.batch_bytes_max as usize {
@@ -190,6 +195,7 @@ impl Queue {
         for record in entry.records {
             self.open.push(record);
         }
+
         let first_id = TransId::new(first);
         self.open.controls.extend(entry.controls.iter().map(|control| match (control, first_id) {
             (Control::Keyed(append), Some(first)) => Control::Keyed(KeyedAppend { first, ..*append }),
@@ -197,17 +203,19 @@ impl Queue {
             (Control::Fork(fork), _) => Control::Fork(Fork { after: first.saturating_sub(1), ..*fork }),
             (control, _) => control.clone(),
         }));
+
         self.bytes += len;
         self.metrics.appends += 1;
         self.level = self.level.max(entry.level);
         let next = self.open.next();
-        // Controls without records lie in front of record `next`, so they are known to be written only if that record is.
+        // Controls without records precede record `next`, so only the write of that record proves that they were
+        // written.
         let has_controls_only = entry.records.is_empty() && !entry.controls.is_empty();
         let needed = next.saturating_add(u64::from(has_controls_only));
         Queued { round: Arc::clone(&self.round), first, next, needed }
     }
 
-    /// Continues in another buffer, unless this one is empty.
+    /// Starts a new batch, unless the open one is empty.
     fn begin_buffer(&mut self) {
         if !self.open.is_empty() {
             let (buffer, offsets) = self.spare.pop().unwrap_or_default();
@@ -248,12 +256,12 @@ impl Queue {
         self.delay.wait_max(self.waiters.len()).filter(|_| has_time)
     }
 
-    /// Whether a leader is waiting for other callers, and all of them have come.
+    /// Whether a leader is gathering, and all expected callers have arrived.
     pub(crate) fn is_gathered(&self) -> bool {
         self.turn == Turn::Gathering && self.delay.is_complete(self.waiters.len(), self.records())
     }
 
-    /// Whether the store is there, and reserved for nothing.
+    /// Whether the store is in the queue, and not reserved.
     pub(crate) fn is_at_rest(&self) -> bool {
         self.store.is_some() && self.turn == Turn::Free
     }
@@ -277,8 +285,8 @@ impl Queue {
         Err(Error::Conflict { expected: TransId::new(expected), found: TransId::new(found) })
     }
 
-    /// Notes the error of a round, and takes the open round out. That has ids which follow records that do not exist
-    /// now, so it fails too. Returns it with its waiters, and the number by which tickets claim the error.
+    /// Handles the error of a round. The open round fails too, because its ids follow records that were not written.
+    /// Takes that round out, and returns it.
     pub(crate) fn fail(
         &mut self,
         error: &Error,
@@ -297,7 +305,7 @@ impl Queue {
         self.is_empty() && self.waiters.is_empty() && !self.has_tickets()
     }
 
-    /// Continues the ids after the store's last record, if no record waits.
+    /// Realigns the next id with the store, as after a failure or a rollback. Does nothing while records are queued.
     pub(crate) fn renumber(&mut self) {
         let Some(next) = self.store.as_ref().map(Store::next) else { return };
         if self.full.is_empty() && self.open.count() == 0 {
@@ -306,20 +314,20 @@ impl Queue {
     }
 }
 
-/// The share of a sync that may be spent on waiting: 35 of 100.
+/// The limit on the commit delay, as a percentage of the mean fsync latency.
 const SHARE_PERCENT: u32 = 35;
 
-/// The weight of the newest sync in the mean: an eighth.
+/// The newest fsync has a weight of 1/`WEIGHT` in the moving average.
 const WEIGHT: u32 = 8;
 
-/// What the last group commits were like.
+/// The adaptive commit delay: predicts from recent rounds whether waiting for more callers pays off.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct BatchDelay {
-    /// The mean of the last syncs.
+    /// The exponential moving average of the fsync latency.
     sync: Duration,
-    /// How many threads waited for the last one.
+    /// The number of threads that waited for the last round.
     threads: usize,
-    /// How many records the last two had, the newest one first.
+    /// The number of records in each of the last two rounds, newest first.
     records: [u64; 2],
 }
 
@@ -331,15 +339,15 @@ impl BatchDelay {
         (is_worth_it && !limit.is_zero()).then_some(limit)
     }
 
-    /// Whether as many callers have come as last time.
+    /// Whether the round is as large as the last one, so that the leader can stop waiting.
     ///
-    /// If no thread waits yet, a producer is appending one record after another, and waits for one of them when
-    /// it is done. A future does not show that it waits: then the leader may wait for the whole time.
+    /// While no thread waits, a producer is queueing a burst of tickets, so records are counted instead of threads. A
+    /// waiting future is not counted as a thread, so the leader may then wait for the full delay.
     pub(crate) fn is_complete(&self, threads: usize, records: u64) -> bool {
         if threads > 0 { threads >= self.threads } else { records >= self.burst() }
     }
 
-    /// Notes a group commit: how many threads waited for it, how many records it had, and how long its sync took.
+    /// Records a round: the number of threads that waited for it, its number of records, and its fsync latency.
     pub(crate) fn note(&mut self, threads: usize, records: u64, sync: Duration) {
         self.threads = threads;
         self.records = [records, self.records[0]];

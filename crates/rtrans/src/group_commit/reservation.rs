@@ -1,4 +1,4 @@
-//! Work that needs the store for itself, between two rounds: trims, marks, rollbacks, resting, and closing the log.
+//! Exclusive access to the store between two rounds: for trims, single controls, rollbacks, suspending and closing.
 
 use std::sync::PoisonError;
 
@@ -13,8 +13,8 @@ use crate::sync::MutexGuard;
 use crate::tail_page::Tail;
 
 impl Commit {
-    /// Calls `work` with the store, after everything that was put in before has been written. The next round fills
-    /// meanwhile, so the work must change neither the next id nor the epoch.
+    /// Calls `work` with the store, after all earlier entries have been written. The next round fills meanwhile, so
+    /// `work` must change neither the next id nor the epoch.
     pub(crate) fn with_store<T>(
         &self,
         work: impl FnOnce(&mut Store) -> Result<T, Error>,
@@ -30,10 +30,11 @@ impl Commit {
         self.reserve(Turn::Exclusive, |store| self.work_on(store, work))
     }
 
-    /// Calls `question` with the store between two rounds. It runs under the queue's lock.
+    /// Calls `read` with the store between two rounds, under the queue's lock.
     ///
     /// # Errors
-    /// If the log has ended. What the store says then may never have been durable, or another writer may have changed it.
+    /// If the log is shut down. The store's state may then never have been durable, or another writer may have
+    /// changed it.
     pub(crate) fn ask<T>(&self, question: impl FnOnce(&Store) -> T) -> Result<T, Error> {
         let mut queue = self.wait_for_store();
         queue.exclusive_waiters -= 1;
@@ -42,7 +43,7 @@ impl Commit {
         self.expect_open().and(answer.ok_or(Error::Closed))
     }
 
-    /// Makes everything durable, and gives up all file handles and buffers. The next write takes them again.
+    /// Makes everything durable, and releases all file descriptors and buffers. The next write reacquires them.
     pub(crate) fn rest(&self) -> Result<(), Error> {
         let rested = self.reserve(Turn::Reserved, |store| {
             self.expect_open()?;
@@ -63,8 +64,8 @@ impl Commit {
         self.queue().free_buffers();
     }
 
-    /// Takes the lock's handles and opens the files, if the log rests. The check that comes before every write then
-    /// finds out whether they were changed meanwhile. After a harmless error the log still rests.
+    /// Reopens the lock and the files if the log is suspended. The check before each write then detects whether they
+    /// were changed meanwhile. After a retryable error the log stays suspended.
     pub(super) fn wake(&self, store: &mut Store) -> Result<(), Error> {
         if store.ownership().is_resting {
             store.ownership().wake()?;
@@ -75,7 +76,7 @@ impl Commit {
         Ok(())
     }
 
-    /// Refuses new entries, makes all others durable, and ends the log and its threads, even if that fails.
+    /// Rejects new entries, and makes the queued ones durable. Shuts down the log and its threads, even if that fails.
     pub(crate) fn close(&self) -> Result<(), Error> {
         self.queue().is_closing = true;
         let finished = self.reserve(Turn::Exclusive, |store| {
@@ -92,11 +93,11 @@ impl Commit {
         finished
     }
 
-    /// Makes everything durable, and notes in `tail` that the log ends here. Without the note the next start takes
-    /// longer, and finds the same.
+    /// Makes everything durable, and marks a clean shutdown in `tail`. Without that mark, the next recovery takes
+    /// longer but has the same result.
     fn finish(&self, store: &mut Store) -> Result<(), Error> {
         match self.work_on(store, Store::finish) {
-            // The log still rests, so everything is durable.
+            // The log is still suspended, so everything is durable.
             Err(Error::NoHandles(_)) if store.ownership().is_resting => return Ok(()),
             finished => finished?,
         }
@@ -104,14 +105,14 @@ impl Commit {
         Ok(())
     }
 
-    /// Gives up the files, the names of consumers and the directory, unless the log has ended. Nothing is written after
-    /// that, and every call returns `why`.
+    /// Shuts the log down, unless it already is: closes the files, and unlocks the consumer names and the directory.
+    /// Nothing is written afterwards, and every call returns `why`.
     pub(super) fn end(&self, store: &mut Store, why: &Error) {
         if self.ending.get().is_some() {
             return;
         }
         self.close_files(store);
-        // The names come first, so that whoever gets the directory finds them free.
+        // The names are released first, so that the next owner of the directory finds them free.
         self.names.close();
         store.ownership().prepare_release();
         self.ending.end(why, || store.ownership().release());
@@ -123,7 +124,7 @@ impl Commit {
         store.close_files();
     }
 
-    /// Checks the log, does some work on it, and lets `tail` show that before any later write.
+    /// Checks that the log is intact, runs `work`, and updates `tail` before any later write.
     fn work_on<T>(
         &self,
         store: &mut Store,
@@ -134,15 +135,16 @@ impl Commit {
         let done = self.expect_intact(store, Level::Os).and_then(|()| work(store));
         self.write_tail(&store.tail(), done.as_ref().err());
         self.jobs.put(store.take_jobs());
-        // The work has several steps. A step that got no file handle may leave the earlier ones done, so the error
-        // must not look like the harmless one of an append, after which the log is as before.
+        // `work` has several steps, and may have run out of file descriptors halfway. `NoHandles` would wrongly
+        // promise that the log is unchanged.
         done.map_err(|error| match error {
             Error::NoHandles(error) => Error::Io(error),
             other => other,
         })
     }
 
-    /// Ends the open round, and calls `work` with the store. An error of the work may end the log.
+    /// Commits the open round, and calls `work` with exclusive access to the store. A fatal error of `work` shuts the
+    /// log down.
     fn reserve<T>(&self, turn: Turn, work: impl FnOnce(&mut Store) -> Result<T, Error>) -> Result<T, Error> {
         let mut queue = self.wait_for_store();
         queue.turn = turn;
@@ -150,6 +152,7 @@ impl Commit {
             self.round(queue);
             queue = self.queue();
         }
+
         let mut store = queue.store.take().expect("nobody else takes a store that is reserved");
         drop(queue);
         let before = store.next();
@@ -160,18 +163,20 @@ impl Commit {
         {
             self.end(&mut store, &error);
         }
+
         let (settled, failure) = (Settled::of(store.state()), self.failure());
         let mut queue = self.queue();
         (queue.epoch, queue.first) = (store.state().epoch, store.state().first);
         queue.store = Some(store);
         queue.settled = settled;
         queue.failure = failure;
-        // Entries that came during the work fail with it.
+        // If the log was shut down, the entries that were queued during the work fail too.
         let failed = queue.failure.clone().map(|error| (queue.fail(&error, false), error));
         queue.renumber();
         queue.turn = Turn::Free;
         queue.exclusive_waiters -= 1;
         self.hand_over(queue);
+
         if let Some(((round, waiters, claim), error)) = failed {
             self.moved.end();
             let ended_at = self.clock.monotonic();
@@ -183,7 +188,8 @@ impl Commit {
         done
     }
 
-    /// Waits until no round is under way, before the next one begins. The caller counts itself out again.
+    /// Waits until the store is available, with priority over the next round. The caller must decrement
+    /// `exclusive_waiters`.
     fn wait_for_store(&self) -> MutexGuard<'_, Queue> {
         let mut queue = self.queue();
         queue.exclusive_waiters += 1;

@@ -1,5 +1,5 @@
-//! Wakes the waiters of a group commit: the threads and futures of a [`Round`], and the followers of the
-//! log.
+//! Notifications of the group commit. A [`Round`] delivers its outcome to the threads and futures that wait for it, and
+//! a [`Signal`] wakes the readers that tail the log.
 
 use std::sync::{Arc, OnceLock, PoisonError};
 use std::task::{Wake, Waker};
@@ -14,20 +14,20 @@ use crate::sync::{Condvar, Mutex};
 /// How a round ended.
 #[derive(Clone, Debug)]
 pub(crate) struct Outcome {
-    /// What its records survive.
+    /// The durability level that the round's records have reached.
     pub(crate) level: Level,
-    /// Records below are in the log, others are not.
+    /// Records below this id were committed, and the others were not.
     pub(crate) upto: u64,
-    /// Why others are not.
+    /// Why the other records were not committed.
     pub(crate) error: Option<Error>,
-    /// The number under which the error waits for a ticket to claim it, if it has hit any.
+    /// The error's id in `UnreportedFailures`, if it has affected any ticket.
     pub(crate) claim: Option<u64>,
-    /// When it was known.
+    /// The monotonic time at which the round ended.
     pub(crate) ended_at: Duration,
 }
 
 impl Outcome {
-    /// What became of an entry that needs the records before this one.
+    /// Returns the result for an entry that needs all records below `needed` to be committed.
     pub(crate) fn of(&self, needed: u64) -> Result<Level, Error> {
         match &self.error {
             Some(error) if needed > self.upto => Err(error.clone()),
@@ -40,15 +40,15 @@ impl Outcome {
 #[derive(Debug, Default)]
 pub(crate) struct Round {
     pub(crate) outcome: OnceLock<Outcome>,
-    /// Futures to wake. Taken for memory work only.
+    /// Futures to wake. The lock is never held during I/O or a wake-up.
     wakers: Mutex<Vec<Waker>>,
 }
 
 impl Round {
-    /// Has a future woken at the end, unless the end is there; returns whether it is.
+    /// Registers `waker` for the end of the round. Returns true instead if the round has already ended.
     pub(crate) fn register(&self, waker: &Waker) -> bool {
         let mut wakers = self.wakers.lock().unwrap_or_else(PoisonError::into_inner);
-        // Looked at under the lock that the end takes: no waker is added after the last one was woken.
+        // Checked under the lock that `end` takes, so that no waker is added after the wakers were drained.
         if self.outcome.get().is_some() {
             return true;
         }
@@ -58,7 +58,7 @@ impl Round {
         false
     }
 
-    /// Waits for the end of a round that somebody leads, as a future would.
+    /// Blocks until the round has ended. Another thread must be leading it.
     pub(crate) fn wait(&self) -> &Outcome {
         let waker = Waker::from(Arc::new(Unpark(thread::current())));
         loop {
@@ -70,7 +70,7 @@ impl Round {
         }
     }
 
-    /// Ends the round, and wakes everybody.
+    /// Sets the outcome, and wakes `waiters` and all registered futures.
     pub(crate) fn end(&self, outcome: Outcome, waiters: &[Thread]) {
         let wakers = {
             let mut wakers = self.wakers.lock().unwrap_or_else(PoisonError::into_inner);
@@ -87,7 +87,7 @@ impl Round {
     }
 }
 
-/// Wakes a thread as a future is woken.
+/// A waker that unparks a thread.
 struct Unpark(Thread);
 
 impl Wake for Unpark {
@@ -96,24 +96,24 @@ impl Wake for Unpark {
     }
 }
 
-/// Futures that wait at a time. More find themselves woken at once, and look again.
+/// The limit on registered wakers. A future beyond the limit is woken immediately, and polls again.
 #[cfg(feature = "async")]
 pub(super) const WAKERS_MAX: usize = 1 << 16;
 
-/// Reports that the log has new records.
+/// Notifies tailing readers, both threads and futures, that the log has changed.
 #[derive(Debug, Default)]
 pub(crate) struct Signal {
-    /// Threads and futures that wait, or are about to.
+    /// The number of threads and futures that wait, or are about to.
     waiting: AtomicUsize,
-    /// Futures to wake. Held while a waiter looks for the last time, so that it is not notified in between.
+    /// Futures to wake. A waiter holds this lock during its last check, so that it misses no notification.
     wakers: Mutex<Vec<Waker>>,
     moved: Condvar,
-    /// Nothing comes any more. Set before all are notified of it, and looked at before they sleep.
+    /// The log was shut down. Set before the last notification, and checked by each waiter before it sleeps.
     is_ended: AtomicBool,
 }
 
 impl Signal {
-    /// Wakes everybody. What they are to see was published before.
+    /// Wakes all waiters. The change must have been published before.
     pub(crate) fn notify_all(&self) {
         // Pairs with the fence of a waiter: either it sees what was published, or it is counted here.
         fence(Ordering::SeqCst);
@@ -128,14 +128,13 @@ impl Signal {
         }
     }
 
-    /// Wakes everybody for the last time.
+    /// Wakes all waiters, and makes later waits return immediately.
     pub(crate) fn end(&self) {
         self.is_ended.store(true, Ordering::Release);
         self.notify_all();
     }
 
-    /// Waits until it is notified, unless `is_there` says that there is something to see; at most for
-    /// `timeout`. Returns whether that is over.
+    /// Blocks until a notification or the timeout, unless `is_ready` returns true. Returns whether the wait timed out.
     pub(crate) fn wait(&self, timeout: Duration, is_there: impl Fn() -> bool) -> bool {
         let wakers = self.wakers.lock().unwrap_or_else(PoisonError::into_inner);
         self.waiting.fetch_add(1, Ordering::Relaxed);
@@ -149,8 +148,8 @@ impl Signal {
         is_over
     }
 
-    /// Has a future woken when it is notified, unless `is_there` says that there is something to see; returns
-    /// that.
+    /// Registers `waker` for the next notification. Returns true instead if `is_ready` does, or if the log was shut
+    /// down.
     #[cfg(feature = "async")]
     pub(crate) fn register(&self, waker: &Waker, is_there: impl Fn() -> bool) -> bool {
         let mut wakers = self.wakers.lock().unwrap_or_else(PoisonError::into_inner);
@@ -159,6 +158,7 @@ impl Signal {
         if is_new {
             self.waiting.fetch_add(1, Ordering::Relaxed);
         }
+
         fence(Ordering::SeqCst);
         if is_there() || self.is_ended.load(Ordering::Acquire) {
             if is_new {
@@ -166,6 +166,7 @@ impl Signal {
             }
             return true;
         }
+
         if is_new {
             wakers.push(waker.clone());
         } else if !is_known {

@@ -1,13 +1,14 @@
-//! `Settled`: the positions of consumers after the last round. The store has them too, but is away during each sync.
+//! `CommittedPositions`: the consumer positions as of the last completed round. The store has them too, but is
+//! unavailable during each fsync.
 
 use crate::control::{Control, LogState};
 
 /// A copy of the store's positions, and of the timelines that they refer to.
 #[derive(Debug, Default)]
 pub(crate) struct Settled {
-    /// All its other fields are empty.
+    /// Only `positions` and `timelines` are set.
     pub(crate) state: LogState,
-    /// What the round under way has written of them.
+    /// The position and fork controls that the round in progress has written.
     written: Vec<Control>,
 }
 
@@ -18,7 +19,7 @@ impl Settled {
         Settled { state: LogState { positions, timelines, ..LogState::default() }, written: Vec::new() }
     }
 
-    /// Notes the controls of a batch that was written. They count from [`Settled::end_round`] on.
+    /// Buffers the controls of a written batch. [`CommittedPositions::end_round`] applies them.
     pub(crate) fn note_written(&mut self, controls: Vec<Control>) {
         let counts = |control: &Control| matches!(control, Control::Position { .. } | Control::Fork(_));
         self.written.extend(controls.into_iter().filter(counts));

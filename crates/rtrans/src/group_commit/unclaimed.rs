@@ -1,5 +1,5 @@
-//! `Unclaimed`: failures of appends that nobody has waited for. A log continues after a full disk, so without this
-//! list nothing would show that the records of a dropped ticket are missing.
+//! `UnreportedFailures`: failed appends whose tickets nobody has waited for. A log keeps running after a full disk, so
+//! without this list the records of a dropped ticket would be lost silently.
 
 use std::collections::BTreeMap;
 
@@ -8,24 +8,24 @@ use crate::error::Error;
 /// How many failures are kept. Producers that wait for their tickets leave very few.
 const FAILURES_MAX: usize = 1024;
 
-/// The number of a failure that no ticket can claim.
+/// The id of the overflow entry, which no ticket can report.
 const NOBODY: u64 = 0;
 
-/// The failures that have hit tickets, until one of those tickets, a sync or a close returns them.
+/// The failures that have affected tickets, until one of those tickets, a sync or a close returns them.
 #[derive(Debug, Default)]
 pub(crate) struct Unclaimed {
     failures: BTreeMap<u64, Error>,
-    /// The number of the last failure.
+    /// The id of the most recent failure.
     last: u64,
 }
 
 impl Unclaimed {
-    /// Adds a failure, and returns the number by which its tickets claim it.
+    /// Adds a failure, and returns the id by which its tickets mark it as reported.
     pub(crate) fn add(&mut self, error: Error) -> u64 {
         if self.failures.len() >= FAILURES_MAX
             && let Some((_, oldest)) = self.failures.pop_first()
         {
-            // One entry stands for all that have no room, so that none goes unreported.
+            // One entry replaces all evicted failures, so that the next sync still fails.
             self.failures.clear();
             self.failures.insert(NOBODY, oldest);
         }

@@ -1,5 +1,4 @@
-//! Backups: a copy of a log that is in use, as it was at one moment. The copy is read back before it counts
-//! as a log.
+//! Online backups: a point-in-time copy of a log that is in use. The copy is verified before it becomes a log.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -20,7 +19,7 @@ use crate::read::roles;
 use crate::tail_page::TailPage;
 use crate::{format1, format2};
 
-/// How often copying starts again because the log was trimmed or rolled back in the meantime.
+/// The limit on attempts. A copy is restarted if a concurrent trim or rollback has interfered with it.
 const TRIES_MAX: u32 = 5;
 
 /// The result of a backup.
@@ -78,21 +77,23 @@ fn copy_log(from: &Disk, to: &Path) -> Result<BackedUp, Error> {
             instead: "choose a directory outside it, because subdirectories are read as part of the log",
         });
     }
+
     let to = Disk::open(to)?;
     if !to.list(Path::new(""))?.is_empty() {
         return Err(Error::Exists { path: to.root().to_owned() });
     }
+
     let mut tries = 0u32;
     loop {
         tries += 1;
         // Each of these steps may need a file that a trim removes at the same moment.
         let copied = first_of(from).and_then(|first| {
             let copied = copy_once(from, &to)?;
-            // If the log was trimmed in the meantime, damage in the copy may come from a file that was being
-            // used again.
+            // If the log was trimmed meanwhile, corruption in the copy may come from a file that was being recycled.
             let counts = copied.findings.is_sound() || tries >= TRIES_MAX || first_of(from)? == first;
             Ok(counts.then_some(copied))
         });
+
         match copied {
             Ok(Some(copied)) => {
                 // The commit point of the backup.
@@ -129,6 +130,7 @@ fn copy_once(from: &Disk, to: &Disk) -> Result<BackedUp, Error> {
         1 => format1::snapshot(from, &parameters)?,
         _ => format2::snapshot(from, &parameters)?,
     };
+
     let mut copied = BackedUp::default();
     let mut dirs = snapshot.dirs;
     for dir in &dirs {
@@ -144,11 +146,13 @@ fn copy_once(from: &Disk, to: &Disk) -> Result<BackedUp, Error> {
         copied.bytes += source.copy_to(&to.create_file(path)?, len.unwrap_or(u64::MAX))?;
         copied.files += 1;
     }
+
     for dir in &dirs {
         to.sync_dir(dir)?;
     }
     TailPage::open(to)?.write_durably(&snapshot.tail)?;
     to.sync_dir(Path::new(""))?;
+
     // Reading the copy back needs its parameters. Everything else is durable, so a crash here leaves a
     // complete copy.
     to.publish_file(Path::new(METADATA), &parameters.encode())?;
@@ -168,7 +172,7 @@ fn copy_positions(from: &Disk, to: &Disk) -> Result<(), Error> {
     roles::copy(from, to)
 }
 
-/// Removes the files of a failed try.
+/// Removes the files of a failed attempt.
 fn clear(disk: &Disk) -> Result<(), Error> {
     for entry in disk.list(Path::new(""))? {
         disk.remove_tree(Path::new(&entry.name))?;

@@ -1,4 +1,4 @@
-//! `check` and `Log::scrub`: read a whole log, and report everything that differs from what was written.
+//! Integrity checks: `check` and `Log::scrub` read a whole log, and report all corruption and inconsistencies.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -70,6 +70,7 @@ pub fn check_watched(
         }
         Err(error) => return Err(error),
     }
+
     // Without parameters no record can be found, and every position would seem to be after the last record.
     if audit.findings.list.iter().all(|finding| finding.kind != FindingKind::Metadata) {
         audit_positions(disk, &mut audit)?;
@@ -99,8 +100,7 @@ fn audit_positions(disk: &Disk, audit: &mut Audit<'_>) -> Result<(), Error> {
         let path = Path::new(positions::TRANSID).join(name.as_str());
         let in_log = audit.positions.get(&name).map_or(0, |position| position.generation);
         let what = match positions::read(disk, &name) {
-            // The log has a later position, which counts. This one may contain records that were rolled back
-            // since.
+            // A newer position in the log supersedes this one, which may refer to records that were rolled back since.
             Ok(Some(position)) if position.generation < in_log => continue,
             Ok(None) => {
                 "it contains no valid position: the consumer resumes at the position stored in the log"
@@ -149,7 +149,7 @@ impl ScrubStop {
         self.inner.stopped.notify_all();
     }
 
-    /// Waits for this time. Returns an error if the scrub was stopped, before the wait or during it.
+    /// Sleeps for `time`. Returns an error if the scrub is stopped before or during the sleep.
     fn pause(&self, time: Duration) -> Result<(), Error> {
         let is_stopped = self.inner.is_stopped.lock().unwrap_or_else(PoisonError::into_inner);
         let waited = self.inner.stopped.wait_timeout_while(is_stopped, time, |is_stopped| !*is_stopped);

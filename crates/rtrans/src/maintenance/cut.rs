@@ -1,7 +1,7 @@
-//! What a program needs to keep a copy of a log's bytes elsewhere, such as in a bucket.
+//! Support for physical replication: keeping a copy of a log's files elsewhere, such as in a bucket.
 //!
-//! Data files only grow, and each begins with all that the log remembers. So the parameters, the durable bytes of the data files
-//! and a `tail` are the log as a power cut would have left it.
+//! Data files are append-only, and each begins with a snapshot of the log's state. So the parameters, the durable bytes
+//! of the data files and a `tail` form a crash-consistent copy of the log.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,6 +20,7 @@ use crate::tail_page::Tail;
 /// A snapshot manifest: describes the durable contents of a log's files at one point in time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[doc(alias("snapshot", "manifest"))]
 pub struct Cut {
     /// The id after the last record in the snapshot.
     pub next: TransId,
@@ -64,6 +65,7 @@ impl Log {
             None => commit.with_store(|store| store.sync().map(|()| (store.tail(), set.line())))?,
         };
         let tail = Tail { next: tail.durable_next, pid: 0, is_clean: true, ..tail };
+
         let mut files = Vec::with_capacity(line.len());
         for (index, slot) in line.iter().enumerate() {
             let written = match line.get(index + 1) {
@@ -101,7 +103,7 @@ impl Log {
     /// # Errors
     /// [`Error::Unsupported`] in format 1; I/O errors.
     pub fn fetch_from(&self, source: Arc<dyn AbsentFiles>) -> Result<(), Error> {
-        // A crash may have left this, and no trim would remove its records.
+        // A crash may have left this temporary file, and no trim would ever delete the records in it.
         if_there(self.disk().remove_file(Path::new(FETCHED)))?;
         files_of(self.reader()).map(|set| set.fetch_from(source))
     }

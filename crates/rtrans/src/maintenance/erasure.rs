@@ -1,5 +1,5 @@
-//! Makes the bytes of trimmed records leave the disk. A trim alone only hides them: their file stays until all its
-//! records are trimmed, and may then be used again with its old bytes in it.
+//! Physical deletion of trimmed records, and limits on disk usage. A trim alone only hides records: their file stays
+//! until all its records are trimmed, and may then be recycled with its old bytes in it.
 
 use crate::error::Error;
 use crate::format2::Writer;

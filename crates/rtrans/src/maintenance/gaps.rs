@@ -1,5 +1,5 @@
-//! Ids that have no record: those before the beginning of a log that continues another one, and those of damaged
-//! records that were given up.
+//! Ids without a record: those before the start of a log that continues another log, and those of corrupt records that
+//! were marked as lost.
 
 use crate::control::Control;
 use crate::error::Error;

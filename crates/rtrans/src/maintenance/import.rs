@@ -14,7 +14,7 @@ use crate::record::{Record, RecordBatch};
 /// How many bytes of records are appended at once. A larger record is appended alone.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// How many damaged places are listed. Further ones are only counted.
+/// The limit on listed corruptions. The records of further ones are only counted.
 const DAMAGED_MAX: usize = 1000;
 
 /// The result of an import.
@@ -89,6 +89,7 @@ pub fn resume_import(from: &Reader, to: &Log, after: Option<TransId>) -> Result<
     let (Some(first), Some(last)) = (from.first(), from.last_seen()) else { return Ok(imported) };
     let mut there = to.scan(after.map_or(TransId::FIRST, TransId::next)..).fuse();
     let places = Some(from).filter(|_| after.is_none() && first == TransId::FIRST);
+
     for batch in from.batches(first..=last) {
         match batch {
             Ok(batch) => append(&batch, places, &mut there, to, &mut imported)?,
@@ -96,6 +97,7 @@ pub fn resume_import(from: &Reader, to: &Log, after: Option<TransId>) -> Result<
             Err(other) => return Err(other),
         }
     }
+
     if there.next().is_some() {
         return Err(others_there());
     }
@@ -110,8 +112,8 @@ fn others_there() -> Error {
     }
 }
 
-/// Appends those records of a batch that are not `there` yet, on the timelines that they have in `places`.
-/// The caller syncs all of them at the end.
+/// Appends the records of a batch that an earlier attempt has not imported. `existing` yields what that attempt has
+/// appended. If `timelines_from` is set, the records keep their timelines from that log. The caller syncs at the end.
 fn append(
     records: &RecordBatch,
     places: Option<&Reader>,
@@ -134,6 +136,7 @@ fn append(
             imported.found += 1;
             continue;
         }
+
         let places = places.filter(|_| imported.lost == 0);
         let its = places.map_or(0, |places| places.place(record.id).timeline());
         if its != timeline || (bytes > 0 && bytes.saturating_add(record.bytes.len()) > BATCH_BYTES) {

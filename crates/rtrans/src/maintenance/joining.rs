@@ -1,5 +1,5 @@
-//! What a program needs to make a log follow another history of the same records: rewinding it, skipping ids, and
-//! appending copies that keep their time and key.
+//! Reconciles a log with another history of the same records: copying the log aside, rewinding it, skipping ids, and
+//! appending replicated records with their original timestamps and keys.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -38,6 +38,7 @@ impl Log {
         paths.extend(positions::list(self.disk())?.iter().map(positions::path_of));
         to.create_dir_all(&dir.join(positions::TRANSID))?;
         to.publish_file(&dir.join(TAIL), &self.cut(u64::MAX)?.tail)?;
+
         for (index, slot) in line.iter().enumerate() {
             let target = dir.join(set.path_of(slot));
             to.create_dir_all(target.parent().unwrap_or(dir))?;
@@ -48,6 +49,7 @@ impl Log {
                 paths.push(set.path_of(slot));
             }
         }
+
         for path in paths {
             let source = self.disk().open_file(&path)?;
             to.publish_written(&dir.join(path), |file| source.copy_to(file, u64::MAX).map(drop))?;
@@ -99,6 +101,7 @@ impl Log {
             for record in &batch.records {
                 outgoing.push(record);
             }
+
             if let Some(timeline) = batch.timeline.filter(|_| count > 0) {
                 outgoing.controls.push(Control::Fork(Fork { timeline, after, is_rollback: false }));
             }
@@ -108,6 +111,7 @@ impl Log {
             outgoing
                 .controls
                 .extend(batch.sources.iter().map(|span| Control::Source(span.in_batch_at(first))));
+
             if count > 0 || batch.key.is_some() {
                 writer_of(store)?.write(&mut outgoing)?;
                 store.publish();

@@ -1,4 +1,4 @@
-//! `repair`: plans what to do about each finding of a check, and carries out the plan.
+//! Repair: plans an action for each finding of an integrity check, and executes the plan.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -157,7 +157,7 @@ fn action_for(disk: &Disk, finding: &Finding, format: u16) -> Result<Option<Acti
             })
         }
         FindingKind::Metadata => find_parameters(disk)?.map(Action::RestoreParameters),
-        // Format 1 has no place to note a gap in.
+        // Format 1 cannot store a gap.
         FindingKind::Records => finding.gap.filter(|_| format == 2).map(|(first, upto)| Action::GiveUp {
             at: finding.at.clone(),
             first,
@@ -166,7 +166,7 @@ fn action_for(disk: &Disk, finding: &Finding, format: u16) -> Result<Option<Acti
     })
 }
 
-/// Returns the place of a step in the plan. Later steps build on earlier ones.
+/// Returns the sort key of a step in the plan. Later steps depend on earlier ones.
 fn order(action: &Action) -> u8 {
     match action {
         Action::RestoreParameters(_) => 0,
@@ -196,11 +196,13 @@ pub fn repair_on(disk: &Disk, clock: &Clock, plan: &Plan) -> Result<Repaired, Er
             instead: "plan the repair again, and review it",
         });
     }
+
     for action in &plan.actions {
         before_opening(disk, action)?;
     }
     // Opening the log takes the lock again.
     drop(lock);
+
     let parameters = read_parameters(disk)?;
     if !plan.actions.is_empty() && parameters.validate().is_ok() {
         let log = Log::open_on(disk, clock, Options { create: Create::Never, ..Options::default() })?;
@@ -209,6 +211,7 @@ pub fn repair_on(disk: &Disk, clock: &Clock, plan: &Plan) -> Result<Repaired, Er
         }
         log.close()?;
     }
+
     for action in &plan.actions {
         if let Action::RebuildIndex { path } = action {
             format2::rebuild_index(disk, &parameters, path)?;
@@ -229,7 +232,7 @@ fn before_opening(disk: &Disk, action: &Action) -> Result<(), Error> {
     }
 }
 
-/// Does the part of a step that needs an open log. Opening it has already cut the tail and set back
+/// Executes the part of a step that needs an open log. Opening the log has already truncated the torn tail, and reset
 /// positions.
 fn while_open(log: &Log, action: &Action) -> Result<(), Error> {
     match action {
@@ -248,8 +251,8 @@ fn while_open(log: &Log, action: &Action) -> Result<(), Error> {
     }
 }
 
-/// Finds the parameters whose checksum is in the data files. It tries the present ones with one bit flipped,
-/// and common ones. Data files of format 1 contain no checksum, so there the common ones count if every
+/// Guesses lost or corrupt parameters from their checksum in the data files. The candidates are the stored parameters
+/// with one bit flipped, and common values. Format 1 stores no checksum, so there the defaults are accepted if every
 /// record can be read with them.
 fn find_parameters(disk: &Disk) -> Result<Option<Parameters>, Error> {
     let Some(checksum) = format2::metadata_crc(disk)? else {
@@ -264,6 +267,7 @@ fn find_parameters(disk: &Disk) -> Result<Option<Parameters>, Error> {
         }
         return Ok(None);
     };
+
     let mut candidates = vec![Parameters::format_2(), Parameters::format_1()];
     let found = disk.open_file(Path::new(METADATA)).and_then(|file| file.read_all(METADATA_BYTES as u64));
     if let Ok(bytes) = found {

@@ -1,4 +1,4 @@
-//! Trims, retention, rollbacks, final records and epochs: what a log keeps, and what it removes.
+//! Removal of records by trims, retention and rollbacks, and the guards against it: finalized records. Also fencing.
 
 use std::time::Duration;
 
@@ -117,6 +117,7 @@ impl Log {
         if let Some(bytes_max) = policy.bytes_max {
             keep_from = keep_from.max(self.first_within(bytes_max)?);
         }
+
         if policy.consumers == Consumers::Protect {
             self.reader().refresh()?;
             let slowest =
@@ -175,8 +176,8 @@ impl Log {
     pub fn finalize(&self, id: TransId) -> Result<(), Error> {
         self.expect_controls()?;
         self.inner.commit.with_store(|store| {
-            // The log cannot be rolled back during this check. A mark after the end would make later records
-            // final.
+            // The log cannot be rolled back during this check. An id past the end would finalize records that are
+            // appended later.
             let last = TransId::new(store.next().saturating_sub(1));
             if Some(id) > last {
                 return Err(Error::BeyondEnd { id, last });

@@ -1,4 +1,4 @@
-//! Changes what a log remembers about its [sources](crate::Sources), without an append.
+//! Updates the ingestion progress and the labels of a log's [sources](crate::Sources), without an append.
 
 use crate::control::Control;
 use crate::error::Error;

@@ -1,8 +1,8 @@
-//! Where consumers began that have committed nothing, in `transid.first/NAME`.
+//! The start id of each consumer that has committed nothing yet, stored in `transid.first/NAME`.
 //!
-//! Their position is 0 on every log. Without this file, it would not show whether a trim came before the consumer, or
-//! has taken records from it. A missing or damaged file stands for record 1, so that its loss can cause a needless
-//! [`Error::Trimmed`], but never hides one.
+//! Such a consumer's position is always 0. Only its start id shows whether a trim happened before the consumer was
+//! created, or has removed records that it should have read. A missing or corrupt file means record 1, so losing the
+//! file can cause a spurious [`Error::Trimmed`], but never hides one.
 
 use std::path::{Path, PathBuf};
 

@@ -1,5 +1,5 @@
-//! `Bookmark`: the position of an open consumer, and every write of it. It is apart from the reading, so that a
-//! thread can do these writes for a future.
+//! `PositionTracker`: holds the committed position of an open consumer, and performs every write of it. It is separate
+//! from the consumer's iterator, so that a worker thread can do the blocking writes for a future.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::ids::TransId;
 use crate::name_locks::NameLock;
 use crate::positions;
 
-/// The position of a consumer, and what is needed to move it.
+/// The committed position of a consumer, and the state needed to commit a new one.
 #[derive(Clone)]
 pub(super) struct Bookmark {
     pub(super) name: ConsumerName,
@@ -22,14 +22,15 @@ pub(super) struct Bookmark {
     /// The last record that the consumer returned, and the timeline on which that record was read.
     pub(super) returned: (u64, u64),
     pub(super) position: Position,
-    /// Commits that ride in a round, oldest first, each with the position before it. Ended ones are removed.
+    /// Asynchronous commits whose rounds may not have ended, oldest first. Each has the position to restore if it
+    /// fails.
     pub(super) riding: VecDeque<(Queued, Position)>,
-    /// Trims already wait for this consumer.
+    /// Whether the consumer has a stored position, so that retention waits for it.
     pub(super) is_noted: bool,
     /// The record at which reading has to continue, if a write has changed that.
     pub(super) restart_at: Option<TransId>,
-    /// The error of a failed write of a position to the file. The position may look as if it were written,
-    /// and no later sync would report the failure.
+    /// The error of a failed write to the position file. It is permanent, because the position may look written, and
+    /// a later fsync would not report the failure.
     pub(super) failure: Option<Error>,
     pub(super) lock: Arc<NameLock>,
 }
@@ -39,7 +40,8 @@ impl Bookmark {
         TransId::new(self.position.transid)
     }
 
-    /// Makes trims wait for the consumer, which is about to read this record.
+    /// Stores the first position of a new consumer, so that retention waits for it. `next` is the record that it is
+    /// about to read.
     pub(super) fn note(&mut self, next: Option<TransId>) {
         let has_begun =
             next > Some(self.reader.first_id()) || self.returned.0 > 0 || self.position.transid > 0;
@@ -49,10 +51,10 @@ impl Bookmark {
 
     /// Sets the position before the first record that is left, durably.
     pub(super) fn begin(&mut self) -> Result<(), Error> {
-        // This comes first, so that no crash leaves the position without its beginning.
+        // The start id is written first, so that no crash leaves a position without one.
         let first = self.note_beginning();
         let set = self.set(None);
-        // Trims wait for the consumer only from now on, and one may have come in between.
+        // Retention waits for the consumer only from now on, so a trim may have moved the first id meanwhile.
         let is_same = self.reader.refresh().is_err() || self.reader.first_id() == first;
         let first = if is_same { first } else { self.note_beginning() };
         if set.is_ok() || !self.is_noted {
@@ -67,8 +69,8 @@ impl Bookmark {
         self.set(Some(id))
     }
 
-    /// Moves the position forward with the next group commit. It does not wait for a round, not even for that of
-    /// the record.
+    /// Moves the position forward in the next group commit. Waits for no round, not even for the one that commits
+    /// record `id`.
     pub(super) fn advance_with(&mut self, commit: &Commit, id: TransId) -> Result<Queued, Error> {
         self.expect_forward(id)?;
         let position = self.position_at(Some(id));
@@ -110,12 +112,12 @@ impl Bookmark {
         Ok(())
     }
 
-    /// Stores that the consumer begins at the first record that is left, and returns that record.
+    /// Stores the first remaining record as the consumer's start id, and returns it.
     fn note_beginning(&self) -> TransId {
         let first = self.reader.first_id();
         let disk = self.reader.segments.disk();
-        // Positions have to work on a full disk. Without the file, a restart before the first commit reports a trim
-        // that took nothing from the consumer.
+        // Errors are ignored, because commits must work on a full disk. Without the file, a restart before the first
+        // commit may report a spurious trim.
         drop(self.reader.with_name(&self.lock, || beginnings::write(disk, &self.name, first)));
         first
     }
@@ -154,7 +156,7 @@ impl Bookmark {
         }
     }
 
-    /// Takes back the last commits if their round has failed, as it does on a full disk.
+    /// Reverts the latest asynchronous commits if their round has failed, as on a full disk. Also drops completed ones.
     fn forget_failed(&mut self) {
         let has_failed = |queued: &Queued| {
             queued.round.outcome.get().is_some_and(|outcome| outcome.of(queued.needed).is_err())
@@ -180,7 +182,7 @@ impl Bookmark {
         }
     }
 
-    /// Returns the position that follows the present one, at this record.
+    /// Returns the position at record `id`, with the next generation.
     fn position_at(&self, id: Option<TransId>) -> Position {
         let transid = id.map_or(0, TransId::get);
         let generation = self.position.generation.saturating_add(1);

@@ -1,5 +1,4 @@
-//! `Consumer`: a named reader that remembers its position, as in the `transid/` directory of the original
-//! program.
+//! `Consumer`: a named reader with a durable position, like a Kafka consumer with its committed offset.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -69,16 +68,16 @@ pub struct ConsumerStatus {
 pub struct Consumer {
     bookmark: Bookmark,
     follow: Follow,
-    /// The earlier position, if the consumer was set back.
+    /// The previous position, if the consumer was rewound while it was closed.
     set_back_from: Option<TransId>,
     /// There was no consumer of this name before.
     is_new: bool,
-    /// The last commit that perhaps no caller has waited for.
+    /// The last asynchronous commit, which may still be pending.
     last_commit: Option<Queued>,
-    /// Writes positions for futures. It exists from the first one that is polled.
+    /// Writes positions for futures. Created when the first future is polled.
     #[cfg(feature = "async")]
     worker: Option<Worker>,
-    /// A write of that worker whose future may have been dropped. It has the newer bookmark, so every call ends it
+    /// A write on `worker` whose future may have been dropped. It holds the newer tracker, so every call waits for it
     /// first.
     #[cfg(feature = "async")]
     errand: Option<Errand<Written>>,
@@ -98,15 +97,17 @@ impl Reader {
         let disk = self.segments.disk();
         self.expect_open()?;
         let lock = self.take_name(&name)?;
+
         let (mut position, was) = opening_position(self, &name, &lock)?;
         let is_new = position == Position::default() || position.is_removed;
         position.is_removed = false;
         let from = match TransId::new(position.transid) {
             Some(done) => done.next(),
             None if is_new => self.first_id(),
-            // If a forced trim has passed its beginning since, its first read reports that.
+            // If a forced trim has since passed the consumer's start id, its first read reports that.
             None => beginnings::read(disk, &name)?.min(self.first_id()),
         };
+
         let reader = self.clone();
         let is_noted = !is_new;
         Ok(Consumer {
@@ -144,6 +145,7 @@ impl Reader {
         if !positions::all(disk, &self.state()?)?.contains_key(&name) {
             return Ok(false);
         }
+
         let lock = self.take_name(&name)?;
         let in_file = self.with_name(&lock, || positions::read_durably(disk, &name))?;
         let (known, _) = known(self, &name, in_file)?;
@@ -228,7 +230,7 @@ impl Consumer {
         self.gather(max, first, self.follow.look_of_futures())
     }
 
-    /// Returns the first record, and those after it that already exist.
+    /// Builds a batch from `first` and the following records that are available without waiting for an append.
     fn gather(
         &mut self,
         max: usize,
@@ -259,6 +261,7 @@ impl Consumer {
                     break;
                 }
             }
+
             if records.len() >= max || bytes >= BATCH_BYTES_MAX {
                 break;
             }
@@ -332,7 +335,7 @@ impl Consumer {
         self.bookmark.write_file(id)
     }
 
-    /// Continues reading where the last write of the position says.
+    /// Repositions the iterator if the last write of the position requires that.
     fn restart(&mut self) {
         if let Some(from) = self.bookmark.restart_at.take() {
             self.follow = self.bookmark.reader.follow(from);
@@ -346,7 +349,7 @@ impl Consumer {
 
 #[cfg(feature = "async")]
 impl Consumer {
-    /// Changes the bookmark in another thread. No other errand may be under way.
+    /// Runs `write` on a copy of the tracker, on the worker thread if there is one. No other write may be pending.
     async fn write_aside(
         &mut self,
         write: impl FnOnce(&mut Bookmark) -> Result<(), Error> + Send + 'static,
@@ -363,22 +366,22 @@ impl Consumer {
         self.adopt(written)
     }
 
-    /// Begins a call of a future: waits for the write of an earlier one that was dropped.
+    /// Starts an async call: creates the worker, and awaits the write of an earlier future that was dropped.
     async fn await_errand(&mut self) {
         if self.bookmark.reader.commit().is_none_or(|commit| commit.options.threads == Threads::Own) {
             self.worker.get_or_insert_with(errand::worker);
         }
         if let Some(errand) = &mut self.errand {
             let written = errand.await;
-            // Its caller has given up on the result.
+            // The future that wanted this result was dropped.
             drop(self.adopt(written));
         }
     }
 
-    /// Waits in this thread for the write of a future that was dropped.
+    /// Blocks until the write of a dropped future has finished.
     fn end_errand(&mut self) {
         if let Some(errand) = self.errand.take() {
-            // Its caller has given up on the result.
+            // The future that wanted this result was dropped.
             drop(self.adopt(errand.wait()));
         }
     }
@@ -400,8 +403,8 @@ impl fmt::Debug for Consumer {
 }
 
 impl Drop for Consumer {
-    /// Keeps the name until the last commit has ended, because the next consumer of this name may be in another
-    /// process and must find the position on disk.
+    /// Keeps the name locked until the last commit has completed, because the next consumer of this name may be in
+    /// another process, and must find the position on disk.
     fn drop(&mut self) {
         let pending = self.last_commit.take().filter(|queued| queued.round.outcome.get().is_none());
         #[cfg(feature = "async")]
@@ -415,6 +418,7 @@ impl Drop for Consumer {
             }
             lock.release();
         };
+
         #[cfg(feature = "async")]
         if let Some(worker) = worker {
             self.bookmark.lock.begin_to_leave();
@@ -424,8 +428,8 @@ impl Drop for Consumer {
     }
 }
 
-/// Returns the position from which a consumer continues, durably. Also returns the record that it named when it was
-/// written.
+/// Returns the position at which a consumer resumes, after making it durable. Also returns the id that was stored,
+/// before any rollback or clamping.
 fn opening_position(reader: &Reader, name: &ConsumerName, lock: &NameLock) -> Result<(Position, u64), Error> {
     let disk = reader.segments.disk();
     let synced = reader.synced().and_then(|synced| synced.get(name).copied());
@@ -433,13 +437,15 @@ fn opening_position(reader: &Reader, name: &ConsumerName, lock: &NameLock) -> Re
     if reader.commit().is_none() && !is_durable {
         positions::sync_all(disk)?;
     }
+
     reader.refresh()?;
     let read = if is_durable { positions::read } else { positions::read_durably };
     let in_file = reader.with_name(lock, || read(disk, name))?;
     let (mut position, was) = known(reader, name, in_file)?;
+
     let last = reader.segments.bounds().1.saturating_sub(1);
     if position.transid > last {
-        // A backup was restored, or a power cut removed records. Other records may get their ids before
+        // A backup was restored, or a power failure removed records. Other records may get their ids before
         // the consumer's next commit, so the position is corrected now.
         position = Position { transid: last, generation: position.generation.saturating_add(1), ..position };
         reader.with_name(lock, || positions::write(disk, name, position))?;
@@ -447,8 +453,8 @@ fn opening_position(reader: &Reader, name: &ConsumerName, lock: &NameLock) -> Re
     Ok((position, was))
 }
 
-/// Returns the durable position of a consumer, from the log or from its file, whichever is later. Also
-/// returns the record that this position named when it was written, which may have been rolled back since.
+/// Returns the stored position of a consumer, from the log or from its file, whichever is newer. Also returns the id
+/// that was stored, which may have been rolled back since.
 fn known(reader: &Reader, name: &ConsumerName, in_file: Option<Position>) -> Result<(Position, u64), Error> {
     let later =
         reader.with_state(|state| positions::later(in_file, state.positions.get(name).copied(), state))?;

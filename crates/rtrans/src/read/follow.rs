@@ -1,5 +1,4 @@
-//! `Follow`: reads a log and waits for new records. It reports when records that it has returned are rolled
-//! back.
+//! `Follow`: tails a log, like `tail -f`. It reports when records that it has returned are rolled back.
 
 use std::fmt;
 use std::sync::Arc;
@@ -52,7 +51,7 @@ pub struct Follow {
     records: Option<IntoRecords>,
     /// Reports writes by another process.
     watch: Option<Watch>,
-    /// Waits for those writes instead of a future.
+    /// Waits for those writes on a thread, on behalf of a future.
     #[cfg(feature = "async")]
     lookout: Option<Lookout>,
     /// The iterator has returned its last item.
@@ -64,12 +63,12 @@ pub struct Follow {
 
 type Announce<'a> = Option<&'a mut dyn FnMut(usize)>;
 
-/// Which records a read looks at.
+/// Which records a read can see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Look {
-    /// All that were appended. The read may wait for their commit.
+    /// All appended records, including those of pending tickets. The read may block for their commit.
     Appended,
-    /// Those that are readable already.
+    /// Only records that are already visible. The read does not wait for a commit.
     #[cfg(feature = "async")]
     Readable,
 }
@@ -162,7 +161,7 @@ impl Follow {
         }
     }
 
-    /// Returns the next record, or has the future woken when there may be one. Returns `None` if the follower was
+    /// Returns the next record, or registers the waker for when there may be one. Returns `None` if the iterator was
     /// stopped.
     #[cfg(feature = "async")]
     pub(crate) fn poll_record(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Record>, Error>> {
@@ -179,20 +178,21 @@ impl Follow {
                 }
                 continue;
             }
+
             let reader = self.reader.clone();
             let next = self.next;
             let timeline = self.timeline();
             let is_there = move || has_moved(&reader, next, timeline);
             ready!(self.lookout.get_or_insert_with(Lookout::new).poll_wait(context, &self.reader, is_there))?;
             if !self.has_news() {
-                // Other tasks get their turn before the next wait.
+                // Yields to other tasks before the next wait.
                 context.waker().wake_by_ref();
                 return Poll::Pending;
             }
         }
     }
 
-    /// Returns the records that a future can look at. Without threads of the log, it has to commit them itself.
+    /// Returns which records a future can see. With `Threads::None`, the future must commit pending tickets itself.
     #[cfg(feature = "async")]
     pub(crate) fn look_of_futures(&self) -> Look {
         let has_no_threads =
@@ -205,7 +205,7 @@ impl Follow {
         has_moved(&self.reader, self.next, self.timeline()) || self.is_stopped.load(Ordering::Acquire)
     }
 
-    /// Returns an error as an item of the iterator. If every later call would return it too, it is the last one.
+    /// Converts an error into an item of the iterator. A permanent error ends the iteration.
     fn item_of(&mut self, error: Error) -> Option<Result<Record, Error>> {
         let is_closed = matches!(error, Error::Closed);
         self.is_over = is_closed || error.ends_writing();
@@ -243,6 +243,7 @@ impl Follow {
         if let Some(record) = self.take_read() {
             return Ok(Some(record));
         }
+
         if look == Look::Appended && self.next >= self.reader.segments.bounds().1 {
             self.reader.refresh()?;
             self.check_rollback()?;
@@ -254,6 +255,7 @@ impl Follow {
             announce(self.reader.peek(next).map_or(0, |record| record.len).max(RUN_BYTES));
             self.check_rollback()?;
         }
+
         let mut read = self.read_batch();
         let is_worth_retry = |error: &Error| match self.reader.commit() {
             // The writer has published its changes, so there is no need to wait for its round.
@@ -263,7 +265,7 @@ impl Follow {
         if read.as_ref().is_err_and(is_worth_retry) {
             self.check_rollback()?;
             read = self.read_batch();
-            // Damage is skipped only after a second read has confirmed it.
+            // Corrupt records are skipped only after a second read has confirmed the corruption.
             if let Err(error @ Error::Corrupt(_)) = &read {
                 self.next = id_after(error, self.next);
             }
@@ -272,7 +274,7 @@ impl Follow {
         Ok(self.take_read())
     }
 
-    /// Returns the next one of the records that were already read.
+    /// Returns the next buffered record.
     fn take_read(&mut self) -> Option<Record> {
         let record = self.records.as_mut()?.next()?;
         self.next = record.id.get().saturating_add(1);
@@ -310,7 +312,7 @@ impl Follow {
     }
 }
 
-/// Returns true if a log has this record, or a later timeline than this one.
+/// Returns true if the log contains record `id`, or has left `timeline`.
 fn has_moved(reader: &Reader, id: u64, timeline: u64) -> bool {
     reader.segments.bounds().1 > id || reader.segments.timelines().current() != timeline
 }

@@ -1,5 +1,4 @@
-//! What a program needs to know of a log before it combines the log with other data: who reads it for what
-//! purpose, and on which timelines its records were written.
+//! Consumer roles and the timeline history. A program needs both before it combines a log with data derived from it.
 
 use super::consumer::ConsumerStatus;
 use super::reader::Reader;

@@ -1,4 +1,4 @@
-//! `Lookout`: waits for a writer in another process, in a thread, and wakes a future. No runtime is needed for that.
+//! `WriterWatcher`: waits on a thread for a writer in another process, and wakes a future. It needs no async runtime.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -11,10 +11,10 @@ use crate::errand::{self, Errand};
 use crate::error::Error;
 use crate::worker::Worker;
 
-/// The waits of one follower. Each lasts a quarter of a second at most, so the thread ends soon after the follower.
+/// Runs the blocking waits of one `Follow`. Each lasts at most 250 ms, so the thread exits soon after that is dropped.
 pub(super) struct Lookout {
     worker: Worker,
-    /// The watch, while no wait has it.
+    /// The file watch. A running wait takes it, and returns it when it ends.
     watch: Option<Watch>,
     waiting: Option<Errand<Waited>>,
 }
@@ -26,8 +26,8 @@ impl Lookout {
         Lookout { worker: errand::worker(), watch: None, waiting: None }
     }
 
-    /// Is ready after one wait, which ends early if `is_there` says that there is something to see. The reader is
-    /// refreshed in the thread too, because that may sync files.
+    /// Completes after one wait, which is skipped if `is_ready` returns true. The reader is refreshed on the thread
+    /// too, because a refresh may fsync files.
     pub(super) fn poll_wait(
         &mut self,
         context: &mut Context<'_>,
@@ -50,7 +50,7 @@ impl Lookout {
 }
 
 impl Drop for Lookout {
-    /// Leaves the watch to the thread, because the system takes some milliseconds to end one.
+    /// Drops the watch on the thread, because the OS takes some milliseconds to remove one.
     fn drop(&mut self) {
         let watch = self.watch.take();
         let waiting = self.waiting.take();

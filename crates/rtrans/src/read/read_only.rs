@@ -24,8 +24,8 @@ use crate::tail_page::TAIL;
 /// or was replaced, because no event reports this.
 const WAIT_MAX: Duration = Duration::from_millis(250);
 
-/// The shortest time between two checks that the log is in its place. A check costs as much as the rest of a
-/// refresh.
+/// The minimum interval between checks that the log's directory was not moved or replaced. A check costs as much as
+/// the rest of a refresh.
 const CHECK_EVERY_MS: u64 = 10;
 
 /// A log that another process may be writing.
@@ -35,7 +35,7 @@ pub(crate) struct ReadOnlyLog {
     /// How far the files of format 2 were read. The lock is held while more is read, so that two readers do
     /// not read the same part.
     tail_reader: Option<Mutex<TailReader>>,
-    /// When the log was last checked to be in its place, in milliseconds of the system's clock.
+    /// When the directory was last checked, in milliseconds of the monotonic clock.
     checked_at: AtomicU64,
     /// The positions that this process has written and synced last. They need not be made durable again when
     /// the next consumer of the name begins, which takes two syncs.
@@ -64,7 +64,7 @@ impl ReadOnlyLog {
     /// Reads what was appended since the last call.
     ///
     /// # Errors
-    /// [`Error::Replaced`] if the log is no longer in its place.
+    /// [`Error::Replaced`] if the log was moved, removed or replaced.
     pub(crate) fn refresh(&self) -> Result<(), Error> {
         let now = Clock::system().monotonic_coarse_ms();
         if now.saturating_sub(self.checked_at.load(Ordering::Relaxed)) >= CHECK_EVERY_MS {
@@ -78,7 +78,7 @@ impl ReadOnlyLog {
         }
     }
 
-    /// Calls `read` with what the log remembers besides its records, as far as it was read.
+    /// Calls `read` with the log's state, as far as it was read.
     pub(crate) fn with_state<T>(&self, read: impl FnOnce(&LogState) -> T) -> Result<T, Error> {
         match &self.tail_reader {
             Some(tail_reader) => Ok(read(&tail_reader.lock().unwrap_or_else(PoisonError::into_inner).state)),
@@ -86,9 +86,9 @@ impl ReadOnlyLog {
         }
     }
 
-    /// Waits until the writer has written something, for at most `timeout` and at most [`WAIT_MAX`]. Returns
-    /// how long it waited. The watch is kept for the next wait, because ending one takes the system longer
-    /// than a record takes to arrive.
+    /// Waits until the writer has written something, for at most `timeout` and at most [`WAIT_MAX`]. Returns how long
+    /// it waited. The watch is kept for the next wait, because removing one takes the OS longer than a record takes
+    /// to arrive.
     pub(crate) fn wait(
         &self,
         watch: &mut Option<Watch>,
@@ -97,10 +97,10 @@ impl ReadOnlyLog {
     ) -> Result<Duration, Error> {
         let timeout = timeout.min(WAIT_MAX);
         let watching = if let Some(watching) = watch {
-            // It reports everything that was written since the caller's last check.
+            // An existing watch reports every write since the caller's last check.
             watching
         } else {
-            // It reports nothing that was written before it began, so the files are checked once more.
+            // A new watch misses earlier writes, so the files are checked once more.
             let watching = watch.insert(self.watch()?);
             self.refresh()?;
             watching
@@ -108,20 +108,21 @@ impl ReadOnlyLog {
         if is_there() {
             return Ok(Duration::ZERO);
         }
+
         let clock = Clock::system();
         let began = clock.monotonic();
         if watching.wait(timeout)? {
             return Ok(clock.monotonic().saturating_sub(began));
         }
-        // After a wait without news, the file or the whole log may have been replaced.
+
+        // After a timeout, the watched file or the whole log may have been replaced.
         *watch = None;
         expect_in_place(self.segments.disk())?;
         Ok(timeout)
     }
 
-    /// Watches the file `tail`. It does not exist if no writer has opened the log yet, or if the log is an
-    /// old one of format 1. Then the parameters are watched instead. They never change, so that only the time
-    /// limit ends the wait.
+    /// Watches the file `tail`. That file is missing if no writer has opened the log yet, or in an old log of format
+    /// 1. Then `metadata` is watched instead, which never changes, so only the timeout ends the wait.
     fn watch(&self) -> Result<Watch, Error> {
         match if_there(self.segments.disk().watch(Path::new(TAIL)))? {
             Some(watch) => Ok(watch),
@@ -130,7 +131,7 @@ impl ReadOnlyLog {
     }
 }
 
-/// Returns [`Error::Replaced`] if a log is no longer in its place.
+/// Returns [`Error::Replaced`] if the log's directory was moved, removed or replaced.
 pub(crate) fn expect_in_place(disk: &Disk) -> Result<(), Error> {
     if disk.is_in_place()? { Ok(()) } else { Err(Error::Replaced { path: disk.root().to_owned() }) }
 }

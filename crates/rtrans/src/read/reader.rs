@@ -118,7 +118,7 @@ impl Reader {
     /// background thread. A reader from [`Reader::open`] inspects the files, and may have to fsync what a killed writer
     /// has left.
     pub fn last(&self) -> Option<TransId> {
-        // If this fails, the records that are already readable count.
+        // If the refresh fails, the records that are already visible are used.
         drop(self.catch_up());
         self.last_seen()
     }
@@ -131,7 +131,7 @@ impl Reader {
     /// Returns the id after the last readable record, even if that record was trimmed. Visibility is the same as for
     /// [`Reader::last`].
     pub fn next_id(&self) -> TransId {
-        // If this fails, the records that are already readable count.
+        // If the refresh fails, the records that are already visible are used.
         drop(self.catch_up());
         TransId::new(self.segments.bounds().1).unwrap_or(TransId::FIRST)
     }
@@ -149,7 +149,7 @@ impl Reader {
         }
     }
 
-    /// Like [`Reader::refresh`], but leaves open tickets to the log's own thread.
+    /// Like [`Reader::refresh`], but does not wait for pending tickets if the commit thread will commit them.
     fn catch_up(&self) -> Result<(), Error> {
         match self.commit() {
             Some(commit) if commit.options.threads == Threads::Own => commit.expect_open(),
@@ -377,8 +377,8 @@ impl Reader {
         self.commit().map_or(Ok(()), |commit| commit.expect_open())
     }
 
-    /// Reads from the files. The result counts only if the log has not ended meanwhile, because the next writer may be
-    /// changing them.
+    /// Runs `read`, and discards its result if the log was shut down meanwhile, because the next writer may be
+    /// changing the files.
     pub(crate) fn while_open<T>(&self, read: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
         self.expect_open()?;
         let read = read();
@@ -399,7 +399,7 @@ impl Reader {
         self.names.take(self.segments.disk(), name, &similar).map_err(|error| self.explain(error))
     }
 
-    /// Writes the files of a consumer, unless the log has ended. See [`NameLock::while_held`].
+    /// Writes the files of a consumer, unless the log was shut down. See [`NameLock::while_held`].
     pub(crate) fn with_name<T>(
         &self,
         lock: &NameLock,
@@ -408,7 +408,7 @@ impl Reader {
         lock.while_held(write).map_err(|error| self.explain(error))
     }
 
-    /// Replaces the error of a name that was given up by the reason for that.
+    /// If a shutdown has released the name locks, replaces `error` by the reason for the shutdown.
     fn explain(&self, error: Error) -> Error {
         match self.commit() {
             Some(commit) if self.names.is_closed() => commit.ending.wait().clone(),
@@ -416,7 +416,7 @@ impl Reader {
         }
     }
 
-    /// Adds the fields by which a person recognises the log.
+    /// Adds the `Debug` fields that identify the log.
     pub(crate) fn describe<'s, 'a, 'b>(
         &self,
         fields: &'s mut fmt::DebugStruct<'a, 'b>,
@@ -425,7 +425,7 @@ impl Reader {
         fields.field("dir", &self.segments.disk().root()).field("ids", &(first..next))
     }
 
-    /// Returns what the log remembers besides its records.
+    /// Returns a copy of the log's state.
     pub(crate) fn state(&self) -> Result<LogState, Error> {
         self.with_state(LogState::clone)
     }
@@ -437,7 +437,8 @@ impl Reader {
         }
     }
 
-    /// Like [`Reader::with_state`], but only positions and timelines count, and a round under way does not.
+    /// Like [`Reader::with_state`], but only positions and timelines are valid, and it normally does not wait for a
+    /// round in progress.
     fn with_positions<T>(&self, read: impl FnOnce(&LogState) -> T) -> Result<T, Error> {
         match &self.source {
             Source::Commit(commit) => commit.with_positions(read),
@@ -463,7 +464,8 @@ impl Reader {
         self.with_state(|state| state.sources.clone())
     }
 
-    /// Refreshes, and returns where a range begins and ends now. If the refresh has failed, this is returned too.
+    /// Refreshes, and resolves `range` to a first id and the id after the last. Also returns the error of a failed
+    /// refresh.
     fn resolve(&self, range: &impl RangeBounds<TransId>) -> (u64, u64, Option<Error>) {
         let end = match range.end_bound() {
             Bound::Included(id) => id.get().saturating_add(1),
@@ -506,7 +508,7 @@ impl Reader {
             Source::Commit(commit) => {
                 let began = commit.clock.monotonic();
                 let is_over = commit.moved.wait(timeout, is_there);
-                // A clock that is moved by hand does not show that the time is over.
+                // A simulated clock may not have advanced, so a timeout counts as the full duration.
                 Ok(if is_over { timeout } else { commit.clock.monotonic().saturating_sub(began) })
             }
             Source::Files(read_only) => read_only.wait(watch, timeout, is_there),

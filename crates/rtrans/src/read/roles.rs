@@ -1,5 +1,5 @@
-//! Roles of consumers. A user chooses the name of a consumer, so the name does not say what its position
-//! means. A role does, and other programs can ask for it.
+//! Consumer roles. A user chooses the name of a consumer, so the name does not say what its position means. A role is a
+//! label that does, such as "sealed", and other programs can query it.
 //!
 //! A role is an empty file, `transid.role/ROLE/NAME`.
 
@@ -36,7 +36,7 @@ pub(crate) fn names(disk: &Disk, role: &ConsumerName) -> Result<Vec<ConsumerName
     list(disk, &dir, Kind::File)
 }
 
-/// Takes all roles from a name, so that a later consumer of this name does not inherit them.
+/// Removes all roles of a name, so that a later consumer of this name does not inherit them.
 pub(crate) fn forget(disk: &Disk, name: &ConsumerName) -> Result<(), Error> {
     for role in list(disk, Path::new(ROLES), Kind::Dir)? {
         if if_there(disk.remove_file(&dir_of(&role).join(name.as_str())))?.is_some() {

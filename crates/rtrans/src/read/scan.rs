@@ -1,5 +1,5 @@
-//! Iterators over records: in order, by type, backwards, and in batches. A damaged record is returned as an
-//! error, and the iterator continues after it. The end of the log's writer is its last item.
+//! Iterators over records: in order, by type, backwards, and in batches. A corrupt record is returned as an error, and
+//! the iterator continues after it. If the iterator's `Log` is closed or fails, that error is the last item.
 
 use std::fmt;
 use std::ops::Range;
@@ -21,7 +21,7 @@ pub struct Batches {
     end: u64,
     run_bytes: usize,
     error: Option<Error>,
-    /// The buffer of the last batch. It is used again if the batch was dropped in the meantime.
+    /// The buffer of the last batch. It is reused if the caller has dropped that batch.
     buffer: Arc<Vec<u8>>,
     is_in_passing: bool,
 }
@@ -52,8 +52,8 @@ impl Batches {
         TransId::new(self.next)
     }
 
-    /// Reads from the rest of the range, and tries again if the writer has changed it in the meantime. The next
-    /// read continues after an error. Returns `None` if nothing is left.
+    /// Reads from the rest of the range, and retries once in case the writer has changed the files meanwhile. After
+    /// an error, the next read continues past the affected records. Returns `None` at the end of the range.
     fn read_with_retry<T>(
         &mut self,
         mut read: impl FnMut(&Reader, Range<u64>) -> Result<T, Error>,
@@ -61,6 +61,7 @@ impl Batches {
         if let Some(error) = self.error.take() {
             return Some(self.expect_open().and(Err(error)));
         }
+
         let reader = &self.reader;
         let mut read = |ids: Range<u64>| {
             reader.while_open(|| reader.expect_not_trimmed(ids.start).and_then(|()| read(reader, ids)))
@@ -71,13 +72,14 @@ impl Batches {
             self.end = self.end.min(reader.segments.bounds().1);
             done = (self.next < self.end).then(|| read(self.next..self.end))?;
         }
+
         if let Err(error) = &done {
             self.next = id_after(error, self.next);
         }
         Some(done)
     }
 
-    /// Returns why the log has ended, if it has. Nothing is read after that.
+    /// Fails if the log was shut down, and ends the iteration then.
     fn expect_open(&mut self) -> Result<(), Error> {
         self.reader.expect_open().inspect_err(|_| self.next = u64::MAX)
     }
@@ -113,7 +115,7 @@ impl Iterator for Batches {
     }
 }
 
-/// Returns the id after the records that an error is about.
+/// Returns the id at which a scan continues after `error` occurred at record `id`.
 pub(super) fn id_after(error: &Error, id: u64) -> u64 {
     match error {
         Error::Trimmed { first } => first.get().max(id),
@@ -233,6 +235,7 @@ impl Iterator for ScanRev {
             self.end = 0;
             return Some(Err(end));
         }
+
         match &read {
             Err(Error::Trimmed { .. }) => self.end = 0,
             Err(Error::Corrupt(Corruption { ids: Some((first, _)), .. })) => {

@@ -1,4 +1,4 @@
-//! Uses a log with one made-up file in everything that reads such files. Fuzzers call this too.
+//! Runs every reader of a file against a log in which that file is crafted. Fuzzers call this too.
 
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;

@@ -1,4 +1,4 @@
-//! Tests that a walk with helpers finds the same batches as a walk alone, wherever the parts begin and
+//! Tests that a scanner with helper threads finds the same batches as one without, wherever the parts begin and
 //! whatever they contain.
 
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Tests that an idle log costs little, and that a resting one is still safe from other writers.
+//! Tests that an idle log costs little, and that a suspended one (`Log::rest`) is still safe from other writers.
 #![expect(
     clippy::disallowed_methods,
     reason = "the tests look at the process, and change logs behind their writers"

@@ -1,4 +1,4 @@
-//! Tests that readers get a record only when it is as durable as its producer asked.
+//! Tests that readers get a record only when it has reached the durability level that its producer requested.
 
 use std::thread;
 

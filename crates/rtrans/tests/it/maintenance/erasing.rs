@@ -1,4 +1,4 @@
-//! Tests that the bytes of trimmed records can be made to leave the disk.
+//! Tests the physical deletion of trimmed records.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! Tests that no power cut takes a record that a reader has got, if its producer asked for the disk. The writer is
+//! Tests that no power failure loses a record that a reader has seen, if it was appended at `Level::Disk`. The writer
+//! is
 //! stopped at each of its disk calls, by a kill or by a failure.
 
 use host::Clock;

@@ -1,4 +1,5 @@
-//! Short sequences that make every kind of call, for tests that crash or fail at each disk call.
+//! *Scenes*: short sequences of API calls that cover every kind of call, for tests that crash or fail at each disk
+//! call.
 
 use rtrans::Level;
 

@@ -1,4 +1,4 @@
-//! A log with its readers and consumers, and the oracle that follows each call.
+//! The test harness: a log with its readers and consumers, and the oracle (reference model) that mirrors each call.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};

@@ -1,5 +1,5 @@
-//! Tests all outcomes of a power cut where they can be counted: each sector, length and name may survive
-//! separately. Prints how many power cuts were tested completely, and how many only partly.
+//! Enumerates all outcomes of a power failure where that is feasible: each sector, length and directory entry may
+//! survive separately. Prints how many power failures were tested exhaustively, and how many only partly.
 
 use host::sim::Random;
 use rtrans::Options;
