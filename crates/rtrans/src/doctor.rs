@@ -74,7 +74,7 @@ pub fn measure(dir: impl AsRef<Path>) -> Result<Report, Error> {
     let measured = measure_file(&file, &Clock::system());
     drop(file);
     if_there(disk.remove_file(trial))?;
-    let (overwrite, extend, large) = measured?;
+    let Latencies { overwrite, extend, large } = measured?;
 
     let file_system = disk.file_system()?.to_owned();
     let mut warnings = warnings(&file_system, overwrite, large);
@@ -87,7 +87,14 @@ pub fn measure(dir: impl AsRef<Path>) -> Result<Report, Error> {
     Ok(Report { path: disk.root().to_owned(), file_system, overwrite, extend, large, warnings })
 }
 
-fn measure_file(file: &File, clock: &Clock) -> Result<(Sample, Sample, Sample), Error> {
+/// The measured fields of a [`Report`].
+struct Latencies {
+    overwrite: Sample,
+    extend: Sample,
+    large: Sample,
+}
+
+fn measure_file(file: &File, clock: &Clock) -> Result<Latencies, Error> {
     // The bytes are not all equal, because some devices skip runs of equal bytes.
     let numbers = (0..LARGE_BYTES as u64 / 8).map(|number| number.wrapping_mul(0x9E37_79B9_7F4A_7C15));
     let bytes: Vec<u8> = numbers.flat_map(u64::to_le_bytes).collect();
@@ -103,7 +110,7 @@ fn measure_file(file: &File, clock: &Clock) -> Result<(Sample, Sample, Sample), 
     let overwrite = sample((0..TRIALS).map(|number| time(small, number.saturating_mul(SMALL_BYTES as u64))))?;
     time(&bytes, 0)?;
     let large = sample((0..TRIALS / 10).map(|_| time(&bytes, 0)))?;
-    Ok((overwrite, extend, large))
+    Ok(Latencies { overwrite, extend, large })
 }
 
 fn sample(times: impl Iterator<Item = Result<Duration, Error>>) -> Result<Sample, Error> {

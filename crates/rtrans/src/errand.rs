@@ -42,7 +42,9 @@ impl<T: Send + 'static> Errand<T> {
             let waker = state.waker.take();
             drop(state);
             shared.done.notify_all();
-            waker.into_iter().for_each(Waker::wake);
+            if let Some(waker) = waker {
+                waker.wake();
+            }
         });
         errand
     }

@@ -142,7 +142,9 @@ fn verify_joined(bytes: &[u8], ids: Range<u64>, joined: &mut Vec<u8>) -> Option<
         && head.len as usize <= bytes.len() - at - FRAME_HEAD_BYTES
     {
         *joined.get_mut(at..)?.first_chunk_mut()? = (sum ^ RESTART).to_le_bytes();
-        (at, id, sum) = (at + FRAME_HEAD_BYTES + head.len as usize, id + 1, head.check ^ mark_of(id));
+        sum = head.check ^ mark_of(id);
+        at += FRAME_HEAD_BYTES + head.len as usize;
+        id += 1;
     }
     (at > 0 && crc32(joined.get(..at)?) == sum).then_some((at, id))
 }
@@ -271,7 +273,8 @@ mod tests {
 
     #[test]
     fn frames_that_are_verified_together_end_at_the_first_flipped_bit() {
-        let (mut buffer, mut starts) = (Vec::new(), Vec::new());
+        let mut buffer = Vec::new();
+        let mut starts = Vec::new();
         for (id, len) in (5..).zip([0, 1, 40, 600, 3, 17, 0, 128, 9].repeat(12)) {
             starts.push(buffer.len());
             Unframed::new(3, &vec![0xa5; len]).push_to(&mut buffer, id);

@@ -4,7 +4,7 @@
 //!
 //! 1. *Open*: callers add their entries to the queue, and wait.
 //! 2. *Gathering*: a caller that finds no leader becomes the leader. It waits until as many callers have arrived as in
-//!    the last round, but at most for a fraction of the fsync latency (like PostgreSQL's `commit_delay`).
+//!    the last round, but at most for a fraction of the fsync latency (like Postgres's `commit_delay`).
 //! 3. *In progress*: the leader takes the records and the [`Store`] out of the queue, writes and fsyncs. Only then do
 //!    the records become visible to readers. Other callers fill the next round meanwhile.
 //! 4. *Ended*: the leader puts the store back, and wakes the round's waiters. It also wakes one waiter of the next
@@ -39,7 +39,7 @@ use crate::format2::jobs::BackgroundJobs;
 use crate::frame::Outgoing;
 use crate::group_commit::ending::Ending;
 pub(crate) use crate::group_commit::queue::{Entry, Queued};
-use crate::group_commit::queue::{Queue, Turn};
+use crate::group_commit::queue::{FailedRound, Queue, TakenRound, Turn};
 use crate::group_commit::round::{Outcome, Signal};
 use crate::ids::TransId;
 use crate::metrics::{Metrics, Times};
@@ -154,7 +154,10 @@ impl Commit {
 
     /// Fails, once, if an append has failed and no ticket has reported that.
     pub(crate) fn expect_claimed(&self) -> Result<(), Error> {
-        self.queue().unclaimed.take().map_or(Ok(()), Err)
+        match self.queue().unclaimed.take() {
+            Some(error) => Err(error),
+            None => Ok(()),
+        }
     }
 
     /// Leads the open round if it has no leader.
@@ -245,7 +248,10 @@ impl Commit {
     /// Returns the error of [`Commit::failure`], if there is one.
     #[inline]
     pub(crate) fn expect_open(&self) -> Result<(), Error> {
-        self.ending.get().map_or(Ok(()), |why| Err(why.clone()))
+        match self.ending.get() {
+            Some(why) => Err(why.clone()),
+            None => Ok(()),
+        }
     }
 
     /// Leads one round, and wakes the leader of the next one.
@@ -280,7 +286,7 @@ impl Commit {
         queue = self.gather(queue);
         let Some(mut store) = queue.store.take() else { return };
         let tickets_need = queue.tickets_need;
-        let (outgoing, round, level, waiters) = queue.take();
+        let TakenRound { batches, round, level, waiters } = queue.take();
         let failure = queue.failure.clone();
         drop(queue);
 
@@ -289,7 +295,7 @@ impl Commit {
             failure.or_else(|| self.wake(&mut store).and_then(|()| self.expect_intact(&store, level)).err());
         let mut synced = None;
         let before = store.next();
-        for mut batch in outgoing {
+        for mut batch in batches {
             if error.is_none() {
                 error = store.write(&mut batch).err();
             }
@@ -322,11 +328,13 @@ impl Commit {
         }
 
         let mut queue = self.queue();
-        queue.metrics.sync_waiters += synced.map_or(0, |_| waiters.len() as u64);
+        if synced.is_some() {
+            queue.metrics.sync_waiters += waiters.len() as u64;
+        }
         queue.delay.note(waiters.len(), store.next().saturating_sub(before), synced.unwrap_or_default());
         queue.store = Some(store);
         queue.settled.end_round();
-        let later = error.as_ref().map(|error| queue.fail(error, tickets_need > upto));
+        let failed_next = error.as_ref().map(|error| queue.fail(error, tickets_need > upto));
         queue.renumber();
         if self.is_pending.load(Ordering::Relaxed) {
             // Cleared only once the records are visible, because their producers expect to read their own writes.
@@ -338,9 +346,9 @@ impl Commit {
         if has_ended {
             self.moved.end();
         }
-        let claim = later.as_ref().and_then(|(_, _, claim)| *claim);
+        let claim = failed_next.as_ref().and_then(|failed| failed.claim);
         let outcome = Outcome { level, upto, error, claim, ended_at: self.clock.monotonic() };
-        if let Some((round, waiters, _)) = later {
+        if let Some(FailedRound { round, waiters, .. }) = failed_next {
             round.end(Outcome { upto: 0, ..outcome.clone() }, &waiters);
         }
         round.end(outcome, &waiters);

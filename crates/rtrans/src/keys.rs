@@ -25,8 +25,9 @@ pub(crate) struct Keys {
 impl Keys {
     pub(crate) fn add(&mut self, append: KeyedAppend) {
         let Some((series, _)) = append.key.series() else {
-            let is_full = self.single.len() == KEYS_MAX;
-            self.single.pop_front_if(|_| is_full);
+            if self.single.len() == KEYS_MAX {
+                self.single.pop_front();
+            }
             return self.single.push_back(append);
         };
 
@@ -40,8 +41,9 @@ impl Keys {
         }
 
         let own = in_series.entry(series).or_default();
-        let is_full = own.len() == OF_SERIES_MAX;
-        own.pop_front_if(|_| is_full);
+        if own.len() == OF_SERIES_MAX {
+            own.pop_front();
+        }
         own.push_back(append);
     }
 

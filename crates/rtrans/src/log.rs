@@ -33,7 +33,7 @@ use crate::read::reader::{Reader, Source};
 use crate::read::scan::{Batches, Scan, ScanRev};
 use crate::record::Record;
 use crate::recovery::Recovery;
-use crate::store::{Store, adopt_positions};
+use crate::store::{OpenedStore, Store, adopt_positions};
 use crate::sync::Mutex;
 use crate::tail_page::{self, TailPage};
 use crate::ticket::Ticket;
@@ -124,7 +124,7 @@ impl Log {
         // corruption.
         let tail = tail_page::try_read(disk)?;
         let ownership = Ownership::new(disk, lock);
-        let (mut store, segments, mut recovery, pool) =
+        let OpenedStore { mut store, segments, mut recovery, pool } =
             Store::open(disk, clock, &parameters, tail, options.threads, ownership)?;
         let was_closed = tail.is_some_and(|tail| tail.is_clean);
         recovery.clamped = adopt_positions(disk, &mut store, was_closed, micros_of(clock.wall()))?;
@@ -507,14 +507,17 @@ impl Log {
         }
 
         let count = u32::try_from(batch.records.len()).unwrap_or(u32::MAX);
-        if let Some(key) = batch.key.filter(|_| count > 0 && self.parameters().format_version > 1) {
+        if self.parameters().format_version <= 1 {
+            return Ok(controls);
+        }
+        if let Some(key) = batch.key
+            && count > 0
+        {
             // `first` is a placeholder until the queue assigns the ids.
             controls.push(Control::Keyed(KeyedAppend { key, first: TransId::FIRST, count }));
         }
-        if self.parameters().format_version > 1 {
-            controls.extend(batch.sources.iter().copied().map(Control::Source));
-        }
-        if let Some(timeline) = batch.timeline.filter(|_| self.parameters().format_version > 1) {
+        controls.extend(batch.sources.iter().copied().map(Control::Source));
+        if let Some(timeline) = batch.timeline {
             controls.push(Control::Fork(Fork { timeline, after: 0, is_rollback: false }));
         }
         Ok(controls)

@@ -129,6 +129,9 @@ impl Options {
         bound("batch_bytes_max", u64::from(self.batch_bytes_max), 4 << 10, 16 << 20)?;
         let least = u64::from(self.batch_bytes_max).saturating_mul(2);
         bound("in_flight_bytes_max", self.in_flight_bytes_max as u64, least, u64::MAX)?;
-        self.parameters.as_ref().map_or(Ok(()), Parameters::validate)
+        if let Some(parameters) = &self.parameters {
+            parameters.validate()?;
+        }
+        Ok(())
     }
 }

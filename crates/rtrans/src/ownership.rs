@@ -31,7 +31,9 @@ impl Ownership {
     /// Closes the file descriptors of the lock and the directory. The directory stays locked.
     pub(crate) fn rest(&mut self) {
         self.is_resting = true;
-        self.lock.iter_mut().for_each(DirLock::rest);
+        if let Some(lock) = &mut self.lock {
+            lock.rest();
+        }
         self.disk.rest();
     }
 
@@ -47,7 +49,9 @@ impl Ownership {
 
     /// Does the slow part of [`Ownership::release`]. The directory stays locked.
     pub(crate) fn prepare_release(&mut self) {
-        self.lock.iter_mut().for_each(DirLock::stop_watching);
+        if let Some(lock) = &mut self.lock {
+            lock.stop_watching();
+        }
     }
 
     /// Unlocks the directory. Every later check fails.

@@ -106,7 +106,8 @@ pub(crate) fn write(disk: &Disk, name: &ConsumerName, position: Position) -> Res
 
 /// Reads a position. Returns `None` if there is no file, or nothing valid in it.
 pub(crate) fn read(disk: &Disk, name: &ConsumerName) -> Result<Option<Position>, Error> {
-    if_there(disk.open_file(&own_path(disk, name)?))?.map_or(Ok(None), |file| read_from(&file))
+    let Some(file) = if_there(disk.open_file(&own_path(disk, name)?))? else { return Ok(None) };
+    read_from(&file)
 }
 
 /// Reads the position at which a consumer resumes, and makes it durable, because a position must never go back once

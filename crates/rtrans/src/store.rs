@@ -48,7 +48,13 @@ pub(crate) struct Format1 {
 }
 
 /// A log that was opened for writing.
-pub(crate) type OpenedStore = (Store, Segments, Recovery, Option<Arc<SegmentPool>>);
+pub(crate) struct OpenedStore {
+    pub(crate) store: Store,
+    pub(crate) segments: Segments,
+    pub(crate) recovery: Recovery,
+    /// The files that background jobs work on. Format 1 has no such jobs.
+    pub(crate) pool: Option<Arc<SegmentPool>>,
+}
 
 /// The read side of a log, shared by all readers.
 #[derive(Clone, Debug)]
@@ -72,7 +78,8 @@ impl Store {
         }
         let format2::writer::Opened { writer, segments, recovery, pool } =
             format2::writer::open(disk, clock, parameters, tail, threads, ownership)?;
-        Ok((Store::Format2(Box::new(writer)), Segments::Format2(segments), recovery, Some(pool)))
+        let store = Store::Format2(Box::new(writer));
+        Ok(OpenedStore { store, segments: Segments::Format2(segments), recovery, pool: Some(pool) })
     }
 
     /// Checks that the log still belongs to this writer, and that no other program has changed the files that new
@@ -296,7 +303,8 @@ impl Format1 {
             state,
             positions: BTreeMap::new(),
         };
-        Ok((Store::Format1(Box::new(one)), Segments::Format1(segments), recovery, None))
+        let store = Store::Format1(Box::new(one));
+        Ok(OpenedStore { store, segments: Segments::Format1(segments), recovery, pool: None })
     }
 
     fn write(&mut self, outgoing: &mut Outgoing) -> Result<(), Error> {
@@ -486,7 +494,8 @@ pub(crate) fn adopt_positions(
     now_micros: u64,
 ) -> Result<Vec<Clamped>, Error> {
     positions::sync_all(disk)?;
-    let (state, last) = (store.state(), store.next().saturating_sub(1));
+    let state = store.state();
+    let last = store.next().saturating_sub(1);
     let positions = positions::all(disk, state)?;
 
     let beyond = positions.iter().filter(|(_, position)| position.transid > last);

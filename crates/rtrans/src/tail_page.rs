@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use host::{Disk, File, if_there, locked};
+use host::{Disk, File, Identity, if_there, locked};
 
 use crate::bytes::{has_crc, on_disk, with_crc};
 use crate::error::Error;
@@ -98,7 +98,8 @@ pub(crate) fn read(disk: &Disk) -> Option<Tail> {
 
 /// Like [`read`], but returns I/O errors. Returns `None` if the file is missing or incomplete.
 pub(crate) fn try_read(disk: &Disk) -> io::Result<Option<Tail>> {
-    if_there(disk.open_file(Path::new(TAIL)))?.map_or(Ok(None), |file| read_from(&file))
+    let Some(file) = if_there(disk.open_file(Path::new(TAIL)))? else { return Ok(None) };
+    read_from(&file)
 }
 
 fn read_from(file: &File) -> io::Result<Option<Tail>> {
@@ -113,7 +114,7 @@ pub(crate) struct TailPage {
     disk: Disk,
     /// `None` while the log is suspended, and after it was closed. Only the holder of the store uses it.
     file: Mutex<Option<File>>,
-    inode: (u64, u64),
+    identity: Identity,
     /// Whether the last write succeeded. The advisory lock is held only then. Only the holder of the store changes
     /// this.
     is_current: AtomicBool,
@@ -129,11 +130,11 @@ impl TailPage {
             file.overwrite_in_place();
             file
         };
-        let inode = file.identify()?.inode;
+        let identity = file.identify()?;
         Ok(TailPage {
             disk: disk.clone(),
             file: Mutex::new(Some(file)),
-            inode,
+            identity,
             is_current: AtomicBool::new(false),
         })
     }
@@ -155,17 +156,21 @@ impl TailPage {
     /// Releases the advisory lock, which tells readers that the file is no longer kept current.
     pub(crate) fn leave(&self) {
         self.is_current.store(false, Ordering::Relaxed);
-        locked(&self.file).iter().for_each(File::leave);
+        if let Some(file) = &*locked(&self.file) {
+            file.leave();
+        }
     }
 
     /// Closes the file. Its contents stay valid, and [`TailFile::ensure_intact`] still checks them.
     pub(crate) fn rest(&self) {
-        locked(&self.file).take().iter().for_each(File::leave);
+        if let Some(file) = locked(&self.file).take() {
+            file.leave();
+        }
     }
 
     /// Reopens the file. Returns [`Error::Replaced`] if it was replaced or removed.
     pub(crate) fn wake(&self) -> Result<(), Error> {
-        let file = reopen(&self.disk, Path::new(TAIL), self.inode)?;
+        let file = reopen(&self.disk, Path::new(TAIL), self.identity)?;
         if self.is_current.load(Ordering::Relaxed) {
             // If the OS has no such locks, readers fsync records themselves.
             drop(file.attend());
@@ -178,7 +183,8 @@ impl TailPage {
     /// new records. Restoring a backup over the log always changes this file.
     pub(crate) fn expect_intact(&self, written: &Tail) -> Result<(), Error> {
         let path = Path::new(TAIL);
-        let is_in_place = if_there(self.disk.identify(path))?.is_some_and(|there| there.inode == self.inode);
+        let is_in_place =
+            if_there(self.disk.identify(path))?.is_some_and(|there| there.inode == self.identity.inode);
         let is_known = self.is_current.load(Ordering::Relaxed);
         if is_in_place && (!is_known || read_from(&self.file()?)? == Some(*written)) {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Timelines, as in PostgreSQL: they distinguish records that had the same id. An id is reused after a rollback, and
+//! Timelines, as in Postgres: they distinguish records that had the same id. An id is reused after a rollback, and
 //! copies of a log use the same ids.
 //!
 //! Each rollback begins a timeline. In format 2, so does the first append of a writer after it opened the log. Each

@@ -68,7 +68,7 @@ impl Witness {
     /// Reopens the file. Returns [`Error::Replaced`] if it was replaced or removed.
     pub(crate) fn wake(&mut self, disk: &Disk) -> Result<(), Error> {
         if self.file.is_none() {
-            self.file = Some(reopen(disk, &self.path, self.known.inode)?);
+            self.file = Some(reopen(disk, &self.path, self.known)?);
         }
         Ok(())
     }
@@ -128,9 +128,9 @@ impl Witness {
 }
 
 /// Reopens a file for writing. Returns [`Error::Replaced`] unless it still has the inode of `expected`.
-pub(crate) fn reopen(disk: &Disk, path: &Path, inode: (u64, u64)) -> Result<File, Error> {
+pub(crate) fn reopen(disk: &Disk, path: &Path, expected: Identity) -> Result<File, Error> {
     match if_there(disk.edit_file(path))? {
-        Some(file) if file.identify()?.inode == inode => Ok(file),
+        Some(file) if file.identify()?.inode == expected.inode => Ok(file),
         _ => Err(replaced(disk, path)),
     }
 }

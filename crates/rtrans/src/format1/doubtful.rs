@@ -73,13 +73,14 @@ pub(super) fn first_doubtful(form: &Form, first: u64, last: u64) -> u64 {
     form.geometry.first_of(dir).unwrap_or(1).max(first)
 }
 
-/// Reads the end of the log with the records `ids`, including the last `recheck` records that are known to have been
+/// Reads the end of the log with the records `first..=last`, including the last `recheck` records that are known to have been
 /// durable. Returns the unreadable records in order. The search ends at the first torn record.
 ///
 /// The result has no more entries than two directories have records.
 pub(super) fn scan(
     segments: &SegmentSet,
-    (first, last): (u64, u64),
+    first: u64,
+    last: u64,
     attested: Option<u64>,
     recheck: u64,
 ) -> Result<Vec<Unreadable>, Error> {
@@ -144,7 +145,7 @@ pub(super) fn first_torn(segments: &SegmentSet, attested: Option<u64>) -> Option
     still.publish_first(first);
     still.publish_next(next);
     // Anything that cannot be checked now is reported when it is read.
-    let unreadable = scan(&still, (first, last), attested, 0).ok()?;
+    let unreadable = scan(&still, first, last, attested, 0).ok()?;
     Some(judge_unreadable(&segments.form, last, &unreadable, attested).0).filter(|cut| *cut <= last)
 }
 

@@ -106,7 +106,9 @@ pub(crate) fn list_dirs(files: &Files) -> Result<Dirs, Error> {
     for entry in files.disk.list(Path::new(""))? {
         let Some(name) = entry.name.to_str() else { continue };
         if let Some(number) = name.strip_prefix(TRIMMED_PREFIX).and_then(number_of::<u32>) {
-            hidden.extend((entry.kind == Kind::File).then_some(number));
+            if entry.kind == Kind::File {
+                hidden.push(number);
+            }
             dirs.trimmed.push(PathBuf::from(name));
         } else if let (Some(number), Kind::Dir) = (number_of(name), entry.kind) {
             dirs.numbers.push(number);

@@ -54,7 +54,7 @@ pub(crate) fn open(
     old.publish_first(first);
     old.publish_next(after);
     let attested = at_least(&form, attested.into(), first, last);
-    let unreadable = scan(&old, (first, last), attested, RECHECKED)?;
+    let unreadable = scan(&old, first, last, attested, RECHECKED)?;
     let (next, damaged) = judge_unreadable(&form, last, &unreadable, attested);
 
     let free = old.free_block(next)?;

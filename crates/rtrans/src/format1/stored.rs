@@ -222,14 +222,16 @@ pub(crate) fn recognise(files: &Files, parameters: &Parameters, dirs: &Dirs) -> 
         return plain_or_refused(form(plain), parameters);
     }
 
-    let mut best = (0, Layout::Ruby);
+    let mut best = Layout::Ruby;
+    let mut most_good = 0;
     for layout in [Layout::Ruby, Layout::RubyUntyped, Layout::Plain { stride: RUBY_ENTRY_BYTES }] {
         let good = good_records(files, &form(layout), first)?;
-        if good > best.0 {
-            best = (good, layout);
+        if good > most_good {
+            best = layout;
+            most_good = good;
         }
     }
-    Ok(form(best.1))
+    Ok(form(best))
 }
 
 /// Returns an error if the stride of this program's own layout is too small for an entry, or so large that it

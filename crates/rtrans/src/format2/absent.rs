@@ -66,12 +66,15 @@ pub(super) fn is_error_of_absence(error: &Error) -> bool {
 }
 
 /// Adapts a file to `io::Write`, by positioned writes at an advancing offset.
-pub(super) struct Filling<'a>(pub(super) &'a File, pub(super) u64);
+pub(super) struct Filling<'a> {
+    pub(super) file: &'a File,
+    pub(super) offset: u64,
+}
 
 impl io::Write for Filling<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.write_all_at(bytes, self.1)?;
-        self.1 += bytes.len() as u64;
+        self.file.write_all_at(bytes, self.offset)?;
+        self.offset += bytes.len() as u64;
         Ok(bytes.len())
     }
 

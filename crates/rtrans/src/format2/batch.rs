@@ -263,20 +263,31 @@ pub(crate) fn salvage<'a>(head: &BatchHead, digest: Option<u32>, body: &'a [u8])
     };
     let frames: Cow<'_, [u8]> = if unpacked.is_empty() { frames.into() } else { unpacked.into() };
 
-    let (mut offsets, mut types, sum) = find_frames(head, &frames);
+    let FoundFrames { mut offsets, mut types, sum } = find_frames(head, &frames);
     if sum.zip(digest).is_some_and(|(sum, digest)| sum != digest) {
         // Each record is valid, but they were not written together: some are left from an earlier write at this offset.
-        (offsets, types) = (Vec::new(), Vec::new());
+        offsets = Vec::new();
+        types = Vec::new();
     }
     Body { frames, offsets, types, controls }
 }
 
+/// The frames of a corrupt batch. `offsets` and `types` are as in [`Body`].
+struct FoundFrames {
+    offsets: Vec<u32>,
+    types: Vec<u32>,
+    /// The digest of the records' checksums; `None` if a record is lost.
+    sum: Option<u32>,
+}
+
 /// Finds the records that match their checksums, and marks the others as lost.
-fn find_frames(head: &BatchHead, frames: &[u8]) -> (Vec<u32>, Vec<u32>, Option<u32>) {
-    let (mut offsets, mut types, mut sum) = (Vec::new(), Vec::new(), Some(0));
+fn find_frames(head: &BatchHead, frames: &[u8]) -> FoundFrames {
+    let mut offsets = Vec::new();
+    let mut types = Vec::new();
+    let mut sum = Some(0);
     // The count is corrupt if that many records cannot fit into the bytes. It must not cause a large allocation.
     if head.count as usize > frames.len() / FRAME_HEAD_BYTES {
-        return (offsets, types, None);
+        return FoundFrames { offsets, types, sum: None };
     }
 
     let mut at = 0;
@@ -304,7 +315,7 @@ fn find_frames(head: &BatchHead, frames: &[u8]) -> (Vec<u32>, Vec<u32>, Option<u
         at = place;
         id = next;
     }
-    (offsets, types, sum)
+    FoundFrames { offsets, types, sum }
 }
 
 /// Returns the offset and id of the frame after a corrupt one, if the corrupt frame's length is intact.

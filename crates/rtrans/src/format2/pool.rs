@@ -1,4 +1,4 @@
-//! `SegmentPool`: preallocates data files, and deletes or recycles trimmed ones, as PostgreSQL does with WAL segments.
+//! `SegmentPool`: preallocates data files, and deletes or recycles trimmed ones, as Postgres does with WAL segments.
 //! Background jobs do this work. If no file is ready, the writer creates one itself.
 
 use std::io;
@@ -131,12 +131,19 @@ impl SegmentPool {
 
     /// Closes the prepared file. It is opened again when it is taken.
     pub(crate) fn rest(&self) {
-        self.stock(|stock| stock.spare.iter_mut().for_each(|(_, spare)| spare.rest()));
+        self.stock(|stock| {
+            if let Some((_, spare)) = &mut stock.spare {
+                spare.rest();
+            }
+        });
     }
 
     /// Disables recycling. Files that were already kept stay on disk until [`SegmentPool::remove_before`].
     pub(crate) fn never_reuse(&self) {
-        self.stock(|stock| (stock.never_reuses, stock.retired) = (true, Vec::new()));
+        self.stock(|stock| {
+            stock.never_reuses = true;
+            stock.retired = Vec::new();
+        });
     }
 
     /// Removes all data files before this one durably, the oldest first.

@@ -208,7 +208,7 @@ impl Reading<'_> {
     /// Reads one file to its end, or to a torn write. `later` are the files after it.
     fn walk(&mut self, head: &SegmentHead, later: &[SegmentHead]) -> Result<(), Error> {
         let segment = self.open(head)?;
-        let upto = written_upto(self.tail, (head.number, segment.map.len()), later.is_empty());
+        let upto = written_upto(self.tail, head.number, segment.map.len(), later.is_empty());
         let parts = match self.threads {
             Threads::Own => parts_of(upto, cores),
             Threads::None => 1,
@@ -341,7 +341,10 @@ impl Reading<'_> {
 
     /// If the log had files but none is valid any more, continues after the last id in `tail`, so that no id is reused.
     fn skip_lost_ids(&mut self) {
-        let (Some(tail), true) = (self.tail, self.found.slots.is_empty()) else { return };
+        let Some(tail) = self.tail else { return };
+        if !self.found.slots.is_empty() {
+            return;
+        }
         let damaged = self.files.iter().find(|(_, kind)| matches!(kind, Head::Damaged));
         let is_gone = tail.durable_seq > 0 && self.files.iter().all(|(_, head)| head.whole().is_none());
         let number = match damaged {

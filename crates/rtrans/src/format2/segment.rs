@@ -298,11 +298,16 @@ impl Segment {
 
     /// Returns a record's length and timestamp without reading its payload. `None` if it is compressed or lost.
     pub(crate) fn peek(&self, id: u64) -> Option<Peeked> {
-        let (ordinal, table, mut head) = (self.ordinal(id), self.table(), [0; FRAME_HEAD_BYTES]);
+        let ordinal = self.ordinal(id);
+        let table = self.table();
         let offset = table.offset(ordinal).ok()??;
         let (_, batch) = table.batch_of(ordinal).ok()??;
         drop(table);
-        (offset != HOLE && self.is_copied(&mut head, offset.into()).ok()?).then_some(())?;
+
+        let mut head = [0; FRAME_HEAD_BYTES];
+        if offset == HOLE || !self.is_copied(&mut head, offset.into()).ok()? {
+            return None;
+        }
         let appended_at = Some(time_of(batch.appended_at));
         Some(Peeked { len: FrameHead::read(&head)?.len as usize, appended_at })
     }

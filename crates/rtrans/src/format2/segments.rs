@@ -169,12 +169,14 @@ impl SegmentSet {
     /// Replaces a stub by the file from remote storage. Does nothing if the file is local, or no remote storage is set.
     pub(crate) fn fetch(&self, slot: &Slot) -> Result<(), Error> {
         let Some(source) = self.elsewhere.get() else { return Ok(()) };
-        let (source, path) = (source.lock().unwrap_or_else(PoisonError::into_inner), self.path_of(slot));
+        let source = source.lock().unwrap_or_else(PoisonError::into_inner);
+        let path = self.path_of(slot);
         if !self.lacks(slot) {
             return Ok(());
         }
-        let fill =
-            |file: &host::File| source.fetch(slot.head.number, &slot.head.encode(), &mut Filling(file, 0));
+        let fill = |file: &host::File| {
+            source.fetch(slot.head.number, &slot.head.encode(), &mut Filling { file, offset: 0 })
+        };
         self.disk.publish_written(Path::new(FETCHED), fill)?;
         self.disk.replace(Path::new(FETCHED), &path)?;
 

@@ -24,7 +24,7 @@ impl Segment {
             let table = self.table();
             let first = self.ordinal(from);
             let upto = self.ordinal(end);
-            let (spots, next) = table.find(types, (first, upto), SPOTS_MAX)?;
+            let (spots, next) = table.find(types, first..upto, SPOTS_MAX)?;
             (spots, if next < upto { self.id(next) } else { end })
         };
         if next <= from {

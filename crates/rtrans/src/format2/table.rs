@@ -115,10 +115,11 @@ impl Table {
     pub(crate) fn find(
         &self,
         types: &[u32],
-        (from, end): (u32, u32),
+        range: Range<u32>,
         count_max: usize,
     ) -> Result<(Vec<Spot>, u32), Error> {
-        let end = end.min(self.count());
+        let from = range.start;
+        let end = range.end.min(self.count());
         let has_holes = match self {
             Table::Growing(growing) => growing.has_holes,
             Table::OnDisk(index) => index.has_holes,
@@ -137,16 +138,18 @@ impl Table {
 
         let mut spots = Vec::with_capacity(ordinals.len());
         // Consecutive records are mostly in the same batch.
-        let mut batch = (0..0, 0);
+        let mut batch_ordinals = 0..0;
+        let mut appended_at = 0;
         for ordinal in ordinals {
-            if !batch.0.contains(&ordinal) {
+            if !batch_ordinals.contains(&ordinal) {
                 // The table has no batch for this record. The search continues with it, and reports the
                 // damage.
                 let Some((number, found)) = self.batch_of(ordinal)? else { return Ok((spots, ordinal)) };
                 let after = self.batch(number.saturating_add(1))?.map_or(u32::MAX, |next| next.ordinal);
-                batch = (found.ordinal..after, found.appended_at);
+                batch_ordinals = found.ordinal..after;
+                appended_at = found.appended_at;
             }
-            spots.push(Spot { ordinal, offset: self.offset(ordinal)?, appended_at: batch.1 });
+            spots.push(Spot { ordinal, offset: self.offset(ordinal)?, appended_at });
         }
         Ok((spots, next))
     }

@@ -348,7 +348,7 @@ const BATCHES_MAX: usize = 1 << 16;
 
 /// Estimates the offset up to which the file with this number and length contains batches. The estimate affects only
 /// the speed of recovery.
-pub(crate) fn written_upto(tail: Option<Tail>, (number, len): (u64, u64), is_last: bool) -> u64 {
+pub(crate) fn written_upto(tail: Option<Tail>, number: u64, len: u64, is_last: bool) -> u64 {
     match tail.filter(|tail| tail.number == number) {
         Some(tail) => tail.position.min(len),
         // The end of the last file is not known, and threads would read the empty part after it for nothing.

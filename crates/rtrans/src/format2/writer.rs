@@ -263,10 +263,13 @@ impl Writer {
         if (scrutiny, level) == (Scrutiny::Length, Level::Disk) {
             return Ok(scrutiny);
         }
-        let earlier =
-            self.unsynced.iter().rev().take(if scrutiny == Scrutiny::Whole { CHECKED_MAX } else { 0 });
-        for witness in self.active.iter().map(|active| &active.witness).chain(earlier) {
-            witness.expect_intact(&self.segments.disk, scrutiny)?;
+        if let Some(active) = &self.active {
+            active.witness.expect_intact(&self.segments.disk, scrutiny)?;
+        }
+        if scrutiny == Scrutiny::Whole {
+            for witness in self.unsynced.iter().rev().take(CHECKED_MAX) {
+                witness.expect_intact(&self.segments.disk, scrutiny)?;
+            }
         }
         Ok(scrutiny)
     }
@@ -274,7 +277,9 @@ impl Writer {
     /// Closes all files. The last one stays mapped for readers.
     pub(crate) fn rest(&mut self) {
         self.unsynced.clear();
-        self.active.iter_mut().for_each(|active| active.witness.rest());
+        if let Some(active) = &mut self.active {
+            active.witness.rest();
+        }
         self.pool.rest();
         self.segments.close_unused();
         // One read can map a whole small file, and a thousand idle logs would take a quarter of a gigabyte.

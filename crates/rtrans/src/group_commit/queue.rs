@@ -83,6 +83,23 @@ pub(crate) enum Turn {
     Exclusive,
 }
 
+/// A round that was taken out of the queue, to be written.
+pub(crate) struct TakenRound {
+    pub(crate) batches: VecDeque<Outgoing>,
+    pub(crate) round: Arc<Round>,
+    /// The highest durability level that one of its callers has requested.
+    pub(crate) level: Level,
+    pub(crate) waiters: Vec<Thread>,
+}
+
+/// A round that fails without being written. Its waiters must still be woken.
+pub(crate) struct FailedRound {
+    pub(crate) round: Arc<Round>,
+    pub(crate) waiters: Vec<Thread>,
+    /// The error's id in [`Unclaimed`], if it has affected any ticket.
+    pub(crate) claim: Option<u64>,
+}
+
 /// An entry that was added to a round, with its assigned ids.
 #[derive(Clone, Debug)]
 pub(crate) struct Queued {
@@ -182,7 +199,10 @@ impl Queue {
         if let Some(id) = entry.expect_id.filter(|id| id.get() >= self.open.next()) {
             return Err(Error::BeyondEnd { id, last: TransId::new(self.open.next().saturating_sub(1)) });
         }
-        entry.expect_last.map_or(Ok(()), |expected| self.expect_last(expected)).map(|()| true)
+        if let Some(expected) = entry.expect_last {
+            self.ensure_last(expected)?;
+        }
+        Ok(true)
     }
 
     /// Adds an admitted entry, and assigns ids to its records.
@@ -237,12 +257,14 @@ impl Queue {
     }
 
     /// Takes the open round out, and opens the next one.
-    pub(crate) fn take(&mut self) -> (VecDeque<Outgoing>, Arc<Round>, Level, Vec<Thread>) {
+    pub(crate) fn take(&mut self) -> TakenRound {
         self.begin_buffer();
         self.tickets_need = 0;
         let batches = std::mem::take(&mut self.full);
         let level = std::mem::replace(&mut self.level, Level::Os);
-        (batches, std::mem::take(&mut self.round), level, std::mem::take(&mut self.waiters))
+        let round = std::mem::take(&mut self.round);
+        let waiters = std::mem::take(&mut self.waiters);
+        TakenRound { batches, round, level, waiters }
     }
 
     /// Returns the number of records in the open round.
@@ -277,7 +299,7 @@ impl Queue {
 
     /// Returns [`Error::Conflict`] unless the log ends with this record, which may be trimmed. 0 stands for a log
     /// without records, whether it is new or a trim has emptied it.
-    fn expect_last(&self, expected: u64) -> Result<(), Error> {
+    fn ensure_last(&self, expected: u64) -> Result<(), Error> {
         let found = self.open.next().saturating_sub(1);
         if expected == found || expected == 0 && found < self.first {
             return Ok(());
@@ -287,18 +309,14 @@ impl Queue {
 
     /// Handles the error of a round. The open round fails too, because its ids follow records that were not written.
     /// Takes that round out, and returns it.
-    pub(crate) fn fail(
-        &mut self,
-        error: &Error,
-        has_hit_tickets: bool,
-    ) -> (Arc<Round>, Vec<Thread>, Option<u64>) {
+    pub(crate) fn fail(&mut self, error: &Error, has_hit_tickets: bool) -> FailedRound {
         if error.ends_writing() {
             self.failure.get_or_insert_with(|| error.clone());
         }
         let claim = (has_hit_tickets || self.has_tickets()).then(|| self.unclaimed.add(error.clone()));
-        let (_, round, _, waiters) = self.take();
+        let TakenRound { round, waiters, .. } = self.take();
         self.bytes = 0;
-        (round, waiters, claim)
+        FailedRound { round, waiters, claim }
     }
 
     pub(crate) fn is_idle(&self) -> bool {

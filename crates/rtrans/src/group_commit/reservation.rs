@@ -3,7 +3,7 @@
 use std::sync::PoisonError;
 
 use super::Commit;
-use super::queue::{Queue, Turn};
+use super::queue::{FailedRound, Queue, Turn};
 use super::round::Outcome;
 use super::settled::Settled;
 use crate::error::Error;
@@ -164,9 +164,11 @@ impl Commit {
             self.end(&mut store, &error);
         }
 
-        let (settled, failure) = (Settled::of(store.state()), self.failure());
+        let settled = Settled::of(store.state());
+        let failure = self.failure();
         let mut queue = self.queue();
-        (queue.epoch, queue.first) = (store.state().epoch, store.state().first);
+        queue.epoch = store.state().epoch;
+        queue.first = store.state().first;
         queue.store = Some(store);
         queue.settled = settled;
         queue.failure = failure;
@@ -177,7 +179,7 @@ impl Commit {
         queue.exclusive_waiters -= 1;
         self.hand_over(queue);
 
-        if let Some(((round, waiters, claim), error)) = failed {
+        if let Some((FailedRound { round, waiters, claim }, error)) = failed {
             self.moved.end();
             let ended_at = self.clock.monotonic();
             round.end(Outcome { level: Level::Os, upto: 0, error: Some(error), claim, ended_at }, &waiters);

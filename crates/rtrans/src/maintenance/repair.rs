@@ -81,7 +81,10 @@ impl fmt::Display for Action {
             Action::MendPosition { consumer } => write!(f, "correct the position of {consumer}"),
             Action::CutTail { path, offset } => {
                 write!(f, "truncate the unfinished write at the end of {}", path.display())?;
-                offset.map_or(Ok(()), |offset| write!(f, ", from byte {offset} on"))
+                if let Some(offset) = offset {
+                    write!(f, ", from byte {offset} on")?;
+                }
+                Ok(())
             }
             Action::GiveUp { at, first, upto } if first >= upto => {
                 write!(f, "skip corruption that affects no record: {at}")

@@ -65,24 +65,25 @@ impl Log {
     /// # Errors
     /// [`Error::BeyondEnd`] if `first` is after the end of the log, and the errors of [`Log::append`].
     pub fn trim_before(&self, first: TransId) -> Result<Trimmed, Error> {
-        let (before, after) = self.inner.commit.with_store(|store| {
-            let before = self.reader().segments.bounds();
+        self.inner.commit.with_store(|store| {
+            let (old_first, old_next) = self.reader().segments.bounds();
             // The log cannot be rolled back during this check. A first id after the end would hide records
             // that are appended later.
-            if first.get() > before.1 {
-                return Err(Error::BeyondEnd { id: first, last: TransId::new(before.1.saturating_sub(1)) });
+            if first.get() > old_next {
+                return Err(Error::BeyondEnd { id: first, last: TransId::new(old_next.saturating_sub(1)) });
             }
-            if first.get() > before.0 {
+            if first.get() > old_first {
                 if store.has_controls() {
                     store.note(Control::First(first.get()))?;
                 }
                 store.drop_before(first.get())?;
             }
-            Ok((before, self.reader().segments.bounds()))
-        })?;
-        Ok(Trimmed {
-            first: TransId::new(after.0).filter(|_| after.0 < after.1),
-            records: after.0.saturating_sub(before.0),
+
+            let (new_first, new_next) = self.reader().segments.bounds();
+            Ok(Trimmed {
+                first: TransId::new(new_first).filter(|_| new_first < new_next),
+                records: new_first.saturating_sub(old_first),
+            })
         })
     }
 

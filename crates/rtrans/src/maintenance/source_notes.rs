@@ -15,7 +15,9 @@ impl Log {
     pub fn adopt_sources(&self, spans: Vec<SourceSpan>, is_incomplete: bool) -> Result<(), Error> {
         self.expect_controls()?;
         let mut controls: Vec<Control> = spans.into_iter().map(Control::Source).collect();
-        controls.extend(is_incomplete.then_some(Control::SourcesIncomplete));
+        if is_incomplete {
+            controls.push(Control::SourcesIncomplete);
+        }
         if controls.is_empty() {
             return Ok(());
         }

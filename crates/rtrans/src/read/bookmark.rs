@@ -19,8 +19,10 @@ use crate::positions;
 pub(super) struct Bookmark {
     pub(super) name: ConsumerName,
     pub(super) reader: Reader,
-    /// The last record that the consumer returned, and the timeline on which that record was read.
-    pub(super) returned: (u64, u64),
+    /// The last record that the consumer has returned; 0 for none.
+    pub(super) returned_id: u64,
+    /// The timeline on which that record was read.
+    pub(super) returned_timeline: u64,
     pub(super) position: Position,
     /// Asynchronous commits whose rounds may not have ended, oldest first. Each has the position to restore if it
     /// fails.
@@ -44,7 +46,7 @@ impl Bookmark {
     /// about to read.
     pub(super) fn note(&mut self, next: Option<TransId>) {
         let has_begun =
-            next > Some(self.reader.first_id()) || self.returned.0 > 0 || self.position.transid > 0;
+            next > Some(self.reader.first_id()) || self.returned_id > 0 || self.position.transid > 0;
         // A failure does not keep the consumer from reading. Its next commit reports the cause.
         drop(if has_begun { self.set(self.id()) } else { self.begin() });
     }
@@ -133,7 +135,9 @@ impl Bookmark {
         self.failure = written.as_ref().err().filter(|error| !error.is_harmless()).cloned();
         if let Some(mut synced) = self.reader.synced() {
             synced.remove(&self.name);
-            synced.extend(written.is_ok().then(|| (self.name.clone(), position)));
+            if written.is_ok() {
+                synced.insert(self.name.clone(), position);
+            }
         }
         written
     }
@@ -189,8 +193,7 @@ impl Bookmark {
         let timelines = self.reader.segments.timelines().get();
         // A record that this consumer did not return was read elsewhere. It is assumed to be on the present
         // timeline.
-        let (returned, timeline) = self.returned;
-        let timeline = if transid <= returned { timeline } else { timelines.current() };
+        let timeline = if transid <= self.returned_id { self.returned_timeline } else { timelines.current() };
         Position { transid, generation, timeline, is_removed: false }.rebased(&timelines)
     }
 }

@@ -83,8 +83,12 @@ pub struct Consumer {
     errand: Option<Errand<Written>>,
 }
 
+/// The result of a position write on the worker thread, with the updated tracker.
 #[cfg(feature = "async")]
-type Written = (Bookmark, Result<(), Error>);
+struct Written {
+    bookmark: Bookmark,
+    result: Result<(), Error>,
+}
 
 impl Reader {
     /// Opens the consumer of this name, in this process.
@@ -114,7 +118,8 @@ impl Reader {
             bookmark: Bookmark {
                 name,
                 reader,
-                returned: (0, 0),
+                returned_id: 0,
+                returned_timeline: 0,
                 riding: VecDeque::new(),
                 position,
                 is_noted,
@@ -243,7 +248,8 @@ impl Consumer {
         loop {
             match next {
                 Ok(Some(record)) => {
-                    self.bookmark.returned = (record.id.get(), self.follow.timeline());
+                    self.bookmark.returned_id = record.id.get();
+                    self.bookmark.returned_timeline = self.follow.timeline();
                     bytes += record.bytes.len();
                     records.push(record);
                 }
@@ -252,7 +258,8 @@ impl Consumer {
                     // The caller learns of the rollback here, so its next commits refer to the log after the
                     // rollback.
                     let left = self.follow.position().map_or(0, |next| next.get() - 1);
-                    self.bookmark.returned = (self.bookmark.returned.0.min(left), self.follow.timeline());
+                    self.bookmark.returned_id = self.bookmark.returned_id.min(left);
+                    self.bookmark.returned_timeline = self.follow.timeline();
                     return Err(error);
                 }
                 Err(error) => {
@@ -299,7 +306,8 @@ impl Consumer {
     /// position before the first remaining record.
     pub fn reset(&mut self, id: Option<TransId>) -> Result<(), Error> {
         self.end_errand();
-        self.bookmark.returned = (0, 0);
+        self.bookmark.returned_id = 0;
+        self.bookmark.returned_timeline = 0;
         let set = match id {
             Some(id) => self.bookmark.set(Some(id)).inspect(|()| self.bookmark.restart_at = Some(id.next())),
             None => self.bookmark.begin(),
@@ -356,8 +364,8 @@ impl Consumer {
     ) -> Result<(), Error> {
         let mut bookmark = self.bookmark.clone();
         let work = move || {
-            let written = write(&mut bookmark);
-            (bookmark, written)
+            let result = write(&mut bookmark);
+            Written { bookmark, result }
         };
         let written = match &self.worker {
             Some(worker) => self.errand.insert(Errand::start(worker, work)).await,
@@ -386,11 +394,11 @@ impl Consumer {
         }
     }
 
-    fn adopt(&mut self, (bookmark, written): Written) -> Result<(), Error> {
-        self.bookmark = bookmark;
+    fn adopt(&mut self, written: Written) -> Result<(), Error> {
+        self.bookmark = written.bookmark;
         self.errand = None;
         self.restart();
-        written
+        written.result
     }
 }
 

@@ -82,6 +82,14 @@ pub(crate) enum Source {
     Files(Arc<ReadOnlyLog>),
 }
 
+/// The ids `from..end` that a scan will read.
+struct ResolvedRange {
+    from: u64,
+    end: u64,
+    /// The error of a failed refresh, which the scan returns first.
+    error: Option<Error>,
+}
+
 impl Reader {
     /// Opens the log in a directory for reading, with or without a running writer. This takes no lock and
     /// changes no file.
@@ -221,20 +229,20 @@ impl Reader {
 
     /// Reads records in order, in batches. This is the fastest way to read, because it does not allocate per record.
     pub fn batches(&self, range: impl RangeBounds<TransId>) -> Batches {
-        let (from, end, error) = self.resolve(&range);
+        let ResolvedRange { from, end, error } = self.resolve(&range);
         Batches::new(self.clone(), from, end, error)
     }
 
     /// Reads records from the last to the first.
     pub fn scan_rev(&self, range: impl RangeBounds<TransId>) -> ScanRev {
-        let (from, end, error) = self.resolve(&range);
+        let ResolvedRange { from, end, error } = self.resolve(&range);
         ScanRev { reader: self.clone(), from, end, error }
     }
 
     /// Reads the last `count` records, in order.
     pub fn tail(&self, count: u64) -> Scan {
-        let (first, end, error) = self.resolve(&(..));
-        Scan::new(Batches::new(self.clone(), end.saturating_sub(count).max(first), end, error))
+        let ResolvedRange { from, end, error } = self.resolve(&(..));
+        Scan::new(Batches::new(self.clone(), end.saturating_sub(count).max(from), end, error))
     }
 
     /// Returns the first record that was appended at or after this timestamp, by the writer's clock, or `None` if there
@@ -374,7 +382,10 @@ impl Reader {
     /// Returns the failure of the log, if this process was its writer and has stopped.
     #[inline]
     pub(crate) fn expect_open(&self) -> Result<(), Error> {
-        self.commit().map_or(Ok(()), |commit| commit.expect_open())
+        match self.commit() {
+            Some(commit) => commit.expect_open(),
+            None => Ok(()),
+        }
     }
 
     /// Runs `read`, and discards its result if the log was shut down meanwhile, because the next writer may be
@@ -464,9 +475,8 @@ impl Reader {
         self.with_state(|state| state.sources.clone())
     }
 
-    /// Refreshes, and resolves `range` to a first id and the id after the last. Also returns the error of a failed
-    /// refresh.
-    fn resolve(&self, range: &impl RangeBounds<TransId>) -> (u64, u64, Option<Error>) {
+    /// Refreshes, and resolves the bounds of `range` against the records that exist now.
+    fn resolve(&self, range: &impl RangeBounds<TransId>) -> ResolvedRange {
         let end = match range.end_bound() {
             Bound::Included(id) => id.get().saturating_add(1),
             Bound::Excluded(id) => id.get(),
@@ -479,7 +489,7 @@ impl Reader {
             Bound::Excluded(id) => id.get().saturating_add(1),
             Bound::Unbounded => first,
         };
-        (from, end.min(next), error)
+        ResolvedRange { from, end: end.min(next), error }
     }
 
     pub(crate) fn commit(&self) -> Option<&Arc<Commit>> {

@@ -1,6 +1,7 @@
 //! Compares our code with a reader and a writer in Python that are written only from the document. Each side
 //! reads what the other one writes.
 
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -150,14 +151,14 @@ fn an_independent_reader_finds_no_fault_with_what_we_write() {
 }
 
 /// Reads logs that another program has written, and compares each with the list that it has printed.
-fn check_foreign(layout: &str, geometry: usize, compress: usize, seeds: (u64, u64), count: u64) {
+fn check_foreign(layout: &str, geometry: usize, compress: usize, seeds: RangeInclusive<u64>, count: u64) {
     let what = format!("layout {layout}, geometry {geometry}, compressed {compress}, {count} records");
     let place = tempfile::tempdir().unwrap();
     let path = place.path().to_str().unwrap();
     let geometry = geometry.to_string();
     let compress = compress.to_string();
     let count = count.to_string();
-    let seeds = format!("{}-{}", seeds.0, seeds.1);
+    let seeds = format!("{}-{}", seeds.start(), seeds.end());
     let said = python("log1_writer.py", &[path, layout, &geometry, &compress, &seeds, &count]);
     let lists = lists(&said);
     assert!(!lists.is_empty());
@@ -189,10 +190,10 @@ fn what_independent_writers_write_is_read_in_every_layout() {
     for (number, layout) in ["plain", "ruby", "untyped"].into_iter().enumerate() {
         for geometry in 0..5 {
             let compress = (number + geometry) % 2;
-            check_foreign(layout, geometry, compress, (7, 7), 30);
+            check_foreign(layout, geometry, compress, 7..=7, 30);
         }
-        check_foreign(layout, 0, 0, (7, 7), 1);
-        check_foreign(layout, 1, 1, (7, 7), 1);
+        check_foreign(layout, 0, 0, 7..=7, 1);
+        check_foreign(layout, 1, 1, 7..=7, 1);
     }
 }
 
@@ -201,7 +202,7 @@ fn what_independent_writers_write_is_read_in_every_layout() {
 fn what_independent_writers_write_with_entries_of_36_and_of_40_bytes_is_read_in_any_geometry() {
     for layout in ["plain", "plain40", "ruby", "untyped"] {
         for (geometry, compress) in (0..5).flat_map(|geometry| [(geometry, 0), (geometry, 1)]) {
-            check_foreign(layout, geometry, compress, (100, 99 + seeds()), 14);
+            check_foreign(layout, geometry, compress, 100..=99 + seeds(), 14);
         }
     }
 }

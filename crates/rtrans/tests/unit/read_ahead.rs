@@ -132,7 +132,7 @@ fn only_what_is_worth_a_thread_is_gone_through_by_several_and_by_no_more_than_th
 #[test]
 fn a_file_is_gone_through_up_to_where_its_writer_said_that_it_was_durable() {
     let tail = |number, position| Tail { number, position, ..Tail::default() };
-    let of_file_7 = |tail, is_last| written_upto(tail, (7, 1000), is_last);
+    let of_file_7 = |tail, is_last| written_upto(tail, 7, 1000, is_last);
     assert_eq!(of_file_7(Some(tail(7, 300)), true), 300);
     assert_eq!(of_file_7(Some(tail(7, 300)), false), 300);
     assert_eq!(of_file_7(Some(tail(7, 9000)), true), 1000, "a file has no more than its length");

@@ -31,7 +31,8 @@ fn consumer(disk: &Disk) -> Consumer {
 
 /// Takes all records, and returns them with the reported errors.
 fn take(consumer: &mut Consumer) -> (Vec<String>, Vec<String>) {
-    let (mut records, mut told) = (Vec::new(), Vec::new());
+    let mut records = Vec::new();
+    let mut told = Vec::new();
     loop {
         match consumer.next_batch(7) {
             Ok(batch) if batch.is_empty() => return (records, told),

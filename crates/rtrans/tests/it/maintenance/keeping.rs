@@ -56,7 +56,8 @@ fn kinds(findings: &Findings) -> Vec<(Severity, FindingKind)> {
 /// Returns every readable record, and the number of unreadable ones.
 fn readable(disk: &Disk) -> (Vec<(u64, Vec<u8>)>, usize) {
     let Ok(reader) = Reader::open_on(disk) else { return (Vec::new(), usize::MAX) };
-    let (mut records, mut errors) = (Vec::new(), 0);
+    let mut records = Vec::new();
+    let mut errors = 0;
     for record in reader.scan(..) {
         match record {
             Ok(record) => records.push((record.id.get(), record.bytes)),

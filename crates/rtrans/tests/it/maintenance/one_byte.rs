@@ -99,7 +99,8 @@ fn lost_by_check(findings: &Findings) -> BTreeSet<u64> {
 /// Changes one byte after the other, and compares how many records each reader has lost.
 fn change_each(
     files: &[(PathBuf, Vec<u8>)],
-    (path, range): (&Path, std::ops::Range<usize>),
+    path: &Path,
+    range: std::ops::Range<usize>,
     missing: &BTreeSet<u64>,
     count: u64,
 ) -> BTreeSet<usize> {
@@ -131,7 +132,7 @@ fn change_each(
 fn a_changed_byte_in_the_last_data_file_costs_one_record_at_most() {
     let files = files_of(3, &options(0));
     let (path, start, end) = batch_of(&files, 25);
-    assert_eq!(change_each(&files, (&path, start..end), &BTreeSet::new(), 60), BTreeSet::from([0, 1]));
+    assert_eq!(change_each(&files, &path, start..end, &BTreeSet::new(), 60), BTreeSet::from([0, 1]));
 }
 
 #[test]
@@ -145,7 +146,7 @@ fn a_changed_byte_in_a_full_data_file_costs_one_record_at_most_with_its_index_an
             files.retain(|(path, _)| path != Path::new("0/index.0"));
         }
         for at in bytes() {
-            let costs = change_each(&files, (&path, at..at + 1), &BTreeSet::new(), 400);
+            let costs = change_each(&files, &path, at..at + 1, &BTreeSet::new(), 400);
             assert!(costs.iter().all(|cost| *cost <= 1), "byte {at}: {costs:?}");
         }
     }
@@ -161,7 +162,7 @@ fn a_changed_byte_costs_one_record_though_the_next_data_file_is_missing() {
     assert!(!missing.is_empty());
     let (path, start, end) = batch_of(&files, 30);
     for at in (start..end).step_by(11) {
-        let costs = change_each(&files, (&path, at..at + 1), &missing, 600);
+        let costs = change_each(&files, &path, at..at + 1, &missing, 600);
         assert!(costs.iter().all(|cost| *cost <= 1), "byte {at}: {costs:?}");
     }
 }
@@ -214,7 +215,7 @@ fn a_changed_byte_in_a_compressed_batch_leaves_what_its_codec_can_still_make_of_
         let end = heads[3];
         let costs: BTreeSet<_> = (start..end - 8)
             .step_by(5)
-            .flat_map(|at| change_each(&files, (path, at..at + 1), &BTreeSet::new(), 60))
+            .flat_map(|at| change_each(&files, path, at..at + 1, &BTreeSet::new(), 60))
             .collect();
         println!("codec {need_compress}: {costs:?}");
         assert!(costs.first() < Some(&2), "codec {need_compress}: {costs:?}");

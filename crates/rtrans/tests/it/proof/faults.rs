@@ -218,7 +218,9 @@ fn calls_named(world: &World, name: &str) -> Vec<u64> {
 
 /// Opens a log after a power cut while one disk call fails, and then without faults.
 fn recover_with(
-    (scene, options, cut): (&[Op], &Options, u64),
+    scene: &[Op],
+    options: &Options,
+    cut: u64,
     within: u64,
     fault: Fault,
     times: Times,
@@ -268,8 +270,7 @@ fn a_sync_that_fails_in_a_recovery_leaves_nothing_in_memory_that_is_taken_for_du
             let begun = world.sim.calls();
             world.open().unwrap();
             for call in calls_named(&world, "sync").into_iter().filter(|call| *call > begun) {
-                let from = (&*scene, &options, cut);
-                recover_with(from, call - begun, Fault::Eio, Times::Once, Ended::Killed);
+                recover_with(&scene, &options, cut, call - begun, Fault::Eio, Times::Once, Ended::Killed);
                 count += 1;
             }
         }
@@ -292,7 +293,7 @@ fn sweep_recoveries(fault: Fault) {
                 (Times::Forever, Ended::Cut),
                 (Times::Forever, Ended::Killed),
             ] {
-                let is_over = |within| recover_with((&scene, &options, cut), within, fault, times, ended);
+                let is_over = |within| recover_with(&scene, &options, cut, within, fault, times, ended);
                 assert!((1..200).any(is_over), "a start makes more calls than that");
             }
         }

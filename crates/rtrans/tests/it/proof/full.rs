@@ -44,7 +44,7 @@ fn commit_all(consumer: &mut Consumer, last: u64, most: u64) -> u64 {
 }
 
 /// Checks the records and the position in a log.
-fn expect(log: &Log, (first, last): (u64, u64), position: u64) {
+fn expect(log: &Log, first: u64, last: u64, position: u64) {
     let found = log.scan(..).map(|record| record.unwrap().id.get());
     assert!(found.eq(first..=last), "records {first} to {last} are there");
     assert_eq!(log.consumers().unwrap()[0].position, TransId::new(position));
@@ -67,16 +67,16 @@ fn go_on_after_a_trim(options: &Options, count: u64, bytes: usize, commits_min: 
     // A trim always finds space, however many positions were committed, and the freed space is used at once.
     let trimmed = log.trim_before(id(last)).unwrap_or_else(|error| panic!("behind {count} records: {error}"));
     let first = trimmed.first.unwrap().get();
-    expect(&log, (first, last), position);
+    expect(&log, first, last, position);
     last = log.append(TypeNo(2), &vec![8; bytes]).unwrap().get();
     position = last;
     consumer.commit(id(position)).unwrap();
-    expect(&log, (first, last), position);
+    expect(&log, first, last, position);
     sim.crash();
     drop((consumer, log));
     let log = open(&sim, options);
     assert!(log.recovery().damaged.is_empty(), "{}", log.recovery());
-    expect(&log, (first, last), position);
+    expect(&log, first, last, position);
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn a_full_disk_takes_positions_and_trims_of_format_1_without_end() {
         let last = fill_up(&sim, &log, 150);
         assert_eq!(commit_all(&mut consumer, last, 1000), 1000);
         let trimmed = log.trim_before(id(last)).unwrap();
-        expect(&log, (trimmed.first.unwrap().get(), last), 1 + 999 % last);
+        expect(&log, trimmed.first.unwrap().get(), last, 1 + 999 % last);
     }
 }
 
@@ -123,14 +123,14 @@ fn a_rollback_without_room_says_so_and_changes_nothing_and_finds_the_room_that_a
         let error = log.truncate_after(TransId::new(last - 3)).unwrap_err();
         assert!(matches!(error, Error::DiskFull(_)) && error.is_transient(), "{error}");
         assert!(log.failure().is_none() && follow.next_within(std::time::Duration::ZERO).unwrap().is_none());
-        expect(&log, (1, last), last);
+        expect(&log, 1, last, last);
         log.trim_before(id(last - 4)).unwrap();
         log.truncate_after(TransId::new(last - 3)).unwrap();
-        expect(&log, (last - 4, last - 3), last - 3);
+        expect(&log, last - 4, last - 3, last - 3);
         assert_eq!(log.append(TypeNo(2), b"again").unwrap(), id(last - 2));
         sim.crash();
         drop((follow, consumer, log));
-        expect(&open(&sim, &small(0)), (last - 4, last - 2), last - 3);
+        expect(&open(&sim, &small(0)), last - 4, last - 2, last - 3);
     }
 }
 
@@ -146,9 +146,9 @@ fn a_rollback_of_format_1_needs_no_room() {
         consumer.commit(id(count)).unwrap();
         let last = fill_up(&sim, &log, 150);
         log.truncate_after(TransId::new(last - 7)).unwrap();
-        expect(&log, (1, last - 7), (last - 7).min(count));
+        expect(&log, 1, last - 7, (last - 7).min(count));
         sim.crash();
         drop((consumer, log));
-        expect(&open(&sim, &small_1(0)), (1, last - 7), (last - 7).min(count));
+        expect(&open(&sim, &small_1(0)), 1, last - 7, (last - 7).min(count));
     }
 }
