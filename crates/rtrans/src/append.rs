@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::append_key::AppendKey;
-use crate::frame::Unframed;
+use crate::frame::UnframedRecord;
 use crate::ids::{TransId, TypeNo};
 use crate::options::Level;
 use crate::sources::{SourceKey, SourceSpan};
@@ -23,7 +23,7 @@ use crate::sources::{SourceKey, SourceSpan};
 /// ```
 #[derive(Clone, Debug, Default)]
 pub struct Batch<'a> {
-    pub(crate) records: Vec<Unframed<'a>>,
+    pub(crate) records: Vec<UnframedRecord<'a>>,
     pub(crate) positions: Vec<(String, TransId)>,
     pub(crate) level: Option<Level>,
     pub(crate) expect_last: Option<u64>,
@@ -43,7 +43,7 @@ impl<'a> Batch<'a> {
     /// Adds a record.
     #[must_use]
     pub fn push(mut self, type_no: TypeNo, bytes: &'a [u8]) -> Batch<'a> {
-        self.records.push(Unframed::new(type_no.0, bytes));
+        self.records.push(UnframedRecord::new(type_no.0, bytes));
         self
     }
 

@@ -49,7 +49,7 @@ impl<'a> Audit<'a> {
             Some(last) => (last.at, last.gap.map_or(first, |(first, _)| first)),
             None => (at, first),
         };
-        let at = at.losing(first, upto.saturating_sub(1));
+        let at = at.with_lost_ids(first, upto.saturating_sub(1));
         let gap = Some((first, upto));
         self.push(Finding { severity: Severity::Damage, kind: FindingKind::Records, at, gap });
     }

@@ -19,8 +19,8 @@ pub(crate) fn u64_at(bytes: &[u8], offset: usize) -> Option<u64> {
 
 /// Writes a field at an offset. The caller makes sure that the buffer is large enough.
 pub(crate) fn put(bytes: &mut [u8], offset: usize, field: &[u8]) {
-    if let Some(place) = offset.checked_add(field.len()).and_then(|end| bytes.get_mut(offset..end)) {
-        place.copy_from_slice(field);
+    if let Some(target) = offset.checked_add(field.len()).and_then(|end| bytes.get_mut(offset..end)) {
+        target.copy_from_slice(field);
     } else {
         debug_assert!(false, "a field of {} bytes at {offset} of {}", field.len(), bytes.len());
     }

@@ -30,7 +30,7 @@ pub(crate) enum Control {
     /// The position of a consumer. The generation grows with each commit, here and in the consumer's file.
     Position { name: ConsumerName, position: Position },
     /// A consumer's position in another log, committed atomically with the records that it produced from that log.
-    Elsewhere { name: ConsumerName, position: Position },
+    ExternalPosition { name: ConsumerName, position: Position },
     /// All records before this one were trimmed.
     First(u64),
     /// Records up to this one cannot be rolled back; 0 for none.
@@ -100,7 +100,7 @@ impl Position {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LogState {
     pub(crate) positions: BTreeMap<ConsumerName, Position>,
-    pub(crate) elsewhere: BTreeMap<ConsumerName, Position>,
+    pub(crate) external_positions: BTreeMap<ConsumerName, Position>,
     pub(crate) first: u64,
     pub(crate) finalized: u64,
     pub(crate) epoch: u64,
@@ -116,22 +116,24 @@ impl LogState {
         match control {
             Control::Position { name, position } => {
                 let timeline = self.timelines.current();
-                note(&mut self.positions, name, Position { timeline, ..*position });
+                keep_newer_position(&mut self.positions, name, Position { timeline, ..*position });
             }
-            Control::Elsewhere { name, position } => note(&mut self.elsewhere, name, *position),
+            Control::ExternalPosition { name, position } => {
+                keep_newer_position(&mut self.external_positions, name, *position);
+            }
             Control::First(first) => self.first = self.first.max(*first),
             Control::Finalized(id) => self.finalized = self.finalized.max(*id),
             Control::Epoch(epoch) => self.epoch = self.epoch.max(*epoch),
             Control::Lost { first, last } => {
                 if !self.lost.contains(&(*first, *last)) {
                     self.lost.push((*first, *last));
-                    self.sources.doubt(*first, *last);
+                    self.sources.mark_range_doubtful(*first, *last);
                 }
             }
             Control::Keyed(append) => self.keys.add(*append),
             Control::Source(span) => self.sources.add(*span),
             Control::SourcesIncomplete => self.sources.mark_incomplete(),
-            Control::SourcesInDoubt { first, last } => self.sources.doubt(*first, *last),
+            Control::SourcesInDoubt { first, last } => self.sources.mark_range_doubtful(*first, *last),
             Control::SourceLabel { key, offset, piece, stored_at } => {
                 self.sources.add_to_label(*key, *offset, piece, *stored_at);
             }
@@ -139,7 +141,7 @@ impl LogState {
                 if fork.is_rollback && !self.timelines.has(fork.timeline) {
                     self.roll_back(fork.after);
                 }
-                self.timelines.note(*fork);
+                self.timelines.add(*fork);
                 for position in self.positions.values_mut() {
                     *position = position.rebased(&self.timelines);
                 }
@@ -161,7 +163,7 @@ impl LogState {
 
     /// Returns true if all records in `first..upto` are marked as lost. The range is empty for corruption that
     /// affected no record.
-    pub(crate) fn has_given_up(&self, first: u64, upto: u64) -> bool {
+    pub(crate) fn is_marked_lost(&self, first: u64, upto: u64) -> bool {
         self.lost.iter().any(|(from, last)| *from <= first && last.saturating_add(1) >= upto)
     }
 
@@ -174,7 +176,7 @@ impl LogState {
                     *position = position.rebased(&self.timelines);
                     (&self.positions, name, position)
                 }
-                Control::Elsewhere { name, position } => (&self.elsewhere, name, position),
+                Control::ExternalPosition { name, position } => (&self.external_positions, name, position),
                 _ => continue,
             };
             let known = positions.get(name).map_or(0, |known| known.generation);
@@ -188,8 +190,9 @@ impl LogState {
         let copy = |(name, position): (&ConsumerName, &Position)| (name.clone(), *position);
         let positions = self.positions.iter().map(copy);
         let positions = positions.map(|(name, position)| Control::Position { name, position });
-        let elsewhere = self.elsewhere.iter().map(copy);
-        let elsewhere = elsewhere.map(|(name, position)| Control::Elsewhere { name, position });
+        let external_positions = self.external_positions.iter().map(copy);
+        let external_positions =
+            external_positions.map(|(name, position)| Control::ExternalPosition { name, position });
 
         let marks =
             [Control::First(self.first), Control::Finalized(self.finalized), Control::Epoch(self.epoch)];
@@ -203,12 +206,23 @@ impl LogState {
         let labels = labels.flat_map(|(key, label)| Control::of_label(key, &label.bytes, label.stored_at));
         let sources = self.sources.spans().map(Control::Source).chain(labels);
         let sources = sources.chain(self.sources.is_incomplete().then_some(Control::SourcesIncomplete));
-        forks.chain(positions).chain(elsewhere).chain(marks).chain(lost).chain(keys).chain(sources).collect()
+        forks
+            .chain(positions)
+            .chain(external_positions)
+            .chain(marks)
+            .chain(lost)
+            .chain(keys)
+            .chain(sources)
+            .collect()
     }
 }
 
 /// Keeps the position with the higher generation.
-fn note(positions: &mut BTreeMap<ConsumerName, Position>, name: &ConsumerName, position: Position) {
+fn keep_newer_position(
+    positions: &mut BTreeMap<ConsumerName, Position>,
+    name: &ConsumerName,
+    position: Position,
+) {
     let known = positions.entry(name.clone()).or_default();
     if position.generation >= known.generation {
         *known = position;
@@ -250,7 +264,7 @@ fn parts_of(control: &Control) -> (u8, Cow<'_, [u8]>, [u64; 2]) {
         Control::Position { name, position } => {
             (1, name.as_str().as_bytes(), [position.transid, position.generation])
         }
-        Control::Elsewhere { name, position } => {
+        Control::ExternalPosition { name, position } => {
             (6, name.as_str().as_bytes(), [position.transid, position.generation])
         }
         Control::First(first) => (2, &[], [*first, 0]),
@@ -308,7 +322,7 @@ fn decode_one(kind: u8, name: &[u8], one: u64, two: u64) -> Option<Control> {
             Some(if kind == 1 {
                 Control::Position { name, position }
             } else {
-                Control::Elsewhere { name, position }
+                Control::ExternalPosition { name, position }
             })
         }
         2 => Some(Control::First(one)),

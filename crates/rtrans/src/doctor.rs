@@ -10,7 +10,7 @@ use crate::error::Error;
 use crate::read::read_only::open_dir;
 
 /// The name of the temporary file that is measured.
-const TRIAL: &str = ".doctor-trial";
+const TEST_FILE: &str = ".doctor-trial";
 
 /// How many writes of each kind are measured. The slowest of a hundred is the 99th percentile, and a slow
 /// disk needs about a second for them.
@@ -67,7 +67,7 @@ pub struct Sample {
 /// [`Error::Io`], [`Error::DiskFull`].
 pub fn measure(dir: impl AsRef<Path>) -> Result<Report, Error> {
     let disk = open_dir(dir.as_ref())?;
-    let trial = Path::new(TRIAL);
+    let trial = Path::new(TEST_FILE);
     // A run that was killed may have left the file behind.
     if_there(disk.remove_file(trial))?;
     let file = disk.create_file(trial)?;

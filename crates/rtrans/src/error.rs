@@ -189,7 +189,7 @@ impl Corruption {
 
     /// Sets the affected records to `first..=last`, unless that range is empty.
     #[must_use]
-    pub(crate) fn losing(self, first: u64, last: u64) -> Corruption {
+    pub(crate) fn with_lost_ids(self, first: u64, last: u64) -> Corruption {
         let ids = TransId::new(first).zip(TransId::new(last)).filter(|(first, last)| first <= last);
         Corruption { ids: ids.or(self.ids), ..self }
     }
@@ -283,7 +283,7 @@ impl Error {
     }
 
     /// Turns a retryable error into [`Error::Io`], for a step that may be half done and so must not be retried.
-    pub(crate) fn unclean(self) -> Error {
+    pub(crate) fn non_retryable(self) -> Error {
         match self {
             Error::DiskFull(error) | Error::NoHandles(error) => Error::Io(error),
             other => other,
@@ -291,17 +291,17 @@ impl Error {
     }
 
     /// Returns true if the error is fatal: this writer must stop for all callers.
-    pub(crate) fn ends_writing(&self) -> bool {
-        matches!(self, Error::Poisoned(_)) || self.is_loss_of_log()
+    pub(crate) fn is_fatal(&self) -> bool {
+        matches!(self, Error::Poisoned(_)) || self.is_ownership_lost()
     }
 
     /// Returns true if the files may now belong to another writer, so that even `tail` must not be written.
-    pub(crate) fn is_loss_of_log(&self) -> bool {
+    pub(crate) fn is_ownership_lost(&self) -> bool {
         matches!(self, Error::Replaced { .. } | Error::Locked { .. })
     }
 
     /// Returns true if a failed append has left the log unchanged, so that the log can continue.
-    pub(crate) fn is_harmless(&self) -> bool {
+    pub(crate) fn is_retryable(&self) -> bool {
         matches!(self, Error::DiskFull(_) | Error::NoHandles(_))
     }
 
@@ -309,7 +309,7 @@ impl Error {
     pub fn is_transient(&self) -> bool {
         match self {
             Error::Locked { path, .. } => Lock::of(path) != Lock::Lost,
-            _ => self.is_harmless() || matches!(self, Error::Full { .. }),
+            _ => self.is_retryable() || matches!(self, Error::Full { .. }),
         }
     }
 }

@@ -7,29 +7,29 @@ use crate::bytes::{crc32, crc32_of, u32_at};
 use crate::control::Control;
 
 /// The length of a frame header: checksum, payload length and type, 4 bytes each.
-pub(crate) const FRAME_HEAD_BYTES: usize = 12;
+pub(crate) const FRAME_HEADER_BYTES: usize = 12;
 
 /// The offset in a frame at which the checksummed bytes begin.
 const CHECKED_FROM: usize = 4;
 
 /// The header of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct FrameHead {
+pub(crate) struct FrameHeader {
     /// The CRC-32 of length, type and payload, XOR a hash of the record's id.
     pub(crate) check: u32,
     pub(crate) len: u32,
     pub(crate) type_no: u32,
 }
 
-impl FrameHead {
+impl FrameHeader {
     #[inline]
-    pub(crate) fn read(bytes: &[u8]) -> Option<FrameHead> {
-        Some(FrameHead { check: u32_at(bytes, 0)?, len: u32_at(bytes, 4)?, type_no: u32_at(bytes, 8)? })
+    pub(crate) fn read(bytes: &[u8]) -> Option<FrameHeader> {
+        Some(FrameHeader { check: u32_at(bytes, 0)?, len: u32_at(bytes, 4)?, type_no: u32_at(bytes, 8)? })
     }
 
     /// Returns true if the checksum matches this id and payload.
-    pub(crate) fn covers(&self, id: u64, payload: &[u8]) -> bool {
-        sum_of(self.len, self.type_no, payload) ^ mark_of(id) == self.check
+    pub(crate) fn matches(&self, id: u64, payload: &[u8]) -> bool {
+        sum_of(self.len, self.type_no, payload) ^ id_hash(id) == self.check
     }
 }
 
@@ -45,7 +45,7 @@ pub(crate) struct Frame<'a> {
 /// A record that has no id yet, with the checksum of everything but the id. The checksum is computed before the queue
 /// is locked, so that other callers do not wait for it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Unframed<'a> {
+pub(crate) struct UnframedRecord<'a> {
     pub(crate) payload: &'a [u8],
     type_no: u32,
     /// The payload's length. It fits into 32 bits, because an append limits it.
@@ -53,18 +53,18 @@ pub(crate) struct Unframed<'a> {
     sum: u32,
 }
 
-impl<'a> Unframed<'a> {
+impl<'a> UnframedRecord<'a> {
     #[inline]
-    pub(crate) fn new(type_no: u32, payload: &'a [u8]) -> Unframed<'a> {
+    pub(crate) fn new(type_no: u32, payload: &'a [u8]) -> UnframedRecord<'a> {
         let len = u32::try_from(payload.len()).unwrap_or(u32::MAX);
-        Unframed { payload, type_no, len, sum: sum_of(len, type_no, payload) }
+        UnframedRecord { payload, type_no, len, sum: sum_of(len, type_no, payload) }
     }
 
     /// Appends the record to `buffer` as a frame with this id. Returns the frame's checksum.
     #[inline]
     pub(crate) fn push_to(&self, buffer: &mut Vec<u8>, id: u64) -> u32 {
-        let check = self.sum ^ mark_of(id);
-        buffer.reserve(FRAME_HEAD_BYTES.saturating_add(self.payload.len()));
+        let check = self.sum ^ id_hash(id);
+        buffer.reserve(FRAME_HEADER_BYTES.saturating_add(self.payload.len()));
         buffer.extend_from_slice(&check.to_le_bytes());
         buffer.extend_from_slice(&self.len.to_le_bytes());
         buffer.extend_from_slice(&self.type_no.to_le_bytes());
@@ -84,12 +84,12 @@ fn sum_of(len: u32, type_no: u32, payload: &[u8]) -> u32 {
 /// Returns `None` if the frame is incomplete, or is not the record with this id.
 #[inline]
 pub(crate) fn read_frame(bytes: &[u8], id: u64) -> Option<(Frame<'_>, &[u8])> {
-    let head = FrameHead::read(bytes)?;
-    let end = FRAME_HEAD_BYTES.checked_add(head.len as usize)?;
+    let header = FrameHeader::read(bytes)?;
+    let end = FRAME_HEADER_BYTES.checked_add(header.len as usize)?;
     let (frame, rest) = bytes.split_at_checked(end)?;
-    let is_whole = crc32(frame.get(CHECKED_FROM..)?) ^ mark_of(id) == head.check;
-    let payload = frame.get(FRAME_HEAD_BYTES..)?;
-    is_whole.then_some((Frame { id, type_no: head.type_no, check: head.check, payload }, rest))
+    let is_valid = crc32(frame.get(CHECKED_FROM..)?) ^ id_hash(id) == header.check;
+    let payload = frame.get(FRAME_HEADER_BYTES..)?;
+    is_valid.then_some((Frame { id, type_no: header.type_no, check: header.check, payload }, rest))
 }
 
 /// Verifies the frames at the start of `bytes` as the records `ids`, up to the first incomplete or invalid frame.
@@ -100,7 +100,7 @@ pub(crate) fn verify_frames(bytes: &[u8], ids: Range<u64>, joined: &mut Vec<u8>)
     let mut id = ids.start;
     let mut may_join = true;
     while id < ids.end {
-        let is_short = FrameHead::read(rest).is_some_and(|head| head.len < JOINED_PAYLOAD_MAX);
+        let is_short = FrameHeader::read(rest).is_some_and(|header| header.len < JOINED_PAYLOAD_MAX);
         if may_join && is_short && ids.end - id >= JOINED_FRAMES_MIN {
             if let Some((len, next)) = verify_joined(rest, id..ids.end, joined) {
                 rest = rest.split_at(len).1;
@@ -138,12 +138,12 @@ fn verify_joined(bytes: &[u8], ids: Range<u64>, joined: &mut Vec<u8>) -> Option<
     let mut id = ids.start;
     let mut sum = 0;
     while id < ids.end
-        && let Some(head) = FrameHead::read(bytes.get(at..)?)
-        && head.len as usize <= bytes.len() - at - FRAME_HEAD_BYTES
+        && let Some(header) = FrameHeader::read(bytes.get(at..)?)
+        && header.len as usize <= bytes.len() - at - FRAME_HEADER_BYTES
     {
         *joined.get_mut(at..)?.first_chunk_mut()? = (sum ^ RESTART).to_le_bytes();
-        sum = head.check ^ mark_of(id);
-        at += FRAME_HEAD_BYTES + head.len as usize;
+        sum = header.check ^ id_hash(id);
+        at += FRAME_HEADER_BYTES + header.len as usize;
         id += 1;
     }
     (at > 0 && crc32(joined.get(..at)?) == sum).then_some((at, id))
@@ -158,17 +158,17 @@ pub(crate) fn digest(sum: u32, check: u32) -> u32 {
 
 /// Hashes an id for its record's checksum, so that a valid frame is rejected if it is read as another record.
 #[inline]
-fn mark_of(id: u64) -> u32 {
+fn id_hash(id: u64) -> u32 {
     (id.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32) as u32
 }
 
 /// The length of a batch header in format 2. A [`PendingBatch`] reserves it before its frames, so that the whole
 /// batch is one buffer.
-pub(crate) const BATCH_HEAD_BYTES: usize = 48;
+pub(crate) const BATCH_HEADER_BYTES: usize = 48;
 
 /// Records and controls that will be written as one batch.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Outgoing {
+pub(crate) struct PendingBatch {
     /// The id of the first record. In a batch without records, the id of the log's next record.
     pub(crate) first: u64,
     /// The offset of each frame, relative to the first frame.
@@ -188,22 +188,22 @@ pub(crate) struct Outgoing {
     pub(crate) pushed: usize,
 }
 
-impl Outgoing {
+impl PendingBatch {
     /// Returns an empty batch that starts at id `first`. Reuses the capacity of `buffer` and `offsets`.
-    pub(crate) fn new(first: u64, mut buffer: Vec<u8>, mut offsets: Vec<u32>) -> Outgoing {
+    pub(crate) fn new(first: u64, mut buffer: Vec<u8>, mut offsets: Vec<u32>) -> PendingBatch {
         buffer.clear();
         offsets.clear();
-        buffer.resize(BATCH_HEAD_BYTES, 0);
-        Outgoing { first, offsets, buffer, ..Outgoing::default() }
+        buffer.resize(BATCH_HEADER_BYTES, 0);
+        PendingBatch { first, offsets, buffer, ..PendingBatch::default() }
     }
 
     /// Adds a record with the next id. The caller has checked its size.
     #[inline]
-    pub(crate) fn push(&mut self, record: &Unframed<'_>) {
+    pub(crate) fn push(&mut self, record: &UnframedRecord<'_>) {
         let id = self.next();
-        let offset = self.buffer.len().wrapping_sub(BATCH_HEAD_BYTES);
+        let offset = self.buffer.len().wrapping_sub(BATCH_HEADER_BYTES);
         let check = record.push_to(&mut self.buffer, id);
-        self.pushed += Outgoing::bytes_of(record.payload.len());
+        self.pushed += PendingBatch::bytes_of(record.payload.len());
         self.digest = digest(self.digest, check);
         self.types.push(record.type_no);
         self.offsets.push(u32::try_from(offset).expect("a batch is bounded far below 4 GiB"));
@@ -225,17 +225,17 @@ impl Outgoing {
 
     /// The total length of the payloads.
     pub(crate) fn payload_bytes(&self) -> u64 {
-        (self.pushed as u64).saturating_sub(self.count().saturating_mul(FRAME_HEAD_BYTES as u64))
+        (self.pushed as u64).saturating_sub(self.count().saturating_mul(FRAME_HEADER_BYTES as u64))
     }
 
     /// The length of the frame for a payload of this length.
     pub(crate) fn bytes_of(payload: usize) -> usize {
-        payload.saturating_add(FRAME_HEAD_BYTES)
+        payload.saturating_add(FRAME_HEADER_BYTES)
     }
 
     /// The records, in order.
     pub(crate) fn frames(&self) -> impl Iterator<Item = Frame<'_>> {
-        let mut rest = self.buffer.get(BATCH_HEAD_BYTES..).unwrap_or_default();
+        let mut rest = self.buffer.get(BATCH_HEADER_BYTES..).unwrap_or_default();
         (self.first..self.next()).map_while(move |id| {
             let (frame, after) = read_frame(rest, id)?;
             rest = after;
@@ -251,19 +251,19 @@ mod tests {
     #[test]
     fn a_frame_is_read_back_under_its_own_id_only() {
         let mut buffer = Vec::new();
-        let check = Unframed::new(7, b"hello").push_to(&mut buffer, 9);
+        let check = UnframedRecord::new(7, b"hello").push_to(&mut buffer, 9);
         let (frame, rest) = read_frame(&buffer, 9).unwrap();
         assert_eq!(frame, Frame { id: 9, type_no: 7, check, payload: b"hello" });
         assert!(rest.is_empty());
         assert_eq!(read_frame(&buffer, 10), None);
-        assert!(FrameHead::read(&buffer).unwrap().covers(9, b"hello"));
-        assert!(!FrameHead::read(&buffer).unwrap().covers(9, b"hallo"));
+        assert!(FrameHeader::read(&buffer).unwrap().matches(9, b"hello"));
+        assert!(!FrameHeader::read(&buffer).unwrap().matches(9, b"hallo"));
     }
 
     #[test]
     fn every_flipped_bit_of_a_frame_is_found() {
         let mut buffer = Vec::new();
-        Unframed::new(3, b"some bytes").push_to(&mut buffer, 1);
+        UnframedRecord::new(3, b"some bytes").push_to(&mut buffer, 1);
         for bit in 0..buffer.len() * 8 {
             buffer[bit / 8] ^= 1 << (bit % 8);
             assert_eq!(read_frame(&buffer, 1), None, "bit {bit}");
@@ -277,7 +277,7 @@ mod tests {
         let mut starts = Vec::new();
         for (id, len) in (5..).zip([0, 1, 40, 600, 3, 17, 0, 128, 9].repeat(12)) {
             starts.push(buffer.len());
-            Unframed::new(3, &vec![0xa5; len]).push_to(&mut buffer, id);
+            UnframedRecord::new(3, &vec![0xa5; len]).push_to(&mut buffer, id);
         }
         let ids = 5..5 + starts.len() as u64;
         let joined = &mut Vec::new();

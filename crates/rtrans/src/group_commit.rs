@@ -21,13 +21,13 @@
 //! | [`committed_positions`] | a copy of the consumer positions, for callers that must not wait for a round |
 
 mod admission;
-mod ending;
-mod own_thread;
+mod commit_thread;
+mod committed_positions;
 mod queue;
 mod reservation;
 mod round;
-mod settled;
-mod unclaimed;
+mod shutdown;
+mod unreported;
 
 use std::sync::{Arc, PoisonError, Weak};
 
@@ -36,20 +36,20 @@ use host::Clock;
 use crate::control::LogState;
 use crate::error::Error;
 use crate::format2::jobs::BackgroundJobs;
-use crate::frame::Outgoing;
-use crate::group_commit::ending::Ending;
-pub(crate) use crate::group_commit::queue::{Entry, Queued};
-use crate::group_commit::queue::{FailedRound, Queue, TakenRound, Turn};
+use crate::frame::PendingBatch;
+pub(crate) use crate::group_commit::queue::{Entry, QueuedEntry};
+use crate::group_commit::queue::{FailedRound, Queue, StoreAccess, TakenRound};
 use crate::group_commit::round::{Outcome, Signal};
+use crate::group_commit::shutdown::Shutdown;
 use crate::ids::TransId;
-use crate::metrics::{Metrics, Times};
+use crate::metrics::{LatencyHistogram, Metrics};
 use crate::name_locks::NameLocks;
 use crate::options::{Level, Options};
 use crate::store::Store;
 use crate::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use crate::sync::{Condvar, Mutex, MutexGuard, thread};
-use crate::tail_page::{Tail, TailPage};
-use crate::witness::Scrutiny;
+use crate::tail_file::{Tail, TailFile};
+use crate::watched_file::CheckLevel;
 
 /// The limit on write buffers that are kept for reuse.
 const BUFFERS_MAX: usize = 32;
@@ -59,15 +59,15 @@ const BUFFER_BYTES_MAX: usize = 1 << 20;
 
 /// The group commit of one log.
 #[derive(Debug)]
-pub(crate) struct Commit {
+pub(crate) struct GroupCommit {
     /// A reference to this value, from which the commit thread gets its own `Arc`.
-    this: Weak<Commit>,
+    this: Weak<GroupCommit>,
     queue: Mutex<Queue>,
     /// Signalled when the queue may admit more entries.
-    room: Condvar,
+    admission_ready: Condvar,
     /// The number of threads and futures that wait for admission. It grows only under the queue's lock, so a thread
     /// that frees space sees all waiters. It spares each round a system call that would wake nobody.
-    room_waiters: AtomicUsize,
+    admission_waiters: AtomicUsize,
     /// Signalled when all callers that the gathering leader expects have arrived.
     gathered: Condvar,
     /// Signalled when a round has ended and a caller waits for exclusive access to the store.
@@ -76,31 +76,31 @@ pub(crate) struct Commit {
     is_pending: AtomicBool,
     pub(crate) options: Options,
     pub(crate) clock: Clock,
-    tail: TailPage,
+    tail: TailFile,
     jobs: BackgroundJobs,
-    syncs: Times,
+    syncs: LatencyHistogram,
     /// The latency from the end of a round until each waiting caller runs again.
-    wakes: Times,
+    wakes: LatencyHistogram,
     /// Wakes followers after each round that had records.
-    pub(crate) moved: Signal,
-    pub(crate) ending: Ending,
+    pub(crate) changed: Signal,
+    pub(crate) shutdown: Shutdown,
     /// The locks on consumer names, which are released together with the directory lock.
     pub(crate) names: Arc<NameLocks>,
 }
 
-impl Commit {
+impl GroupCommit {
     pub(crate) fn new(
         store: Store,
         options: Options,
         clock: &Clock,
-        tail: TailPage,
+        tail: TailFile,
         jobs: BackgroundJobs,
-    ) -> Arc<Commit> {
-        Arc::new_cyclic(|this| Commit {
+    ) -> Arc<GroupCommit> {
+        Arc::new_cyclic(|this| GroupCommit {
             this: Weak::clone(this),
             queue: Mutex::new(Queue::new(store)),
-            room: Condvar::new(),
-            room_waiters: AtomicUsize::new(0),
+            admission_ready: Condvar::new(),
+            admission_waiters: AtomicUsize::new(0),
             gathered: Condvar::new(),
             idle: Condvar::new(),
             is_pending: AtomicBool::new(false),
@@ -108,33 +108,33 @@ impl Commit {
             clock: clock.clone(),
             tail,
             jobs,
-            syncs: Times::default(),
-            wakes: Times::default(),
-            moved: Signal::default(),
-            ending: Ending::default(),
+            syncs: LatencyHistogram::default(),
+            wakes: LatencyHistogram::default(),
+            changed: Signal::default(),
+            shutdown: Shutdown::default(),
             names: Arc::default(),
         })
     }
 
     /// Waits for the round of an entry, and returns the durability level that the entry has reached.
-    pub(crate) fn wait_for(&self, queued: &Queued) -> Result<Level, Error> {
+    pub(crate) fn wait_for(&self, queued: &QueuedEntry) -> Result<Level, Error> {
         if let Some(outcome) = queued.round.outcome.get() {
-            return outcome.of(queued.needed);
+            return outcome.result_for(queued.needed);
         }
         let queue = self.queue();
         if !Arc::ptr_eq(&queue.round, &queued.round) {
             // The round is in progress, and its leader unparks only the threads that were waiting when it began.
             drop(queue);
-            return queued.round.wait().of(queued.needed);
+            return queued.round.wait().result_for(queued.needed);
         }
         self.wait_in(queue, queued)
     }
 
     /// Waits for the round of a ticket. A failure is marked as reported, so that no later sync returns it again.
-    pub(crate) fn claim(&self, queued: &Queued) -> Result<Level, Error> {
+    pub(crate) fn wait_and_report(&self, queued: &QueuedEntry) -> Result<Level, Error> {
         self.wait_for(queued).inspect_err(|_| {
-            if let Some(number) = queued.round.outcome.get().and_then(|outcome| outcome.claim) {
-                self.queue().unclaimed.claim(number);
+            if let Some(number) = queued.round.outcome.get().and_then(|outcome| outcome.failure_id) {
+                self.queue().unreported.mark_reported(number);
             }
         })
     }
@@ -146,15 +146,15 @@ impl Commit {
     }
 
     /// Completes a sync, given the result of the empty entry that it has queued.
-    pub(crate) fn after_sync(&self, synced: Result<Queued, Error>) -> Result<Option<TransId>, Error> {
-        let all_written = self.expect_claimed();
+    pub(crate) fn after_sync(&self, synced: Result<QueuedEntry, Error>) -> Result<Option<TransId>, Error> {
+        let all_written = self.ensure_failures_reported();
         let next = synced?.next;
         all_written.map(|()| TransId::new(next.saturating_sub(1)))
     }
 
     /// Fails, once, if an append has failed and no ticket has reported that.
-    pub(crate) fn expect_claimed(&self) -> Result<(), Error> {
-        match self.queue().unclaimed.take() {
+    pub(crate) fn ensure_failures_reported(&self) -> Result<(), Error> {
+        match self.queue().unreported.take() {
             Some(error) => Err(error),
             None => Ok(()),
         }
@@ -179,7 +179,7 @@ impl Commit {
     }
 
     /// Waits for the open round, which contains the entry. If the round has no leader, this thread leads it.
-    fn wait_in(&self, mut queue: MutexGuard<'_, Queue>, queued: &Queued) -> Result<Level, Error> {
+    fn wait_in(&self, mut queue: MutexGuard<'_, Queue>, queued: &QueuedEntry) -> Result<Level, Error> {
         queue.waiters.push(thread::current());
         self.lead_or_join(queue);
 
@@ -187,9 +187,9 @@ impl Commit {
         loop {
             if let Some(outcome) = queued.round.outcome.get() {
                 if has_slept {
-                    self.wakes.note(self.clock.monotonic().saturating_sub(outcome.ended_at));
+                    self.wakes.record(self.clock.monotonic().saturating_sub(outcome.ended_at));
                 }
-                return outcome.of(queued.needed);
+                return outcome.result_for(queued.needed);
             }
 
             thread::park();
@@ -208,7 +208,7 @@ impl Commit {
     /// Waits until all earlier entries have reached a durability level.
     pub(crate) fn flush(&self, level: Level) -> Result<(), Error> {
         if level < Level::Disk && !self.is_pending.load(Ordering::Acquire) {
-            return self.expect_open();
+            return self.ensure_open();
         }
         self.put_and_wait(Entry { level, ..Entry::default() }).map(drop)
     }
@@ -228,27 +228,27 @@ impl Commit {
         let queue = self.queue();
         if queue.holding_back > 0 {
             drop(queue);
-            return self.ask(|store| read(store.state()));
+            return self.inspect_store(|store| read(store.state()));
         }
-        let answer = read(&queue.settled.state);
+        let result = read(&queue.committed.state);
         drop(queue);
-        self.expect_open().map(|()| answer)
+        self.ensure_open().map(|()| result)
     }
 
     pub(crate) fn metrics(&self) -> Metrics {
         let counted = self.queue().metrics;
-        counted.with_times(&self.syncs, &self.wakes)
+        counted.with_latencies(&self.syncs, &self.wakes)
     }
 
     /// Returns why the log was shut down; `None` while it is open.
     pub(crate) fn failure(&self) -> Option<Error> {
-        self.ending.get().cloned()
+        self.shutdown.get().cloned()
     }
 
-    /// Returns the error of [`Commit::failure`], if there is one.
+    /// Returns the error of [`GroupCommit::failure`], if there is one.
     #[inline]
-    pub(crate) fn expect_open(&self) -> Result<(), Error> {
-        match self.ending.get() {
+    pub(crate) fn ensure_open(&self) -> Result<(), Error> {
+        match self.shutdown.get() {
             Some(why) => Err(why.clone()),
             None => Ok(()),
         }
@@ -256,13 +256,13 @@ impl Commit {
 
     /// Leads one round, and wakes the leader of the next one.
     fn lead(&self, queue: MutexGuard<'_, Queue>) {
-        self.round(queue);
-        self.hand_over(self.queue());
+        self.run_round(queue);
+        self.wake_successor(self.queue());
     }
 
     /// Wakes whoever uses the store next: a caller that waits for exclusive access, or else a leader for the open
     /// round.
-    fn hand_over(&self, queue: MutexGuard<'_, Queue>) {
+    fn wake_successor(&self, queue: MutexGuard<'_, Queue>) {
         if queue.store.is_none() {
             return;
         }
@@ -278,11 +278,11 @@ impl Commit {
         if let Some(leader) = leader {
             leader.unpark();
         }
-        self.wake_room_waiters();
+        self.wake_admission_waiters();
     }
 
     /// Runs the open round: writes its batches, fsyncs them if any caller requested that, and wakes the waiters.
-    fn round(&self, mut queue: MutexGuard<'_, Queue>) {
+    fn run_round(&self, mut queue: MutexGuard<'_, Queue>) {
         queue = self.gather(queue);
         let Some(mut store) = queue.store.take() else { return };
         let tickets_need = queue.tickets_need;
@@ -291,29 +291,29 @@ impl Commit {
         drop(queue);
 
         let is_open = failure.is_none();
-        let mut error =
-            failure.or_else(|| self.wake(&mut store).and_then(|()| self.expect_intact(&store, level)).err());
+        let mut error = failure
+            .or_else(|| self.resume(&mut store).and_then(|()| self.ensure_intact(&store, level)).err());
         let mut synced = None;
         let before = store.next();
         for mut batch in batches {
             if error.is_none() {
                 error = store.write(&mut batch).err();
             }
-            self.give_back(batch, error.is_none());
+            self.recycle_batch(batch, error.is_none());
         }
 
-        let is_clean = error.as_ref().is_none_or(Error::is_harmless);
+        let is_clean = error.as_ref().is_none_or(Error::is_retryable);
         if level == Level::Disk && is_clean {
             let began = self.clock.monotonic();
             error = store.sync().err().or(error);
             let took = self.clock.monotonic().saturating_sub(began);
-            self.syncs.note(took);
+            self.syncs.record(took);
             synced = Some(took);
         } else if is_clean {
             store.publish();
         }
 
-        let upto = if error.as_ref().is_none_or(Error::is_harmless) { store.next() } else { 0 };
+        let upto = if error.as_ref().is_none_or(Error::is_retryable) { store.next() } else { 0 };
         let has_moved = store.next() != before;
         if is_open {
             // `tail` is written after the fsync, so that it never claims more than is durable.
@@ -323,17 +323,17 @@ impl Commit {
             self.jobs.put(store.take_jobs());
         }
         let error = error.map(Error::poison);
-        if let Some(error) = error.as_ref().filter(|error| error.ends_writing()) {
-            self.end(&mut store, error);
+        if let Some(error) = error.as_ref().filter(|error| error.is_fatal()) {
+            self.shut_down(&mut store, error);
         }
 
         let mut queue = self.queue();
         if synced.is_some() {
             queue.metrics.sync_waiters += waiters.len() as u64;
         }
-        queue.delay.note(waiters.len(), store.next().saturating_sub(before), synced.unwrap_or_default());
+        queue.delay.record(waiters.len(), store.next().saturating_sub(before), synced.unwrap_or_default());
         queue.store = Some(store);
-        queue.settled.end_round();
+        queue.committed.end_round();
         let failed_next = error.as_ref().map(|error| queue.fail(error, tickets_need > upto));
         queue.renumber();
         if self.is_pending.load(Ordering::Relaxed) {
@@ -344,31 +344,31 @@ impl Commit {
         drop(queue);
 
         if has_ended {
-            self.moved.end();
+            self.changed.end();
         }
-        let claim = failed_next.as_ref().and_then(|failed| failed.claim);
-        let outcome = Outcome { level, upto, error, claim, ended_at: self.clock.monotonic() };
+        let failure_id = failed_next.as_ref().and_then(|failed| failed.failure_id);
+        let outcome = Outcome { level, upto, error, failure_id, ended_at: self.clock.monotonic() };
         if let Some(FailedRound { round, waiters, .. }) = failed_next {
             round.end(Outcome { upto: 0, ..outcome.clone() }, &waiters);
         }
         round.end(outcome, &waiters);
         if has_moved {
-            self.moved.notify_all();
+            self.changed.notify_all();
         }
-        self.wake_room_waiters();
+        self.wake_admission_waiters();
     }
 
     /// Checks before a commit that this writer still owns the log, and that no other program has changed its files.
-    fn expect_intact(&self, store: &Store, level: Level) -> Result<(), Error> {
-        match store.expect_intact(level)? {
-            Scrutiny::Length => Ok(()),
-            Scrutiny::Whole => self.tail.expect_intact(&store.tail()),
+    fn ensure_intact(&self, store: &Store, level: Level) -> Result<(), Error> {
+        match store.ensure_intact(level)? {
+            CheckLevel::Length => Ok(()),
+            CheckLevel::Full => self.tail.ensure_intact(&store.tail()),
         }
     }
 
     /// Writes `tail` after a commit, unless the file may belong to another log by now.
     fn write_tail(&self, tail: &Tail, error: Option<&Error>) {
-        if error.is_some_and(Error::is_loss_of_log) {
+        if error.is_some_and(Error::is_ownership_lost) {
             self.tail.leave();
         } else {
             drop(self.tail.write(tail));
@@ -378,28 +378,28 @@ impl Commit {
     /// Delays the commit briefly, until as many callers have arrived as in the last round.
     fn gather<'a>(&self, mut queue: MutexGuard<'a, Queue>) -> MutexGuard<'a, Queue> {
         let Some(delay_max) = queue.delay_max() else { return queue };
-        queue.turn = Turn::Gathering;
+        queue.access = StoreAccess::Gathering;
         let is_few = |queue: &mut Queue| !queue.is_gathered() && queue.failure.is_none();
         let waited = self.gathered.wait_timeout_while(queue, delay_max, is_few);
         let (mut queue, _) = waited.unwrap_or_else(PoisonError::into_inner);
-        queue.turn = Turn::Free;
+        queue.access = StoreAccess::Free;
         queue
     }
 
     /// Accounts for a batch that was written or has failed, and keeps its buffers for reuse.
-    fn give_back(&self, batch: Outgoing, is_written: bool) {
+    fn recycle_batch(&self, batch: PendingBatch, is_written: bool) {
         let mut queue = self.queue();
         if is_written {
             queue.metrics.records += batch.count();
             queue.metrics.bytes += batch.payload_bytes();
-            queue.settled.note_written(batch.controls);
+            queue.committed.note_written(batch.controls);
         }
         queue.bytes -= batch.pushed;
         if queue.spare.len() < BUFFERS_MAX && batch.buffer.capacity() <= BUFFER_BYTES_MAX {
             queue.spare.push((batch.buffer, batch.offsets));
         }
         drop(queue);
-        self.wake_room_waiters();
+        self.wake_admission_waiters();
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {

@@ -12,7 +12,7 @@ const KEYS_MAX: usize = 1024;
 const SERIES_MAX: usize = 4096;
 
 /// How many appends of one series are retained. Kafka clients have at most five in flight.
-const OF_SERIES_MAX: usize = 8;
+const APPENDS_PER_SERIES_MAX: usize = 8;
 
 /// The retained keyed appends. Each list has the oldest append first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,27 +35,27 @@ impl Keys {
         if in_series.len() == SERIES_MAX
             && !in_series.contains_key(&series)
             && let Some((&oldest, _)) =
-                in_series.iter().min_by_key(|(_, own)| own.back().map(|last| last.first))
+                in_series.iter().min_by_key(|(_, appends)| appends.back().map(|last| last.first))
         {
             in_series.remove(&oldest);
         }
 
-        let own = in_series.entry(series).or_default();
-        if own.len() == OF_SERIES_MAX {
-            own.pop_front();
+        let appends = in_series.entry(series).or_default();
+        if appends.len() == APPENDS_PER_SERIES_MAX {
+            appends.pop_front();
         }
-        own.push_back(append);
+        appends.push_back(append);
     }
 
     /// Forgets each append that loses a record, because its retry must not be acknowledged without that record.
     pub(crate) fn roll_back(&mut self, after: u64) {
-        let is_whole = |append: &KeyedAppend| {
+        let is_kept = |append: &KeyedAppend| {
             append.first.get().saturating_add(append.count.saturating_sub(1).into()) <= after
         };
-        self.single.retain(is_whole);
-        Arc::make_mut(&mut self.in_series).retain(|_, own| {
-            own.retain(is_whole);
-            !own.is_empty()
+        self.single.retain(is_kept);
+        Arc::make_mut(&mut self.in_series).retain(|_, appends| {
+            appends.retain(is_kept);
+            !appends.is_empty()
         });
     }
 

@@ -47,20 +47,19 @@
 mod append;
 mod append_key;
 mod audit;
+#[cfg(feature = "async")]
+mod blocking_task;
 mod bytes;
 mod codec;
 mod consumer_name;
 mod control;
 pub mod doctor;
-#[cfg(feature = "async")]
-mod errand;
 mod error;
 mod findings;
 mod format1;
 mod format2;
 mod frame;
 mod group_commit;
-mod horizon;
 mod ids;
 mod keys;
 mod log;
@@ -74,6 +73,7 @@ mod parameters;
 mod pieces;
 mod positions;
 mod read;
+mod read_limit;
 mod record;
 mod recovery;
 mod rewrite;
@@ -81,11 +81,11 @@ mod snapshot;
 mod sources;
 mod store;
 mod sync;
-mod tail_page;
+mod tail_file;
 mod ticket;
 mod timelines;
 mod unshare;
-mod witness;
+mod watched_file;
 mod worker;
 
 pub use host::{Clock, Disk, Scheduling, TimeSource};

@@ -10,16 +10,16 @@ use host::{Clock, Disk, if_there};
 
 use crate::append::{Ack, Appended, Batch};
 use crate::append_key::KeyedAppend;
+#[cfg(feature = "async")]
+use crate::blocking_task::{self, BlockingTask};
 use crate::bytes::micros_of;
 use crate::consumer_name::ConsumerName;
 use crate::control::{Control, Position};
-#[cfg(feature = "async")]
-use crate::errand::{self, Errand};
 use crate::error::Error;
 use crate::format2;
 use crate::format2::jobs::BackgroundJobs;
-use crate::frame::Unframed;
-use crate::group_commit::{Commit, Entry};
+use crate::frame::UnframedRecord;
+use crate::group_commit::{Entry, GroupCommit};
 use crate::ids::{TransId, TypeNo};
 use crate::metrics::Metrics;
 use crate::options::{Create, Level, Options, Threads};
@@ -35,7 +35,7 @@ use crate::record::Record;
 use crate::recovery::Recovery;
 use crate::store::{OpenedStore, Store, adopt_positions};
 use crate::sync::Mutex;
-use crate::tail_page::{self, TailPage};
+use crate::tail_file::{self, TailFile};
 use crate::ticket::Ticket;
 use crate::timelines::Fork;
 use crate::unshare::unshare;
@@ -71,7 +71,7 @@ pub struct Log {
 
 pub(crate) struct Inner {
     reader: Reader,
-    pub(crate) commit: Arc<Commit>,
+    pub(crate) commit: Arc<GroupCommit>,
     recovery: Recovery,
     /// The result of closing the log. Locked during the close, so that a second caller waits for the first.
     closed: Mutex<Option<Result<(), Error>>>,
@@ -122,14 +122,14 @@ impl Log {
         unshare(disk, &parameters)?;
         // An unreadable `tail` fails the open. Recovery needs its durable position to tell a torn write from
         // corruption.
-        let tail = tail_page::try_read(disk)?;
+        let tail = tail_file::try_read(disk)?;
         let ownership = Ownership::new(disk, lock);
         let OpenedStore { mut store, segments, mut recovery, pool } =
             Store::open(disk, clock, &parameters, tail, options.threads, ownership)?;
         let was_closed = tail.is_some_and(|tail| tail.is_clean);
         recovery.clamped = adopt_positions(disk, &mut store, was_closed, micros_of(clock.wall()))?;
 
-        let tail = TailPage::open(disk)?;
+        let tail = TailFile::open(disk)?;
         // Clears the clean-shutdown flag. The write is synced, because recovery after a power failure needs the
         // durable position, even in a new log.
         tail.rewrite(&store.tail())?;
@@ -137,13 +137,13 @@ impl Log {
 
         let jobs = BackgroundJobs::new(pool, &options);
         let first_jobs = store.take_jobs();
-        let commit = Commit::new(store, options, clock, tail, jobs.clone());
+        let commit = GroupCommit::new(store, options, clock, tail, jobs.clone());
         if commit.options.threads == Threads::Own {
             commit.try_thread()?;
         }
         // Jobs start after the last fallible step, so that none writes to a log that is no longer locked.
         jobs.put(first_jobs);
-        let reader = Reader::new(segments, parameters, Source::Commit(Arc::clone(&commit)));
+        let reader = Reader::new(segments, parameters, Source::GroupCommit(Arc::clone(&commit)));
         Ok(Log { inner: Arc::new(Inner { reader, commit, recovery, closed: Mutex::new(None) }) })
     }
 
@@ -170,7 +170,7 @@ impl Log {
     /// # Errors
     /// Same as [`Log::append`].
     pub fn append_at(&self, level: Level, type_no: TypeNo, bytes: &[u8]) -> Result<Ack, Error> {
-        let records = [Unframed::new(type_no.0, bytes)];
+        let records = [UnframedRecord::new(type_no.0, bytes)];
         let (queued, reached) = self.inner.commit.put_and_wait(self.entry(&records, &[], level)?)?;
         let id = TransId::new(queued.first).ok_or(Error::Closed)?;
         Ok(Ack { id, reached })
@@ -185,7 +185,7 @@ impl Log {
     /// # Errors
     /// Same as [`Log::append`], from this call or from the ticket.
     pub fn append_async(&self, type_no: TypeNo, bytes: &[u8]) -> Result<Ticket, Error> {
-        let records = [Unframed::new(type_no.0, bytes)];
+        let records = [UnframedRecord::new(type_no.0, bytes)];
         let level = self.inner.commit.options.level;
         let queued = self.inner.commit.put(self.entry(&records, &[], level)?)?;
         Ok(Ticket::new(queued, &self.inner.commit))
@@ -288,7 +288,7 @@ impl Log {
     /// # Errors
     /// Same as [`Log::append`].
     pub fn rest(&self) -> Result<(), Error> {
-        self.inner.commit.rest()
+        self.inner.commit.suspend()
     }
 
     /// Frees the buffers kept for future appends. They can take several megabytes, which matters with many logs.
@@ -382,7 +382,8 @@ impl Log {
     /// [`Error::BadName`]; the error from [`Log::failure`].
     pub fn position(&self, name: &str) -> Result<Option<TransId>, Error> {
         let name = ConsumerName::new(name)?;
-        let position = self.inner.commit.ask(|store| store.state().elsewhere.get(&name).copied())?;
+        let position =
+            self.inner.commit.inspect_store(|store| store.state().external_positions.get(&name).copied())?;
         Ok(position.and_then(|position| TransId::new(position.transid)))
     }
 
@@ -391,7 +392,7 @@ impl Log {
     /// # Errors
     /// If the promotion cannot be written to disk; the error from [`Log::failure`].
     pub fn take_back(&self) -> Result<(), Error> {
-        self.inner.commit.expect_open()?;
+        self.inner.commit.ensure_open()?;
         ownership::take_back(self.disk())
     }
 
@@ -401,7 +402,7 @@ impl Log {
     /// The error from [`Log::failure`].
     pub fn new_timeline(&self) -> Result<u64, Error> {
         let now = micros_of(self.inner.commit.clock.wall());
-        self.inner.commit.ask(|store| store.state().timelines.next(now))
+        self.inner.commit.inspect_store(|store| store.state().timelines.next(now))
     }
 
     /// Returns the most recent appends with an idempotency key, in order: up to 1,024, plus the last eight of each of
@@ -410,7 +411,7 @@ impl Log {
     /// # Errors
     /// The error from [`Log::failure`].
     pub fn keyed_appends(&self) -> Result<Vec<KeyedAppend>, Error> {
-        self.inner.commit.ask(|store| store.state().keys.all())
+        self.inner.commit.inspect_store(|store| store.state().keys.all())
     }
 
     /// Returns the counters of the log since it was opened.
@@ -451,8 +452,8 @@ impl Log {
     #[cfg(feature = "async")]
     pub fn close_async(self) -> impl Future<Output = Result<(), Error>> + Send + 'static {
         match self.inner.commit.options.threads {
-            Threads::None => Errand::done(self.close()),
-            Threads::Own => Errand::start(&errand::worker(), move || self.close()),
+            Threads::None => BlockingTask::done(self.close()),
+            Threads::Own => BlockingTask::start(&blocking_task::worker(), move || self.close()),
         }
     }
 
@@ -463,7 +464,7 @@ impl Log {
     /// Builds a queue entry, after checking the size limits of its records.
     fn entry<'a>(
         &self,
-        records: &'a [Unframed<'a>],
+        records: &'a [UnframedRecord<'a>],
         controls: &'a [Control],
         level: Level,
     ) -> Result<Entry<'a>, Error> {
@@ -474,7 +475,7 @@ impl Log {
             if bytes > bytes_max {
                 return Err(Error::TooLarge { bytes, bytes_max });
             }
-            sum = sum.saturating_add(bytes).saturating_add(crate::frame::FRAME_HEAD_BYTES as u64);
+            sum = sum.saturating_add(bytes).saturating_add(crate::frame::FRAME_HEADER_BYTES as u64);
         }
 
         // The limit for a whole batch is the larger of the record and batch limits, plus 1 MiB.
@@ -500,10 +501,10 @@ impl Log {
     fn controls_of(&self, batch: &Batch<'_>) -> Result<Vec<Control>, Error> {
         let mut controls = Vec::new();
         for (name, id) in &batch.positions {
-            self.expect_controls()?;
+            self.ensure_controls_supported()?;
             // The generation is assigned when the batch is written.
             let position = Position { transid: id.get(), ..Position::default() };
-            controls.push(Control::Elsewhere { name: ConsumerName::new(name)?, position });
+            controls.push(Control::ExternalPosition { name: ConsumerName::new(name)?, position });
         }
 
         let count = u32::try_from(batch.records.len()).unwrap_or(u32::MAX);
@@ -533,7 +534,7 @@ impl fmt::Debug for Log {
 impl Inner {
     fn close(&self) -> Result<(), Error> {
         let mut closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
-        closed.get_or_insert_with(|| self.commit.close().and(self.commit.expect_claimed())).clone()
+        closed.get_or_insert_with(|| self.commit.close().and(self.commit.ensure_failures_reported())).clone()
     }
 }
 
@@ -569,7 +570,7 @@ fn open_parameters(disk: &Disk, options: &Options) -> Result<Parameters, Error> 
         Ok(_) if options.create == Create::New => Err(Error::Exists { path: disk.root().to_owned() }),
         Ok(parameters) => {
             if let Some(wanted) = &options.parameters {
-                parameters.expect(wanted)?;
+                parameters.ensure_matches(wanted)?;
             }
             parameters.validate()?;
             Ok(parameters)
@@ -582,7 +583,7 @@ fn open_parameters(disk: &Disk, options: &Options) -> Result<Parameters, Error> 
             if !is_new && !is_written_under(disk, &parameters)? {
                 return Err(error);
             }
-            positions::make_dir(disk)?;
+            positions::ensure_dir(disk)?;
             // The commit point of a new log.
             disk.publish_file(Path::new(METADATA), &parameters.encode())?;
             Ok(parameters)

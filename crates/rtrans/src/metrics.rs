@@ -6,7 +6,7 @@ use std::time::Duration;
 use host::Scheduling;
 
 /// The number of buckets in a latency histogram. The last but one ends at about 4 seconds.
-const TIMES: usize = 24;
+const BUCKETS: usize = 24;
 
 /// The counters of a log since it was opened. All counters are monotonic.
 ///
@@ -41,9 +41,9 @@ pub struct Metrics {
     pub handed_over: u64,
     /// A histogram of fsync latency. Bucket 0 counts fsyncs below 1 microsecond, bucket `i` those from 2^(i-1) to below
     /// 2^i microseconds, and the last bucket all longer ones.
-    pub syncs_by_time: [u64; TIMES],
+    pub syncs_by_time: [u64; BUCKETS],
     /// A histogram of wake-up latency, with the same buckets as `syncs_by_time`.
-    pub wakes_by_time: [u64; TIMES],
+    pub wakes_by_time: [u64; BUCKETS],
     /// The scheduling policy of the log's background thread; [`Scheduling::Inherited`] until that thread first runs.
     #[cfg_attr(feature = "serde", serde(serialize_with = "name_of"))]
     pub scheduling: Scheduling,
@@ -57,20 +57,20 @@ fn name_of<S: serde::Serializer>(scheduling: &Scheduling, serializer: S) -> Resu
 
 /// A lock-free latency histogram, with count, sum and maximum.
 #[derive(Debug, Default)]
-pub(crate) struct Times {
+pub(crate) struct LatencyHistogram {
     count: AtomicU64,
     micros: AtomicU64,
     micros_max: AtomicU64,
-    by_time: [AtomicU64; TIMES],
+    buckets: [AtomicU64; BUCKETS],
 }
 
-impl Times {
-    pub(crate) fn note(&self, took: Duration) {
+impl LatencyHistogram {
+    pub(crate) fn record(&self, took: Duration) {
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         self.count.fetch_add(1, Ordering::Relaxed);
         self.micros.fetch_add(micros, Ordering::Relaxed);
         self.micros_max.fetch_max(micros, Ordering::Relaxed);
-        if let Some(counter) = self.by_time.get(bucket(micros)) {
+        if let Some(counter) = self.buckets.get(bucket(micros)) {
             counter.fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -78,7 +78,7 @@ impl Times {
 
 impl Metrics {
     /// Fills in the latency statistics of fsyncs and wake-ups.
-    pub(crate) fn with_times(self, syncs: &Times, wakes: &Times) -> Metrics {
+    pub(crate) fn with_latencies(self, syncs: &LatencyHistogram, wakes: &LatencyHistogram) -> Metrics {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         Metrics {
             syncs: read(&syncs.count),
@@ -87,8 +87,8 @@ impl Metrics {
             wake_micros: read(&wakes.micros),
             wake_micros_max: read(&wakes.micros_max),
             wakes: read(&wakes.count),
-            syncs_by_time: syncs.by_time.each_ref().map(read),
-            wakes_by_time: wakes.by_time.each_ref().map(read),
+            syncs_by_time: syncs.buckets.each_ref().map(read),
+            wakes_by_time: wakes.buckets.each_ref().map(read),
             ..self
         }
     }
@@ -97,7 +97,7 @@ impl Metrics {
 /// Returns the histogram bucket of a latency, see [`Metrics::syncs_by_time`].
 fn bucket(micros: u64) -> usize {
     let bits = u64::BITS - micros.leading_zeros();
-    usize::try_from(bits).map_or(TIMES - 1, |bits| bits.min(TIMES - 1))
+    usize::try_from(bits).map_or(BUCKETS - 1, |bits| bits.min(BUCKETS - 1))
 }
 
 #[cfg(test)]

@@ -18,11 +18,11 @@ const LOCKS: &str = "transid.lock";
 /// The locks that were taken through one reader and its clones.
 #[derive(Debug, Default)]
 pub(crate) struct NameLocks {
-    taken: Mutex<Taken>,
+    table: Mutex<LockTable>,
 }
 
 #[derive(Debug, Default)]
-struct Taken {
+struct LockTable {
     locks: Vec<Weak<NameLock>>,
     /// The log was shut down, so no more locks are granted.
     is_closed: bool,
@@ -35,7 +35,7 @@ pub(crate) struct NameLock {
     /// The mutex stays locked while the consumer's files are written, so that no write comes after a release.
     lock: Mutex<Option<DirLock>>,
     /// The consumer was dropped, and the lock will be released as soon as its last position is written.
-    is_leaving: Mutex<bool>,
+    is_releasing: Mutex<bool>,
     released: Condvar,
 }
 
@@ -52,12 +52,12 @@ impl NameLocks {
         similar: &[ConsumerName],
     ) -> Result<Arc<NameLock>, Error> {
         for earlier in self.all().iter().filter(|earlier| earlier.name == *name) {
-            drop(earlier.released.wait_while(locked(&earlier.is_leaving), |is_leaving| *is_leaving));
+            drop(earlier.released.wait_while(locked(&earlier.is_releasing), |is_releasing| *is_releasing));
         }
 
         // This is held until the lock is in the list, so that closing the log cannot miss it.
-        let mut taken = locked(&self.taken);
-        if taken.is_closed {
+        let mut table = locked(&self.table);
+        if table.is_closed {
             return Err(Error::Closed);
         }
 
@@ -84,26 +84,26 @@ impl NameLocks {
         let lock = Arc::new(NameLock {
             name: name.clone(),
             lock: Mutex::new(Some(lock)),
-            is_leaving: Mutex::new(false),
+            is_releasing: Mutex::new(false),
             released: Condvar::new(),
         });
-        taken.locks.retain(|lock| lock.strong_count() > 0);
-        taken.locks.push(Arc::downgrade(&lock));
+        table.locks.retain(|lock| lock.strong_count() > 0);
+        table.locks.push(Arc::downgrade(&lock));
         Ok(lock)
     }
 
     /// Releases all locks, and grants no more.
     pub(crate) fn close(&self) {
-        locked(&self.taken).is_closed = true;
+        locked(&self.table).is_closed = true;
         self.all().iter().for_each(|lock| lock.release());
     }
 
     pub(crate) fn is_closed(&self) -> bool {
-        locked(&self.taken).is_closed
+        locked(&self.table).is_closed
     }
 
     fn all(&self) -> Vec<Arc<NameLock>> {
-        locked(&self.taken).locks.iter().filter_map(Weak::upgrade).collect()
+        locked(&self.table).locks.iter().filter_map(Weak::upgrade).collect()
     }
 }
 
@@ -117,13 +117,13 @@ impl NameLock {
 
     /// Makes the next consumer of the name wait for [`NameLock::release`], instead of being rejected.
     #[cfg(feature = "async")]
-    pub(crate) fn begin_to_leave(&self) {
-        *locked(&self.is_leaving) = true;
+    pub(crate) fn begin_release(&self) {
+        *locked(&self.is_releasing) = true;
     }
 
     pub(crate) fn release(&self) {
         *locked(&self.lock) = None;
-        *locked(&self.is_leaving) = false;
+        *locked(&self.is_releasing) = false;
         self.released.notify_all();
     }
 }

@@ -7,30 +7,30 @@ use host::{DirLock, Disk, LockError, Lost, if_there};
 
 use crate::error::Error;
 use crate::parameters::{METADATA, METADATA_BYTES};
-use crate::witness::{Scrutiny, replaced};
+use crate::watched_file::{CheckLevel, replaced};
 
 /// The lock on a log's directory. It is held until [`Ownership::release`], or until this is dropped.
 #[derive(Debug)]
 pub(crate) struct Ownership {
     lock: Option<DirLock>,
     /// The log is suspended: everything written is durable, and the writer's files may be closed.
-    pub(crate) is_resting: bool,
+    pub(crate) is_suspended: bool,
     disk: Disk,
 }
 
 impl Ownership {
     pub(crate) fn new(disk: &Disk, lock: DirLock) -> Ownership {
-        Ownership { lock: Some(lock), is_resting: false, disk: disk.clone() }
+        Ownership { lock: Some(lock), is_suspended: false, disk: disk.clone() }
     }
 
     /// Returns whether the log's files can be recognized again after they were closed.
-    pub(crate) fn can_rest(&self) -> bool {
-        self.is_resting || self.disk.has_stable_inodes()
+    pub(crate) fn can_suspend(&self) -> bool {
+        self.is_suspended || self.disk.has_stable_inodes()
     }
 
     /// Closes the file descriptors of the lock and the directory. The directory stays locked.
-    pub(crate) fn rest(&mut self) {
-        self.is_resting = true;
+    pub(crate) fn suspend(&mut self) {
+        self.is_suspended = true;
         if let Some(lock) = &mut self.lock {
             lock.rest();
         }
@@ -40,10 +40,10 @@ impl Ownership {
     /// Reopens those file descriptors. The log stays suspended until the caller has reopened its files too.
     ///
     /// # Errors
-    /// Those of [`Ownership::expect`]. After [`Error::NoHandles`] the call can be repeated.
-    pub(crate) fn wake(&mut self) -> Result<(), Error> {
-        let woken = self.lock.as_mut().ok_or(Error::Closed)?.wake();
-        woken.map_err(|lost| self.error_of(lost))?;
+    /// Those of [`Ownership::ensure_owner`]. After [`Error::NoHandles`] the call can be repeated.
+    pub(crate) fn resume(&mut self) -> Result<(), Error> {
+        let resumed = self.lock.as_mut().ok_or(Error::Closed)?.wake();
+        resumed.map_err(|lost| self.error_of(lost))?;
         Ok(self.disk.wake()?)
     }
 
@@ -64,34 +64,34 @@ impl Ownership {
     ///
     /// # Errors
     /// [`Error::Replaced`] and [`Error::Locked`]: nothing may be written or acknowledged any more.
-    pub(crate) fn expect(&self) -> Result<Scrutiny, Error> {
+    pub(crate) fn ensure_owner(&self) -> Result<CheckLevel, Error> {
         if !self.check(DirLock::look)? {
-            return Ok(Scrutiny::Length);
+            return Ok(CheckLevel::Length);
         }
         // No record can be read without the parameters.
         let path = Path::new(METADATA);
         let there = if_there(self.disk.identify(path))?.filter(|there| there.len >= METADATA_BYTES as u64);
-        there.map(|_| Scrutiny::Whole).ok_or_else(|| replaced(&self.disk, path))
+        there.map(|_| CheckLevel::Full).ok_or_else(|| replaced(&self.disk, path))
     }
 
     /// Repeats the ownership check after a write, if the last check is no longer recent, or if the mount may not
     /// enforce locks.
     ///
     /// # Errors
-    /// Those of [`Ownership::expect`].
-    pub(crate) fn expect_still(&self) -> Result<(), Error> {
+    /// Those of [`Ownership::ensure_owner`].
+    pub(crate) fn ensure_still_owner(&self) -> Result<(), Error> {
         self.check(DirLock::look_ahead)
     }
 
     /// Watches the directory that is written from now on, so that the next check notices changes to its files.
-    pub(crate) fn follow(&self, dir: &Path) {
+    pub(crate) fn watch_dir(&self, dir: &Path) {
         if let Some(lock) = &self.lock {
             lock.follow(dir);
         }
     }
 
-    fn check<T>(&self, question: impl Fn(&DirLock) -> Result<T, Lost>) -> Result<T, Error> {
-        question(self.lock.as_ref().ok_or(Error::Closed)?).map_err(|lost| self.error_of(lost).unclean())
+    fn check<T>(&self, probe: impl Fn(&DirLock) -> Result<T, Lost>) -> Result<T, Error> {
+        probe(self.lock.as_ref().ok_or(Error::Closed)?).map_err(|lost| self.error_of(lost).non_retryable())
     }
 
     fn error_of(&self, lost: Lost) -> Error {

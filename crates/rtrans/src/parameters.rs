@@ -106,13 +106,13 @@ impl Parameters {
             }
             other => return Err(bad("format_version", u64::from(other), "only 1 and 2 are known")),
         };
-        let expect = |is_good: bool, name, given: u64, wanted: &str| {
+        let ensure = |is_good: bool, name, given: u64, wanted: &str| {
             if is_good { Ok(()) } else { Err(bad(name, given, wanted)) }
         };
 
         let size_per_index = u64::from(self.size_per_index);
         if is_2 {
-            expect(
+            ensure(
                 size_per_index == 4,
                 "size_per_index",
                 size_per_index,
@@ -120,26 +120,26 @@ impl Parameters {
             )?;
         } else {
             let is_good = (36..=u64::from(SIZE_PER_INDEX_MAX)).contains(&size_per_index);
-            expect(is_good, "size_per_index", size_per_index, "it must be 36 to 4096 in format 1")?;
+            ensure(is_good, "size_per_index", size_per_index, "it must be 36 to 4096 in format 1")?;
         }
 
         let per_file = u64::from(self.index_num_per_file);
         let wanted = "it must be at least 1, and at most 2^28 in format 2";
-        expect(per_file > 0 && (!is_2 || per_file <= 1 << 28), "index_num_per_file", per_file, wanted)?;
-        expect(self.index_file_num_per_dir > 0, "index_file_num_per_dir", 0, "it must be at least 1")?;
+        ensure(per_file > 0 && (!is_2 || per_file <= 1 << 28), "index_num_per_file", per_file, wanted)?;
+        ensure(self.index_file_num_per_dir > 0, "index_file_num_per_dir", 0, "it must be at least 1")?;
 
         let blk = u64::from(self.data_blk_size);
         let is_good = blk > 0 && blk <= 1 << 20 && (!is_2 || blk.is_multiple_of(8));
-        expect(is_good, "data_blk_size", blk, "it must be 1 to 2^20, in format 2 a multiple of 8")?;
+        ensure(is_good, "data_blk_size", blk, "it must be 1 to 2^20, in format 2 a multiple of 8")?;
         let max_size = self.max_size_data_file;
-        expect(max_size >= blk, "max_size_data_file", max_size, "it must be at least data_blk_size")?;
+        ensure(max_size >= blk, "max_size_data_file", max_size, "it must be at least data_blk_size")?;
         let sizes = FORMAT_2_FILE_BYTES_MIN.max(blk.saturating_mul(2))..=FORMAT_2_FILE_BYTES_MAX;
         let wanted = "format 2 requires 4096 bytes (and two blocks) to 2^30";
-        expect(!is_2 || sizes.contains(&max_size), "max_size_data_file", max_size, wanted)?;
+        ensure(!is_2 || sizes.contains(&max_size), "max_size_data_file", max_size, wanted)?;
 
         let codecs = if is_2 { 3 } else { 1 };
         let wanted = "format 1 supports 0 and 1 (zlib), format 2 also 2 (LZ4) and 3 (zstd)";
-        expect(self.need_compress <= codecs, "need_compress", u64::from(self.need_compress), wanted)
+        ensure(self.need_compress <= codecs, "need_compress", u64::from(self.need_compress), wanted)
     }
 
     /// Validates the parameters of a new log.
@@ -156,7 +156,7 @@ impl Parameters {
     }
 
     /// Returns [`Error::BadParameters`] for the first parameter that differs from `wanted`.
-    pub(crate) fn expect(&self, wanted: &Parameters) -> Result<(), Error> {
+    pub(crate) fn ensure_matches(&self, wanted: &Parameters) -> Result<(), Error> {
         let pairs = |parameters: &Parameters| {
             [
                 ("format_version", u64::from(parameters.format_version)),

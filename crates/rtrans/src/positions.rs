@@ -53,7 +53,7 @@ const FILE_BYTES: usize = 2 * SLOT_BYTES;
 /// # Errors
 /// A retryable error leaves no file behind. A failed fsync is never retryable.
 pub(crate) fn open(disk: &Disk, name: &ConsumerName) -> Result<File, Error> {
-    let path = own_path(disk, name)?;
+    let path = checked_path(disk, name)?;
     let file = if let Some(file) = if_there(disk.edit_file(&path))? {
         file
     } else {
@@ -82,11 +82,11 @@ pub(crate) fn write_to(file: &File, position: Position) -> Result<(), Error> {
 /// A failed fsync is not retryable: a second one would have nothing to write, and only the process that created the
 /// file syncs its directory entry.
 pub(crate) fn write(disk: &Disk, name: &ConsumerName, position: Position) -> Result<(), Error> {
-    let path = own_path(disk, name)?;
+    let path = checked_path(disk, name)?;
     let (file, is_new) = if let Some(file) = if_there(disk.edit_file(&path))? {
         (file, false)
     } else {
-        make_dir(disk)?;
+        ensure_dir(disk)?;
         let file = disk.create_file(&path)?;
         file.overwrite_in_place();
         (file, true)
@@ -101,12 +101,12 @@ pub(crate) fn write(disk: &Disk, name: &ConsumerName, position: Position) -> Res
     }
 
     let synced = file.sync().and_then(|()| if is_new { disk.sync_dir(Path::new(TRANSID)) } else { Ok(()) });
-    synced.map_err(|error| Error::from(error).unclean())
+    synced.map_err(|error| Error::from(error).non_retryable())
 }
 
 /// Reads a position. Returns `None` if there is no file, or nothing valid in it.
 pub(crate) fn read(disk: &Disk, name: &ConsumerName) -> Result<Option<Position>, Error> {
-    let Some(file) = if_there(disk.open_file(&own_path(disk, name)?))? else { return Ok(None) };
+    let Some(file) = if_there(disk.open_file(&checked_path(disk, name)?))? else { return Ok(None) };
     read_from(&file)
 }
 
@@ -114,7 +114,7 @@ pub(crate) fn read(disk: &Disk, name: &ConsumerName) -> Result<Option<Position>,
 /// it was observed. Its writer may have been killed before the fsync, or the fsync may have failed. No other process
 /// may write the file during this call.
 pub(crate) fn read_durably(disk: &Disk, name: &ConsumerName) -> Result<Option<Position>, Error> {
-    let Some(file) = if_there(disk.edit_file(&own_path(disk, name)?))? else { return Ok(None) };
+    let Some(file) = if_there(disk.edit_file(&checked_path(disk, name)?))? else { return Ok(None) };
     rewrite::rewrite(&file, 0)?;
     read_from(&file)
 }
@@ -127,11 +127,11 @@ fn read_from(file: &File) -> Result<Option<Position>, Error> {
 
 /// Returns true if one of the two slots was written and is no longer valid.
 pub(crate) fn is_half_damaged(disk: &Disk, name: &ConsumerName) -> Result<bool, Error> {
-    let file = disk.open_file(&own_path(disk, name)?)?;
+    let file = disk.open_file(&checked_path(disk, name)?)?;
     let bytes = file.read_all(FILE_BYTES as u64)?;
     let is_damaged = |slot: &[u8]| slot.iter().any(|byte| *byte != 0) && decode_slot(slot).is_none();
     let (first, second) = bytes.split_at_checked(SLOT_BYTES).unwrap_or((&bytes, &[]));
-    Ok(of_original(first).is_none() && is_damaged(first) || is_damaged(second))
+    Ok(decode_original(first).is_none() && is_damaged(first) || is_damaged(second))
 }
 
 /// Fsyncs the directory of the position files. Call this before the first write: a killed process may have left a
@@ -143,7 +143,7 @@ pub(crate) fn sync_all(disk: &Disk) -> Result<(), Error> {
 
 /// Removes a consumer's file durably. The position in the log then applies.
 pub(crate) fn forget(disk: &Disk, name: &ConsumerName) -> Result<(), Error> {
-    disk.remove_file(&own_path(disk, name)?)?;
+    disk.remove_file(&checked_path(disk, name)?)?;
     Ok(disk.sync_dir(Path::new(TRANSID))?)
 }
 
@@ -155,11 +155,11 @@ pub(crate) fn list(disk: &Disk) -> Result<Vec<ConsumerName>, Error> {
 }
 
 /// Creates the directory of the positions durably.
-pub(crate) fn make_dir(disk: &Disk) -> Result<(), Error> {
+pub(crate) fn ensure_dir(disk: &Disk) -> Result<(), Error> {
     disk.ensure_dir(Path::new(TRANSID))?;
     // This is necessary even if the directory exists: the process that created it may have been killed before
     // its name was durable.
-    disk.sync_dir(Path::new("")).map_err(|error| Error::from(error).unclean())
+    disk.sync_dir(Path::new("")).map_err(|error| Error::from(error).non_retryable())
 }
 
 pub(crate) fn path_of(name: &ConsumerName) -> PathBuf {
@@ -167,7 +167,7 @@ pub(crate) fn path_of(name: &ConsumerName) -> PathBuf {
 }
 
 /// Returns the path of a consumer's file. Fails if the file system would resolve it to another consumer's file.
-fn own_path(disk: &Disk, name: &ConsumerName) -> Result<PathBuf, Error> {
+fn checked_path(disk: &Disk, name: &ConsumerName) -> Result<PathBuf, Error> {
     let path = path_of(name);
     disk.ensure_exact_name(&path)?;
     Ok(path)
@@ -183,12 +183,12 @@ fn encode(position: Position) -> [u8; SLOT_BYTES] {
 
 fn decode(bytes: &[u8]) -> Option<Position> {
     let slots = bytes.chunks_exact(SLOT_BYTES).filter_map(decode_slot);
-    slots.chain(of_original(bytes)).max_by_key(|position| position.generation)
+    slots.chain(decode_original(bytes)).max_by_key(|position| position.generation)
 }
 
 /// Decodes a position of the original program: eight bytes. Zeros may follow, where a later write was
 /// interrupted.
-fn of_original(bytes: &[u8]) -> Option<Position> {
+fn decode_original(bytes: &[u8]) -> Option<Position> {
     let transid = u64_at(bytes, 0)?;
     let is_alone =
         bytes.len() == 8 || transid != 0 && bytes.iter().take(SLOT_BYTES).skip(8).all(|byte| *byte == 0);

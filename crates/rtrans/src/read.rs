@@ -1,13 +1,13 @@
 //! Reading a log: by id, in order, as a follower, and as a consumer that remembers its position.
 
-pub(crate) mod beginnings;
-mod bookmark;
 pub(crate) mod consumer;
 pub(crate) mod follow;
 mod history;
-#[cfg(feature = "async")]
-mod lookout;
+mod position_tracker;
 pub(crate) mod read_only;
 pub(crate) mod reader;
 pub(crate) mod roles;
 pub(crate) mod scan;
+pub(crate) mod start_ids;
+#[cfg(feature = "async")]
+mod writer_watcher;

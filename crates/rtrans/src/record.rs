@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use crate::bytes::{micros_of, time_of};
-use crate::frame::{FRAME_HEAD_BYTES, FrameHead, Unframed};
+use crate::frame::{FRAME_HEADER_BYTES, FrameHeader, UnframedRecord};
 use crate::ids::{TransId, TypeNo};
 
 /// The approximate size of one read of consecutive records (a *run*).
@@ -62,7 +62,7 @@ impl fmt::Debug for Record {
 pub struct RecordBatch {
     pub(crate) first: TransId,
     pub(crate) count: u32,
-    pub(crate) times: Times,
+    pub(crate) times: AppendTimes,
     /// The frames, one after the other from `start` on. They are complete and verified.
     pub(crate) frames: Arc<Vec<u8>>,
     pub(crate) start: usize,
@@ -108,8 +108,9 @@ impl RecordBatch {
     /// Creates a batch with one record.
     pub(crate) fn of(record: &Record) -> RecordBatch {
         let mut frames = Vec::new();
-        Unframed::new(record.type_no.0, &record.bytes).push_to(&mut frames, record.id.get());
-        let times = record.appended_at.map_or_else(Times::default, |time| Times::one(micros_of(time)));
+        UnframedRecord::new(record.type_no.0, &record.bytes).push_to(&mut frames, record.id.get());
+        let times =
+            record.appended_at.map_or_else(AppendTimes::default, |time| AppendTimes::one(micros_of(time)));
         RecordBatch { first: record.id, count: 1, times, frames: Arc::new(frames), start: 0 }
     }
 
@@ -135,9 +136,9 @@ impl RecordBatch {
         if next.index >= self.count {
             return None;
         }
-        let head = FrameHead::read(self.frames.get(next.at..)?)?;
-        let begin = next.at.wrapping_add(FRAME_HEAD_BYTES);
-        let end = begin.wrapping_add(head.len as usize);
+        let header = FrameHeader::read(self.frames.get(next.at..)?)?;
+        let begin = next.at.wrapping_add(FRAME_HEADER_BYTES);
+        let end = begin.wrapping_add(header.len as usize);
         let bytes = self.frames.get(begin..end)?;
         let id = TransId::new(self.first.get().wrapping_add(u64::from(next.index)))?;
         while let Some((from, time)) = self.times.0.get(next.times)
@@ -148,7 +149,7 @@ impl RecordBatch {
         }
         next.index = next.index.wrapping_add(1);
         next.at = end;
-        Some(RecordRef { id, type_no: TypeNo(head.type_no), appended_at: next.appended_at, bytes })
+        Some(RecordRef { id, type_no: TypeNo(header.type_no), appended_at: next.appended_at, bytes })
     }
 }
 
@@ -217,12 +218,12 @@ impl<'a> Iterator for Records<'a> {
 /// The run-length encoded timestamps of a batch. Each entry has the index of the first record with a new timestamp,
 /// and that timestamp in microseconds since 1970.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Times(Vec<(u32, u64)>);
+pub(crate) struct AppendTimes(Vec<(u32, u64)>);
 
-impl Times {
+impl AppendTimes {
     /// Gives all records the same timestamp.
-    pub(crate) fn one(micros: u64) -> Times {
-        Times(vec![(0, micros)])
+    pub(crate) fn one(micros: u64) -> AppendTimes {
+        AppendTimes(vec![(0, micros)])
     }
 
     /// Sets the timestamp of the records from index `from` on.
@@ -239,7 +240,7 @@ const KEPT_BYTES_MAX: usize = 1 << 20;
 
 /// A reusable buffer for the records that a scan by type has selected, in id order.
 #[derive(Debug, Default)]
-pub(crate) struct Selected {
+pub(crate) struct SelectedRecords {
     /// Contains the records, and perhaps other bytes between them.
     pub(crate) bytes: Vec<u8>,
     pub(crate) rows: Vec<Row>,
@@ -256,7 +257,7 @@ pub(crate) struct Row {
     pub(crate) bytes: Range<usize>,
 }
 
-impl Selected {
+impl SelectedRecords {
     /// Removes all records. The buffer keeps its memory, up to [`KEPT_BYTES_MAX`].
     pub(crate) fn clear(&mut self) {
         self.bytes.clear();

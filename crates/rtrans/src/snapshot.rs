@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::tail_page::Tail;
+use crate::tail_file::Tail;
 
 /// The files of a log at one moment.
 #[derive(Debug)]

@@ -201,7 +201,7 @@ impl Sources {
     }
 
     /// Marks as doubtful each source that may have a record with an id in `first..=last`.
-    pub(crate) fn doubt(&mut self, first: u64, last: u64) {
+    pub(crate) fn mark_range_doubtful(&mut self, first: u64, last: u64) {
         if first > last {
             return;
         }
@@ -329,7 +329,7 @@ mod tests {
         for added in [span(1, 0, 10, 1), span(2, 0, 5, 11), span(3, 10, 5, 16)] {
             sources.add(added);
         }
-        sources.doubt(4, 5);
+        sources.mark_range_doubtful(4, 5);
         assert_eq!([1, 2, 3].map(|source| progress(&sources, source)), [(10, true), (5, false), (15, true)]);
         sources.add(span(1, 10, 1, 21));
         assert_eq!(progress(&sources, 1), (11, true));

@@ -11,17 +11,17 @@ use crate::consumer_name::ConsumerName;
 use crate::control::{Control, LogState, Position};
 use crate::error::Error;
 use crate::format2::pool::{BackgroundJob, SegmentPool};
-use crate::frame::Outgoing;
+use crate::frame::PendingBatch;
 use crate::ids::TransId;
 use crate::options::{Level, Threads};
 use crate::ownership::Ownership;
 use crate::parameters::Parameters;
 use crate::positions;
-use crate::record::{Peeked, RUN_BYTES, Record, RecordBatch, Selected};
+use crate::record::{Peeked, RUN_BYTES, Record, RecordBatch, SelectedRecords};
 use crate::recovery::{Clamped, Recovery};
-use crate::tail_page::Tail;
+use crate::tail_file::Tail;
 use crate::timelines::PublishedTimelines;
-use crate::witness::Scrutiny;
+use crate::watched_file::CheckLevel;
 use crate::{format1, format2};
 
 /// The write side of a log. The leader of a group commit has exclusive access to it.
@@ -41,7 +41,7 @@ pub(crate) struct Format1 {
     state: LogState,
     durable_next: u64,
     /// The number of the directory that the lock watches for changes.
-    followed: Option<u32>,
+    watched_dir: Option<u32>,
     /// Positions that wait for the next sync. Written any earlier, a position could be ahead of the log after a power
     /// failure.
     positions: BTreeMap<ConsumerName, (File, Position)>,
@@ -87,19 +87,19 @@ impl Store {
     ///
     /// Call this before a commit writes, so that the writes cannot corrupt a backup that was restored over the log.
     /// To callers, a change during a commit is indistinguishable from one just after it.
-    pub(crate) fn expect_intact(&self, level: Level) -> Result<Scrutiny, Error> {
+    pub(crate) fn ensure_intact(&self, level: Level) -> Result<CheckLevel, Error> {
         match self {
             Store::Format1(one) => {
-                let scrutiny = one.ownership.expect()?;
-                one.writer.expect_intact(scrutiny).map(|()| scrutiny)
+                let check_level = one.ownership.ensure_owner()?;
+                one.writer.ensure_intact(check_level).map(|()| check_level)
             }
-            Store::Format2(writer) => writer.expect_intact(level),
+            Store::Format2(writer) => writer.ensure_intact(level),
         }
     }
 
     /// Writes a batch to the page cache. Its records become visible after [`Store::sync`] or [`Store::publish`].
     /// After a [retryable](Error::is_retryable) error, the log is unchanged.
-    pub(crate) fn write(&mut self, outgoing: &mut Outgoing) -> Result<(), Error> {
+    pub(crate) fn write(&mut self, outgoing: &mut PendingBatch) -> Result<(), Error> {
         if outgoing.first != self.next() {
             // A gap or a duplicate id would be permanent.
             let what = format!("bug: record {} was to be written as record {}", outgoing.first, self.next());
@@ -115,14 +115,14 @@ impl Store {
     /// Makes all writes durable, and then visible. An error is never retryable: nothing written since the last sync
     /// may count as durable.
     pub(crate) fn sync(&mut self) -> Result<(), Error> {
-        if self.ownership().is_resting {
+        if self.ownership().is_suspended {
             return Ok(());
         }
         let synced = match self {
             Store::Format1(one) => one.sync(),
             Store::Format2(writer) => writer.sync(),
         };
-        synced.map_err(Error::unclean)?;
+        synced.map_err(Error::non_retryable)?;
         self.publish();
         Ok(())
     }
@@ -139,7 +139,7 @@ impl Store {
     pub(crate) fn finish(&mut self) -> Result<(), Error> {
         self.sync()?;
         if let Store::Format1(one) = self {
-            one.writer.finish().map_err(Error::unclean)?;
+            one.writer.finish().map_err(Error::non_retryable)?;
         }
         Ok(())
     }
@@ -148,19 +148,19 @@ impl Store {
     pub(crate) fn close_files(&mut self) {
         match self {
             Store::Format1(one) => {
-                one.followed = None;
+                one.watched_dir = None;
                 one.positions.clear();
-                one.writer.rest();
+                one.writer.suspend();
             }
-            Store::Format2(writer) => writer.rest(),
+            Store::Format2(writer) => writer.suspend(),
         }
     }
 
     /// Reopens the files that appends need. May be repeated after a retryable error.
     pub(crate) fn open_files(&mut self) -> Result<(), Error> {
         match self {
-            Store::Format1(one) => one.writer.wake(),
-            Store::Format2(writer) => writer.wake(),
+            Store::Format1(one) => one.writer.resume(),
+            Store::Format2(writer) => writer.resume(),
         }
     }
 
@@ -210,7 +210,7 @@ impl Store {
     /// Removes all records after `after`, durably.
     pub(crate) fn roll_back(&mut self, after: u64, now_micros: u64) -> Result<(), Error> {
         match self {
-            Store::Format1(one) => one.roll_back(after, now_micros).map_err(Error::unclean),
+            Store::Format1(one) => one.roll_back(after, now_micros).map_err(Error::non_retryable),
             Store::Format2(writer) => writer.roll_back(after, now_micros),
         }
     }
@@ -229,13 +229,13 @@ impl Store {
     }
 
     /// Writes a single control, durably. On a full disk it uses the space that is reserved for this.
-    pub(crate) fn note(&mut self, control: Control) -> Result<(), Error> {
-        self.note_all(vec![control])
+    pub(crate) fn commit_control(&mut self, control: Control) -> Result<(), Error> {
+        self.commit_controls(vec![control])
     }
 
     /// Like [`Store::commit_control`], but commits several controls atomically.
-    pub(crate) fn note_all(&mut self, controls: Vec<Control>) -> Result<(), Error> {
-        let mut outgoing = Outgoing::new(self.next(), Vec::new(), Vec::new());
+    pub(crate) fn commit_controls(&mut self, controls: Vec<Control>) -> Result<(), Error> {
+        let mut outgoing = PendingBatch::new(self.next(), Vec::new(), Vec::new());
         outgoing.controls = controls;
         self.write(&mut outgoing)?;
         self.sync()
@@ -252,17 +252,17 @@ impl Store {
                 one.publish_marks()
             }
             Store::Format2(writer) => {
-                let mut outgoing = Outgoing::new(writer.at.next, Vec::new(), Vec::new());
+                let mut outgoing = PendingBatch::new(writer.at.next, Vec::new(), Vec::new());
                 outgoing.controls = controls;
                 let written = writer.write(&mut outgoing);
-                if written.as_ref().is_err_and(Error::is_harmless) {
+                if written.as_ref().is_err_and(Error::is_retryable) {
                     outgoing.controls.iter().for_each(|control| writer.state.apply(control));
                 }
                 // A failed fsync is never retryable, even if the disk was only full.
-                written.and_then(|()| writer.sync().map_err(Error::unclean))
+                written.and_then(|()| writer.sync().map_err(Error::non_retryable))
             }
         };
-        if written.as_ref().is_err_and(Error::is_harmless) { Ok(()) } else { written }
+        if written.as_ref().is_err_and(Error::is_retryable) { Ok(()) } else { written }
     }
 
     /// Returns true if the format can store controls in its batches, as format 2 does.
@@ -279,9 +279,9 @@ impl Format1 {
         threads: Threads,
         ownership: Ownership,
     ) -> Result<OpenedStore, Error> {
-        let attested = tail.map(|tail| tail.durable_seq);
+        let known_durable = tail.map(|tail| tail.durable_seq);
         let format1::Opened { mut writer, segments, mut recovery } =
-            format1::open(disk, parameters, attested)?;
+            format1::open(disk, parameters, known_durable)?;
         writer.open_last_files()?;
 
         let mut state = match format1::marks::read(disk) {
@@ -298,7 +298,7 @@ impl Format1 {
             disk: disk.clone(),
             ownership,
             durable_next: writer.next(),
-            followed: None,
+            watched_dir: None,
             writer: if threads == Threads::Own { writer.with_thread() } else { writer },
             state,
             positions: BTreeMap::new(),
@@ -307,7 +307,7 @@ impl Format1 {
         Ok(OpenedStore { store, segments: Segments::Format1(segments), recovery, pool: None })
     }
 
-    fn write(&mut self, outgoing: &mut Outgoing) -> Result<(), Error> {
+    fn write(&mut self, outgoing: &mut PendingBatch) -> Result<(), Error> {
         // The position files are opened first. That may fail for lack of disk space or file descriptors, and the log
         // is still unchanged then.
         let mut files = Vec::new();
@@ -318,9 +318,9 @@ impl Format1 {
         }
 
         self.writer.write(outgoing)?;
-        if let Some(dir) = self.writer.dir().filter(|dir| self.followed != Some(*dir)) {
-            self.ownership.follow(&format1::dir_path(dir));
-            self.followed = Some(dir);
+        if let Some(dir) = self.writer.dir().filter(|dir| self.watched_dir != Some(*dir)) {
+            self.ownership.watch_dir(&format1::dir_path(dir));
+            self.watched_dir = Some(dir);
         }
 
         outgoing.controls.iter().for_each(|control| self.state.apply(control));
@@ -332,7 +332,7 @@ impl Format1 {
 
     fn sync(&mut self) -> Result<(), Error> {
         self.writer.sync()?;
-        self.ownership.expect_still()?;
+        self.ownership.ensure_still_owner()?;
         // Positions are written after the records, so that they are never ahead of the log.
         for (file, position) in std::mem::take(&mut self.positions).into_values() {
             positions::write_to(&file, position)?;
@@ -372,7 +372,7 @@ impl Format1 {
     fn begin_timeline(&mut self, after: u64, now_micros: u64) -> Result<(), Error> {
         self.state.apply(&Control::Fork(self.state.timelines.fork(after, now_micros)));
         match self.publish_marks() {
-            Err(error) if error.is_harmless() => self.set_back_files(),
+            Err(error) if error.is_retryable() => self.set_back_files(),
             published => published,
         }
     }
@@ -409,7 +409,7 @@ impl Segments {
     pub(crate) fn bounds(&self) -> (u64, u64) {
         match self {
             Segments::Format1(one) => one.bounds(),
-            Segments::Format2(two) => two.shown_bounds(),
+            Segments::Format2(two) => two.visible_bounds(),
         }
     }
 
@@ -429,16 +429,26 @@ impl Segments {
     }
 
     /// Reads a prefix of `ids`: at least one record, and about `bytes_max` bytes. Reuses the capacity of `buffer`.
-    pub(crate) fn run(&self, ids: Range<u64>, bytes_max: usize, room: Vec<u8>) -> Result<RecordBatch, Error> {
+    pub(crate) fn run(
+        &self,
+        ids: Range<u64>,
+        bytes_max: usize,
+        buffer: Vec<u8>,
+    ) -> Result<RecordBatch, Error> {
         match self {
             Segments::Format1(one) => one.read_run(ids.start, ids.end, bytes_max),
-            Segments::Format2(two) => two.run(ids, bytes_max, room),
+            Segments::Format2(two) => two.run(ids, bytes_max, buffer),
         }
     }
 
     /// Adds the first records in `ids` that have one of these types to `found`, up to about [`RUN_BYTES`]. Returns
     /// the id at which the search continues. There may be more matches even if none was added.
-    pub(crate) fn select(&self, types: &[u32], ids: Range<u64>, found: &mut Selected) -> Result<u64, Error> {
+    pub(crate) fn select(
+        &self,
+        types: &[u32],
+        ids: Range<u64>,
+        found: &mut SelectedRecords,
+    ) -> Result<u64, Error> {
         match self {
             // The index entries contain the types, but reading them is no cheaper than reading the records.
             Segments::Format1(one) => {
@@ -465,9 +475,9 @@ impl Segments {
 
     /// Counts bytes that were read with the hint [`Batches::in_passing`](crate::Batches::in_passing). Format 1 maps
     /// no files, and ignores it.
-    pub(crate) fn note_passed(&self, bytes: usize) {
+    pub(crate) fn count_read_in_passing(&self, bytes: usize) {
         if let Segments::Format2(segments) = self {
-            segments.note_passed(bytes);
+            segments.count_read_in_passing(bytes);
         }
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::append::Appended;
 use crate::error::Error;
-use crate::group_commit::{Commit, Queued};
+use crate::group_commit::{GroupCommit, QueuedEntry};
 use crate::ids::TransId;
 
 /// A handle to a pending append. The tickets of one producer complete in order.
@@ -32,12 +32,12 @@ use crate::ids::TransId;
 /// ```
 #[must_use = "only the ticket reports whether this append failed"]
 pub struct Ticket {
-    queued: Queued,
-    commit: Arc<Commit>,
+    queued: QueuedEntry,
+    commit: Arc<GroupCommit>,
 }
 
 impl Ticket {
-    pub(crate) fn new(queued: Queued, commit: &Arc<Commit>) -> Ticket {
+    pub(crate) fn new(queued: QueuedEntry, commit: &Arc<GroupCommit>) -> Ticket {
         Ticket { queued, commit: Arc::clone(commit) }
     }
 
@@ -56,7 +56,7 @@ impl Ticket {
     /// # Errors
     /// Same as [`Log::append`](crate::Log::append): [`Error::DiskFull`], [`Error::Poisoned`].
     pub fn wait(&self) -> Result<Appended, Error> {
-        Ok(self.queued.appended(self.commit.claim(&self.queued)?))
+        Ok(self.queued.appended(self.commit.wait_and_report(&self.queued)?))
     }
 }
 

@@ -111,8 +111,8 @@ impl Timelines {
     /// Returns the number of the next timeline. It is the time plus a small random number, so that separate
     /// copies of a log, such as a restored backup, do not use the same number.
     pub(crate) fn next(&self, now_micros: u64) -> u64 {
-        let chance = unique_number(now_micros, u64::from(std::process::id())) >> 44;
-        now_micros.max(self.highest().saturating_add(1)).saturating_add(chance)
+        let jitter = unique_number(now_micros, u64::from(std::process::id())) >> 44;
+        now_micros.max(self.highest().saturating_add(1)).saturating_add(jitter)
     }
 
     /// Returns a new timeline for a rollback to `after`.
@@ -121,19 +121,19 @@ impl Timelines {
     }
 
     /// Adds a fork. Adding a known one changes nothing.
-    pub(crate) fn note(&mut self, fork: Fork) {
+    pub(crate) fn add(&mut self, fork: Fork) {
         if fork.timeline == 0 || self.has(fork.timeline) {
             return;
         }
         self.forks.push(fork);
         if self.forks.len() > FORKS_MAX {
-            self.forget_one();
+            self.merge_oldest();
         }
     }
 
     /// Merges the two oldest entries into one, which keeps the lowest record to which a rollback went.
     /// Entries without a rollback can be dropped, because no position needs them.
-    fn forget_one(&mut self) {
+    fn merge_oldest(&mut self) {
         let second = self.forks.remove(1);
         let Some(first) = self.forks.first_mut() else { return };
         *first = match (first.is_rollback, second.is_rollback) {
@@ -176,7 +176,7 @@ mod tests {
     fn of(forks: &[(u64, u64)]) -> Timelines {
         let mut timelines = Timelines::default();
         for (timeline, after) in forks {
-            timelines.note(Fork { timeline: *timeline, after: *after, is_rollback: true });
+            timelines.add(Fork { timeline: *timeline, after: *after, is_rollback: true });
         }
         timelines
     }
@@ -215,7 +215,7 @@ mod tests {
     fn copies_that_were_appended_to_by_themselves_are_told_apart() {
         let opened = |timelines: &mut Timelines, after| {
             let timeline = timelines.next(1000);
-            timelines.note(Fork { timeline, after, is_rollback: false });
+            timelines.add(Fork { timeline, after, is_rollback: false });
         };
         let mut one = of(&[(10, 50)]);
         let mut other = one.clone();
@@ -225,7 +225,7 @@ mod tests {
         assert_eq!(one.rolled_back_to(10), None, "nothing was rolled back");
         let own = at(71, one.of(71));
         assert_eq!((one.likeness(own), other.likeness(own)), (Likeness::Same, Likeness::Other));
-        other.note(Fork { timeline: one.current() + 1, after: 65, is_rollback: false });
+        other.add(Fork { timeline: one.current() + 1, after: 65, is_rollback: false });
         assert_eq!(
             (one.likeness(shared), other.likeness(shared)),
             (Likeness::Same, Likeness::Until(TransId::new(65)))
@@ -236,7 +236,7 @@ mod tests {
     fn what_is_read_again_changes_nothing() {
         let timelines = of(&[(10, 50), (30, 60)]);
         let mut again = timelines.clone();
-        timelines.forks.iter().for_each(|fork| again.note(*fork));
+        timelines.forks.iter().for_each(|fork| again.add(*fork));
         assert_eq!(again, timelines);
     }
 
@@ -256,7 +256,7 @@ mod tests {
     fn a_log_that_is_opened_often_sets_nobody_back() {
         let mut timelines = of(&[(5, 40), (6, 30), (7, 35)]);
         for number in 8..5000 {
-            timelines.note(Fork { timeline: number, after: number * 10, is_rollback: false });
+            timelines.add(Fork { timeline: number, after: number * 10, is_rollback: false });
         }
         assert_eq!(timelines.forks.len(), FORKS_MAX);
         assert_eq!(

@@ -9,7 +9,7 @@ use crate::error::Error;
 use crate::names::numbered;
 use crate::parameters::{METADATA, Parameters};
 use crate::positions::{self, TRANSID};
-use crate::tail_page::TAIL;
+use crate::tail_file::TAIL;
 
 /// How many data files a writer may change when it starts: the last one of format 2, and those that were
 /// prepared to follow it.

@@ -2,17 +2,17 @@
 
 use host::Disk;
 
-use super::doubtful::{Unreadable, at_least, find_unreadable, judge_unreadable};
 use super::files::{Files, last_used_slot, list_dirs, list_files};
 use super::geometry::{FileKind, dir_path};
 use super::recover::missing_dirs;
 use super::segments::SegmentSet;
+use super::torn_tail::{UnreadableRange, classify_unreadable, find_unreadable, raise_known_durable};
 use crate::audit::Audit;
 use crate::error::{Corruption, Error};
 use crate::findings::{FindingKind, Severity};
 use crate::parameters::Parameters;
 use crate::snapshot::Snapshot;
-use crate::tail_page::{self, Tail};
+use crate::tail_file::{self, Tail};
 
 /// Checks a whole log.
 pub(crate) fn audit(disk: &Disk, parameters: &Parameters, audit: &mut Audit<'_>) -> Result<(), Error> {
@@ -28,15 +28,15 @@ pub(crate) fn audit(disk: &Disk, parameters: &Parameters, audit: &mut Audit<'_>)
         }
     }
 
-    let missing: Vec<Unreadable> = missing_dirs(&segments.form, &found).collect();
+    let missing: Vec<UnreadableRange> = missing_dirs(&segments.format, &found).collect();
     let bad = find_unreadable(&segments, first..next, u64::MAX, &missing, |batch| {
         let bytes: usize = batch.records().map(|record| record.bytes.len()).sum();
         audit.count_records(batch.len() as u64, bytes as u64)
     })?;
 
-    let attested = tail_page::read(disk).map(|tail| tail.durable_seq);
-    let attested = at_least(&segments.form, attested, first, last);
-    let (next, damaged) = judge_unreadable(&segments.form, last, &bad, attested);
+    let known_durable = tail_file::read(disk).map(|tail| tail.durable_seq);
+    let known_durable = raise_known_durable(&segments.format, known_durable, first, last);
+    let (next, damaged) = classify_unreadable(&segments.format, last, &bad, known_durable);
     audit.set_bounds(first, next);
     for at in damaged {
         if let Some((from, upto)) = at.ids {

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use host::{Disk, File, Kind, if_there, spare_handles};
 
-use super::geometry::{FileKind, Key, Slot, dir_path, is_blank};
+use super::geometry::{FileKey, FileKind, Slot, dir_path, is_blank};
 use super::segments::SegmentSet;
-use super::stored::Form;
+use super::stored::RecordFormat;
 use crate::error::Error;
 use crate::names::{number_of, numbered};
 
@@ -26,7 +26,7 @@ pub(crate) struct Files {
     /// a failed sync.
     pub(super) is_read_from_device: bool,
     /// In the order of their keys.
-    open: ArcSwap<Vec<(Key, File)>>,
+    open: ArcSwap<Vec<(FileKey, File)>>,
 }
 
 impl Files {
@@ -36,10 +36,10 @@ impl Files {
 
     /// Returns the file, and opens it if necessary. A cached descriptor stays valid after a rollback, which only
     /// truncates files.
-    pub(crate) fn get(&self, key: Key) -> io::Result<File> {
-        let find = |open: &[(Key, File)]| open.binary_search_by_key(&key, |(other, _)| *other);
+    pub(crate) fn get(&self, key: FileKey) -> io::Result<File> {
+        let find = |open: &[(FileKey, File)]| open.binary_search_by_key(&key, |(other, _)| *other);
         let open = self.open.load();
-        if let Some((_, file)) = find(&open).ok().and_then(|place| open.get(place)) {
+        if let Some((_, file)) = find(&open).ok().and_then(|index| open.get(index)) {
             return Ok(file.clone());
         }
         let file = self.disk.open_file(&key.path())?;
@@ -51,8 +51,8 @@ impl Files {
             // If there are too many, all are closed, and those that are needed again are opened again.
             let mut files = if open.len() < open_max { Vec::clone(open) } else { Vec::new() };
             // Another thread may have opened it in the meantime.
-            if let Err(place) = find(&files) {
-                files.insert(place, (key, file.clone()));
+            if let Err(index) = find(&files) {
+                files.insert(index, (key, file.clone()));
             }
             files
         });
@@ -60,21 +60,21 @@ impl Files {
     }
 
     /// Fills the buffer as far as the file has bytes, and returns how many these are. A missing file has none.
-    pub(crate) fn read(&self, key: Key, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+    pub(crate) fn read(&self, key: FileKey, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let read = self.get(key).and_then(|file| file.read_up_to_at(buffer, offset));
         Ok(if_there(read)?.unwrap_or(0))
     }
 
     /// Closes all files. They are opened again when they are next read.
-    pub(crate) fn forget_all(&self) {
+    pub(crate) fn close_all(&self) {
         self.open.store(Arc::default());
     }
 
     /// Closes the files in the directories before this one, because these are being removed.
-    pub(crate) fn forget_before(&self, dir: u32) {
+    pub(crate) fn close_before(&self, dir: u32) {
         self.open.rcu(|open| {
             let kept = open.iter().filter(|(key, _)| key.dir >= dir);
-            Arc::new(kept.cloned().collect::<Vec<(Key, File)>>())
+            Arc::new(kept.cloned().collect::<Vec<(FileKey, File)>>())
         });
     }
 }
@@ -136,16 +136,16 @@ pub(crate) fn remove_trimmed(disk: &Disk, trimmed: &Path) -> Result<(), Error> {
 
 /// Returns the files of one kind in a directory, lowest first. A directory that was removed in the meantime
 /// has none.
-pub(crate) fn list_files(files: &Files, dir: u32, kind: FileKind) -> Result<Vec<Key>, Error> {
+pub(crate) fn list_files(files: &Files, dir: u32, kind: FileKind) -> Result<Vec<FileKey>, Error> {
     let numbers = if_there(numbered(&files.disk, &dir_path(dir), Kind::File, kind.prefix()))?;
-    Ok(numbers.unwrap_or_default().into_iter().map(|file| Key { dir, kind, file }).collect())
+    Ok(numbers.unwrap_or_default().into_iter().map(|file| FileKey { dir, kind, file }).collect())
 }
 
 impl SegmentSet {
     /// Returns the last record that was ever given a slot, whether it is complete or not. Returns `None` for an
     /// empty log.
     pub(super) fn last_written(&self, dirs: &Dirs) -> Result<Option<u64>, Error> {
-        let Form { geometry, layout, .. } = self.form;
+        let RecordFormat { geometry, layout, .. } = self.format;
         for dir in dirs.numbers.iter().rev() {
             let keys = list_files(&self.files, *dir, FileKind::Index)?;
             for key in keys.into_iter().rev().filter(|key| u64::from(key.file) < geometry.files_per_dir()) {

@@ -31,7 +31,7 @@ pub(crate) struct Slot {
 
 /// Identifies an index file or a data file of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Key {
+pub(crate) struct FileKey {
     pub(crate) dir: u32,
     pub(crate) kind: FileKind,
     /// The number of the file among those of its kind in the directory.
@@ -96,8 +96,8 @@ impl Slot {
     }
 
     /// Returns the file that contains the slot.
-    pub(crate) fn key(&self) -> Key {
-        Key { dir: self.dir, kind: FileKind::Index, file: self.file }
+    pub(crate) fn key(&self) -> FileKey {
+        FileKey { dir: self.dir, kind: FileKind::Index, file: self.file }
     }
 
     /// Returns the offset of the slot in its file.
@@ -106,7 +106,7 @@ impl Slot {
     }
 }
 
-impl Key {
+impl FileKey {
     /// Returns the path, relative to the log's directory.
     pub(crate) fn path(&self) -> PathBuf {
         PathBuf::from(format!("{}/{}{}", self.dir, self.kind.prefix(), self.file))
@@ -133,7 +133,7 @@ pub(crate) fn dir_path(dir: u32) -> PathBuf {
 mod slot_tests;
 
 /// Bytes before each payload: transid and checksum.
-pub(crate) const DATA_HEAD_BYTES: usize = 12;
+pub(crate) const DATA_HEADER_BYTES: usize = 12;
 
 /// The system calls use signed offsets.
 const OFFSET_MAX: u64 = i64::MAX.unsigned_abs();
@@ -141,7 +141,7 @@ const OFFSET_MAX: u64 = i64::MAX.unsigned_abs();
 on_disk! {
     /// The header of a payload in a data file.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-    pub(crate) struct DataHead {
+    pub(crate) struct DataHeader {
         pub(crate) transid: u64 at 0,
         pub(crate) checksum: u32 at 8,
     }
@@ -157,7 +157,7 @@ pub(crate) struct BlockAddress {
 impl Geometry {
     /// Returns how many blocks a record takes if its stored payload has this length.
     pub(crate) fn blocks_of(&self, len: u32) -> u64 {
-        (DATA_HEAD_BYTES as u64).saturating_add(u64::from(len)).div_ceil(self.block.max(1))
+        (DATA_HEADER_BYTES as u64).saturating_add(u64::from(len)).div_ceil(self.block.max(1))
     }
 
     /// Returns where a record goes if `free` is the first free block: there, or into the next file if this
@@ -179,7 +179,7 @@ impl Geometry {
     /// possible offset.
     pub(crate) fn offset_of(&self, address: BlockAddress, len: u32) -> Option<u64> {
         let offset = address.blk.checked_mul(self.block)?;
-        let end = offset.checked_add(DATA_HEAD_BYTES as u64)?.checked_add(u64::from(len))?;
+        let end = offset.checked_add(DATA_HEADER_BYTES as u64)?.checked_add(u64::from(len))?;
         (end <= OFFSET_MAX).then_some(offset)
     }
 }

@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use host::{Disk, File, if_there, spare_handles};
 
-use super::geometry::{FileKind, Key, dir_path};
-use super::stored::Form;
+use super::geometry::{FileKey, FileKind, dir_path};
+use super::stored::RecordFormat;
 use crate::error::Error;
 use crate::sync::thread;
-use crate::witness::{Scrutiny, Witness};
+use crate::watched_file::{CheckLevel, WatchedFile};
 
 /// The limit on open unsynced files, if the process has that many descriptors. At the limit, the writer hands them
 /// all to a [`PendingSync`], and continues with new ones.
@@ -25,7 +25,7 @@ const KEPT_MAX: usize = 4;
 #[derive(Debug)]
 pub(crate) struct Handles {
     disk: Disk,
-    form: Form,
+    format: RecordFormat,
     /// In the order in which they were opened.
     open: Vec<Handle>,
     unsynced_max: usize,
@@ -40,8 +40,8 @@ pub(crate) struct Handles {
 
 #[derive(Debug)]
 struct Handle {
-    key: Key,
-    witness: Witness,
+    key: FileKey,
+    watched: WatchedFile,
     is_synced: bool,
     padding: Padding,
 }
@@ -51,24 +51,24 @@ impl Handle {
     fn pad(&mut self, len_max: u64) {
         if let Some(zeros) = self.padding.extend(len_max) {
             let bytes = vec![0; usize::try_from(zeros.end.saturating_sub(zeros.start)).unwrap_or(0)];
-            self.witness.file().and_then(|file| file.write_all_at(&bytes, zeros.start)).unwrap_or_default();
+            self.watched.file().and_then(|file| file.write_all_at(&bytes, zeros.start)).unwrap_or_default();
         }
     }
 
     /// Truncates the padding. If that fails or is not durable, the zeros stay, which is harmless.
     fn cut_padding(&mut self) {
         if let Some(len) = self.padding.cut() {
-            self.witness.note_cut(len);
-            self.witness.file().and_then(|file| file.set_len(len)).unwrap_or_default();
+            self.watched.note_cut(len);
+            self.watched.file().and_then(|file| file.set_len(len)).unwrap_or_default();
         }
     }
 }
 
 impl Handles {
-    pub(crate) fn new(disk: &Disk, form: &Form) -> Handles {
+    pub(crate) fn new(disk: &Disk, format: &RecordFormat) -> Handles {
         Handles {
             disk: disk.clone(),
-            form: *form,
+            format: *format,
             open: Vec::new(),
             unsynced_max: UNSYNCED_MAX.min(spare_handles()),
             unsynced_dirs: BTreeSet::new(),
@@ -83,46 +83,46 @@ impl Handles {
     }
 
     /// Opens a file before it is written, if it exists.
-    pub(crate) fn open_existing(&mut self, key: Key) -> Result<(), Error> {
+    pub(crate) fn open_existing(&mut self, key: FileKey) -> Result<(), Error> {
         let Some(file) = if_there(self.disk.edit_file(&key.path()))? else { return Ok(()) };
         let end = file.len()?;
-        let mut witness = Witness::new(&key.path(), file)?;
-        witness.note_end(end)?;
-        self.open.push(Handle { key, witness, is_synced: true, padding: Padding::default() });
+        let mut watched = WatchedFile::new(&key.path(), file)?;
+        watched.note_end(end)?;
+        self.open.push(Handle { key, watched, is_synced: true, padding: Padding::default() });
         Ok(())
     }
 
     /// Returns [`Error::Replaced`] if another program has changed an open file. At [`CheckLevel::Length`], only the
     /// last file of each kind is checked.
-    pub(crate) fn expect_intact(&self, scrutiny: Scrutiny) -> Result<(), Error> {
-        let count = if scrutiny == Scrutiny::Whole { KEPT_MAX } else { 1 };
+    pub(crate) fn ensure_intact(&self, check_level: CheckLevel) -> Result<(), Error> {
+        let count = if check_level == CheckLevel::Full { KEPT_MAX } else { 1 };
         for kind in [FileKind::Data, FileKind::Index] {
             for handle in self.open.iter().rev().filter(|handle| handle.key.kind == kind).take(count) {
-                handle.witness.expect_intact(&self.disk, scrutiny)?;
+                handle.watched.ensure_intact(&self.disk, check_level)?;
             }
         }
         Ok(())
     }
 
-    /// Closes the files, and remembers them for [`Handles::wake`].
-    pub(crate) fn rest(&mut self) {
-        self.open.iter_mut().for_each(|handle| handle.witness.rest());
+    /// Closes the files, and remembers them for [`Handles::resume`].
+    pub(crate) fn suspend(&mut self) {
+        self.open.iter_mut().for_each(|handle| handle.watched.suspend());
     }
 
-    pub(crate) fn wake(&mut self) -> Result<(), Error> {
-        self.open.iter_mut().try_for_each(|handle| handle.witness.wake(&self.disk))
+    pub(crate) fn resume(&mut self) -> Result<(), Error> {
+        self.open.iter_mut().try_for_each(|handle| handle.watched.resume(&self.disk))
     }
 
     /// Writes to a file, and creates it if it is missing.
-    pub(crate) fn write(&mut self, key: Key, bytes: &[u8], offset: u64) -> Result<(), Error> {
+    pub(crate) fn write(&mut self, key: FileKey, bytes: &[u8], offset: u64) -> Result<(), Error> {
         let index = match self.open.iter().rposition(|handle| handle.key == key) {
             Some(index) => index,
             None => self.open(key)?,
         };
         let handle = self.open.get_mut(index).ok_or_else(|| io::Error::other("no such handle"))?;
         handle.is_synced = false;
-        handle.witness.file()?.write_all_at(bytes, offset)?;
-        handle.witness.note_write(bytes, offset);
+        handle.watched.file()?.write_all_at(bytes, offset)?;
+        handle.watched.note_write(bytes, offset);
         handle.padding.note(offset, bytes.len());
         Ok(())
     }
@@ -131,20 +131,20 @@ impl Handles {
     ///
     /// After any error it is not known what is durable, and the log must be opened again.
     pub(crate) fn sync(&mut self) -> Result<(), Error> {
-        self.pending_sync.finish().map_err(Error::unclean)?;
+        self.pending_sync.finish().map_err(Error::non_retryable)?;
 
         let closed = self.open.len().saturating_sub(KEPT_MAX);
         let (left, kept) = self.open.split_at_mut(closed);
         for handle in left {
             // The file is about to be closed, so no later commit checks it.
-            handle.witness.expect_intact(&self.disk, Scrutiny::Whole).map_err(Error::unclean)?;
+            handle.watched.ensure_intact(&self.disk, CheckLevel::Full).map_err(Error::non_retryable)?;
             handle.cut_padding();
         }
         for handle in kept.iter_mut().filter(|handle| !handle.is_synced) {
-            handle.pad(self.form.len_max(handle.key));
+            handle.pad(self.format.len_max(handle.key));
         }
 
-        self.take_unsynced()?.sync(File::sync).map_err(Error::unclean)?;
+        self.take_unsynced()?.sync(File::sync).map_err(Error::non_retryable)?;
         self.open.drain(..closed);
         for handle in &mut self.open {
             handle.is_synced = true;
@@ -161,7 +161,7 @@ impl Handles {
     pub(crate) fn forget_ends(&mut self) {
         for handle in &mut self.open {
             handle.padding = Padding::default();
-            handle.witness.note_cut(0);
+            handle.watched.note_cut(0);
         }
     }
 
@@ -174,7 +174,7 @@ impl Handles {
         self.cut_padding();
         let unsynced = Arc::new(self.take_unsynced()?);
         self.open.clear();
-        self.pending_sync.finish().map_err(Error::unclean)?;
+        self.pending_sync.finish().map_err(Error::non_retryable)?;
         if unsynced.files.is_empty() && unsynced.dirs.is_empty() {
             return Ok(());
         }
@@ -198,18 +198,18 @@ impl Handles {
         Ok(())
     }
 
-    fn take_unsynced(&mut self) -> io::Result<Unsynced> {
+    fn take_unsynced(&mut self) -> io::Result<UnsyncedFiles> {
         let unsynced = self.open.iter().filter(|handle| !handle.is_synced);
-        Ok(Unsynced {
+        Ok(UnsyncedFiles {
             disk: self.disk.clone(),
             files: unsynced
-                .map(|handle| Ok((handle.key, handle.witness.file()?.clone())))
+                .map(|handle| Ok((handle.key, handle.watched.file()?.clone())))
                 .collect::<io::Result<_>>()?,
             dirs: std::mem::take(&mut self.unsynced_dirs),
         })
     }
 
-    fn open(&mut self, key: Key) -> Result<usize, Error> {
+    fn open(&mut self, key: FileKey) -> Result<usize, Error> {
         if self.open.len() >= self.unsynced_max {
             self.rotate()?;
         }
@@ -220,8 +220,8 @@ impl Handles {
             self.unsynced_dirs.insert(key.dir);
             self.disk.create_file(&path)?
         };
-        let witness = Witness::new(&path, file)?;
-        self.open.push(Handle { key, witness, is_synced: false, padding: Padding::default() });
+        let watched = WatchedFile::new(&path, file)?;
+        self.open.push(Handle { key, watched, is_synced: false, padding: Padding::default() });
         Ok(self.open.len().saturating_sub(1))
     }
 }
@@ -289,14 +289,19 @@ const KEPT_BYTES_MAX: usize = 1 << 20;
 #[derive(Debug, Default)]
 pub(crate) struct WriteBuffer {
     /// The file, and the offset to which the bytes go.
-    target: Option<(Key, u64)>,
+    target: Option<(FileKey, u64)>,
     bytes: Vec<u8>,
 }
 
 impl WriteBuffer {
     /// Returns the buffer to which the caller appends the bytes for this file and offset. If they cannot be coalesced
     /// with the buffered bytes, those are flushed first.
-    pub(crate) fn at(&mut self, handles: &mut Handles, key: Key, offset: u64) -> Result<&mut Vec<u8>, Error> {
+    pub(crate) fn at(
+        &mut self,
+        handles: &mut Handles,
+        key: FileKey,
+        offset: u64,
+    ) -> Result<&mut Vec<u8>, Error> {
         if let Some(gap) = self.gap_to(key, offset) {
             self.bytes.resize(self.bytes.len().saturating_add(gap), 0);
         } else {
@@ -326,7 +331,7 @@ impl WriteBuffer {
     }
 
     /// Returns the distance from the end of the buffered bytes to `offset`, if it is small and in the same file.
-    fn gap_to(&self, key: Key, offset: u64) -> Option<usize> {
+    fn gap_to(&self, key: FileKey, offset: u64) -> Option<usize> {
         let (gathered, start) = self.target?;
         let gap = offset.checked_sub(start.saturating_add(self.bytes.len() as u64))?;
         (gathered == key && gap <= GAP_BYTES_MAX).then_some(usize::try_from(gap).ok()?)
@@ -335,13 +340,13 @@ impl WriteBuffer {
 
 /// Files that were written but not synced, and directories in which files were created.
 #[derive(Debug)]
-pub(crate) struct Unsynced {
+pub(crate) struct UnsyncedFiles {
     pub(crate) disk: Disk,
-    pub(crate) files: Vec<(Key, File)>,
+    pub(crate) files: Vec<(FileKey, File)>,
     pub(crate) dirs: BTreeSet<u32>,
 }
 
-impl Unsynced {
+impl UnsyncedFiles {
     /// Syncs files that the writer no longer checks, and verifies that the index files were not deleted. That is
     /// enough, because a record without its index entry is lost.
     fn sync_later(&self) -> Result<(), Error> {
@@ -353,7 +358,7 @@ impl Unsynced {
     /// # Errors
     /// After any error it is not known what is durable, and the log must be opened again.
     fn sync(&self, sync_index: fn(&File) -> io::Result<()>) -> Result<(), Error> {
-        let is_data = |(key, _): &&(Key, File)| key.kind == FileKind::Data;
+        let is_data = |(key, _): &&(FileKey, File)| key.kind == FileKind::Data;
         let (data, index): (Vec<_>, Vec<_>) = self.files.iter().partition(is_data);
         // Starts writeback of the other files while the first one is synced. This halves the total wait.
         for (_, file) in data.iter().chain(&index).skip(1) {
@@ -378,7 +383,7 @@ impl Unsynced {
 pub(crate) enum PendingSync {
     #[default]
     Nothing,
-    Waiting(Arc<Unsynced>),
+    Waiting(Arc<UnsyncedFiles>),
     Syncing(thread::JoinHandle<Result<(), Error>>),
 }
 
@@ -386,7 +391,7 @@ impl PendingSync {
     /// Makes the files durable, or waits until they are.
     ///
     /// # Errors
-    /// Those of [`Unsynced::sync`].
+    /// Those of [`UnsyncedFiles::sync`].
     pub(crate) fn finish(&mut self) -> Result<(), Error> {
         match std::mem::take(self) {
             PendingSync::Nothing => Ok(()),

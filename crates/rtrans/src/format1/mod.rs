@@ -10,7 +10,6 @@
 //! | [`audit`] | the integrity check |
 
 mod audit;
-mod doubtful;
 mod files;
 mod geometry;
 mod handles;
@@ -18,6 +17,7 @@ pub(crate) mod marks;
 mod recover;
 mod segments;
 mod stored;
+mod torn_tail;
 mod unconfirmed;
 mod writer;
 

@@ -8,16 +8,18 @@ use std::time::Duration;
 use host::{Clock, Disk, locked};
 
 use super::files::{Dirs, Files, list_dirs};
-use super::geometry::{DATA_HEAD_BYTES, Slot, is_blank};
+use super::geometry::{DATA_HEADER_BYTES, Slot, is_blank};
 use super::marks;
-use super::stored::{Form, Located, Packing, UNASKED_BYTES_MAX, beyond_numbers, recognise};
+use super::stored::{
+    LocatedRecord, PayloadEncoding, RecordFormat, UNCHECKED_BYTES_MAX, detect_format, id_out_of_range,
+};
 use crate::error::Error;
-use crate::frame::{FRAME_HEAD_BYTES, Unframed};
-use crate::horizon::Horizon;
+use crate::frame::{FRAME_HEADER_BYTES, UnframedRecord};
 use crate::ids::{TransId, TypeNo};
 use crate::parameters::Parameters;
-use crate::record::{Record, RecordBatch, Times};
-use crate::tail_page;
+use crate::read_limit::ReadLimit;
+use crate::record::{AppendTimes, Record, RecordBatch};
+use crate::tail_file;
 use crate::timelines::PublishedTimelines;
 
 /// How many entries are read at once for a run of records. An entry usually has 36 bytes.
@@ -37,12 +39,12 @@ const LATE_RECORDS_MAX: u64 = 1024;
 #[derive(Debug)]
 pub(crate) struct SegmentSet {
     pub(crate) files: Files,
-    pub(crate) form: Form,
+    pub(crate) format: RecordFormat,
     /// The writer, if there is one, is in another process, so the files decide where the log begins and ends.
-    is_foreign: bool,
+    has_external_writer: bool,
     /// Hides records that are not durable yet from readers in other processes. `None` for an integrity check, which
     /// reads everything. Locked for a whole refresh, so that an older result cannot replace a newer one.
-    pub(super) horizon: Option<Mutex<Horizon>>,
+    pub(super) read_limit: Option<Mutex<ReadLimit>>,
     /// Records before this one are trimmed.
     first: AtomicU64,
     /// The id after the last record. It is published after the record's bytes and its entry.
@@ -68,8 +70,8 @@ impl SegmentSet {
     /// not.
     pub(crate) fn as_found(disk: &Disk, parameters: &Parameters) -> Result<SegmentSet, Error> {
         let files = Files::new(disk);
-        let form = recognise(&files, parameters, &list_dirs(&files)?)?;
-        let segments = SegmentSet { is_foreign: true, ..SegmentSet::of(files, form) };
+        let format = detect_format(&files, parameters, &list_dirs(&files)?)?;
+        let segments = SegmentSet { has_external_writer: true, ..SegmentSet::of(files, format) };
         let (_, first, next) = segments.find_bounds()?;
         segments.publish_first(first);
         segments.publish_next(next);
@@ -83,12 +85,12 @@ impl SegmentSet {
     }
 
     /// Creates the reading side of a log that has no records yet. The caller sets its bounds.
-    pub(crate) fn of(files: Files, form: Form) -> SegmentSet {
+    pub(crate) fn of(files: Files, format: RecordFormat) -> SegmentSet {
         SegmentSet {
             files,
-            form,
-            is_foreign: false,
-            horizon: None,
+            format,
+            has_external_writer: false,
+            read_limit: None,
             first: AtomicU64::new(1),
             next: AtomicU64::new(1),
             torn: None,
@@ -136,17 +138,18 @@ impl SegmentSet {
 
     /// Finds out what a writer in another process has appended, trimmed or rolled back.
     pub(crate) fn refresh(&self) -> Result<(), Error> {
-        if !self.is_foreign {
+        if !self.has_external_writer {
             return Ok(());
         }
-        let mut horizon = self.horizon.as_ref().map(locked);
+        let mut read_limit = self.read_limit.as_ref().map(locked);
         let (found, first, next) = self.find_bounds()?;
         let next = self.still_torn(next).unwrap_or(next);
 
         // The timelines are read after the end of the log, and published before the new end. So a reader
         // knows a timeline before it sees records of it.
-        let timelines = marks::read_whole(&self.files.disk)?.timelines;
-        if let Some(after) = timelines.rolled_back_to(self.timelines.current()).filter(|_| horizon.is_some())
+        let timelines = marks::read_or_default(&self.files.disk)?.timelines;
+        if let Some(after) =
+            timelines.rolled_back_to(self.timelines.current()).filter(|_| read_limit.is_some())
         {
             // The records that have taken these ids may not be durable yet.
             self.next.fetch_min(after.saturating_add(1), Ordering::AcqRel);
@@ -155,9 +158,9 @@ impl SegmentSet {
 
         let known = self.next.load(Ordering::Acquire);
         let next = if next > known { self.visible(known, next) } else { next };
-        let (next, synced) = match &mut horizon {
-            Some(horizon) if next > known => {
-                let (reached, synced) = self.reach(horizon, &found, next);
+        let (next, synced) = match &mut read_limit {
+            Some(read_limit) if next > known => {
+                let (reached, synced) = self.readable_end(read_limit, &found, next);
                 (reached.max(known), synced)
             }
             _ => (next, Ok(())),
@@ -165,7 +168,7 @@ impl SegmentSet {
 
         self.first.fetch_max(first, Ordering::AcqRel);
         if let Some(dir) = found.numbers.first() {
-            self.files.forget_before(*dir);
+            self.files.close_before(*dir);
         }
         if next >= known {
             self.next.fetch_max(next, Ordering::AcqRel);
@@ -181,7 +184,7 @@ impl SegmentSet {
     /// before their data. Such a record is not corrupt, and the next call checks it again.
     fn visible(&self, known: u64, next: u64) -> u64 {
         // Reopening the files revalidates the cache (close-to-open consistency).
-        self.files.forget_all();
+        self.files.close_all();
         let is_there = |id: &u64| self.read_here(*id).is_ok();
         let now = u64::try_from(Clock::system().monotonic().as_millis()).unwrap_or(u64::MAX).max(1);
         let since = self.late_since.load(Ordering::Acquire);
@@ -211,40 +214,40 @@ impl SegmentSet {
     /// After a clean shutdown, the log ends where `tail` says. Records that are missing before that must be reported
     /// as lost.
     fn find_bounds(&self) -> Result<(Dirs, u64, u64), Error> {
-        let before = tail_page::read(&self.files.disk).filter(|tail| tail.is_clean);
+        let before = tail_file::read(&self.files.disk).filter(|tail| tail.is_clean);
         let found = list_dirs(&self.files)?;
         let (first, next) = self.bounds_of_slots(&found)?;
-        let closed = before.filter(|before| tail_page::read(&self.files.disk) == Some(*before));
+        let closed = before.filter(|before| tail_file::read(&self.files.disk) == Some(*before));
         Ok((found, first, next.max(closed.map_or(0, |closed| closed.durable_next))))
     }
 
     /// Returns where the log begins and ends, from its directories and slots.
     pub(super) fn bounds_of_slots(&self, found: &Dirs) -> Result<(u64, u64), Error> {
         let Some(lowest) = found.numbers.first() else { return Ok((1, 1)) };
-        let first = self.form.geometry.first_of(*lowest).ok_or_else(|| beyond_numbers(u64::MAX))?;
+        let first = self.format.geometry.first_of(*lowest).ok_or_else(|| id_out_of_range(u64::MAX))?;
         let last = self.last_written(found)?;
         let next =
-            last.map_or(Some(first), |last| last.checked_add(1)).ok_or_else(|| beyond_numbers(u64::MAX))?;
+            last.map_or(Some(first), |last| last.checked_add(1)).ok_or_else(|| id_out_of_range(u64::MAX))?;
         Ok((first, next.max(first)))
     }
 
     /// Returns true if the slot of a record is blank now, or if its file is missing.
     fn is_gone(&self, id: u64) -> Result<bool, Error> {
-        let stride = self.form.layout.stride();
-        let Some(slot) = self.form.geometry.slot_of(id) else { return Ok(true) };
+        let stride = self.format.layout.stride();
+        let Some(slot) = self.format.geometry.slot_of(id) else { return Ok(true) };
         let mut bytes = vec![0; stride as usize];
         let read = self.files.read(slot.key(), &mut bytes, slot.offset(stride))?;
         Ok(read < bytes.len() || is_blank(&bytes))
     }
 
     fn read_here(&self, id: u64) -> Result<Record, Error> {
-        let located = self.form.find(&self.files, id)?;
-        let stored = Form::fetch(&self.files, &located)?;
-        let bytes = match self.form.packing {
-            Packing::Raw => stored,
-            _ => self.form.unpack(&located, &stored)?.into_owned(),
+        let located = self.format.find(&self.files, id)?;
+        let stored = RecordFormat::fetch(&self.files, &located)?;
+        let bytes = match self.format.encoding {
+            PayloadEncoding::Raw => stored,
+            _ => self.format.decode_payload(&located, &stored)?.into_owned(),
         };
-        let id = TransId::new(id).ok_or_else(|| beyond_numbers(id))?;
+        let id = TransId::new(id).ok_or_else(|| id_out_of_range(id))?;
         Ok(Record { id, type_no: TypeNo(located.entry.type_no), appended_at: None, bytes })
     }
 
@@ -264,7 +267,7 @@ impl SegmentSet {
     fn run_here(&self, from: u64, end: u64, bytes_max: usize) -> Result<Option<RecordBatch>, Error> {
         let run = self.locate_run(from, end, bytes_max)?;
         let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(None) };
-        if run.len() == 1 && first.entry.len > UNASKED_BYTES_MAX {
+        if run.len() == 1 && first.entry.len > UNCHECKED_BYTES_MAX {
             return Ok(None);
         }
         let mut bytes = vec![0; usize::try_from(last.end().saturating_sub(first.offset)).unwrap_or(0)];
@@ -279,43 +282,43 @@ impl SegmentSet {
                 break;
             }
             let start = usize::try_from(located.offset.saturating_sub(first.offset)).unwrap_or(usize::MAX);
-            let end = start.saturating_add(DATA_HEAD_BYTES).saturating_add(located.entry.len as usize);
+            let end = start.saturating_add(DATA_HEADER_BYTES).saturating_add(located.entry.len as usize);
             if self.push(located, bytes.get(start..end).unwrap_or_default(), &mut frames).is_err() {
                 break;
             }
             count = count.saturating_add(1);
         }
 
-        let first = TransId::new(from).ok_or_else(|| beyond_numbers(from))?;
-        let times = Times::default();
+        let first = TransId::new(from).ok_or_else(|| id_out_of_range(from))?;
+        let times = AppendTimes::default();
         let frames = Arc::new(frames);
         Ok((count > 0).then_some(RecordBatch { first, count, times, frames, start: 0 }))
     }
 
-    fn push(&self, located: &Located, bytes: &[u8], frames: &mut Vec<u8>) -> Result<(), Error> {
-        let payload = self.form.unpack(located, Form::verify(located, bytes)?)?;
-        Unframed::new(located.entry.type_no, &payload).push_to(frames, located.id);
+    fn push(&self, located: &LocatedRecord, bytes: &[u8], frames: &mut Vec<u8>) -> Result<(), Error> {
+        let payload = self.format.decode_payload(located, RecordFormat::verify(located, bytes)?)?;
+        UnframedRecord::new(located.entry.type_no, &payload).push_to(frames, located.id);
         Ok(())
     }
 
     /// Returns the records from `from` on that follow each other in one data file, according to their
     /// entries.
-    fn locate_run(&self, from: u64, end: u64, bytes_max: usize) -> Result<Vec<Located>, Error> {
-        let stride = self.form.layout.stride();
-        let slot = self.form.geometry.slot_of(from).ok_or_else(|| beyond_numbers(from))?;
-        let left = self.form.geometry.per_file.saturating_sub(u64::from(slot.number));
+    fn locate_run(&self, from: u64, end: u64, bytes_max: usize) -> Result<Vec<LocatedRecord>, Error> {
+        let stride = self.format.layout.stride();
+        let slot = self.format.geometry.slot_of(from).ok_or_else(|| id_out_of_range(from))?;
+        let left = self.format.geometry.per_file.saturating_sub(u64::from(slot.number));
         // If records are small, no more entries are read than records fit.
-        let fitting = (bytes_max / FRAME_HEAD_BYTES).max(1) as u64;
+        let fitting = (bytes_max / FRAME_HEADER_BYTES).max(1) as u64;
         let count = end.saturating_sub(from).min(left).min(RUN_ENTRIES_MAX).min(fitting).max(1);
         let mut entries = vec![0; usize::try_from(count.saturating_mul(u64::from(stride))).unwrap_or(0)];
         let read = self.files.read(slot.key(), &mut entries, slot.offset(stride))?;
         entries.truncate(read);
 
-        let mut run: Vec<Located> = Vec::new();
+        let mut run: Vec<LocatedRecord> = Vec::new();
         let slots = (slot.number..=u32::MAX).map(|number| Slot { number, ..slot });
         let places = (from..=u64::MAX).zip(slots);
         for ((id, slot), bytes) in places.zip(entries.chunks_exact(stride.max(1) as usize)) {
-            let Ok(located) = self.form.locate(id, slot, bytes) else { break };
+            let Ok(located) = self.format.locate(id, slot, bytes) else { break };
             if let (Some(first), Some(last)) = (run.first(), run.last()) {
                 let gap = located.offset.checked_sub(last.end()).filter(|_| located.key() == last.key());
                 let is_near = gap.is_some_and(|gap| gap <= GAP_BYTES_MAX);

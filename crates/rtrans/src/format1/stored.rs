@@ -11,7 +11,7 @@ use crate::codec::{Codec, inflate};
 use crate::error::{Corruption, Error};
 use crate::format1::files::{Dirs, Files, list_files};
 use crate::format1::geometry::{
-    DATA_HEAD_BYTES, DataHead, ENTRY_BYTES, Entry, FileKind, Geometry, Key, Layout, Slot, is_blank,
+    DATA_HEADER_BYTES, DataHeader, ENTRY_BYTES, Entry, FileKey, FileKind, Geometry, Layout, Slot, is_blank,
 };
 use crate::parameters::{Parameters, RUBY_ENTRY_BYTES, SIZE_PER_INDEX_MAX};
 
@@ -23,11 +23,11 @@ const RECORD_BYTES_MAX: usize = 1 << 30;
 const STORED_BYTES_MAX: u32 = (1 << 30) + (1 << 21);
 
 /// Up to this length, a record is read without first checking how long the file is.
-pub(crate) const UNASKED_BYTES_MAX: u32 = 64 << 10;
+pub(crate) const UNCHECKED_BYTES_MAX: u32 = 64 << 10;
 
 /// How a payload is stored in a data file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Packing {
+pub(crate) enum PayloadEncoding {
     /// As it was appended.
     Raw,
     /// Compressed with zlib.
@@ -38,30 +38,30 @@ pub(crate) enum Packing {
     MarshalZlib,
 }
 
-impl Packing {
+impl PayloadEncoding {
     /// Returns the payload as it was appended, or `None` if it cannot be decoded.
-    pub(crate) fn unpack(self, stored: &[u8]) -> Option<Cow<'_, [u8]>> {
+    pub(crate) fn decode_payload(self, stored: &[u8]) -> Option<Cow<'_, [u8]>> {
         match self {
-            Packing::Raw => Some(stored.into()),
-            Packing::Zlib => inflate(stored, RECORD_BYTES_MAX).map(Cow::Owned),
+            PayloadEncoding::Raw => Some(stored.into()),
+            PayloadEncoding::Zlib => inflate(stored, RECORD_BYTES_MAX).map(Cow::Owned),
             // The original program stores any object. One that is not a string is returned as it is stored.
-            Packing::Marshal => Some(string_in(stored).unwrap_or(stored).into()),
-            Packing::MarshalZlib => inflate(string_in(stored)?, RECORD_BYTES_MAX).map(Cow::Owned),
+            PayloadEncoding::Marshal => Some(string_in(stored).unwrap_or(stored).into()),
+            PayloadEncoding::MarshalZlib => inflate(string_in(stored)?, RECORD_BYTES_MAX).map(Cow::Owned),
         }
     }
 }
 
 /// The variant of format 1 that a log uses: everything needed to locate and decode a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Form {
+pub(crate) struct RecordFormat {
     pub(crate) geometry: Geometry,
     pub(crate) layout: Layout,
-    pub(crate) packing: Packing,
+    pub(crate) encoding: PayloadEncoding,
 }
 
 /// A record's index entry, validated against the slot in which it was found.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Located {
+pub(crate) struct LocatedRecord {
     pub(crate) id: u64,
     pub(crate) slot: Slot,
     pub(crate) entry: Entry,
@@ -69,21 +69,21 @@ pub(crate) struct Located {
     pub(crate) offset: u64,
 }
 
-impl Located {
+impl LocatedRecord {
     /// Returns the data file that contains the record.
-    pub(crate) fn key(&self) -> Key {
-        Key { dir: self.slot.dir, kind: FileKind::Data, file: self.entry.file_no }
+    pub(crate) fn key(&self) -> FileKey {
+        FileKey { dir: self.slot.dir, kind: FileKind::Data, file: self.entry.file_no }
     }
 
     /// Returns where the payload ends in its data file.
     pub(crate) fn end(&self) -> u64 {
-        self.offset.saturating_add(DATA_HEAD_BYTES as u64).saturating_add(u64::from(self.entry.len))
+        self.offset.saturating_add(DATA_HEADER_BYTES as u64).saturating_add(u64::from(self.entry.len))
     }
 }
 
-impl Form {
+impl RecordFormat {
     /// Returns how long a file may become, except for a data file with a single larger record.
-    pub(crate) fn len_max(&self, key: Key) -> u64 {
+    pub(crate) fn len_max(&self, key: FileKey) -> u64 {
         match key.kind {
             FileKind::Index => self.geometry.per_file.saturating_mul(u64::from(self.layout.stride())),
             FileKind::Data => self.geometry.file_bytes_max,
@@ -91,7 +91,7 @@ impl Form {
     }
 
     /// Decodes the index entry of a record, and validates it against its id and slot.
-    pub(crate) fn locate(&self, id: u64, slot: Slot, bytes: &[u8]) -> Result<Located, Error> {
+    pub(crate) fn locate(&self, id: u64, slot: Slot, bytes: &[u8]) -> Result<LocatedRecord, Error> {
         let wrong = |what: String| damaged(id, slot.key(), slot.offset(self.layout.stride()), what);
         let entry = self.layout.decode(bytes).ok_or_else(|| wrong("it is not an index entry".to_owned()))?;
         if entry.transid != id {
@@ -108,40 +108,40 @@ impl Form {
         }
         let offset = self.geometry.offset_of(entry.address(), entry.len);
         let offset = offset.ok_or_else(|| wrong(format!("the index entry says block {}", entry.blk_no)))?;
-        Ok(Located { id, slot, entry, offset })
+        Ok(LocatedRecord { id, slot, entry, offset })
     }
 
     /// Reads the entry of a record.
-    pub(crate) fn find(&self, files: &Files, id: u64) -> Result<Located, Error> {
-        let slot = self.geometry.slot_of(id).ok_or_else(|| beyond_numbers(id))?;
+    pub(crate) fn find(&self, files: &Files, id: u64) -> Result<LocatedRecord, Error> {
+        let slot = self.geometry.slot_of(id).ok_or_else(|| id_out_of_range(id))?;
         let mut bytes = [0; RUBY_ENTRY_BYTES as usize];
         let entry = bytes.get_mut(..self.layout.stride().min(40) as usize).unwrap_or_default();
         let offset = slot.offset(self.layout.stride());
         let read = files.get(slot.key()).and_then(|file| file.read_exact_at(entry, offset));
-        read.map_err(|cause| lost_or_failed(id, slot.key(), offset, cause))?;
+        read.map_err(|cause| read_error(id, slot.key(), offset, cause))?;
         self.locate(id, slot, entry)
     }
 
     /// Reads the stored bytes of a record, and compares them with what its entry says.
-    pub(crate) fn fetch(files: &Files, located: &Located) -> Result<Vec<u8>, Error> {
-        let Located { id, entry, offset, .. } = *located;
-        let failed = |cause| lost_or_failed(id, located.key(), offset, cause);
+    pub(crate) fn fetch(files: &Files, located: &LocatedRecord) -> Result<Vec<u8>, Error> {
+        let LocatedRecord { id, entry, offset, .. } = *located;
+        let failed = |cause| read_error(id, located.key(), offset, cause);
         let file = files.get(located.key()).map_err(failed)?;
-        if entry.len > UNASKED_BYTES_MAX && file.len().map_err(failed)? < located.end() {
+        if entry.len > UNCHECKED_BYTES_MAX && file.len().map_err(failed)? < located.end() {
             return Err(failed(io::ErrorKind::UnexpectedEof.into()));
         }
-        let mut bytes = vec![0; DATA_HEAD_BYTES.saturating_add(entry.len as usize)];
+        let mut bytes = vec![0; DATA_HEADER_BYTES.saturating_add(entry.len as usize)];
         file.read_exact_at(&mut bytes, offset).map_err(failed)?;
         Self::verify(located, &bytes)?;
-        bytes.drain(..DATA_HEAD_BYTES);
+        bytes.drain(..DATA_HEADER_BYTES);
         Ok(bytes)
     }
 
     /// Compares header and payload with the entry. Returns the stored payload.
-    pub(crate) fn verify<'a>(located: &Located, bytes: &'a [u8]) -> Result<&'a [u8], Error> {
-        let Located { id, entry, offset, .. } = *located;
+    pub(crate) fn verify<'a>(located: &LocatedRecord, bytes: &'a [u8]) -> Result<&'a [u8], Error> {
+        let LocatedRecord { id, entry, offset, .. } = *located;
         let wrong = |what: String| damaged(id, located.key(), offset, what);
-        let parts = DataHead::read_from(bytes).zip(bytes.get(DATA_HEAD_BYTES..));
+        let parts = DataHeader::read_from(bytes).zip(bytes.get(DATA_HEADER_BYTES..));
         let (head, stored) = parts.ok_or_else(|| wrong("the record is too short".to_owned()))?;
         if head.transid != id {
             return Err(wrong(format!("the record's header says transid {}, not {id}", head.transid)));
@@ -162,21 +162,25 @@ impl Form {
     }
 
     /// Returns the payload as it was appended.
-    pub(crate) fn unpack<'a>(&self, located: &Located, stored: &'a [u8]) -> Result<Cow<'a, [u8]>, Error> {
+    pub(crate) fn decode_payload<'a>(
+        &self,
+        located: &LocatedRecord,
+        stored: &'a [u8],
+    ) -> Result<Cow<'a, [u8]>, Error> {
         let what = "the record cannot be decompressed, or exceeds the maximum record size";
-        let unpacked = self.packing.unpack(stored);
-        unpacked.ok_or_else(|| damaged(located.id, located.key(), located.offset, what))
+        let decoded = self.encoding.decode_payload(stored);
+        decoded.ok_or_else(|| damaged(located.id, located.key(), located.offset, what))
     }
 }
 
 /// Returns the error for an id that no directory can hold.
-pub(crate) fn beyond_numbers(id: u64) -> Error {
+pub(crate) fn id_out_of_range(id: u64) -> Error {
     let what = format!("no directory can hold record {id}: directories are numbered with 32 bits");
     Error::BadParameters { name: "index_num_per_file", given: id, wanted: what }
 }
 
 /// Converts a read error. A missing or short file is corruption, and any other failure is an I/O error.
-fn lost_or_failed(id: u64, key: Key, offset: u64, cause: io::Error) -> Error {
+fn read_error(id: u64, key: FileKey, offset: u64, cause: io::Error) -> Error {
     let what = match cause.kind() {
         io::ErrorKind::NotFound => "the file is missing",
         io::ErrorKind::UnexpectedEof => "the file ends before the record does",
@@ -186,8 +190,8 @@ fn lost_or_failed(id: u64, key: Key, offset: u64, cause: io::Error) -> Error {
 }
 
 /// Returns the error for a record that is corrupt at this offset of this file.
-fn damaged(id: u64, key: Key, offset: u64, what: impl Into<String>) -> Error {
-    Corruption::at(&key.path(), offset, what).losing(id, id).into()
+fn damaged(id: u64, key: FileKey, offset: u64, what: impl Into<String>) -> Error {
+    Corruption::at(&key.path(), offset, what).with_lost_ids(id, id).into()
 }
 
 /// How many entries are compared. There are more than two, so that one damaged entry does not decide.
@@ -197,52 +201,56 @@ const PROBED: u64 = 16;
 ///
 /// Probes the first non-blank index file with the stride from the parameters (usually 36 bytes) and with 40 bytes,
 /// and chooses the stride that finds more entries. The records themselves then decide between the 40-byte variants.
-pub(crate) fn recognise(files: &Files, parameters: &Parameters, dirs: &Dirs) -> Result<Form, Error> {
+pub(crate) fn detect_format(
+    files: &Files,
+    parameters: &Parameters,
+    dirs: &Dirs,
+) -> Result<RecordFormat, Error> {
     let geometry = Geometry::new(parameters)?;
     let plain = Layout::Plain { stride: parameters.size_per_index };
-    let packing = |layout| match (layout, parameters.codec()) {
-        (Layout::Plain { .. }, Codec::Zlib) => Packing::Zlib,
-        (Layout::Plain { .. }, _) => Packing::Raw,
-        (_, Codec::Zlib) => Packing::MarshalZlib,
-        (_, _) => Packing::Marshal,
+    let encoding = |layout| match (layout, parameters.codec()) {
+        (Layout::Plain { .. }, Codec::Zlib) => PayloadEncoding::Zlib,
+        (Layout::Plain { .. }, _) => PayloadEncoding::Raw,
+        (_, Codec::Zlib) => PayloadEncoding::MarshalZlib,
+        (_, _) => PayloadEncoding::Marshal,
     };
-    let form = |layout| Form { geometry, layout, packing: packing(layout) };
+    let format = |layout| RecordFormat { geometry, layout, encoding: encoding(layout) };
 
     let Some((slot, head, len)) = first_entries(files, dirs)? else {
-        return plain_or_refused(form(plain), parameters);
+        return validate_plain(format(plain), parameters);
     };
     let first = geometry.id_of(slot).unwrap_or(0);
     let wide = u64::from(RUBY_ENTRY_BYTES);
-    let own = u64::from(parameters.size_per_index);
-    let found = matches(&head, first, own);
+    let stride = u64::from(parameters.size_per_index);
+    let found = matches(&head, first, stride);
     let found_wide = matches(&head, first, wide);
     // If there is only one entry, the length of the file decides.
-    let is_wide_file = len.is_multiple_of(wide) && len.checked_rem(own).is_none_or(|rest| rest != 0);
-    if found > found_wide || (found == found_wide && own != wide && !is_wide_file) {
-        return plain_or_refused(form(plain), parameters);
+    let is_wide_file = len.is_multiple_of(wide) && len.checked_rem(stride).is_none_or(|rest| rest != 0);
+    if found > found_wide || (found == found_wide && stride != wide && !is_wide_file) {
+        return validate_plain(format(plain), parameters);
     }
 
     let mut best = Layout::Ruby;
     let mut most_good = 0;
     for layout in [Layout::Ruby, Layout::RubyUntyped, Layout::Plain { stride: RUBY_ENTRY_BYTES }] {
-        let good = good_records(files, &form(layout), first)?;
+        let good = good_records(files, &format(layout), first)?;
         if good > most_good {
             best = layout;
             most_good = good;
         }
     }
-    Ok(form(best))
+    Ok(format(best))
 }
 
 /// Returns an error if the stride of this program's own layout is too small for an entry, or so large that it
 /// would cause large allocations.
-fn plain_or_refused(form: Form, parameters: &Parameters) -> Result<Form, Error> {
+fn validate_plain(format: RecordFormat, parameters: &Parameters) -> Result<RecordFormat, Error> {
     let given = parameters.size_per_index;
     if !(ENTRY_BYTES..=SIZE_PER_INDEX_MAX).contains(&given) {
         let wanted = "it must be 36 to 4096 in format 1".to_owned();
         return Err(Error::BadParameters { name: "size_per_index", given: u64::from(given), wanted });
     }
-    Ok(form)
+    Ok(format)
 }
 
 /// Returns the first slot, the beginning and the length of the first index file that contains anything.
@@ -274,11 +282,11 @@ fn matches(head: &[u8], first: u64, stride: u64) -> u64 {
 /// Returns how many of the first records are good if their entries are read in this way. The records may be
 /// in several files, because the entry of a record at the beginning of a file looks the same in several
 /// layouts.
-fn good_records(files: &Files, form: &Form, first: u64) -> Result<u64, Error> {
-    let is_of_ruby = matches!(form.layout, Layout::Ruby | Layout::RubyUntyped);
+fn good_records(files: &Files, format: &RecordFormat, first: u64) -> Result<u64, Error> {
+    let is_of_ruby = matches!(format.layout, Layout::Ruby | Layout::RubyUntyped);
     let mut good = 0u64;
     for id in first..first.saturating_add(PROBED) {
-        match form.find(files, id).and_then(|located| Form::fetch(files, &located)) {
+        match format.find(files, id).and_then(|located| RecordFormat::fetch(files, &located)) {
             Ok(stored) if !is_of_ruby || stored.starts_with(&VERSION) => good += 1,
             Err(Error::Io(error)) => return Err(Error::Io(error)),
             _ => {}

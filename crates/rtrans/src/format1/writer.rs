@@ -13,15 +13,15 @@ use crate::codec::{Codec, compress};
 use crate::error::Error;
 use crate::format1::files::{Files, TRIMMED_PREFIX, list_dirs, list_files, remove_trimmed};
 use crate::format1::geometry::{
-    BlockAddress, DATA_HEAD_BYTES, DataHead, Entry, FileKind, Key, Slot, dir_path,
+    BlockAddress, DATA_HEADER_BYTES, DataHeader, Entry, FileKey, FileKind, Slot, dir_path,
 };
 use crate::format1::handles::{Handles, WriteBuffer};
 use crate::format1::segments::SegmentSet;
-use crate::format1::stored::{Form, Packing, beyond_numbers};
-use crate::frame::{Frame, Outgoing};
+use crate::format1::stored::{PayloadEncoding, RecordFormat, id_out_of_range};
+use crate::frame::{Frame, PendingBatch};
 use crate::recovery::Torn;
-use crate::tail_page::{self, Tail, TailPage};
-use crate::witness::Scrutiny;
+use crate::tail_file::{self, Tail, TailFile};
+use crate::watched_file::CheckLevel;
 
 /// The writer of a log of format 1.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ impl Writer {
     pub(super) fn new(segments: Arc<SegmentSet>, cursor: Cursor) -> Writer {
         let data = WriteBuffer::default();
         let index = WriteBuffer::default();
-        let mut handles = Handles::new(&segments.files.disk, &segments.form);
+        let mut handles = Handles::new(&segments.files.disk, &segments.format);
         if let Some(dir) = cursor.dir {
             handles.mark_unsynced(dir);
         }
@@ -77,26 +77,26 @@ impl Writer {
     /// Opens the files that the next record continues, so that a change to them is noticed before the first write.
     pub(crate) fn open_last_files(&mut self) -> Result<(), Error> {
         let Some(dir) = self.cursor.dir else { return Ok(()) };
-        self.handles.open_existing(Key { dir, kind: FileKind::Data, file: self.cursor.free.file })?;
+        self.handles.open_existing(FileKey { dir, kind: FileKind::Data, file: self.cursor.free.file })?;
         self.handles.open_existing(self.slot_of(self.cursor.next)?.key())
     }
 
     /// Closes all files, also those of readers, and frees the buffers.
-    pub(crate) fn rest(&mut self) {
-        self.handles.rest();
-        self.segments.files.forget_all();
+    pub(crate) fn suspend(&mut self) {
+        self.handles.suspend();
+        self.segments.files.close_all();
         self.data = WriteBuffer::default();
         self.index = WriteBuffer::default();
     }
 
     /// Opens the files again that were being written.
-    pub(crate) fn wake(&mut self) -> Result<(), Error> {
-        self.handles.wake()
+    pub(crate) fn resume(&mut self) -> Result<(), Error> {
+        self.handles.resume()
     }
 
     /// Returns [`Error::Replaced`] if another program has changed a file that is being written.
-    pub(crate) fn expect_intact(&self, scrutiny: Scrutiny) -> Result<(), Error> {
-        self.handles.expect_intact(scrutiny)
+    pub(crate) fn ensure_intact(&self, check_level: CheckLevel) -> Result<(), Error> {
+        self.handles.ensure_intact(check_level)
     }
 
     /// Makes all writes visible to readers.
@@ -112,14 +112,14 @@ impl Writer {
     /// # Errors
     /// After an error, none of the records is in the log. After [`Error::DiskFull`] and [`Error::NoHandles`],
     /// the writer is as it was before. After any other error, the log must be opened again.
-    pub(crate) fn write(&mut self, outgoing: &Outgoing) -> Result<(), Error> {
+    pub(crate) fn write(&mut self, outgoing: &PendingBatch) -> Result<(), Error> {
         let before = self.cursor;
         if let Err(error) = self.write_all(outgoing) {
             self.data.clear();
             self.index.clear();
             // What the failed write has left must not appear after a crash. If it cannot be removed, the writer must
             // not continue.
-            self.cut_to(before).map_err(Error::unclean)?;
+            self.cut_to(before).map_err(Error::non_retryable)?;
             return Err(error);
         }
         Ok(())
@@ -168,7 +168,7 @@ impl Writer {
     pub(crate) fn trim_before(&mut self, first: u64) -> Result<u64, Error> {
         let kept = self.slot_of(first.min(self.cursor.next).max(1))?.dir;
         let (known, _) = self.segments.bounds();
-        let new_first = self.segments.form.geometry.first_of(kept).ok_or_else(|| beyond_numbers(first))?;
+        let new_first = self.segments.format.geometry.first_of(kept).ok_or_else(|| id_out_of_range(first))?;
         if new_first <= known {
             return Ok(known);
         }
@@ -177,13 +177,13 @@ impl Writer {
             self.begin_dir(kept)?;
         }
         self.segments.publish_first(new_first);
-        self.remove_before(kept).map_err(Error::unclean)?;
+        self.remove_before(kept).map_err(Error::non_retryable)?;
         Ok(new_first)
     }
 
     fn remove_before(&mut self, kept: u32) -> Result<(), Error> {
         self.handles.close_before(kept)?;
-        self.segments.files.forget_before(kept);
+        self.segments.files.close_before(kept);
         let found = list_dirs(&self.segments.files)?;
         for dir in found.numbers.iter().filter(|dir| **dir < kept) {
             let trimmed = Path::new(&format!("{TRIMMED_PREFIX}{dir}")).to_owned();
@@ -198,10 +198,10 @@ impl Writer {
     }
 
     fn slot_of(&self, id: u64) -> Result<Slot, Error> {
-        self.segments.form.geometry.slot_of(id).ok_or_else(|| beyond_numbers(id))
+        self.segments.format.geometry.slot_of(id).ok_or_else(|| id_out_of_range(id))
     }
 
-    fn write_all(&mut self, outgoing: &Outgoing) -> Result<(), Error> {
+    fn write_all(&mut self, outgoing: &PendingBatch) -> Result<(), Error> {
         for frame in outgoing.frames() {
             let slot = self.slot_of(frame.id)?;
             if slot.number == 0 {
@@ -226,9 +226,9 @@ impl Writer {
 
     /// Buffers one record and its index entry.
     fn put(&mut self, frame: &Frame<'_>, slot: Slot) -> Result<(), Error> {
-        let form = self.segments.form;
-        let stored = match form.packing {
-            Packing::Raw => Cow::Borrowed(frame.payload),
+        let format = self.segments.format;
+        let stored = match format.encoding {
+            PayloadEncoding::Raw => Cow::Borrowed(frame.payload),
             _ => Cow::Owned(compress(Codec::Zlib, frame.payload).ok_or_else(|| {
                 let what = format!("record {} cannot be compressed", frame.id);
                 io::Error::new(io::ErrorKind::InvalidData, what)
@@ -237,15 +237,15 @@ impl Writer {
         let too_large = |_| Error::TooLarge { bytes: stored.len() as u64, bytes_max: u64::from(u32::MAX) };
         let len = u32::try_from(stored.len()).map_err(too_large)?;
 
-        let beyond = || beyond_numbers(frame.id);
-        let address = form.geometry.place(self.cursor.free, len).ok_or_else(beyond)?;
-        let offset = form.geometry.offset_of(address, len).ok_or_else(beyond)?;
+        let beyond = || id_out_of_range(frame.id);
+        let address = format.geometry.place(self.cursor.free, len).ok_or_else(beyond)?;
+        let offset = format.geometry.offset_of(address, len).ok_or_else(beyond)?;
         let checksum = crc32(&stored);
-        let key = Key { dir: slot.dir, kind: FileKind::Data, file: address.file };
-        let mut head = [0; DATA_HEAD_BYTES];
-        DataHead { transid: frame.id, checksum }.put_into(&mut head);
+        let key = FileKey { dir: slot.dir, kind: FileKind::Data, file: address.file };
+        let mut header = [0; DATA_HEADER_BYTES];
+        DataHeader { transid: frame.id, checksum }.put_into(&mut header);
         let data = self.data.at(&mut self.handles, key, offset)?;
-        data.extend_from_slice(&head);
+        data.extend_from_slice(&header);
         data.extend_from_slice(&stored);
 
         let entry = Entry {
@@ -257,9 +257,9 @@ impl Writer {
             len,
             checksum,
         };
-        let stride = form.layout.stride();
+        let stride = format.layout.stride();
         entry.encode(stride, self.index.at(&mut self.handles, slot.key(), slot.offset(stride))?);
-        self.cursor.free = form.geometry.after(address, len).ok_or_else(beyond)?;
+        self.cursor.free = format.geometry.after(address, len).ok_or_else(beyond)?;
         self.cursor.next = frame.id.saturating_add(1);
         Ok(())
     }
@@ -273,11 +273,11 @@ impl Writer {
     /// Lowers the durable position in the file `tail` before any record is removed. Otherwise a start after a
     /// crash would report the removed records as lost.
     fn lower_tail(&self, next: u64) -> Result<(), Error> {
-        let tail = tail_page::try_read(self.disk())?;
+        let tail = tail_file::try_read(self.disk())?;
         let Some(tail) = tail.filter(|tail| tail.durable_next > next) else { return Ok(()) };
         let durable_seq = next.saturating_sub(1);
         let lowered = Tail { durable_next: next, durable_seq, is_clean: false, ..tail };
-        Ok(TailPage::open(self.disk())?.write_durably(&lowered)?)
+        Ok(TailFile::open(self.disk())?.write_durably(&lowered)?)
     }
 
     /// Begins a directory. Everything before the previous directory is durable by then, and the previous one
@@ -290,7 +290,7 @@ impl Writer {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error.into()),
             Err(error) if self.disk().stat(&path)?.kind != Kind::Dir => return Err(error.into()),
             // A failure is not retryable, because a later fsync would not write the directory entry either.
-            _ => self.disk().sync_dir(Path::new("")).map_err(|error| Error::from(error).unclean())?,
+            _ => self.disk().sync_dir(Path::new("")).map_err(|error| Error::from(error).non_retryable())?,
         }
         self.handles.mark_unsynced(dir);
         self.cursor.free = BlockAddress::default();
@@ -315,15 +315,17 @@ impl SegmentSet {
     /// Returns the first free block after the record before `next`. If that record is damaged, this is the
     /// beginning of a new file, so that nothing is overwritten that could still be repaired by hand.
     pub(super) fn free_block(&self, next: u64) -> Result<BlockAddress, Error> {
-        let SegmentSet { files, form, .. } = self;
-        let beyond = || beyond_numbers(next);
-        let slot = form.geometry.slot_of(next).ok_or_else(beyond)?;
+        let SegmentSet { files, format, .. } = self;
+        let beyond = || id_out_of_range(next);
+        let slot = format.geometry.slot_of(next).ok_or_else(beyond)?;
         if slot.is_first_of_dir() {
             return Ok(BlockAddress::default());
         }
-        let last = form.find(files, next.saturating_sub(1));
-        match last.and_then(|located| Form::fetch(files, &located).map(|_| located)) {
-            Ok(located) => form.geometry.after(located.entry.address(), located.entry.len).ok_or_else(beyond),
+        let last = format.find(files, next.saturating_sub(1));
+        match last.and_then(|located| RecordFormat::fetch(files, &located).map(|_| located)) {
+            Ok(located) => {
+                format.geometry.after(located.entry.address(), located.entry.len).ok_or_else(beyond)
+            }
             Err(Error::Corrupt(_)) => {
                 let data = list_files(files, slot.dir, FileKind::Data)?;
                 let file = data.last().map_or(Some(0), |last| last.file.checked_add(1));
@@ -340,9 +342,9 @@ impl SegmentSet {
     /// always leaves a prefix of the records. Files are emptied and not deleted, so that a reader that has one open
     /// sees the truncation.
     pub(super) fn cut(&self, dirs: &[u32], next: u64, free: BlockAddress) -> Result<Option<Torn>, Error> {
-        let Form { geometry, layout, .. } = self.form;
-        let slot = geometry.slot_of(next).ok_or_else(|| beyond_numbers(next))?;
-        let data = Key { dir: slot.dir, kind: FileKind::Data, file: free.file };
+        let RecordFormat { geometry, layout, .. } = self.format;
+        let slot = geometry.slot_of(next).ok_or_else(|| id_out_of_range(next))?;
+        let data = FileKey { dir: slot.dir, kind: FileKind::Data, file: free.file };
         let ends = [
             (slot.key(), slot.offset(layout.stride())),
             (data, geometry.offset_of(free, 0).unwrap_or(u64::MAX)),
@@ -364,7 +366,7 @@ impl SegmentSet {
 
 /// Cuts a file if it is longer than `kept`, and syncs it. Returns the part that was cut if it was not all
 /// zeros.
-fn shorten(files: &Files, key: Key, kept: u64) -> Result<Option<Torn>, Error> {
+fn shorten(files: &Files, key: FileKey, kept: u64) -> Result<Option<Torn>, Error> {
     let path = key.path();
     let file = files.disk.edit_file(&path)?;
     let len = file.len()?;

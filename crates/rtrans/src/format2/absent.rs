@@ -8,14 +8,14 @@ use std::{fmt, io};
 
 use host::{Disk, File, Map};
 
-use super::segment_head::SEGMENT_HEAD_BYTES;
+use super::segment_header::SEGMENT_HEADER_BYTES;
 use crate::bytes::u64_at;
 use crate::error::Error;
 
 const MARK: &[u8; 8] = b"LOGHAWAY";
 
 /// The length of a stub: the file's header, `MARK`, and the file's true length. No data file is this short.
-const STAND_IN_BYTES: usize = SEGMENT_HEAD_BYTES + 16;
+const STAND_IN_BYTES: usize = SEGMENT_HEADER_BYTES + 16;
 
 /// The temporary name of a file while it is being fetched.
 pub(crate) const FETCHED: &str = "fetched";
@@ -36,8 +36,8 @@ pub fn stand_in(head: &[u8], len: u64) -> Vec<u8> {
 }
 
 fn len_in(bytes: &[u8; STAND_IN_BYTES]) -> Option<u64> {
-    u64_at(bytes, SEGMENT_HEAD_BYTES + MARK.len())
-        .filter(|_| bytes.split_at(SEGMENT_HEAD_BYTES).1.starts_with(MARK))
+    u64_at(bytes, SEGMENT_HEADER_BYTES + MARK.len())
+        .filter(|_| bytes.split_at(SEGMENT_HEADER_BYTES).1.starts_with(MARK))
 }
 
 pub(super) fn is_stand_in(map: &Map) -> bool {
@@ -61,17 +61,17 @@ pub(super) fn error_of(path: &Path) -> Error {
     io::Error::new(io::ErrorKind::NotConnected, what).into()
 }
 
-pub(super) fn is_error_of_absence(error: &Error) -> bool {
+pub(super) fn is_absent_error(error: &Error) -> bool {
     matches!(error, Error::Io(error) if error.kind() == io::ErrorKind::NotConnected)
 }
 
 /// Adapts a file to `io::Write`, by positioned writes at an advancing offset.
-pub(super) struct Filling<'a> {
+pub(super) struct SequentialWriter<'a> {
     pub(super) file: &'a File,
     pub(super) offset: u64,
 }
 
-impl io::Write for Filling<'_> {
+impl io::Write for SequentialWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.file.write_all_at(bytes, self.offset)?;
         self.offset += bytes.len() as u64;

@@ -8,23 +8,23 @@ use std::path::{Path, PathBuf};
 use host::{Disk, if_there};
 
 use super::absent;
+use super::batch_scanner::LostRange;
 use super::index_file::{self, IndexFile};
-use super::recover::{self, Found, data_files, files_in_dirs};
-use super::segment::{Segment, data_path, read_head};
-use super::segment_head::SegmentHead;
-use super::walk::Lost;
+use super::recover::{self, ScannedLog, data_files, files_in_dirs};
+use super::segment::{Segment, data_path, read_header};
+use super::segment_header::SegmentHeader;
 use crate::audit::Audit;
 use crate::error::{Corruption, Error};
 use crate::findings::{FindingKind, Severity};
 use crate::options::Threads;
 use crate::parameters::Parameters;
 use crate::snapshot::Snapshot;
-use crate::tail_page::{self, Tail};
+use crate::tail_file::{self, Tail};
 
 /// Checks a whole log.
 pub(crate) fn audit(disk: &Disk, parameters: &Parameters, audit: &mut Audit<'_>) -> Result<(), Error> {
-    let found = recover::find(disk, parameters, tail_page::read(disk), Threads::None)?;
-    let lowest = found.slots.first().map_or(found.at.next, |slot| slot.head.first);
+    let found = recover::find(disk, parameters, tail_file::read(disk), Threads::None)?;
+    let lowest = found.slots.first().map_or(found.at.next, |slot| slot.header.first);
     let first = found.state.first.max(lowest).max(1);
     audit.set_bounds(first, found.at.next);
     audit.positions.clone_from(&found.state.positions);
@@ -35,7 +35,7 @@ pub(crate) fn audit(disk: &Disk, parameters: &Parameters, audit: &mut Audit<'_>)
     }
 
     for (from, last) in found.state.lost.iter().filter(|(from, last)| *last >= first.max(*from)) {
-        let at = Corruption::of(Path::new(""), "a repair has discarded them").losing(*from, *last);
+        let at = Corruption::of(Path::new(""), "a repair has discarded them").with_lost_ids(*from, *last);
         audit.note(Severity::Note, FindingKind::KnownGap, at);
     }
     Files { disk, parameters, found: &found, first, audit }.read()
@@ -45,7 +45,7 @@ pub(crate) fn audit(disk: &Disk, parameters: &Parameters, audit: &mut Audit<'_>)
 struct Files<'a, 'b> {
     disk: &'a Disk,
     parameters: &'a Parameters,
-    found: &'a Found,
+    found: &'a ScannedLog,
     /// Records before this one are trimmed, so their corruption is not reported.
     first: u64,
     audit: &'a mut Audit<'b>,
@@ -56,28 +56,28 @@ impl Files<'_, '_> {
         let slots = &self.found.slots;
         for (index, slot) in slots.iter().enumerate() {
             let after = slots.get(index.saturating_add(1)..).unwrap_or_default();
-            let later = after.first().map(|slot| slot.head);
+            let later = after.first().map(|slot| slot.header);
             // Records from here on were rolled back.
-            let end = after.iter().map(|slot| slot.head.first).min().unwrap_or(self.found.at.next);
+            let end = after.iter().map(|slot| slot.header.first).min().unwrap_or(self.found.at.next);
             if let Some(segment) = slot.get() {
                 // This file was already read to find the end of the log.
                 let gaps = self.found.gaps.iter().filter(|gap| gap.at.path == segment.path);
                 let lost: Vec<Range<u64>> = gaps.map(|gap| gap.first..gap.upto).collect();
                 self.count(segment, later, end, &lost)?;
             } else if let Some(later) = later {
-                self.read_file(&slot.head, later, end)?;
+                self.read_file(&slot.header, later, end)?;
             }
         }
 
         for gap in &self.found.gaps {
             // A missing file was already reported with its records if the file before it was read.
-            let is_it = |(first, upto): (u64, u64)| {
+            let is_match = |(first, upto): (u64, u64)| {
                 gap.first < upto && first < gap.upto || (first, upto) == (gap.first, gap.upto)
             };
             let mut reported =
                 self.audit.findings.list.iter().filter(|finding| finding.at.path == gap.at.path);
-            let is_reported = reported.any(|finding| finding.gap.is_some_and(is_it));
-            if !is_reported && !self.found.state.has_given_up(gap.first, gap.upto) {
+            let is_reported = reported.any(|finding| finding.gap.is_some_and(is_match));
+            if !is_reported && !self.found.state.is_marked_lost(gap.first, gap.upto) {
                 self.audit.note_gap(gap.at.clone(), gap.first, gap.upto);
             }
         }
@@ -94,24 +94,24 @@ impl Files<'_, '_> {
     }
 
     /// Verifies a full file. `later` is the header of the next file, and records from `end` on were rolled back.
-    fn read_file(&mut self, head: &SegmentHead, later: SegmentHead, end: u64) -> Result<(), Error> {
-        let path = data_path(self.parameters, head.number);
+    fn read_file(&mut self, header: &SegmentHeader, later: SegmentHeader, end: u64) -> Result<(), Error> {
+        let path = data_path(self.parameters, header.number);
         // A writer may have trimmed it since the files were listed.
         let Some(file) = if_there(self.disk.open_file(&path))? else { return Ok(()) };
         // The check must read the bytes on disk, and not the page cache.
         file.evict()?;
         drop(file);
-        let segment = Segment::open(self.disk, *head, self.parameters)?;
+        let segment = Segment::open(self.disk, *header, self.parameters)?;
         if absent::is_stand_in(&segment.map) {
             return Ok(());
         }
 
         let lost = segment.scan(later.first_seq, later.first)?;
-        for Lost { position, first, upto } in lost.iter().copied() {
-            if upto <= self.first || self.found.state.has_given_up(first, upto) {
+        for LostRange { position, first, upto } in lost.iter().copied() {
+            if upto <= self.first || self.found.state.is_marked_lost(first, upto) {
                 continue;
             }
-            let missing = head.number.saturating_add(1);
+            let missing = header.number.saturating_add(1);
             let at = if upto >= later.first && later.number > missing {
                 // The file ends with these records, because later files are missing.
                 let path = data_path(self.parameters, missing);
@@ -131,7 +131,7 @@ impl Files<'_, '_> {
     fn count(
         &mut self,
         segment: &Segment,
-        later: Option<SegmentHead>,
+        later: Option<SegmentHeader>,
         end: u64,
         lost: &[Range<u64>],
     ) -> Result<(), Error> {
@@ -139,7 +139,7 @@ impl Files<'_, '_> {
         if lost.is_empty() && later.is_some_and(|later| later.first > self.first) {
             self.compare_index(segment)?;
         }
-        let from = segment.head.first.max(self.first);
+        let from = segment.header.first.max(self.first);
         let end = segment.next().min(end);
         let lost: u64 = lost.iter().map(|lost| lost.end.min(end).saturating_sub(lost.start.max(from))).sum();
         self.audit.findings.files += 1;
@@ -148,14 +148,14 @@ impl Files<'_, '_> {
 
     /// Compares the index of a full file with the file.
     fn compare_index(&mut self, segment: &Segment) -> Result<(), Error> {
-        let Some(table) = segment.growing_table() else { return Ok(()) };
-        let path = &index_file::index_path(self.parameters, segment.head.number);
+        let Some(table) = segment.memory_table() else { return Ok(()) };
+        let path = &index_file::index_path(self.parameters, segment.header.number);
         let file = if_there(self.disk.open_file(path))?;
         let what = match file.map(|file| file.read_all(u64::MAX)).transpose()? {
             None => "the index is missing",
-            Some(bytes) if bytes == index_file::encode(&segment.head, &table) => return Ok(()),
-            Some(_) => match IndexFile::open(self.disk, path, &segment.head) {
-                Some(index) if index.whole_body().is_some() => "the index does not agree with its data",
+            Some(bytes) if bytes == index_file::encode(&segment.header, &table) => return Ok(()),
+            Some(_) => match IndexFile::open(self.disk, path, &segment.header) {
+                Some(index) if index.verified_body().is_some() => "the index does not agree with its data",
                 _ => "the index does not match its checksums",
             },
         };
@@ -166,30 +166,30 @@ impl Files<'_, '_> {
 
 /// Rebuilds the index of a full file from its data, durably.
 pub(crate) fn rebuild_index(disk: &Disk, parameters: &Parameters, path: &Path) -> Result<(), Error> {
-    let found = recover::find(disk, parameters, tail_page::read(disk), Threads::None)?;
-    let heads: Vec<SegmentHead> = found.slots.iter().map(|slot| slot.head).collect();
-    let is_it = |pair: &&[SegmentHead]| {
-        pair.first().is_some_and(|head| index_file::index_path(parameters, head.number) == path)
+    let found = recover::find(disk, parameters, tail_file::read(disk), Threads::None)?;
+    let headers: Vec<SegmentHeader> = found.slots.iter().map(|slot| slot.header).collect();
+    let is_match = |pair: &&[SegmentHeader]| {
+        pair.first().is_some_and(|header| index_file::index_path(parameters, header.number) == path)
     };
-    let Some([head, later]) = heads.windows(2).find(is_it) else { return Ok(()) };
-    let segment = Segment::open(disk, *head, parameters)?;
+    let Some([header, later]) = headers.windows(2).find(is_match) else { return Ok(()) };
+    let segment = Segment::open(disk, *header, parameters)?;
     segment.scan(later.first_seq, later.first)?;
-    let Some(table) = segment.growing_table() else { return Ok(()) };
+    let Some(table) = segment.memory_table() else { return Ok(()) };
     if_there(disk.remove_file(path))?;
-    Ok(disk.publish_file(path, &index_file::encode(&segment.head, &table))?)
+    Ok(disk.publish_file(path, &index_file::encode(&segment.header, &table))?)
 }
 
 /// Lists the files for a backup. The last data file is copied only up to its last complete batch.
 pub(crate) fn snapshot(disk: &Disk, parameters: &Parameters) -> Result<Snapshot, Error> {
-    let found = recover::find(disk, parameters, tail_page::read(disk), Threads::None)?;
+    let found = recover::find(disk, parameters, tail_file::read(disk), Threads::None)?;
     let mut files: Vec<(PathBuf, Option<u64>)> =
-        found.slots.iter().map(|slot| (data_path(parameters, slot.head.number), None)).collect();
+        found.slots.iter().map(|slot| (data_path(parameters, slot.header.number), None)).collect();
     if let Some((_, len)) = files.last_mut() {
         *len = Some(found.at.position);
     }
     let full = found.slots.split_last().map_or(&[][..], |(_, full)| full);
     for slot in full {
-        let path = index_file::index_path(parameters, slot.head.number);
+        let path = index_file::index_path(parameters, slot.header.number);
         if len_of(disk, &path)?.is_some() {
             files.push((path, None));
         }
@@ -200,7 +200,7 @@ pub(crate) fn snapshot(disk: &Disk, parameters: &Parameters) -> Result<Snapshot,
         next: found.at.next,
         durable_next: found.at.next,
         durable_seq: found.at.seq.saturating_sub(1),
-        number: found.slots.last().map_or(0, |slot| slot.head.number),
+        number: found.slots.last().map_or(0, |slot| slot.header.number),
         position: found.at.position,
         first: found.state.first,
         is_clean: true,
@@ -213,8 +213,8 @@ pub(crate) fn snapshot(disk: &Disk, parameters: &Parameters) -> Result<Snapshot,
 /// valid head.
 pub(crate) fn metadata_crc(disk: &Disk) -> Result<Option<u32>, Error> {
     for path in data_paths(disk)? {
-        if let Some(head) = read_head(disk, &path)? {
-            return Ok(Some(head.metadata_crc));
+        if let Some(header) = read_header(disk, &path)? {
+            return Ok(Some(header.metadata_crc));
         }
     }
     Ok(None)

@@ -11,7 +11,7 @@ use crate::bytes::{crc32_of, on_disk, put, u32_at};
 use crate::codec::{Codec, compress, decompress, decompress_leniently};
 use crate::control::{self, Control};
 use crate::frame::{
-    BATCH_HEAD_BYTES, FRAME_HEAD_BYTES, FrameHead, Outgoing, digest, read_frame, verify_frames,
+    BATCH_HEADER_BYTES, FRAME_HEADER_BYTES, FrameHeader, PendingBatch, digest, read_frame, verify_frames,
 };
 
 /// The sentinel offset of a lost record.
@@ -26,12 +26,12 @@ const HAS_CONTROLS: u16 = 0x0010;
 
 /// The length of the header before compressed frames: their length before the compression, and the checksum
 /// of the compressed bytes.
-pub(crate) const PACKED_HEAD_BYTES: usize = 8;
+pub(crate) const COMPRESSION_HEADER_BYTES: usize = 8;
 
 on_disk! {
     /// The head of a batch.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-    pub(crate) struct BatchHead {
+    pub(crate) struct BatchHeader {
         pub(crate) flags: u16 at 2,
         /// The batch's sequence number, counted from 1 across all files of the log. A rollback does not reuse numbers.
         pub(crate) seq: u64 at 8,
@@ -65,7 +65,7 @@ impl Cursor {
     pub(crate) const START: Cursor = Cursor { position: 0, seq: 1, next: 1 };
 }
 
-impl BatchHead {
+impl BatchHeader {
     /// Returns the last batch that was known to be durable when this one was built.
     pub(crate) fn durable_upto(&self) -> u64 {
         self.seq.saturating_sub(u64::from(self.durable_lag))
@@ -78,7 +78,7 @@ impl BatchHead {
 
     /// Returns the length of the head and the body.
     pub(crate) fn batch_bytes(&self) -> u64 {
-        BATCH_HEAD_BYTES as u64 + u64::from(self.body_len)
+        BATCH_HEADER_BYTES as u64 + u64::from(self.body_len)
     }
 
     /// Returns where the next batch begins if this one begins at `offset`. `block` is the size of a block.
@@ -100,26 +100,26 @@ impl BatchHead {
         self.flags & HAS_CONTROLS != 0
     }
 
-    fn encode(&self, generation: u64) -> [u8; BATCH_HEAD_BYTES] {
-        let mut bytes = [0; BATCH_HEAD_BYTES];
+    fn encode(&self, generation: u64) -> [u8; BATCH_HEADER_BYTES] {
+        let mut bytes = [0; BATCH_HEADER_BYTES];
         put(&mut bytes, 0, &MAGIC);
         self.put_into(&mut bytes);
-        let crc = head_crc(&bytes, generation);
+        let crc = header_crc(&bytes, generation);
         put(&mut bytes, 4, &crc.to_le_bytes());
         bytes
     }
 
     /// Decodes a head. Returns `None` if there is no valid head of this generation.
-    pub(crate) fn decode(bytes: &[u8], generation: u64) -> Option<BatchHead> {
-        let bytes: &[u8; BATCH_HEAD_BYTES] = bytes.first_chunk()?;
-        if !bytes.starts_with(&MAGIC) || u32_at(bytes, 4)? != head_crc(bytes, generation) {
+    pub(crate) fn decode(bytes: &[u8], generation: u64) -> Option<BatchHeader> {
+        let bytes: &[u8; BATCH_HEADER_BYTES] = bytes.first_chunk()?;
+        if !bytes.starts_with(&MAGIC) || u32_at(bytes, 4)? != header_crc(bytes, generation) {
             return None;
         }
-        BatchHead::read_from(bytes)
+        BatchHeader::read_from(bytes)
     }
 }
 
-fn head_crc(bytes: &[u8; BATCH_HEAD_BYTES], generation: u64) -> u32 {
+fn header_crc(bytes: &[u8; BATCH_HEADER_BYTES], generation: u64) -> u32 {
     let (before, rest) = bytes.split_at(4);
     let after = rest.get(4..).unwrap_or_default();
     crc32_of(&[&generation.to_le_bytes(), before, after])
@@ -127,7 +127,7 @@ fn head_crc(bytes: &[u8; BATCH_HEAD_BYTES], generation: u64) -> u32 {
 
 /// The values that the writer supplies when it encodes a batch.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Stamp {
+pub(crate) struct BatchStamp {
     pub(crate) generation: u64,
     pub(crate) seq: u64,
     pub(crate) durable_upto: u64,
@@ -136,12 +136,12 @@ pub(crate) struct Stamp {
 
 /// Encodes a batch in place in the buffer of `outgoing`: compresses the frames, appends the controls, and fills in
 /// the header, which it returns.
-pub(crate) fn encode(outgoing: &mut Outgoing, stamp: Stamp) -> BatchHead {
+pub(crate) fn encode(outgoing: &mut PendingBatch, stamp: BatchStamp) -> BatchHeader {
     let bytes = &mut outgoing.buffer;
     let mut flags = 0;
-    if let Some(packed) = pack(bytes.get(BATCH_HEAD_BYTES..).unwrap_or_default(), stamp) {
-        bytes.truncate(BATCH_HEAD_BYTES);
-        bytes.extend_from_slice(&packed);
+    if let Some(compressed) = compress_frames(bytes.get(BATCH_HEADER_BYTES..).unwrap_or_default(), stamp) {
+        bytes.truncate(BATCH_HEADER_BYTES);
+        bytes.extend_from_slice(&compressed);
         flags |= stamp.codec.number();
     }
     if !outgoing.controls.is_empty() {
@@ -149,8 +149,8 @@ pub(crate) fn encode(outgoing: &mut Outgoing, stamp: Stamp) -> BatchHead {
         control::encode(&outgoing.controls, bytes);
     }
 
-    let body_len = bytes.len() - BATCH_HEAD_BYTES;
-    let head = BatchHead {
+    let body_len = bytes.len() - BATCH_HEADER_BYTES;
+    let header = BatchHeader {
         flags,
         seq: stamp.seq,
         first: outgoing.first,
@@ -160,19 +160,19 @@ pub(crate) fn encode(outgoing: &mut Outgoing, stamp: Stamp) -> BatchHead {
         digest: outgoing.digest,
         durable_lag: u32::try_from(stamp.seq.saturating_sub(stamp.durable_upto)).unwrap_or(u32::MAX),
     };
-    put(bytes, 0, &head.encode(stamp.generation));
-    head
+    put(bytes, 0, &header.encode(stamp.generation));
+    header
 }
 
 /// Compresses frames. Returns `None` if there is no codec, or if this saves less than a sixteenth of them.
-fn pack(frames: &[u8], stamp: Stamp) -> Option<Vec<u8>> {
-    let packed = compress(stamp.codec, frames)?;
-    if packed.len().saturating_add(PACKED_HEAD_BYTES) > frames.len() - frames.len() / 16 {
+fn compress_frames(frames: &[u8], stamp: BatchStamp) -> Option<Vec<u8>> {
+    let compressed = compress(stamp.codec, frames)?;
+    if compressed.len().saturating_add(COMPRESSION_HEADER_BYTES) > frames.len() - frames.len() / 16 {
         return None;
     }
     let raw_len = u32::try_from(frames.len()).ok()?.to_le_bytes();
-    let crc = crc32_of(&[&stamp.generation.to_le_bytes(), &raw_len, &packed]);
-    Some([&raw_len, crc.to_le_bytes().as_slice(), &packed].concat())
+    let crc = crc32_of(&[&stamp.generation.to_le_bytes(), &raw_len, &compressed]);
+    Some([&raw_len, crc.to_le_bytes().as_slice(), &compressed].concat())
 }
 
 /// The decoded body of a batch.
@@ -193,46 +193,46 @@ pub(crate) struct Body<'a> {
 /// `raw_bytes_max` limits the length after the decompression, so that a damaged length cannot cause a large
 /// allocation.
 pub(crate) fn open<'a>(
-    head: &BatchHead,
+    header: &BatchHeader,
     body: &'a [u8],
     generation: u64,
     raw_bytes_max: usize,
 ) -> Option<Body<'a>> {
-    let body = body.get(..head.body_len as usize)?;
-    let (frames, controls) = if head.has_controls() { control::decode(body)? } else { (body, Vec::new()) };
-    let frames: Cow<'_, [u8]> = match head.codec()? {
+    let body = body.get(..header.body_len as usize)?;
+    let (frames, controls) = if header.has_controls() { control::decode(body)? } else { (body, Vec::new()) };
+    let frames: Cow<'_, [u8]> = match header.codec()? {
         Codec::None => frames.into(),
         codec => {
             let raw_len = u32_at(frames, 0)?;
-            let packed = frames.get(PACKED_HEAD_BYTES..)?;
-            let crc = crc32_of(&[&generation.to_le_bytes(), &raw_len.to_le_bytes(), packed]);
+            let compressed = frames.get(COMPRESSION_HEADER_BYTES..)?;
+            let crc = crc32_of(&[&generation.to_le_bytes(), &raw_len.to_le_bytes(), compressed]);
             if crc != u32_at(frames, 4)? || raw_len as usize > raw_bytes_max {
                 return None;
             }
-            decompress(codec, packed, raw_len as usize)?.into()
+            decompress(codec, compressed, raw_len as usize)?.into()
         }
     };
-    let (offsets, types) = verify(head, &frames)?;
+    let (offsets, types) = verify(header, &frames)?;
     Some(Body { frames, offsets, types, controls })
 }
 
 /// Verifies every record. Returns the offset of each record, counted from the first one, and its type.
-fn verify(head: &BatchHead, frames: &[u8]) -> Option<(Vec<u32>, Vec<u32>)> {
-    if verify_frames(frames, head.first..head.next(), &mut Vec::new()) != (frames.len(), head.next()) {
+fn verify(header: &BatchHeader, frames: &[u8]) -> Option<(Vec<u32>, Vec<u32>)> {
+    if verify_frames(frames, header.first..header.next(), &mut Vec::new()) != (frames.len(), header.next()) {
         return None;
     }
-    let count = usize::try_from(head.next() - head.first).ok()?;
+    let count = usize::try_from(header.next() - header.first).ok()?;
     let mut offsets = Vec::with_capacity(count);
     let mut types = Vec::with_capacity(count);
     let mut at = 0;
     let mut sum = 0;
-    while let Some(frame) = FrameHead::read(frames.get(at..)?) {
+    while let Some(frame) = FrameHeader::read(frames.get(at..)?) {
         offsets.push(u32::try_from(at).ok()?);
         types.push(frame.type_no);
         sum = digest(sum, frame.check);
-        at += FRAME_HEAD_BYTES + frame.len as usize;
+        at += FRAME_HEADER_BYTES + frame.len as usize;
     }
-    (sum == head.digest).then_some((offsets, types))
+    (sum == header.digest).then_some((offsets, types))
 }
 
 /// The limit on the bytes that are searched for frames after a corrupt length. The search needs four bytes of memory
@@ -250,20 +250,20 @@ pub(super) fn runs(offsets: &[u32]) -> impl Iterator<Item = &[u32]> {
 
 /// Recovers the valid records and controls of a corrupt batch. `digest` is the digest from the header, or `None` if
 /// the header is corrupt too. `header` is then reconstructed from the neighbouring batches.
-pub(crate) fn salvage<'a>(head: &BatchHead, digest: Option<u32>, body: &'a [u8]) -> Body<'a> {
+pub(crate) fn salvage<'a>(header: &BatchHeader, digest: Option<u32>, body: &'a [u8]) -> Body<'a> {
     let (frames, controls) =
-        control::decode(body).filter(|_| head.has_controls()).unwrap_or_else(|| (body, Vec::new()));
-    let unpacked = match head.codec() {
+        control::decode(body).filter(|_| header.has_controls()).unwrap_or_else(|| (body, Vec::new()));
+    let decompressed = match header.codec() {
         None | Some(Codec::None) => Vec::new(),
         Some(codec) => {
             let bytes_max = u32_at(frames, 0).map_or(0, |len| len as usize);
-            let packed = frames.get(PACKED_HEAD_BYTES..).unwrap_or_default();
-            decompress_leniently(codec, packed, bytes_max.clamp(*RAW_BYTES.start(), *RAW_BYTES.end()))
+            let compressed = frames.get(COMPRESSION_HEADER_BYTES..).unwrap_or_default();
+            decompress_leniently(codec, compressed, bytes_max.clamp(*RAW_BYTES.start(), *RAW_BYTES.end()))
         }
     };
-    let frames: Cow<'_, [u8]> = if unpacked.is_empty() { frames.into() } else { unpacked.into() };
+    let frames: Cow<'_, [u8]> = if decompressed.is_empty() { frames.into() } else { decompressed.into() };
 
-    let FoundFrames { mut offsets, mut types, sum } = find_frames(head, &frames);
+    let FoundFrames { mut offsets, mut types, sum } = find_frames(header, &frames);
     if sum.zip(digest).is_some_and(|(sum, digest)| sum != digest) {
         // Each record is valid, but they were not written together: some are left from an earlier write at this offset.
         offsets = Vec::new();
@@ -281,19 +281,19 @@ struct FoundFrames {
 }
 
 /// Finds the records that match their checksums, and marks the others as lost.
-fn find_frames(head: &BatchHead, frames: &[u8]) -> FoundFrames {
+fn find_frames(header: &BatchHeader, frames: &[u8]) -> FoundFrames {
     let mut offsets = Vec::new();
     let mut types = Vec::new();
     let mut sum = Some(0);
     // The count is corrupt if that many records cannot fit into the bytes. It must not cause a large allocation.
-    if head.count as usize > frames.len() / FRAME_HEAD_BYTES {
+    if header.count as usize > frames.len() / FRAME_HEADER_BYTES {
         return FoundFrames { offsets, types, sum: None };
     }
 
     let mut at = 0;
-    let mut id = head.first;
+    let mut id = header.first;
     let mut search = None;
-    while id < head.next() {
+    while id < header.next() {
         if let Some((frame, after)) = frames.get(at..).and_then(|rest| read_frame(rest, id)) {
             offsets.push(u32::try_from(at).unwrap_or(HOLE));
             types.push(frame.type_no);
@@ -304,15 +304,16 @@ fn find_frames(head: &BatchHead, frames: &[u8]) -> FoundFrames {
         }
 
         sum = None;
-        let next = next_frame(frames, at, id).filter(|(_, next)| *next < head.next());
-        let next =
-            next.or_else(|| search.get_or_insert_with(|| Search::new(frames, at)).find(head, frames, at, id));
-        let Some((place, next)) = next else { break };
+        let next = next_frame(frames, at, id).filter(|(_, next)| *next < header.next());
+        let next = next.or_else(|| {
+            search.get_or_insert_with(|| FrameSearch::new(frames, at)).find(header, frames, at, id)
+        });
+        let Some((offset, next)) = next else { break };
 
         let lost = usize::try_from(next.saturating_sub(id)).unwrap_or(0);
         offsets.resize(offsets.len().saturating_add(lost), HOLE);
         types.resize(offsets.len(), 0);
-        at = place;
+        at = offset;
         id = next;
     }
     FoundFrames { offsets, types, sum }
@@ -327,8 +328,8 @@ fn next_frame(frames: &[u8], at: usize, id: u64) -> Option<(usize, u64)> {
 
 /// Returns the end of the frame at offset `at`, according to its length field.
 fn frame_end(frames: &[u8], at: usize) -> Option<usize> {
-    let head = FrameHead::read(frames.get(at..)?)?;
-    let end = at.checked_add(FRAME_HEAD_BYTES)?.checked_add(head.len as usize)?;
+    let header = FrameHeader::read(frames.get(at..)?)?;
+    let end = at.checked_add(FRAME_HEADER_BYTES)?.checked_add(header.len as usize)?;
     (end <= frames.len()).then_some(end)
 }
 
@@ -338,7 +339,7 @@ fn is_frame(frames: &[u8], at: usize, id: u64) -> bool {
 
 /// Resynchronizes after a frame whose length is corrupt. Valid length fields chain from each frame to the end of the
 /// batch, so the number of steps from an offset to the end says which record would begin at that offset.
-struct Search {
+struct FrameSearch {
     from: usize,
     /// For each offset from `from` on: the number of frames up to the end, or 0 if the lengths do not chain to the end.
     steps: Vec<u32>,
@@ -346,35 +347,35 @@ struct Search {
     left: usize,
 }
 
-impl Search {
-    fn new(frames: &[u8], from: usize) -> Search {
+impl FrameSearch {
+    fn new(frames: &[u8], from: usize) -> FrameSearch {
         let len = frames.len().saturating_sub(from);
         if len > SEARCH_BYTES_MAX {
-            return Search { from, steps: Vec::new(), left: 0 };
+            return FrameSearch { from, steps: Vec::new(), left: 0 };
         }
         let mut steps = vec![0u32; len];
-        for place in (0..len).rev() {
-            let Some(end) = frame_end(frames, from.saturating_add(place)) else { continue };
+        for offset in (0..len).rev() {
+            let Some(end) = frame_end(frames, from.saturating_add(offset)) else { continue };
             let rest = steps.get(end.saturating_sub(from)).copied().unwrap_or(0);
-            if let Some(step) = steps.get_mut(place).filter(|_| rest > 0 || end == frames.len()) {
+            if let Some(step) = steps.get_mut(offset).filter(|_| rest > 0 || end == frames.len()) {
                 *step = rest.saturating_add(1);
             }
         }
-        Search { from, steps, left: len.saturating_mul(4) }
+        FrameSearch { from, steps, left: len.saturating_mul(4) }
     }
 
     /// Returns the offset and id of the next valid record after the record `lost`, which is at offset `at`.
-    fn find(&mut self, head: &BatchHead, frames: &[u8], at: usize, lost: u64) -> Option<(usize, u64)> {
+    fn find(&mut self, header: &BatchHeader, frames: &[u8], at: usize, lost: u64) -> Option<(usize, u64)> {
         let start = at.saturating_sub(self.from).saturating_add(1);
-        for (place, steps) in self.steps.iter().enumerate().skip(start).filter(|(_, steps)| **steps > 0) {
-            let place = self.from.saturating_add(place);
-            let Some(id) = head.next().checked_sub(u64::from(*steps)).filter(|id| *id > lost) else {
+        for (offset, steps) in self.steps.iter().enumerate().skip(start).filter(|(_, steps)| **steps > 0) {
+            let offset = self.from.saturating_add(offset);
+            let Some(id) = header.next().checked_sub(u64::from(*steps)).filter(|id| *id > lost) else {
                 continue;
             };
-            let len = frame_end(frames, place).map_or(0, |end| end.saturating_sub(place));
+            let len = frame_end(frames, offset).map_or(0, |end| end.saturating_sub(offset));
             self.left = self.left.checked_sub(len)?;
-            if is_frame(frames, place, id) {
-                return Some((place, id));
+            if is_frame(frames, offset, id) {
+                return Some((offset, id));
             }
         }
         None
@@ -384,34 +385,34 @@ impl Search {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::frame::Unframed;
+    use crate::frame::UnframedRecord;
 
     fn batch(codec: Codec, generation: u64) -> Vec<u8> {
-        let mut outgoing = Outgoing::new(5, Vec::new(), Vec::new());
+        let mut outgoing = PendingBatch::new(5, Vec::new(), Vec::new());
         for number in 0..20u32 {
-            outgoing.push(&Unframed::new(number % 3, &[b'x'; 40]));
+            outgoing.push(&UnframedRecord::new(number % 3, &[b'x'; 40]));
         }
         outgoing.controls.push(Control::Finalized(4));
         outgoing.appended_at = 99;
-        encode(&mut outgoing, Stamp { generation, seq: 8, durable_upto: 6, codec });
+        encode(&mut outgoing, BatchStamp { generation, seq: 8, durable_upto: 6, codec });
         outgoing.buffer
     }
 
-    fn read(bytes: &[u8], generation: u64) -> Option<(BatchHead, Vec<Control>, usize)> {
-        let head = BatchHead::decode(bytes, generation)?;
-        let body = open(&head, bytes.get(BATCH_HEAD_BYTES..)?, generation, 1 << 16)?;
+    fn read(bytes: &[u8], generation: u64) -> Option<(BatchHeader, Vec<Control>, usize)> {
+        let header = BatchHeader::decode(bytes, generation)?;
+        let body = open(&header, bytes.get(BATCH_HEADER_BYTES..)?, generation, 1 << 16)?;
         assert_eq!(body.offsets.len(), body.types.len());
-        Some((head, body.controls, body.offsets.len()))
+        Some((header, body.controls, body.offsets.len()))
     }
 
     #[test]
     fn a_batch_is_read_back_whatever_the_codec() {
         for codec in [Codec::None, Codec::Zlib, Codec::Lz4, Codec::Zstd] {
             let bytes = batch(codec, 3);
-            let (head, controls, count) = read(&bytes, 3).unwrap();
-            assert_eq!((head.seq, head.first, head.next(), head.durable_upto()), (8, 5, 25, 6));
+            let (header, controls, count) = read(&bytes, 3).unwrap();
+            assert_eq!((header.seq, header.first, header.next(), header.durable_upto()), (8, 5, 25, 6));
             assert_eq!((controls, count), (vec![Control::Finalized(4)], 20));
-            assert_eq!(head.codec(), Some(codec));
+            assert_eq!(header.codec(), Some(codec));
             assert_eq!(codec == Codec::None, bytes.len() > 20 * 52);
         }
     }
@@ -436,18 +437,18 @@ mod tests {
     #[test]
     fn an_old_frame_under_a_new_head_is_found() {
         let old = batch(Codec::None, 3);
-        let mut outgoing = Outgoing::new(5, Vec::new(), Vec::new());
+        let mut outgoing = PendingBatch::new(5, Vec::new(), Vec::new());
         for number in 0..20u32 {
-            outgoing.push(&Unframed::new(number % 3, &[b'y'; 40]));
+            outgoing.push(&UnframedRecord::new(number % 3, &[b'y'; 40]));
         }
         outgoing.controls.push(Control::Finalized(4));
-        let stamp = Stamp { generation: 3, seq: 8, durable_upto: 6, codec: Codec::None };
+        let stamp = BatchStamp { generation: 3, seq: 8, durable_upto: 6, codec: Codec::None };
         encode(&mut outgoing, stamp);
         let mut torn = outgoing.buffer;
         assert!(read(&torn, 3).is_some());
         torn[100..200].copy_from_slice(&old[100..200]);
         assert!(read(&torn, 3).is_none(), "half of the old bytes");
-        let at = BATCH_HEAD_BYTES;
+        let at = BATCH_HEADER_BYTES;
         torn[at..at + 1040].copy_from_slice(&old[at..at + 1040]);
         assert!(read(&torn, 3).is_none(), "all of the old frames");
     }

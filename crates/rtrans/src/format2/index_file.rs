@@ -11,14 +11,14 @@ use host::{Disk, Map};
 use memchr::{memchr_iter, memchr2_iter};
 
 use super::batch::HOLE;
-use super::segment_head::SegmentHead;
-use super::table::Growing;
+use super::segment_header::SegmentHeader;
+use super::table::MemoryTable;
 use crate::bytes::{crc32, has_crc, on_disk, u32_at, with_crc};
 use crate::parameters::Parameters;
 
 const MAGIC: &[u8; 8] = b"LOGHIDX2";
 const VERSION: u16 = 1;
-const HEAD_BYTES: usize = 96;
+const HEADER_BYTES: usize = 96;
 
 /// Flag: offsets have 32 bits each, because the deltas of some group do not fit into 16.
 const IS_WIDE: u16 = 1;
@@ -32,8 +32,8 @@ const HAS_MANY_TYPES: u16 = 8;
 /// How many records share one base offset. A group consists of the base, the number of the first record's batch, and
 /// a 16-bit delta for each record.
 const GROUP: u32 = 64;
-const GROUP_HEAD_BYTES: u64 = 8;
-const GROUP_BYTES: u64 = GROUP_HEAD_BYTES + 2 * 64;
+const GROUP_HEADER_BYTES: u64 = 8;
+const GROUP_BYTES: u64 = GROUP_HEADER_BYTES + 2 * 64;
 const GROUP_HOLE: u16 = u16::MAX;
 
 const BATCH_ENTRY_BYTES: usize = 16;
@@ -47,7 +47,7 @@ const WINDOW_BYTES: usize = 4096;
 on_disk! {
     /// The head of an index.
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-    pub(crate) struct IndexHead {
+    pub(crate) struct IndexHeader {
         version: u16 at 8,
         flags: u16 at 10,
         /// The number of types in the dictionary.
@@ -83,7 +83,7 @@ on_disk! {
 /// An index on disk.
 #[derive(Debug)]
 pub(crate) struct IndexFile {
-    pub(crate) head: IndexHead,
+    pub(crate) header: IndexHeader,
     map: Map,
     /// The types that occur, in order.
     types: Vec<u32>,
@@ -92,7 +92,7 @@ pub(crate) struct IndexFile {
 }
 
 /// Encodes the index of a full data file.
-pub(crate) fn encode(file: &SegmentHead, table: &Growing) -> Vec<u8> {
+pub(crate) fn encode(file: &SegmentHeader, table: &MemoryTable) -> Vec<u8> {
     let mut flags = if table.is_batched { IS_BATCHED } else { 0 };
     let mut body = encode_narrow(table).unwrap_or_else(|| {
         flags |= IS_WIDE;
@@ -119,7 +119,7 @@ pub(crate) fn encode(file: &SegmentHead, table: &Growing) -> Vec<u8> {
 
     let count = |len: usize| u32::try_from(len).unwrap_or(u32::MAX);
     let (time_min, time_max) = table.times().unwrap_or_default();
-    let head = IndexHead {
+    let header = IndexHeader {
         version: VERSION,
         flags,
         types: count(types.len()),
@@ -135,8 +135,8 @@ pub(crate) fn encode(file: &SegmentHead, table: &Growing) -> Vec<u8> {
         body_len: count(body.len()),
         body_crc: crc32(&body),
     };
-    let head: [u8; HEAD_BYTES] = with_crc(MAGIC, |bytes| head.put_into(bytes));
-    [&head, body.as_slice()].concat()
+    let header: [u8; HEADER_BYTES] = with_crc(MAGIC, |bytes| header.put_into(bytes));
+    [&header, body.as_slice()].concat()
 }
 
 /// Returns the sorted distinct types, or `None` if they do not fit into the dictionary.
@@ -144,18 +144,18 @@ fn distinct(types: &[u32]) -> Option<Vec<u32>> {
     let mut distinct: Vec<u32> = Vec::new();
     for type_no in types {
         // Usually there are few types, in long runs.
-        if let Err(place) = distinct.binary_search(type_no) {
+        if let Err(index) = distinct.binary_search(type_no) {
             if distinct.len() == TYPES_MAX {
                 return None;
             }
-            distinct.insert(place, *type_no);
+            distinct.insert(index, *type_no);
         }
     }
     Some(distinct)
 }
 
 /// Encodes offsets as groups of a base and 16-bit deltas. Returns `None` if a delta does not fit.
-fn encode_narrow(table: &Growing) -> Option<Vec<u8>> {
+fn encode_narrow(table: &MemoryTable) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
     for (first, group) in (0..).step_by(GROUP as usize).zip(table.offsets.chunks(GROUP as usize)) {
         let batch = table.batch_of(first).unwrap_or(0);
@@ -163,14 +163,14 @@ fn encode_narrow(table: &Growing) -> Option<Vec<u8>> {
         bytes.extend_from_slice(&base.to_le_bytes());
         bytes.extend_from_slice(&u32::try_from(batch).unwrap_or(u32::MAX).to_le_bytes());
         for index in 0..GROUP as usize {
-            let distance = match group.get(index).copied() {
+            let delta = match group.get(index).copied() {
                 None | Some(HOLE) => GROUP_HOLE,
                 Some(offset) => {
-                    let distance = u16::try_from(offset.checked_sub(base)?).ok()?;
-                    Some(distance).filter(|distance| *distance != GROUP_HOLE)?
+                    let delta = u16::try_from(offset.checked_sub(base)?).ok()?;
+                    Some(delta).filter(|delta| *delta != GROUP_HOLE)?
                 }
             };
-            bytes.extend_from_slice(&distance.to_le_bytes());
+            bytes.extend_from_slice(&delta.to_le_bytes());
         }
     }
     Some(bytes)
@@ -179,40 +179,40 @@ fn encode_narrow(table: &Growing) -> Option<Vec<u8>> {
 impl IndexFile {
     /// Opens the index of a data file. Returns `None` if the index is missing, is corrupt, or belongs to another
     /// file, and so must be rebuilt.
-    pub(crate) fn open(disk: &Disk, path: &Path, file: &SegmentHead) -> Option<IndexFile> {
+    pub(crate) fn open(disk: &Disk, path: &Path, file: &SegmentHeader) -> Option<IndexFile> {
         let index = disk.open_file(path).ok()?;
         let len = index.len().ok()?;
-        let mut bytes = [0; HEAD_BYTES];
+        let mut bytes = [0; HEADER_BYTES];
         index.read_exact_at(&mut bytes, 0).ok()?;
         if !bytes.starts_with(MAGIC) || !has_crc(&bytes) {
             return None;
         }
-        let head = IndexHead::read_from(&bytes).filter(|head| head.version == VERSION)?;
-        let is_ours = (head.number, head.generation, head.first)
+        let header = IndexHeader::read_from(&bytes).filter(|header| header.version == VERSION)?;
+        let is_ours = (header.number, header.generation, header.first)
             == (file.number, file.generation, file.first)
-            && len == HEAD_BYTES as u64 + u64::from(head.body_len)
-            && u64::from(head.body_len) == head.body_bytes();
-        if !is_ours || head.types as usize > TYPES_MAX {
+            && len == HEADER_BYTES as u64 + u64::from(header.body_len)
+            && u64::from(header.body_len) == header.body_bytes();
+        if !is_ours || header.types as usize > TYPES_MAX {
             return None;
         }
 
         let map = index.map(len).ok()?;
-        let mut types = vec![0; head.types as usize * 4];
-        map.read_exact_at(&mut types, head.types_at()).ok()?;
+        let mut types = vec![0; header.types as usize * 4];
+        map.read_exact_at(&mut types, header.types_at()).ok()?;
         let types = types.chunks_exact(4).filter_map(|bytes| u32_at(bytes, 0)).collect();
-        let mut index = IndexFile { head, map, types, has_holes: false };
+        let mut index = IndexFile { header, map, types, has_holes: false };
         // The index was not synced when it was written, so all of it is verified here. The times and types
         // are trusted afterwards: if the index had a wrong type for a record, a search for the right type
         // would skip it.
-        index.has_holes = index.head.has_holes_in(&index.whole_body()?);
+        index.has_holes = index.header.has_holes_in(&index.verified_body()?);
         Some(index)
     }
 
     /// Returns everything after the header, or `None` if that does not match its checksum.
-    pub(crate) fn whole_body(&self) -> Option<Vec<u8>> {
-        let mut body = vec![0; self.head.body_len as usize];
-        self.map.read_exact_at(&mut body, HEAD_BYTES as u64).ok()?;
-        (crc32(&body) == self.head.body_crc).then_some(body)
+    pub(crate) fn verified_body(&self) -> Option<Vec<u8>> {
+        let mut body = vec![0; self.header.body_len as usize];
+        self.map.read_exact_at(&mut body, HEADER_BYTES as u64).ok()?;
+        (crc32(&body) == self.header.body_crc).then_some(body)
     }
 
     pub(crate) fn release(&self) {
@@ -221,35 +221,35 @@ impl IndexFile {
 
     /// Returns true if records can be found only by their batches.
     pub(crate) fn is_batched(&self) -> bool {
-        self.head.flags & IS_BATCHED != 0
+        self.header.flags & IS_BATCHED != 0
     }
 
     /// Returns where the frame of a record begins in the data file, or `HOLE` if the record is lost.
     #[inline]
     pub(crate) fn offset(&self, ordinal: u32) -> io::Result<u32> {
-        if ordinal >= self.head.count {
+        if ordinal >= self.header.count {
             return Ok(HOLE);
         }
-        if self.head.flags & IS_WIDE != 0 {
-            return self.u32_at(HEAD_BYTES as u64 + u64::from(ordinal) * 4);
+        if self.header.flags & IS_WIDE != 0 {
+            return self.u32_at(HEADER_BYTES as u64 + u64::from(ordinal) * 4);
         }
-        let group = HEAD_BYTES as u64 + u64::from(ordinal / GROUP) * GROUP_BYTES;
+        let group = HEADER_BYTES as u64 + u64::from(ordinal / GROUP) * GROUP_BYTES;
         let base = self.u32_at(group)?;
-        let mut distance = [0; 2];
-        self.map.read_exact_at(&mut distance, group + GROUP_HEAD_BYTES + u64::from(ordinal % GROUP) * 2)?;
-        Ok(match u16::from_le_bytes(distance) {
+        let mut delta = [0; 2];
+        self.map.read_exact_at(&mut delta, group + GROUP_HEADER_BYTES + u64::from(ordinal % GROUP) * 2)?;
+        Ok(match u16::from_le_bytes(delta) {
             GROUP_HOLE => HOLE,
-            distance => base.saturating_add(u32::from(distance)),
+            delta => base.saturating_add(u32::from(delta)),
         })
     }
 
     /// Returns the batch with this number in the file, counted from 0.
     pub(crate) fn batch(&self, number: u32) -> io::Result<Option<BatchEntry>> {
-        if number >= self.head.batches {
+        if number >= self.header.batches {
             return Ok(None);
         }
         let mut bytes = [0; BATCH_ENTRY_BYTES];
-        self.map.read_exact_at(&mut bytes, self.head.batch_at(number))?;
+        self.map.read_exact_at(&mut bytes, self.header.batch_at(number))?;
         Ok(BatchEntry::read_from(&bytes))
     }
 
@@ -259,12 +259,12 @@ impl IndexFile {
     /// or one of the next few.
     pub(crate) fn batch_of(&self, ordinal: u32) -> io::Result<Option<usize>> {
         let mut low = 0;
-        let mut high = self.head.batches;
+        let mut high = self.header.batches;
         if high == 0 {
             return Ok(None);
         }
-        if self.head.flags & (IS_WIDE | IS_BATCHED) == 0 {
-            let group = HEAD_BYTES as u64 + u64::from(ordinal / GROUP) * GROUP_BYTES;
+        if self.header.flags & (IS_WIDE | IS_BATCHED) == 0 {
+            let group = HEADER_BYTES as u64 + u64::from(ordinal / GROUP) * GROUP_BYTES;
             low = self.u32_at(group + 4)?.min(high - 1);
             // Each record of the group may have its own batch.
             high = high.min(low.saturating_add(ordinal % GROUP).saturating_add(1));
@@ -273,7 +273,7 @@ impl IndexFile {
         // after it.
         while high - low > 1 {
             let middle = low + (high - low) / 2;
-            let first = self.u32_at(self.head.batch_at(middle) + 4)?;
+            let first = self.u32_at(self.header.batch_at(middle) + 4)?;
             if first <= ordinal {
                 low = middle;
             } else {
@@ -283,9 +283,9 @@ impl IndexFile {
         Ok(Some(low as usize))
     }
 
-    /// See [`Table::find`](super::table::Table::find).
+    /// See [`OffsetTable::find`](super::table::OffsetTable::find).
     pub(crate) fn find(&self, types: &[u32], ids: Range<u32>, count_max: usize) -> io::Result<Vec<u32>> {
-        if self.head.flags & HAS_MANY_TYPES != 0 {
+        if self.header.flags & HAS_MANY_TYPES != 0 {
             return Ok(ids.take(count_max).collect());
         }
         let codes: Vec<u8> = types
@@ -296,11 +296,11 @@ impl IndexFile {
         if codes.is_empty() {
             return Ok(Vec::new());
         }
-        if self.head.flags & HAS_CODES == 0 {
+        if self.header.flags & HAS_CODES == 0 {
             return Ok(ids.take(count_max).collect());
         }
 
-        let column = self.head.types_at() + u64::from(self.head.types) * 4;
+        let column = self.header.types_at() + u64::from(self.header.types) * 4;
         let mut window = [0; WINDOW_BYTES];
         let mut found = Vec::with_capacity(count_max);
         let Range { start: mut from, end } = ids;
@@ -309,13 +309,13 @@ impl IndexFile {
             let window = window.get_mut(..len).unwrap_or_default();
             self.map.read_exact_at(window, column + u64::from(from))?;
             let left = count_max - found.len();
-            let ordinal = |place: usize| from.saturating_add(u32::try_from(place).unwrap_or(u32::MAX));
+            let ordinal = |index: usize| from.saturating_add(u32::try_from(index).unwrap_or(u32::MAX));
             match codes.as_slice() {
                 [one] => found.extend(memchr_iter(*one, window).take(left).map(ordinal)),
                 [one, two] => found.extend(memchr2_iter(*one, *two, window).take(left).map(ordinal)),
                 _ => {
-                    let places = (0..).zip(window.iter()).filter(|(_, code)| codes.contains(code));
-                    found.extend(places.take(left).map(|(place, _)| ordinal(place)));
+                    let matches = (0..).zip(window.iter()).filter(|(_, code)| codes.contains(code));
+                    found.extend(matches.take(left).map(|(index, _)| ordinal(index)));
                 }
             }
             from = ordinal(len);
@@ -330,7 +330,7 @@ impl IndexFile {
     }
 }
 
-impl IndexHead {
+impl IndexHeader {
     fn offsets_bytes(&self) -> u64 {
         if self.flags & IS_BATCHED != 0 {
             0
@@ -343,7 +343,7 @@ impl IndexHead {
 
     /// Returns where the entry of a batch begins.
     fn batch_at(&self, number: u32) -> u64 {
-        HEAD_BYTES as u64 + self.offsets_bytes() + u64::from(number) * BATCH_ENTRY_BYTES as u64
+        HEADER_BYTES as u64 + self.offsets_bytes() + u64::from(number) * BATCH_ENTRY_BYTES as u64
     }
 
     /// Returns true if records are lost, from the entries of the batches in the body.
@@ -360,7 +360,7 @@ impl IndexHead {
 
     fn body_bytes(&self) -> u64 {
         let codes = if self.flags & HAS_CODES == 0 { 0 } else { u64::from(self.count) };
-        self.types_at() - HEAD_BYTES as u64 + u64::from(self.types) * 4 + codes
+        self.types_at() - HEADER_BYTES as u64 + u64::from(self.types) * 4 + codes
     }
 }
 

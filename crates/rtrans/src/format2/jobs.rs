@@ -52,7 +52,7 @@ impl BackgroundJobs {
     /// Waits for all submitted jobs.
     pub(crate) fn finish(&self) {
         if let BackgroundJobs::Thread(pool, worker) = self {
-            pool.hurry();
+            pool.stop_zero_fill();
             worker.finish();
         }
     }

@@ -4,17 +4,17 @@
 pub(crate) mod absent;
 mod audit;
 mod batch;
+mod batch_scanner;
 mod index_file;
 pub(crate) mod jobs;
 pub(crate) mod pool;
 mod recover;
 mod segment;
-mod segment_head;
+mod segment_header;
 mod segments;
 mod select;
 mod table;
 mod tail_reader;
-mod walk;
 pub(crate) mod writer;
 
 pub(crate) use audit::{audit, has_files, lens, metadata_crc, rebuild_index, snapshot};
@@ -24,13 +24,13 @@ pub(crate) use writer::Writer;
 
 #[cfg(test)]
 mod tests {
-    use super::batch::{Stamp, encode};
-    use super::segment_head::SegmentHead;
+    use super::batch::{BatchStamp, encode};
+    use super::segment_header::SegmentHeader;
 
     use crate::codec::Codec;
     use crate::control::Control;
-    use crate::frame::Outgoing;
-    use crate::frame::Unframed;
+    use crate::frame::PendingBatch;
+    use crate::frame::UnframedRecord;
     use crate::parameters::Parameters;
 
     const DOCUMENT: &str = include_str!("../../../../docs/formats/log-2.md");
@@ -51,7 +51,7 @@ mod tests {
 
     /// A data file with its head, what the log remembers, and a batch of two records.
     fn example() -> Vec<u8> {
-        let head = SegmentHead {
+        let header = SegmentHeader {
             codec: 0,
             metadata_crc: Parameters::format_2().checksum(),
             log_id: 0x1111_1111_1111_1111,
@@ -63,15 +63,19 @@ mod tests {
             created_at: 1_700_000_000_000_000,
             key_id: 0,
         };
-        let stamp =
-            |seq, durable_upto| Stamp { generation: head.generation, seq, durable_upto, codec: Codec::None };
-        let mut first_batch = Outgoing::new(1, Vec::new(), Vec::new());
+        let stamp = |seq, durable_upto| BatchStamp {
+            generation: header.generation,
+            seq,
+            durable_upto,
+            codec: Codec::None,
+        };
+        let mut first_batch = PendingBatch::new(1, Vec::new(), Vec::new());
         first_batch.controls = vec![Control::First(1), Control::Finalized(0), Control::Epoch(0)];
-        let mut records = Outgoing::new(1, Vec::new(), Vec::new());
-        records.push(&Unframed::new(7, b"hello"));
-        records.push(&Unframed::new(8, b""));
+        let mut records = PendingBatch::new(1, Vec::new(), Vec::new());
+        records.push(&UnframedRecord::new(7, b"hello"));
+        records.push(&UnframedRecord::new(8, b""));
         records.appended_at = 1_700_000_000_000_001;
-        let mut bytes = head.encode().to_vec();
+        let mut bytes = header.encode().to_vec();
         encode(&mut first_batch, stamp(1, 0));
         encode(&mut records, stamp(2, 0));
         for batch in [first_batch, records] {

@@ -10,11 +10,11 @@ use host::{Disk, File, Kind, if_there};
 use crate::error::Error;
 use crate::format2::index_file::{self, IndexFile, index_path};
 use crate::format2::segment::{Segment, data_path};
-use crate::format2::segment_head::SegmentHead;
+use crate::format2::segment_header::SegmentHeader;
 use crate::names::numbered;
 use crate::parameters::Parameters;
 use crate::pieces::{WRITE_BYTES, in_pieces};
-use crate::witness::{Scrutiny, Witness};
+use crate::watched_file::{CheckLevel, WatchedFile};
 
 /// The length of the first file of a log, which is all the space that a small log takes. Later files grow from it.
 pub(super) const FIRST_BYTES: u64 = 256 << 10;
@@ -31,7 +31,7 @@ pub(crate) enum BackgroundJob {
     /// Write the index of a full data file.
     Index(Arc<Segment>),
     /// Read a full data file, whose records end before `end`, and write its missing index.
-    Reindex { head: SegmentHead, end: u64 },
+    Reindex { header: SegmentHeader, end: u64 },
     /// Prepare the data file with this number and length. If it is filled with zeros, later syncs of it write no
     /// metadata.
     Prepare { number: u64, len: u64, is_zeroed: bool },
@@ -44,16 +44,16 @@ pub(crate) enum BackgroundJob {
 pub(crate) struct SegmentPool {
     disk: Disk,
     parameters: Parameters,
-    stock: Mutex<Stock>,
+    state: Mutex<PoolState>,
     /// Signalled when a file is no longer being prepared.
     prepared: Condvar,
 }
 
 /// The state of the pool. Its lock is never held during I/O.
 #[derive(Debug, Default)]
-struct Stock {
+struct PoolState {
     /// A data file that is ready to be written, and its number. It has its length, and its name is durable.
-    spare: Option<(u64, Witness)>,
+    spare: Option<(u64, WatchedFile)>,
     /// The file that is being prepared. No other thread touches its name until this is done.
     preparing: Option<u64>,
     /// The writer is waiting for this file, so the rest of it is not filled with zeros.
@@ -76,7 +76,7 @@ impl SegmentPool {
         SegmentPool {
             disk: disk.clone(),
             parameters: *parameters,
-            stock: Mutex::new(Stock::default()),
+            state: Mutex::new(PoolState::default()),
             prepared: Condvar::new(),
         }
     }
@@ -87,41 +87,44 @@ impl SegmentPool {
         // Another program may have truncated, replaced or removed the prepared file. It has no records yet, so a new
         // one can be used instead.
         if let Some(mut spare) = self.claim(number)?.filter(|spare| len <= spare.len())
-            && spare.wake(&self.disk).and_then(|()| spare.expect_intact(&self.disk, Scrutiny::Whole)).is_ok()
+            && spare
+                .resume(&self.disk)
+                .and_then(|()| spare.ensure_intact(&self.disk, CheckLevel::Full))
+                .is_ok()
         {
             return Ok(spare.file()?.clone());
         }
 
         let wanted = if is_zeroed { planned.min(SHORT_BYTES) } else { planned };
-        let made = self.make(number, len.max(wanted), is_zeroed && len <= wanted);
-        if !matches!(made, Err(Error::DiskFull(_))) {
-            return made;
+        let created = self.create(number, len.max(wanted), is_zeroed && len <= wanted);
+        if !matches!(created, Err(Error::DiskFull(_))) {
+            return created;
         }
 
         if len <= self.parameters.max_size_data_file
-            && let Some(old) = self.stock(|stock| stock.retired.pop())
+            && let Some(old) = self.with_state(|state| state.retired.pop())
         {
             // On a full disk, the space that a trim has freed may be in a file that is kept for recycling.
             return self.reuse(old, number);
         }
         // A trim may have freed only the short files with which the log began.
         let least = len.max(FIRST_BYTES);
-        if least < wanted { self.make(number, least, false) } else { made }
+        if least < wanted { self.create(number, least, false) } else { created }
     }
 
     /// Reserves a file number for the writer, and returns the file that was prepared for it, if any.
-    fn claim(&self, number: u64) -> Result<Option<Witness>, Error> {
-        let mut stock = self.stock.lock().unwrap_or_else(PoisonError::into_inner);
-        while stock.preparing == Some(number) {
-            stock.is_urgent = true;
-            stock = self.prepared.wait(stock).unwrap_or_else(PoisonError::into_inner);
+    fn claim(&self, number: u64) -> Result<Option<WatchedFile>, Error> {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        while state.preparing == Some(number) {
+            state.is_urgent = true;
+            state = self.prepared.wait(state).unwrap_or_else(PoisonError::into_inner);
         }
-        if let Some(failure) = &stock.failure {
+        if let Some(failure) = &state.failure {
             return Err(Error::Io(Arc::clone(failure)));
         }
         // The file now belongs to the writer. A late `Prepare` job must not replace it.
-        stock.taken = stock.taken.max(number.saturating_add(1));
-        Ok(stock.spare.take_if(|(spare, _)| *spare == number).map(|(_, spare)| spare))
+        state.taken = state.taken.max(number.saturating_add(1));
+        Ok(state.spare.take_if(|(spare, _)| *spare == number).map(|(_, spare)| spare))
     }
 
     /// Makes [`SegmentPool::take`] replace the prepared file with this number by a new one.
@@ -130,25 +133,25 @@ impl SegmentPool {
     }
 
     /// Closes the prepared file. It is opened again when it is taken.
-    pub(crate) fn rest(&self) {
-        self.stock(|stock| {
-            if let Some((_, spare)) = &mut stock.spare {
-                spare.rest();
+    pub(crate) fn suspend(&self) {
+        self.with_state(|state| {
+            if let Some((_, spare)) = &mut state.spare {
+                spare.suspend();
             }
         });
     }
 
     /// Disables recycling. Files that were already kept stay on disk until [`SegmentPool::remove_before`].
     pub(crate) fn never_reuse(&self) {
-        self.stock(|stock| {
-            stock.never_reuses = true;
-            stock.retired = Vec::new();
+        self.with_state(|state| {
+            state.never_reuses = true;
+            state.retired = Vec::new();
         });
     }
 
     /// Removes all data files before this one durably, the oldest first.
     pub(crate) fn remove_before(&self, kept: u64) -> Result<(), Error> {
-        self.stock(|stock| stock.retired.clear());
+        self.with_state(|state| state.retired.clear());
         let per_dir = u64::from(self.parameters.index_file_num_per_dir);
         let dirs: Vec<u64> = numbered(&self.disk, Path::new(""), Kind::Dir, "")?;
         for dir in dirs.into_iter().filter(|dir| *dir <= kept / per_dir) {
@@ -163,20 +166,20 @@ impl SegmentPool {
 
     /// Returns true if the next file is ready.
     pub(crate) fn is_prepared(&self, number: u64) -> bool {
-        self.stock(|stock| stock.spare.as_ref().is_some_and(|(spare, _)| *spare == number))
+        self.with_state(|state| state.spare.as_ref().is_some_and(|(spare, _)| *spare == number))
     }
 
     /// Ends the job that prepares a file as soon as possible: the rest of the file is not filled with zeros.
-    pub(super) fn hurry(&self) {
-        self.stock(|stock| stock.is_urgent = true);
+    pub(super) fn stop_zero_fill(&self) {
+        self.with_state(|state| state.is_urgent = true);
     }
 
     /// Runs a job. After a failure, the job is retried when it is next requested.
     pub(crate) fn run_job(&self, job: BackgroundJob) -> Result<(), Error> {
         match job {
             BackgroundJob::Index(segment) => self.write_index(&segment),
-            BackgroundJob::Reindex { head, end } => {
-                self.write_index(&Segment::open_full(&self.disk, head, &self.parameters, end)?)
+            BackgroundJob::Reindex { header, end } => {
+                self.write_index(&Segment::open_full(&self.disk, header, &self.parameters, end)?)
             }
             BackgroundJob::Prepare { number, len, is_zeroed } => self.prepare(number, len, is_zeroed),
             BackgroundJob::Retire(numbers) => self.retire(&numbers),
@@ -223,9 +226,9 @@ impl SegmentPool {
 
     /// Writes the index of a full file, which then replaces the table in memory.
     fn write_index(&self, segment: &Segment) -> Result<(), Error> {
-        let Some(table) = segment.growing_table() else { return Ok(()) };
-        let bytes = index_file::encode(&segment.head, &table);
-        let path = &index_path(&self.parameters, segment.head.number);
+        let Some(table) = segment.memory_table() else { return Ok(()) };
+        let bytes = index_file::encode(&segment.header, &table);
+        let path = &index_path(&self.parameters, segment.header.number);
         if_there(self.disk.remove_file(path))?;
         // The index is not synced, because it has checksums and is rebuilt if a crash removes it.
         let file = self.disk.create_file(path)?;
@@ -234,31 +237,31 @@ impl SegmentPool {
             drop(self.disk.remove_file(path));
             return Err(error);
         }
-        if let Some(index) = IndexFile::open(&self.disk, path, &segment.head) {
+        if let Some(index) = IndexFile::open(&self.disk, path, &segment.header) {
             segment.set_index(index);
         }
         Ok(())
     }
 
     fn prepare(&self, number: u64, len: u64, is_zeroed: bool) -> Result<(), Error> {
-        let retired = self.stock(|stock| {
-            let is_there = stock.spare.as_ref().is_some_and(|(spare, _)| *spare == number);
-            if is_there || stock.preparing.is_some() || number < stock.taken {
+        let retired = self.with_state(|state| {
+            let is_there = state.spare.as_ref().is_some_and(|(spare, _)| *spare == number);
+            if is_there || state.preparing.is_some() || number < state.taken {
                 return None;
             }
-            stock.preparing = Some(number);
-            stock.is_urgent = false;
-            Some(stock.retired.pop())
+            state.preparing = Some(number);
+            state.is_urgent = false;
+            Some(state.retired.pop())
         });
         let Some(retired) = retired else { return Ok(()) };
 
         let reused = retired.and_then(|old| self.reuse(old, number).ok());
-        let made = reused.map_or_else(|| self.make(number, len, is_zeroed), Ok);
-        let made = made.and_then(|file| Witness::new(&data_path(&self.parameters, number), file));
-        let done = made.as_ref().map(drop).map_err(Error::clone);
-        self.stock(|stock| {
-            stock.preparing = None;
-            stock.spare = made.ok().map(|spare| (number, spare));
+        let created = reused.map_or_else(|| self.create(number, len, is_zeroed), Ok);
+        let created = created.and_then(|file| WatchedFile::new(&data_path(&self.parameters, number), file));
+        let done = created.as_ref().map(drop).map_err(Error::clone);
+        self.with_state(|state| {
+            state.preparing = None;
+            state.spare = created.ok().map(|spare| (number, spare));
         });
         self.prepared.notify_all();
         done
@@ -269,7 +272,7 @@ impl SegmentPool {
     fn zero(&self, file: &File, number: u64, upto: u64) -> Result<(), Error> {
         let zeros = vec![0; WRITE_BYTES];
         let mut offset = 0;
-        while offset < upto && !self.stock(|stock| stock.is_urgent && stock.preparing == Some(number)) {
+        while offset < upto && !self.with_state(|state| state.is_urgent && state.preparing == Some(number)) {
             let len = upto.saturating_sub(offset).min(WRITE_BYTES as u64);
             let len = usize::try_from(len).unwrap_or(WRITE_BYTES);
             file.write_all_at(zeros.get(..len).unwrap_or_default(), offset)?;
@@ -286,9 +289,9 @@ impl SegmentPool {
         if self.disk.open_file(&from)?.has_other_names()? {
             // A hard-linked copy of the log shares the file, and must not change.
             if_there(self.disk.remove_file(&from))?;
-            return self.make(number, self.parameters.max_size_data_file, false);
+            return self.create(number, self.parameters.max_size_data_file, false);
         }
-        self.make_dir(&to)?;
+        self.ensure_dir(&to)?;
         if_there(self.disk.remove_file(&to))?;
         self.disk.rename(&from, &to)?;
         for dir in [to.parent(), from.parent()].into_iter().flatten() {
@@ -301,7 +304,7 @@ impl SegmentPool {
 
     /// Creates a data file durably and reserves its space, so that a full disk is noticed now and not during
     /// a later write.
-    fn make(&self, number: u64, len: u64, is_zeroed: bool) -> Result<File, Error> {
+    fn create(&self, number: u64, len: u64, is_zeroed: bool) -> Result<File, Error> {
         let path = data_path(&self.parameters, number);
         // A file with a non-default length is rounded up to whole blocks, because direct I/O needs them. See
         // `rewrite_at`.
@@ -309,7 +312,7 @@ impl SegmentPool {
         let whole = len.next_multiple_of(File::BLOCK_BYTES as u64);
         let len = if len > usual { whole } else { whole.min(usual) };
 
-        self.make_dir(&path)?;
+        self.ensure_dir(&path)?;
         if_there(self.disk.remove_file(&path))?;
         let file = self.disk.create_file(&path)?;
         file.overwrite_in_place();
@@ -325,16 +328,16 @@ impl SegmentPool {
         Ok(file)
     }
 
-    fn make_dir(&self, path: &Path) -> Result<(), Error> {
+    fn ensure_dir(&self, path: &Path) -> Result<(), Error> {
         let dir = path.parent().unwrap_or(Path::new(""));
         // If the directory exists, its sync has succeeded or was not tried yet; if it has failed, no more files
         // are handed out.
         if self.disk.ensure_dir(dir)? {
-            self.stock(|stock| stock.has_unsynced_dir = true);
+            self.with_state(|state| state.has_unsynced_dir = true);
         }
-        if self.stock(|stock| stock.has_unsynced_dir) {
+        if self.with_state(|state| state.has_unsynced_dir) {
             self.sync_dir(Path::new(""))?;
-            self.stock(|stock| stock.has_unsynced_dir = false);
+            self.with_state(|state| state.has_unsynced_dir = false);
         }
         Ok(())
     }
@@ -346,7 +349,7 @@ impl SegmentPool {
                 return error.into();
             }
             let error = Arc::new(error);
-            self.stock(|stock| stock.failure = Some(Arc::clone(&error)));
+            self.with_state(|state| state.failure = Some(Arc::clone(&error)));
             Error::Io(error)
         })
     }
@@ -356,12 +359,12 @@ impl SegmentPool {
             self.remove_index(*number)?;
             let path = data_path(&self.parameters, *number);
             let Some(stat) = if_there(self.disk.stat(&path))? else { continue };
-            let is_kept = self.stock(|stock| {
+            let is_kept = self.with_state(|state| {
                 let is_kept = stat.len == self.parameters.max_size_data_file
-                    && stock.retired.len() < RETIRED_MAX
-                    && !stock.never_reuses;
+                    && state.retired.len() < RETIRED_MAX
+                    && !state.never_reuses;
                 if is_kept {
-                    stock.retired.push(*number);
+                    state.retired.push(*number);
                 }
                 is_kept
             });
@@ -372,7 +375,7 @@ impl SegmentPool {
         Ok(())
     }
 
-    fn stock<T>(&self, change: impl FnOnce(&mut Stock) -> T) -> T {
-        change(&mut self.stock.lock().unwrap_or_else(PoisonError::into_inner))
+    fn with_state<T>(&self, change: impl FnOnce(&mut PoolState) -> T) -> T {
+        change(&mut self.state.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }

@@ -14,16 +14,18 @@ use host::{Disk, Kind};
 use crate::control::LogState;
 use crate::error::{Corruption, Error};
 use crate::format2::batch::Cursor;
-use crate::format2::segment::{Head, Segment, data_path, probe_head};
-use crate::format2::segment_head::SegmentHead;
-use crate::format2::segments::{Slot, in_line};
+use crate::format2::batch_scanner::{
+    BatchScanner, FoundBatch, LaterHeaders, cores, parts_of, scan_in_parallel, written_upto,
+};
+use crate::format2::segment::{HeaderState, Segment, data_path, probe_header};
+use crate::format2::segment_header::SegmentHeader;
+use crate::format2::segments::{Slot, without_superseded};
 use crate::format2::table::narrow;
-use crate::format2::walk::{Beyond, FoundBatch, Walk, cores, parts_of, walk_in_parts, written_upto};
 use crate::names::numbered;
 use crate::options::Threads;
 use crate::parameters::{METADATA, Parameters};
 use crate::recovery::{Recovery, Torn};
-use crate::tail_page::Tail;
+use crate::tail_file::Tail;
 
 /// The message about damaged batches.
 pub(crate) const DAMAGED: &str = "synced records do not match their checksums";
@@ -34,7 +36,7 @@ const CUT_SHORT: &str = "the data ends here, but more had been synced: this may 
 
 /// The result of scanning a log's files.
 #[derive(Debug, Default)]
-pub(crate) struct Found {
+pub(crate) struct ScannedLog {
     /// The files in the order of their numbers. New records go into the last one. Empty if the log has no
     /// batch yet.
     pub(crate) slots: Vec<Arc<Slot>>,
@@ -52,7 +54,7 @@ pub(crate) struct Found {
     pub(crate) discarded: Vec<u64>,
     /// Data files after the end of the log whose heads are damaged. They are renamed and kept, because they
     /// may contain what is missing.
-    pub(crate) strays: Vec<u64>,
+    pub(crate) set_aside: Vec<u64>,
     /// The data file to which the file `tail` refers, and the position up to which it was durable.
     pub(crate) durable: Option<(u64, u64)>,
     /// All corruption that was found. Unlike `recovery`, it includes what an earlier repair has marked as lost.
@@ -72,21 +74,21 @@ pub(crate) struct Gap {
 
 impl Gap {
     fn new(at: Corruption, first: u64, upto: u64) -> Gap {
-        Gap { first, upto, at: at.losing(first, upto.saturating_sub(1)) }
+        Gap { first, upto, at: at.with_lost_ids(first, upto.saturating_sub(1)) }
     }
 }
 
 /// The state of a scan in progress.
-struct Reading<'a> {
+struct LogScan<'a> {
     disk: &'a Disk,
     parameters: &'a Parameters,
     tail: Option<Tail>,
     threads: Threads,
     /// All data files with their numbers.
-    files: &'a [(u64, Head)],
+    files: &'a [(u64, HeaderState)],
     /// The highest batch that anything on disk reports as durable.
     durable_upto: u64,
-    found: Found,
+    found: ScannedLog,
 }
 
 /// Scans a log. `tail` is the content of the file `tail`, and is ignored if it belongs to another log.
@@ -95,69 +97,73 @@ pub(crate) fn find(
     parameters: &Parameters,
     tail: Option<Tail>,
     threads: Threads,
-) -> Result<Found, Error> {
-    let files = &read_heads(disk, parameters)?;
-    let heads: Vec<SegmentHead> = files.iter().filter_map(|(_, head)| head.whole()).collect();
-    let is_damaged = files.iter().any(|(_, kind)| matches!(kind, Head::Damaged));
+) -> Result<ScannedLog, Error> {
+    let files = &read_headers(disk, parameters)?;
+    let headers: Vec<SegmentHeader> = files.iter().filter_map(|(_, header)| header.valid()).collect();
+    let is_damaged = files.iter().any(|(_, kind)| matches!(kind, HeaderState::Damaged));
     // If no file has a valid head any more, the file `tail` says which log this is, provided that the log had
     // anything on disk.
     let id_in_tail = tail.filter(|tail| is_damaged || tail.durable_seq > 0).map_or(0, |tail| tail.log_id);
-    let log_id = heads.last().map_or(id_in_tail, |head| head.log_id);
+    let log_id = headers.last().map_or(id_in_tail, |header| header.log_id);
     let tail = tail.filter(|tail| tail.log_id == log_id);
 
-    let durable_upto =
-        heads.iter().map(|head| head.durable_seq).chain(tail.map(|tail| tail.durable_seq)).max().unwrap_or(0);
+    let durable_upto = headers
+        .iter()
+        .map(|header| header.durable_seq)
+        .chain(tail.map(|tail| tail.durable_seq))
+        .max()
+        .unwrap_or(0);
     let durable = tail.map(|tail| (tail.number, tail.position));
-    let found = Found { log_id, at: Cursor::START, durable, ..Found::default() };
+    let found = ScannedLog { log_id, at: Cursor::START, durable, ..ScannedLog::default() };
 
-    let mut reading = Reading { disk, parameters, tail, threads, files, durable_upto, found };
-    reading.read(&heads)?;
-    reading.discard_island();
-    reading.skip_lost_ids();
-    reading.note_gaps()?;
-    reading.sort_later_files();
+    let mut log_scan = LogScan { disk, parameters, tail, threads, files, durable_upto, found };
+    log_scan.read(&headers)?;
+    log_scan.discard_orphaned_files();
+    log_scan.skip_lost_ids();
+    log_scan.note_gaps()?;
+    log_scan.sort_later_files();
 
-    let mut found = reading.found;
+    let mut found = log_scan.found;
     // Trimmed files are deleted in any order, and some are kept for recycling, so missing records before `first` are
     // not corruption.
     let first = found.state.first;
     found.gaps.retain(|gap| gap.at.ids.is_none_or(|(_, last)| last.get() >= first));
-    let unknown = found.gaps.iter().filter(|gap| !found.state.has_given_up(gap.first, gap.upto));
+    let unknown = found.gaps.iter().filter(|gap| !found.state.is_marked_lost(gap.first, gap.upto));
     found.recovery.damaged = unknown.map(|gap| gap.at.clone()).collect();
     Ok(found)
 }
 
-impl Reading<'_> {
+impl LogScan<'_> {
     /// Scans the last files, going back as far as the log may end. Earlier files are accepted without reading them.
-    fn read(&mut self, heads: &[SegmentHead]) -> Result<(), Error> {
+    fn read(&mut self, headers: &[SegmentHeader]) -> Result<(), Error> {
         // Finds the last file with a batch. If a file has none, its first write was never completed.
-        let mut last = heads.len();
-        while let Some(head) = last.checked_sub(1).and_then(|index| heads.get(index)) {
-            if self.has_batch(head)? {
+        let mut last = headers.len();
+        while let Some(header) = last.checked_sub(1).and_then(|index| headers.get(index)) {
+            if self.has_batch(header)? {
                 break;
             }
             last = last.saturating_sub(1);
         }
 
-        let heads = heads.get(..last).unwrap_or_default();
+        let headers = headers.get(..last).unwrap_or_default();
         // The scan starts at the last file that meets two conditions. All data before it is known to have been
         // durable, or else the log may end in an earlier file. And its first batch, which has the snapshot of the
         // log's state, is intact.
-        let is_whole = |head: &SegmentHead| {
-            self.open(head).is_ok_and(|segment| matches!(segment.walk().next_batch(), Ok(Some(_))))
+        let is_whole = |header: &SegmentHeader| {
+            self.open(header).is_ok_and(|segment| matches!(segment.scanner().next_batch(), Ok(Some(_))))
         };
-        let is_enough = |head: &SegmentHead| self.is_durable_before(head) && is_whole(head);
+        let is_enough = |header: &SegmentHeader| self.is_durable_before(header) && is_whole(header);
         let mut start = last.saturating_sub(1);
-        while start > 0 && heads.get(start).is_some_and(|head| !is_enough(head)) {
+        while start > 0 && headers.get(start).is_some_and(|header| !is_enough(header)) {
             start = start.saturating_sub(1);
         }
 
-        let (earlier, walked) = heads.split_at_checked(start).unwrap_or_default();
-        self.found.slots.extend(earlier.iter().map(|head| Slot::closed(*head)));
-        for (index, head) in walked.iter().enumerate() {
+        let (earlier, scanned) = headers.split_at_checked(start).unwrap_or_default();
+        self.found.slots.extend(earlier.iter().map(|header| Slot::closed(*header)));
+        for (index, header) in scanned.iter().enumerate() {
             // A file begins where the previous one ended, except for records that were rolled back or are
             // lost.
-            self.walk(head, walked.get(index.saturating_add(1)..).unwrap_or_default())?;
+            self.scan_file(header, scanned.get(index.saturating_add(1)..).unwrap_or_default())?;
             if self.found.recovery.torn.is_some() {
                 break;
             }
@@ -165,26 +171,27 @@ impl Reading<'_> {
         Ok(())
     }
 
-    fn open(&self, head: &SegmentHead) -> Result<Segment, Error> {
-        Segment::open(self.disk, *head, self.parameters)
+    fn open(&self, header: &SegmentHeader) -> Result<Segment, Error> {
+        Segment::open(self.disk, *header, self.parameters)
     }
 
     /// Returns true if anything on disk says that all data before a file was durable.
-    fn is_durable_before(&self, head: &SegmentHead) -> bool {
-        self.durable_upto.saturating_add(1) >= head.first_seq
+    fn is_durable_before(&self, header: &SegmentHeader) -> bool {
+        self.durable_upto.saturating_add(1) >= header.first_seq
     }
 
     /// Discards all files if the first one's predecessor is missing, was not trimmed, and is not known to have been
     /// durable. That predecessor never reached the disk, so nothing after it was acknowledged as durable.
-    fn discard_island(&mut self) {
-        let Some(head) = self.found.slots.first().map(|slot| slot.head) else { return };
-        let Some(before) = head.number.checked_sub(1) else { return };
+    fn discard_orphaned_files(&mut self) {
+        let Some(header) = self.found.slots.first().map(|slot| slot.header) else { return };
+        let Some(before) = header.number.checked_sub(1) else { return };
         let before = self.files.iter().find(|(number, _)| *number == before).map(|(_, kind)| kind);
-        let is_trimmed = head.first <= self.found.state.first.max(1);
-        if self.is_durable_before(&head) || is_trimmed || !matches!(before, None | Some(Head::Blank)) {
+        let is_trimmed = header.first <= self.found.state.first.max(1);
+        if self.is_durable_before(&header) || is_trimmed || !matches!(before, None | Some(HeaderState::Blank))
+        {
             return;
         }
-        let path = data_path(self.parameters, head.number);
+        let path = data_path(self.parameters, header.number);
         let bytes = self.found.at.position;
         self.found.slots.clear();
         self.found.gaps.clear();
@@ -194,41 +201,41 @@ impl Reading<'_> {
         self.found.recovery.torn = Some(Torn { path, offset: 0, bytes });
     }
 
-    fn has_batch(&self, head: &SegmentHead) -> Result<bool, Error> {
-        let segment = self.open(head)?;
-        let mut walk = segment.walk();
-        if walk.next_batch()?.is_some() {
+    fn has_batch(&self, header: &SegmentHeader) -> Result<bool, Error> {
+        let segment = self.open(header)?;
+        let mut scanner = segment.scanner();
+        if scanner.next_batch()?.is_some() {
             return Ok(true);
         }
         // If the first batch had been durable, it is corrupt and not torn. Whatever follows a torn first batch is
         // ignored: it was written at the same time, and lacks the snapshot of the log's state.
-        Ok(head.first_seq <= self.durable_upto.max(walk.beyond()?.durable_upto))
+        Ok(header.first_seq <= self.durable_upto.max(scanner.later_headers()?.durable_upto))
     }
 
     /// Reads one file to its end, or to a torn write. `later` are the files after it.
-    fn walk(&mut self, head: &SegmentHead, later: &[SegmentHead]) -> Result<(), Error> {
-        let segment = self.open(head)?;
-        let upto = written_upto(self.tail, head.number, segment.map.len(), later.is_empty());
+    fn scan_file(&mut self, header: &SegmentHeader, later: &[SegmentHeader]) -> Result<(), Error> {
+        let segment = self.open(header)?;
+        let upto = written_upto(self.tail, header.number, segment.map.len(), later.is_empty());
         let parts = match self.threads {
             Threads::Own => parts_of(upto, cores),
             Threads::None => 1,
         };
-        walk_in_parts(&segment, upto, parts, |walk| self.walk_through(&segment, walk, later))?;
+        scan_in_parallel(&segment, upto, parts, |scanner| self.scan_batches(&segment, scanner, later))?;
         self.found.slots.push(Slot::opened(Arc::new(segment)));
         Ok(())
     }
 
-    fn walk_through(
+    fn scan_batches(
         &mut self,
         segment: &Segment,
-        mut walk: Walk<'_>,
-        later: &[SegmentHead],
+        mut scanner: BatchScanner<'_>,
+        later: &[SegmentHeader],
     ) -> Result<(), Error> {
         let is_last = later.is_empty();
         let mut is_searched = false;
         loop {
-            let expected = walk.at;
-            if let Some(batch) = walk.next_batch()? {
+            let expected = scanner.at;
+            if let Some(batch) = scanner.next_batch()? {
                 self.add(segment, &batch);
                 continue;
             }
@@ -236,7 +243,7 @@ impl Reading<'_> {
             // The next file's header says how many batches this file has. Any later bytes are left from before it was
             // recycled.
             if later.first().is_some_and(|later| expected.seq >= later.first_seq)
-                || is_last && self.is_clean_end(&segment.head, expected)
+                || is_last && self.is_clean_end(&segment.header, expected)
             {
                 break;
             }
@@ -244,29 +251,29 @@ impl Reading<'_> {
             // after those.
             if !is_searched || expected.seq > self.durable_upto {
                 is_searched = true;
-                let beyond = self.search_beyond(&mut walk, later)?;
+                let later_headers = self.search_later_headers(&mut scanner, later)?;
                 if expected.seq > self.durable_upto {
-                    if !is_last || !beyond.heads.is_empty() {
+                    if !is_last || !later_headers.headers.is_empty() {
                         let path = segment.path.clone();
                         let offset = expected.position;
-                        let bytes = beyond.end.saturating_sub(offset);
+                        let bytes = later_headers.end.saturating_sub(offset);
                         self.found.recovery.torn = Some(Torn { path, offset, bytes });
-                        self.found.stale = beyond.heads;
+                        self.found.stale = later_headers.headers;
                     }
                     break;
                 }
             }
 
-            let Some(batch) = walk.next_salvaged(self.durable_upto)? else {
+            let Some(batch) = scanner.next_salvaged(self.durable_upto)? else {
                 // The damage reaches the end of the file.
-                let what = if is_last && walk.is_blank()? { CUT_SHORT } else { DAMAGED };
-                walk.at = self.end_of_damage(segment, expected, later);
+                let what = if is_last && scanner.is_blank()? { CUT_SHORT } else { DAMAGED };
+                scanner.at = self.end_of_damage(segment, expected, later);
                 let at = Corruption::at(&segment.path, expected.position, what);
-                self.note_lost(at, expected.next, walk.at.next);
-                segment.grow(|growing| {
-                    growing.push_hole(walk.at.next);
-                    growing.end = narrow(walk.at.position);
-                    growing.next_seq = walk.at.seq;
+                self.note_lost(at, expected.next, scanner.at.next);
+                segment.update_table(|in_memory| {
+                    in_memory.push_hole(scanner.at.next);
+                    in_memory.end = narrow(scanner.at.position);
+                    in_memory.next_seq = scanner.at.seq;
                 });
                 break;
             };
@@ -274,34 +281,38 @@ impl Reading<'_> {
             for lost in batch.lost_since(expected) {
                 self.note_lost(Corruption::at(&segment.path, lost.position, DAMAGED), lost.first, lost.upto);
             }
-            walk.resume(&batch);
+            scanner.resume(&batch);
             self.add(segment, &batch);
         }
-        self.found.at = walk.at;
+        self.found.at = scanner.at;
         Ok(())
     }
 
     /// Adds a batch to the offset table of its file, and applies its controls.
     fn add(&mut self, segment: &Segment, batch: &FoundBatch) {
-        self.durable_upto = self.durable_upto.max(batch.head.durable_upto());
-        self.found.time = batch.head.appended_at;
+        self.durable_upto = self.durable_upto.max(batch.header.durable_upto());
+        self.found.time = batch.header.appended_at;
         batch.controls.iter().for_each(|control| self.found.state.apply(control));
         segment.add(batch);
     }
 
     /// Searches for batches after a position, in this file and in later ones, to find out what had been
     /// durable.
-    fn search_beyond(&mut self, walk: &mut Walk<'_>, later: &[SegmentHead]) -> Result<Beyond, Error> {
-        let beyond = walk.beyond()?;
-        self.durable_upto = self.durable_upto.max(beyond.durable_upto);
-        for head in later {
-            let segment = self.open(head)?;
-            let mut walk = segment.walk();
-            while let Some(batch) = walk.next_batch()? {
-                self.durable_upto = self.durable_upto.max(batch.head.durable_upto());
+    fn search_later_headers(
+        &mut self,
+        scanner: &mut BatchScanner<'_>,
+        later: &[SegmentHeader],
+    ) -> Result<LaterHeaders, Error> {
+        let later_headers = scanner.later_headers()?;
+        self.durable_upto = self.durable_upto.max(later_headers.durable_upto);
+        for header in later {
+            let segment = self.open(header)?;
+            let mut scanner = segment.scanner();
+            while let Some(batch) = scanner.next_batch()? {
+                self.durable_upto = self.durable_upto.max(batch.header.durable_upto());
             }
         }
-        Ok(beyond)
+        Ok(later_headers)
     }
 
     /// Returns true if the writer closed the log here, so that nothing has to be searched after this
@@ -309,22 +320,22 @@ impl Reading<'_> {
     ///
     /// A writer that found the end of the log missing has closed it at the same position, but with the higher
     /// sequence number from after the loss. That is not a clean end.
-    fn is_clean_end(&self, head: &SegmentHead, at: Cursor) -> bool {
+    fn is_clean_end(&self, header: &SegmentHeader, at: Cursor) -> bool {
         self.tail.is_some_and(|tail| {
             tail.is_clean
-                && (tail.number, tail.position) == (head.number, at.position)
+                && (tail.number, tail.position) == (header.number, at.position)
                 && tail.durable_seq < at.seq
         })
     }
 
     /// Returns where the log continues after damage that no complete batch follows.
-    fn end_of_damage(&self, segment: &Segment, at: Cursor, later: &[SegmentHead]) -> Cursor {
+    fn end_of_damage(&self, segment: &Segment, at: Cursor, later: &[SegmentHeader]) -> Cursor {
         if let Some(later) = later.first() {
             return Cursor { seq: later.first_seq, next: later.first.max(at.next), ..at };
         }
         let seq = self.durable_upto.saturating_add(1);
         let Some(tail) = self.tail else { return Cursor { seq, ..at } };
-        let is_here = tail.number == segment.head.number;
+        let is_here = tail.number == segment.header.number;
         let durable = if is_here { tail.position.min(segment.map.len()) } else { 0 };
         Cursor { position: at.position.max(durable), seq, next: tail.durable_next.max(at.next) }
     }
@@ -345,8 +356,8 @@ impl Reading<'_> {
         if !self.found.slots.is_empty() {
             return;
         }
-        let damaged = self.files.iter().find(|(_, kind)| matches!(kind, Head::Damaged));
-        let is_gone = tail.durable_seq > 0 && self.files.iter().all(|(_, head)| head.whole().is_none());
+        let damaged = self.files.iter().find(|(_, kind)| matches!(kind, HeaderState::Damaged));
+        let is_gone = tail.durable_seq > 0 && self.files.iter().all(|(_, header)| header.valid().is_none());
         let number = match damaged {
             Some((number, _)) => *number,
             None if is_gone => tail.number,
@@ -362,21 +373,21 @@ impl Reading<'_> {
     fn note_gaps(&mut self) -> Result<(), Error> {
         let trimmed = self.found.state.first.max(1);
         // Files that a rollback has superseded are skipped, because none of their records is missing.
-        let slots = in_line(self.found.slots.clone());
-        if let Some(head) = slots.first().map(|slot| slot.head).filter(|head| head.first > trimmed) {
-            self.note_lost(self.missing(head.number.saturating_sub(1)), trimmed, head.first);
+        let slots = without_superseded(self.found.slots.clone());
+        if let Some(header) = slots.first().map(|slot| slot.header).filter(|header| header.first > trimmed) {
+            self.note_lost(self.missing(header.number.saturating_sub(1)), trimmed, header.first);
         }
         for (before, after) in slots.iter().zip(slots.iter().skip(1)) {
-            let number = before.head.number.saturating_add(1);
+            let number = before.header.number.saturating_add(1);
             // The gap after a file that was read is already noted. Files with only trimmed records may be
             // removed in any order.
-            if number == after.head.number || before.get().is_some() || after.head.first <= trimmed {
+            if number == after.header.number || before.get().is_some() || after.header.first <= trimmed {
                 continue;
             }
-            let segment = self.open(&before.head)?;
-            segment.scan(u64::MAX, before.head.first)?;
-            if segment.next() < after.head.first {
-                self.note_lost(self.missing(number), segment.next().max(trimmed), after.head.first);
+            let segment = self.open(&before.header)?;
+            segment.scan(u64::MAX, before.header.first)?;
+            if segment.next() < after.header.first {
+                self.note_lost(self.missing(number), segment.next().max(trimmed), after.header.first);
             }
         }
         Ok(())
@@ -391,19 +402,19 @@ impl Reading<'_> {
 
     /// Decides for each file after the end of the log whether it is set aside, deleted or kept.
     fn sort_later_files(&mut self) {
-        let last = self.found.slots.last().map(|slot| slot.head.number);
+        let last = self.found.slots.last().map(|slot| slot.header.number);
         for (number, kind) in self.files.iter().filter(|(number, _)| last.is_none_or(|last| *number > last)) {
             match kind {
-                Head::Damaged => {
+                HeaderState::Damaged => {
                     let path = data_path(self.parameters, *number);
                     let what = "its header does not match its checksum; the whole file is moved aside";
                     let next = self.found.at.next;
                     self.found.gaps.push(Gap::new(Corruption::of(&path, what), next, next));
-                    self.found.strays.push(*number);
+                    self.found.set_aside.push(*number);
                 }
-                Head::Whole(_) => self.found.discarded.push(*number),
+                HeaderState::Valid(_) => self.found.discarded.push(*number),
                 // A blank file stays until its number is needed again, because deleting up to a gigabyte is slow.
-                Head::Blank => {}
+                HeaderState::Blank => {}
             }
         }
     }
@@ -431,23 +442,25 @@ pub(crate) fn files_in_dirs(disk: &Disk) -> Result<Vec<(u64, u64)>, Error> {
 }
 
 /// Reads the heads of all data files, in the order of their numbers.
-fn read_heads(disk: &Disk, parameters: &Parameters) -> Result<Vec<(u64, Head)>, Error> {
+fn read_headers(disk: &Disk, parameters: &Parameters) -> Result<Vec<(u64, HeaderState)>, Error> {
     let mut files = Vec::new();
     let mut log_id = None;
     for number in data_files(disk, parameters)? {
         let path = data_path(parameters, number);
-        let kind = match probe_head(disk, &path)? {
+        let kind = match probe_header(disk, &path)? {
             // Checked before the file number: with wrong parameters all numbers would be wrong, and every file would
             // look blank.
-            Head::Whole(head) if head.metadata_crc != parameters.checksum() => {
+            HeaderState::Valid(header) if header.metadata_crc != parameters.checksum() => {
                 let what = "it does not match the parameters that the data files were written with: `loghold \
                      log repair` can often restore it";
                 return Err(Corruption::of(Path::new(METADATA), what).into());
             }
             // A recycled file that has not been written yet still has its old number in its header.
-            Head::Whole(head) if head.number != number => Head::Blank,
-            Head::Whole(head) if *log_id.get_or_insert(head.log_id) != head.log_id => Head::Damaged,
-            head => head,
+            HeaderState::Valid(header) if header.number != number => HeaderState::Blank,
+            HeaderState::Valid(header) if *log_id.get_or_insert(header.log_id) != header.log_id => {
+                HeaderState::Damaged
+            }
+            header => header,
         };
         files.push((number, kind));
     }

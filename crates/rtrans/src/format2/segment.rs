@@ -10,18 +10,18 @@ use host::{Disk, Map};
 use crate::bytes::time_of;
 use crate::error::{Corruption, Error};
 use crate::format2::absent;
-use crate::format2::batch::{self, BatchHead, Body, HOLE, salvage};
+use crate::format2::batch::{self, BatchHeader, Body, HOLE, salvage};
+use crate::format2::batch_scanner::{FoundBatch, LostRange};
 use crate::format2::index_file::{BatchEntry, IndexFile, index_path};
-use crate::format2::segment_head::{SEGMENT_HEAD_BYTES, SegmentHead};
-use crate::format2::table::{Growing, Piece, Table, narrow};
-use crate::format2::walk::{FoundBatch, Lost};
-use crate::frame::{FRAME_HEAD_BYTES, FrameHead, read_frame, verify_frames};
+use crate::format2::segment_header::{SEGMENT_HEADER_BYTES, SegmentHeader};
+use crate::format2::table::{MemoryTable, OffsetTable, Piece, narrow};
+use crate::frame::{FRAME_HEADER_BYTES, FrameHeader, read_frame, verify_frames};
 use crate::ids::{TransId, TypeNo};
 use crate::parameters::Parameters;
-use crate::record::{Peeked, Record, RecordBatch, Times};
+use crate::record::{AppendTimes, Peeked, Record, RecordBatch};
 
 /// How many bytes are read together with a record's header, before the record's length is known.
-const NEAR_BYTES: usize = 256;
+const PREFETCH_BYTES: usize = 256;
 
 /// How many bytes are copied before their checksums are verified, so that they are still in the CPU cache.
 const STEP_BYTES: usize = 8 << 10;
@@ -30,28 +30,28 @@ const STEP_BYTES: usize = 8 << 10;
 #[derive(Debug)]
 pub(crate) struct Segment {
     pub(crate) path: PathBuf,
-    pub(crate) head: SegmentHead,
+    pub(crate) header: SegmentHeader,
     pub(crate) map: Map,
     pub(super) data_blk_size: u32,
     /// Locked for a look-up or an addition. No file is read or written under this lock.
-    table: RwLock<Table>,
+    table: RwLock<OffsetTable>,
     /// The compressed batch that was read last. Locked only to get or to replace it.
-    unpacked: Mutex<Option<Arc<Unpacked>>>,
+    decompressed: Mutex<Option<Arc<DecompressedBatch>>>,
 }
 
 /// A batch after its decompression.
 #[derive(Debug)]
-struct Unpacked {
+struct DecompressedBatch {
     offset: u32,
-    head: BatchHead,
+    header: BatchHeader,
     frames: Arc<Vec<u8>>,
     offsets: Vec<u32>,
 }
 
-impl Unpacked {
+impl DecompressedBatch {
     /// Returns where a record begins in the frames, or `None` if it is lost.
     fn offset_of(&self, id: u64) -> Option<u32> {
-        let index = usize::try_from(id.checked_sub(self.head.first)?).ok()?;
+        let index = usize::try_from(id.checked_sub(self.header.first)?).ok()?;
         self.offsets.get(index).copied().filter(|offset| *offset != HOLE)
     }
 }
@@ -64,18 +64,22 @@ pub(crate) fn data_path(parameters: &Parameters, number: u64) -> PathBuf {
 
 impl Segment {
     /// Opens a data file with an empty table, which a scan or appends fill.
-    pub(crate) fn open(disk: &Disk, head: SegmentHead, parameters: &Parameters) -> Result<Segment, Error> {
-        let path = data_path(parameters, head.number);
+    pub(crate) fn open(
+        disk: &Disk,
+        header: SegmentHeader,
+        parameters: &Parameters,
+    ) -> Result<Segment, Error> {
+        let path = data_path(parameters, header.number);
         let file = disk.open_file(&path)?;
         let map = file.map(file.len()?)?;
-        let table = Growing::new(&head, parameters.data_blk_size, map.len());
+        let table = MemoryTable::new(&header, parameters.data_blk_size, map.len());
         Ok(Segment {
             path,
-            head,
+            header,
             map,
             data_blk_size: parameters.data_blk_size,
-            table: RwLock::new(Table::Growing(table)),
-            unpacked: Mutex::new(None),
+            table: RwLock::new(OffsetTable::InMemory(table)),
+            decompressed: Mutex::new(None),
         })
     }
 
@@ -83,18 +87,18 @@ impl Segment {
     /// table in memory.
     pub(crate) fn open_full(
         disk: &Disk,
-        head: SegmentHead,
+        header: SegmentHeader,
         parameters: &Parameters,
         next: u64,
     ) -> Result<Segment, Error> {
-        let segment = Segment::open(disk, head, parameters)?;
+        let segment = Segment::open(disk, header, parameters)?;
         if absent::is_stand_in(&segment.map) {
             return Err(absent::error_of(&disk.root().join(&segment.path)));
         }
-        let index = IndexFile::open(disk, &index_path(parameters, head.number), &head);
+        let index = IndexFile::open(disk, &index_path(parameters, header.number), &header);
         // After a rollback, the index may have more records than are left. If it has fewer, it belongs to
         // other data.
-        match index.filter(|index| head.first.saturating_add(u64::from(index.head.count)) >= next) {
+        match index.filter(|index| header.first.saturating_add(u64::from(index.header.count)) >= next) {
             Some(index) => segment.set_index(index),
             None => drop(segment.scan(u64::MAX, next)?),
         }
@@ -103,65 +107,67 @@ impl Segment {
 
     /// Builds the offset table by reading a full file, which ends before the batch `seq` and before the record
     /// `next`. `seq` is `u64::MAX` if it is unknown. Returns the corrupt ranges.
-    pub(crate) fn scan(&self, seq: u64, next: u64) -> Result<Vec<Lost>, Error> {
-        let mut walk = self.walk();
-        let mut growing = Growing::new(&self.head, self.data_blk_size, self.map.len());
+    pub(crate) fn scan(&self, seq: u64, next: u64) -> Result<Vec<LostRange>, Error> {
+        let mut scanner = self.scanner();
+        let mut in_memory = MemoryTable::new(&self.header, self.data_blk_size, self.map.len());
         let mut lost = Vec::new();
-        while walk.at.seq < seq {
-            let expected = walk.at;
-            let batch = if let Some(batch) = walk.next_batch()? {
+        while scanner.at.seq < seq {
+            let expected = scanner.at;
+            let batch = if let Some(batch) = scanner.next_batch()? {
                 batch
             } else {
                 // The file is full, so all of it was durable before the next file became valid. This is corruption,
                 // and not a torn write.
-                let salvaged = walk.next_salvaged(seq.saturating_sub(1))?;
-                let Some(batch) = salvaged.filter(|batch| batch.head.seq < seq) else {
+                let salvaged = scanner.next_salvaged(seq.saturating_sub(1))?;
+                let Some(batch) = salvaged.filter(|batch| batch.header.seq < seq) else {
                     let upto = next.max(expected.next);
-                    lost.push(Lost { position: expected.position, first: expected.next, upto });
+                    lost.push(LostRange { position: expected.position, first: expected.next, upto });
                     break;
                 };
                 lost.extend(batch.lost_since(expected));
-                walk.resume(&batch);
+                scanner.resume(&batch);
                 batch
             };
-            growing.push(&batch.head, batch.offset, &batch.offsets, &batch.types);
+            in_memory.push(&batch.header, batch.offset, &batch.offsets, &batch.types);
         }
 
-        growing.push_hole(next);
-        *self.table.write().unwrap_or_else(PoisonError::into_inner) = Table::Growing(growing);
+        in_memory.push_hole(next);
+        *self.table.write().unwrap_or_else(PoisonError::into_inner) = OffsetTable::InMemory(in_memory);
         Ok(lost)
     }
 
     /// Calls `add` with the in-memory table. Does nothing if the table is on disk.
-    pub(crate) fn grow(&self, add: impl FnOnce(&mut Growing)) {
+    pub(crate) fn update_table(&self, add: impl FnOnce(&mut MemoryTable)) {
         let mut table = self.table.write().unwrap_or_else(PoisonError::into_inner);
-        if let Table::Growing(growing) = &mut *table {
-            add(growing);
+        if let OffsetTable::InMemory(in_memory) = &mut *table {
+            add(in_memory);
         }
     }
 
     /// Adds a batch that a scanner has found.
     pub(crate) fn add(&self, batch: &FoundBatch) {
-        self.grow(|growing| growing.push(&batch.head, batch.offset, &batch.offsets, &batch.types));
+        self.update_table(|in_memory| {
+            in_memory.push(&batch.header, batch.offset, &batch.offsets, &batch.types);
+        });
     }
 
     /// Replaces the table in memory by the index on disk.
     pub(crate) fn set_index(&self, index: IndexFile) {
-        *self.table.write().unwrap_or_else(PoisonError::into_inner) = Table::OnDisk(Arc::new(index));
+        *self.table.write().unwrap_or_else(PoisonError::into_inner) = OffsetTable::OnDisk(Arc::new(index));
     }
 
     /// Returns the table so that it can be written to disk, or `None` if it is already there.
-    pub(crate) fn growing_table(&self) -> Option<Growing> {
+    pub(crate) fn memory_table(&self) -> Option<MemoryTable> {
         match &*self.table() {
-            Table::Growing(growing) => Some(growing.clone()),
-            Table::OnDisk(_) => None,
+            OffsetTable::InMemory(in_memory) => Some(in_memory.clone()),
+            OffsetTable::OnDisk(_) => None,
         }
     }
 
     pub(crate) fn index(&self) -> Option<Arc<IndexFile>> {
         match &*self.table() {
-            Table::Growing(_) => None,
-            Table::OnDisk(index) => Some(Arc::clone(index)),
+            OffsetTable::InMemory(_) => None,
+            OffsetTable::OnDisk(index) => Some(Arc::clone(index)),
         }
     }
 
@@ -182,8 +188,8 @@ impl Segment {
     /// Returns the latest timestamp of a batch with records, or `None` if there are no records.
     pub(crate) fn latest_time(&self) -> Option<u64> {
         match &*self.table() {
-            Table::Growing(growing) => growing.times().map(|(_, latest)| latest),
-            Table::OnDisk(index) => (index.head.count > 0).then_some(index.head.time_max),
+            OffsetTable::InMemory(in_memory) => in_memory.times().map(|(_, latest)| latest),
+            OffsetTable::OnDisk(index) => (index.header.count > 0).then_some(index.header.time_max),
         }
     }
 
@@ -198,7 +204,7 @@ impl Segment {
             return Err(self.damaged(id, id, None, "it has no such record"));
         };
         let Some(offset) = offset else {
-            let mut run = self.run_packed(id, id.saturating_add(1), batch)?.into_iter();
+            let mut run = self.run_compressed(id, id.saturating_add(1), batch)?.into_iter();
             return run.next().ok_or_else(|| self.lost(id));
         };
         if offset == HOLE {
@@ -206,35 +212,36 @@ impl Segment {
         }
 
         // Header and payload are copied in one step, so that the CPU stalls on memory only once.
-        let mut near = [0; NEAR_BYTES];
-        let len = self.map.len().saturating_sub(offset.into()).min(NEAR_BYTES as u64);
-        let near = near.get_mut(..usize::try_from(len).unwrap_or(0)).unwrap_or_default();
-        if !self.is_copied(near, offset.into())? {
+        let mut prefetched = [0; PREFETCH_BYTES];
+        let len = self.map.len().saturating_sub(offset.into()).min(PREFETCH_BYTES as u64);
+        let prefetched = prefetched.get_mut(..usize::try_from(len).unwrap_or(0)).unwrap_or_default();
+        if !self.try_copy(prefetched, offset.into())? {
             return self.read_again(id, offset);
         }
         let appended_at = Some(time_of(batch.appended_at));
-        if let Some((frame, _)) = read_frame(near, id) {
+        if let Some((frame, _)) = read_frame(prefetched, id) {
             let type_no = TypeNo(frame.type_no);
             let bytes = frame.payload.to_vec();
             return Ok(Record { id: trans_id, type_no, appended_at, bytes });
         }
 
-        let start = u64::from(offset) + FRAME_HEAD_BYTES as u64;
-        let head = FrameHead::read(near).filter(|head| start + u64::from(head.len) <= self.map.len());
-        let Some(head) = head else { return self.read_again(id, offset) };
-        let mut bytes = vec![0; head.len as usize];
+        let start = u64::from(offset) + FRAME_HEADER_BYTES as u64;
+        let header =
+            FrameHeader::read(prefetched).filter(|header| start + u64::from(header.len) <= self.map.len());
+        let Some(header) = header else { return self.read_again(id, offset) };
+        let mut bytes = vec![0; header.len as usize];
         self.map.read_exact_at(&mut bytes, start)?;
-        if !head.covers(id, &bytes) {
+        if !header.matches(id, &bytes) {
             return self.read_again(id, offset);
         }
-        Ok(Record { id: trans_id, type_no: TypeNo(head.type_no), appended_at, bytes })
+        Ok(Record { id: trans_id, type_no: TypeNo(header.type_no), appended_at, bytes })
     }
 
     /// Handles a record that fails verification. If the index file is corrupt, rebuilds the table from the data, and
     /// reads the record again.
     #[cold]
     fn read_again(&self, id: u64, offset: u32) -> Result<Record, Error> {
-        if self.index().is_none_or(|index| index.whole_body().is_some()) {
+        if self.index().is_none_or(|index| index.verified_body().is_some()) {
             return Err(self.damaged(id, id, Some(offset), "the record does not match its checksum"));
         }
         self.scan(u64::MAX, self.next())?;
@@ -242,31 +249,37 @@ impl Segment {
     }
 
     /// Decompresses a batch, or returns it from the one-entry cache. A corrupt batch is salvaged.
-    fn unpack(&self, id: u64, batch: BatchEntry) -> Result<Arc<Unpacked>, Error> {
+    fn decompress_batch(&self, id: u64, batch: BatchEntry) -> Result<Arc<DecompressedBatch>, Error> {
         if batch.offset == HOLE {
             return Err(self.lost(id));
         }
-        let last = self.unpacked.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        if let Some(unpacked) = last.filter(|unpacked| unpacked.offset == batch.offset) {
-            return Ok(unpacked);
+        let last = self.decompressed.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if let Some(decompressed) = last.filter(|decompressed| decompressed.offset == batch.offset) {
+            return Ok(decompressed);
         }
 
-        let mut walk = self.walk();
-        let Some((head, body)) = walk.batch_at(batch.offset.into())? else {
+        let mut scanner = self.scanner();
+        let Some((header, body)) = scanner.batch_at(batch.offset.into())? else {
             let (first, last) = self.run_of(id);
             let what = "the batch header is corrupt, or the file ends before the batch does";
             return Err(self.damaged(first, last, Some(batch.offset), what));
         };
-        let whole = batch::open(&head, body, self.head.generation, 1 << 31);
-        let Body { frames, offsets, .. } = whole.unwrap_or_else(|| salvage(&head, Some(head.digest), body));
+        let whole = batch::open(&header, body, self.header.generation, 1 << 31);
+        let Body { frames, offsets, .. } =
+            whole.unwrap_or_else(|| salvage(&header, Some(header.digest), body));
         let frames = Arc::new(frames.into_owned());
-        let unpacked = Arc::new(Unpacked { offset: batch.offset, head, frames, offsets });
-        *self.unpacked.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&unpacked));
-        Ok(unpacked)
+        let decompressed = Arc::new(DecompressedBatch { offset: batch.offset, header, frames, offsets });
+        *self.decompressed.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&decompressed));
+        Ok(decompressed)
     }
 
     /// Reads a prefix of `ids`: at least one record, and about `bytes_max` bytes. Reuses the capacity of `buffer`.
-    pub(crate) fn run(&self, ids: Range<u64>, bytes_max: usize, room: Vec<u8>) -> Result<RecordBatch, Error> {
+    pub(crate) fn run(
+        &self,
+        ids: Range<u64>,
+        bytes_max: usize,
+        buffer: Vec<u8>,
+    ) -> Result<RecordBatch, Error> {
         let Range { start: from, end } = ids;
         let ordinal = self.ordinal(from);
         let (offset, pieces) = {
@@ -276,7 +289,7 @@ impl Segment {
                     return Err(self.damaged(from, from, None, "it has no such record"));
                 };
                 drop(table);
-                return self.run_packed(from, end, batch);
+                return self.run_compressed(from, end, batch);
             };
             if offset == HOLE {
                 drop(table);
@@ -286,11 +299,12 @@ impl Segment {
             (offset, table.pieces(ordinal, self.ordinal(end), limit)?)
         };
 
-        let mut head = [0; FRAME_HEAD_BYTES];
-        let head = if self.is_copied(&mut head, offset.into())? { FrameHead::read(&head) } else { None };
+        let mut header = [0; FRAME_HEADER_BYTES];
+        let header =
+            if self.try_copy(&mut header, offset.into())? { FrameHeader::read(&header) } else { None };
         // The first record alone may be larger than `bytes_max`.
-        let first_bytes = head.map_or(0, |head| FRAME_HEAD_BYTES.saturating_add(head.len as usize));
-        match self.collect(from, &pieces, bytes_max.max(first_bytes), room)? {
+        let first_bytes = header.map_or(0, |header| FRAME_HEADER_BYTES.saturating_add(header.len as usize));
+        match self.collect(from, &pieces, bytes_max.max(first_bytes), buffer)? {
             Some(batch) => Ok(batch),
             None => Ok(RecordBatch::of(&self.read_again(from, offset)?)),
         }
@@ -304,12 +318,12 @@ impl Segment {
         let (_, batch) = table.batch_of(ordinal).ok()??;
         drop(table);
 
-        let mut head = [0; FRAME_HEAD_BYTES];
-        if offset == HOLE || !self.is_copied(&mut head, offset.into()).ok()? {
+        let mut header = [0; FRAME_HEADER_BYTES];
+        if offset == HOLE || !self.try_copy(&mut header, offset.into()).ok()? {
             return None;
         }
         let appended_at = Some(time_of(batch.appended_at));
-        Some(Peeked { len: FrameHead::read(&head)?.len as usize, appended_at })
+        Some(Peeked { len: FrameHeader::read(&header)?.len as usize, appended_at })
     }
 
     /// Reads the records of several batches into one buffer.
@@ -322,19 +336,20 @@ impl Segment {
     ) -> Result<Option<RecordBatch>, Error> {
         let mut id = from;
         let mut filled = 0usize;
-        let mut times = Times::default();
+        let mut times = AppendTimes::default();
         for piece in pieces {
-            let room = bytes_max.saturating_sub(filled);
+            let bytes_left = bytes_max.saturating_sub(filled);
             let end = u64::from(piece.end).min(self.map.len());
-            let len =
-                usize::try_from(end.saturating_sub(piece.offset.into())).unwrap_or(usize::MAX).min(room);
+            let len = usize::try_from(end.saturating_sub(piece.offset.into()))
+                .unwrap_or(usize::MAX)
+                .min(bytes_left);
             let after = filled.saturating_add(len);
             if bytes.len() < after {
                 bytes.resize(after, 0);
             }
 
-            let place = bytes.get_mut(filled..after).unwrap_or_default();
-            let (len, next) = self.copy_frames(place, piece.offset.into(), id, piece.count)?;
+            let target = bytes.get_mut(filled..after).unwrap_or_default();
+            let (len, next) = self.copy_frames(target, piece.offset.into(), id, piece.count)?;
             if next > id {
                 times.push(narrow(id.saturating_sub(from)), piece.appended_at);
             }
@@ -361,7 +376,7 @@ impl Segment {
         while id < end && copied < into.len() {
             let upto = copied.saturating_add(STEP_BYTES).min(into.len());
             let piece = into.get_mut(copied..upto).unwrap_or_default();
-            if !self.is_copied(piece, at.saturating_add(copied as u64))? {
+            if !self.try_copy(piece, at.saturating_add(copied as u64))? {
                 break;
             }
             copied = upto;
@@ -376,16 +391,16 @@ impl Segment {
         Ok((verified, id))
     }
 
-    fn run_packed(&self, from: u64, end: u64, batch: BatchEntry) -> Result<RecordBatch, Error> {
-        let unpacked = self.unpack(from, batch)?;
-        let end = end.min(unpacked.head.next());
-        let count = (from..end).take_while(|id| unpacked.offset_of(*id).is_some()).count() as u64;
+    fn run_compressed(&self, from: u64, end: u64, batch: BatchEntry) -> Result<RecordBatch, Error> {
+        let decompressed = self.decompress_batch(from, batch)?;
+        let end = end.min(decompressed.header.next());
+        let count = (from..end).take_while(|id| decompressed.offset_of(*id).is_some()).count() as u64;
         let first = TransId::new(from).filter(|_| count > 0);
-        let (Some(start), Some(first)) = (unpacked.offset_of(from), first) else {
-            return Err(self.lost_in(&unpacked, from));
+        let (Some(start), Some(first)) = (decompressed.offset_of(from), first) else {
+            return Err(self.lost_in(&decompressed, from));
         };
-        let times = Times::one(batch.appended_at);
-        let frames = Arc::clone(&unpacked.frames);
+        let times = AppendTimes::one(batch.appended_at);
+        let frames = Arc::clone(&decompressed.frames);
         Ok(RecordBatch { first, count: narrow(count), times, frames, start: start as usize })
     }
 
@@ -394,12 +409,12 @@ impl Segment {
     pub(crate) fn find_batch(
         &self,
         ids: &Range<u64>,
-        mut is_it: impl FnMut(u64, BatchEntry) -> bool,
+        mut is_match: impl FnMut(u64, BatchEntry) -> bool,
     ) -> Result<bool, Error> {
         let table = self.table();
         let Some((mut number, _)) = table.batch_of(self.ordinal(ids.start))? else { return Ok(false) };
         while let Some(batch) = table.batch(number)?.filter(|batch| self.id(batch.ordinal) < ids.end) {
-            if is_it(self.id(batch.ordinal).max(ids.start), batch) {
+            if is_match(self.id(batch.ordinal).max(ids.start), batch) {
                 return Ok(true);
             }
             number = number.saturating_add(1);
@@ -409,7 +424,7 @@ impl Segment {
 
     /// Copies bytes of the file. Returns false if the file ends earlier: the index of a truncated file may point
     /// beyond its end.
-    fn is_copied(&self, into: &mut [u8], at: u64) -> Result<bool, Error> {
+    fn try_copy(&self, into: &mut [u8], at: u64) -> Result<bool, Error> {
         match self.map.read_exact_at(into, at) {
             Ok(()) => Ok(true),
             Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => Ok(false),
@@ -418,25 +433,25 @@ impl Segment {
     }
 
     pub(super) fn id(&self, ordinal: u32) -> u64 {
-        self.head.first.saturating_add(u64::from(ordinal))
+        self.header.first.saturating_add(u64::from(ordinal))
     }
 
     pub(super) fn ordinal(&self, id: u64) -> u32 {
-        narrow(id.saturating_sub(self.head.first))
+        narrow(id.saturating_sub(self.header.first))
     }
 
-    pub(super) fn table(&self) -> RwLockReadGuard<'_, Table> {
+    pub(super) fn table(&self) -> RwLockReadGuard<'_, OffsetTable> {
         self.table.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the error for a lost record of a compressed batch. It names all lost records next to it in the
     /// batch.
-    fn lost_in(&self, unpacked: &Unpacked, id: u64) -> Error {
-        let is_lost = |id: &u64| unpacked.offset_of(*id).is_none();
+    fn lost_in(&self, decompressed: &DecompressedBatch, id: u64) -> Error {
+        let is_lost = |id: &u64| decompressed.offset_of(*id).is_none();
         let (from, to) = self.run_of(id);
         let first = (from..id).rev().take_while(is_lost).last().unwrap_or(id);
         let last = (id..=to).take_while(is_lost).last().unwrap_or(id);
-        self.damaged(first, last, Some(unpacked.offset), "the records do not match their checksums")
+        self.damaged(first, last, Some(decompressed.offset), "the records do not match their checksums")
     }
 
     /// Returns the first and the last record of the batch that contains a record, according to the table.
@@ -459,46 +474,46 @@ impl Segment {
             Some(offset) => Corruption::at(&self.path, u64::from(offset), what),
             None => Corruption::of(&self.path, what),
         };
-        Error::Corrupt(corruption.losing(first, last))
+        Error::Corrupt(corruption.with_lost_ids(first, last))
     }
 }
 
 /// Returns true if the frame at the beginning of these bytes continues after them.
 fn is_cut(bytes: &[u8]) -> bool {
-    let len = FrameHead::read(bytes).map(|head| FRAME_HEAD_BYTES.saturating_add(head.len as usize));
+    let len = FrameHeader::read(bytes).map(|header| FRAME_HEADER_BYTES.saturating_add(header.len as usize));
     len.is_none_or(|len| len > bytes.len())
 }
 
 /// The state of a data file's header.
 #[derive(Debug)]
-pub(crate) enum Head {
-    Whole(SegmentHead),
+pub(crate) enum HeaderState {
+    Valid(SegmentHeader),
     /// Zeros, or nothing: the head was never completely written.
     Blank,
     /// Neither valid nor blank. A header is written in one piece, so a crash cannot cause this.
     Damaged,
 }
 
-impl Head {
-    pub(crate) fn whole(&self) -> Option<SegmentHead> {
-        if let Head::Whole(head) = self { Some(*head) } else { None }
+impl HeaderState {
+    pub(crate) fn valid(&self) -> Option<SegmentHeader> {
+        if let HeaderState::Valid(header) = self { Some(*header) } else { None }
     }
 }
 
 /// Reads the head of a data file. Returns `None` if there is no valid one.
-pub(crate) fn read_head(disk: &Disk, path: &Path) -> Result<Option<SegmentHead>, Error> {
-    Ok(probe_head(disk, path)?.whole())
+pub(crate) fn read_header(disk: &Disk, path: &Path) -> Result<Option<SegmentHeader>, Error> {
+    Ok(probe_header(disk, path)?.valid())
 }
 
 /// Reads the head of a data file, and says what is there if it is not valid.
-pub(crate) fn probe_head(disk: &Disk, path: &Path) -> Result<Head, Error> {
-    let mut bytes = [0; SEGMENT_HEAD_BYTES];
-    if disk.open_file(path)?.read_up_to_at(&mut bytes, 0)? < SEGMENT_HEAD_BYTES {
-        return Ok(Head::Blank);
+pub(crate) fn probe_header(disk: &Disk, path: &Path) -> Result<HeaderState, Error> {
+    let mut bytes = [0; SEGMENT_HEADER_BYTES];
+    if disk.open_file(path)?.read_up_to_at(&mut bytes, 0)? < SEGMENT_HEADER_BYTES {
+        return Ok(HeaderState::Blank);
     }
-    Ok(match SegmentHead::decode(&bytes) {
-        Some(head) => Head::Whole(head),
-        None if bytes.iter().all(|byte| *byte == 0) => Head::Blank,
-        None => Head::Damaged,
+    Ok(match SegmentHeader::decode(&bytes) {
+        Some(header) => HeaderState::Valid(header),
+        None if bytes.iter().all(|byte| *byte == 0) => HeaderState::Blank,
+        None => HeaderState::Damaged,
     })
 }

@@ -10,16 +10,16 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use arc_swap::ArcSwap;
 use host::{Disk, if_there};
 
-use super::absent::{self, AbsentFiles, FETCHED, Filling};
+use super::absent::{self, AbsentFiles, FETCHED, SequentialWriter};
 use super::batch::HOLE;
 use super::index_file::BatchEntry;
 use super::segment::{Segment, data_path};
-use super::segment_head::SegmentHead;
+use super::segment_header::SegmentHeader;
 use crate::append_key::KeyedAppend;
 use crate::control::Control;
 use crate::error::{Corruption, Error};
 use crate::parameters::Parameters;
-use crate::record::{Peeked, Record, RecordBatch, Selected};
+use crate::record::{Peeked, Record, RecordBatch, SelectedRecords};
 use crate::timelines::PublishedTimelines;
 
 /// How many data files are opened before the unused ones are closed. Each file and each index needs a memory
@@ -38,7 +38,7 @@ const PASSED_BYTES_MAX: u64 = 8 << 20;
 pub(crate) struct SegmentSet {
     pub(crate) disk: Disk,
     pub(crate) parameters: Parameters,
-    line: ArcSwap<Vec<Arc<Slot>>>,
+    slots: ArcSwap<Vec<Arc<Slot>>>,
     /// How many files were opened.
     opened: AtomicU64,
     /// The bytes read with the hint `in_passing` since the resident pages were last released.
@@ -53,7 +53,7 @@ pub(crate) struct SegmentSet {
     /// The number of the last batch that the writer has written.
     batches: AtomicU64,
     /// The remote storage of absent files. Locked during a fetch.
-    elsewhere: OnceLock<Mutex<Arc<dyn AbsentFiles>>>,
+    remote: OnceLock<Mutex<Arc<dyn AbsentFiles>>>,
     /// Files whose index was missing or invalid when they were read.
     unindexed: Mutex<Vec<Weak<Segment>>>,
     pub(crate) timelines: PublishedTimelines,
@@ -62,18 +62,18 @@ pub(crate) struct SegmentSet {
 /// One data file in the list. It is opened when it is first read.
 #[derive(Debug)]
 pub(crate) struct Slot {
-    pub(crate) head: SegmentHead,
+    pub(crate) header: SegmentHeader,
     segment: OnceLock<Arc<Segment>>,
 }
 
 impl Slot {
-    pub(crate) fn closed(head: SegmentHead) -> Arc<Slot> {
-        Arc::new(Slot { head, segment: OnceLock::new() })
+    pub(crate) fn closed(header: SegmentHeader) -> Arc<Slot> {
+        Arc::new(Slot { header, segment: OnceLock::new() })
     }
 
     pub(crate) fn opened(segment: Arc<Segment>) -> Arc<Slot> {
-        let head = segment.head;
-        Arc::new(Slot { head, segment: OnceLock::from(segment) })
+        let header = segment.header;
+        Arc::new(Slot { header, segment: OnceLock::from(segment) })
     }
 
     pub(crate) fn get(&self) -> Option<&Arc<Segment>> {
@@ -87,14 +87,14 @@ impl SegmentSet {
         SegmentSet {
             disk: disk.clone(),
             parameters: *parameters,
-            line: ArcSwap::default(),
+            slots: ArcSwap::default(),
             opened: AtomicU64::new(0),
             passed: AtomicU64::new(0),
             first: AtomicU64::new(1),
             next: AtomicU64::new(1),
             hidden: AtomicU64::new(u64::MAX),
             batches: AtomicU64::new(0),
-            elsewhere: OnceLock::new(),
+            remote: OnceLock::new(),
             unindexed: Mutex::new(Vec::new()),
             timelines: PublishedTimelines::default(),
         }
@@ -107,7 +107,7 @@ impl SegmentSet {
     }
 
     /// Like [`SegmentSet::bounds`], without the hidden records.
-    pub(crate) fn shown_bounds(&self) -> (u64, u64) {
+    pub(crate) fn visible_bounds(&self) -> (u64, u64) {
         let (first, next) = self.bounds();
         (first, next.min(self.hidden.load(Ordering::Acquire).max(first)))
     }
@@ -125,8 +125,8 @@ impl SegmentSet {
         self.batches.store(next_seq.saturating_sub(1), Ordering::Release);
     }
 
-    pub(crate) fn line(&self) -> Arc<Vec<Arc<Slot>>> {
-        self.line.load_full()
+    pub(crate) fn slots(&self) -> Arc<Vec<Arc<Slot>>> {
+        self.slots.load_full()
     }
 
     /// Makes the records before `next` visible to readers. They must already be in the tables of their files.
@@ -140,12 +140,12 @@ impl SegmentSet {
     }
 
     pub(crate) fn path_of(&self, slot: &Slot) -> PathBuf {
-        data_path(&self.parameters, slot.head.number)
+        data_path(&self.parameters, slot.header.number)
     }
 
     /// Returns where the data of a full file ends, and its length. `None` if it is absent.
     pub(crate) fn written(&self, slot: &Arc<Slot>, end: u64) -> Result<Option<(u64, u64)>, Error> {
-        if self.lacks(slot) {
+        if self.is_slot_absent(slot) {
             return Ok(None);
         }
         let segment = self.open(slot, end)?;
@@ -154,35 +154,40 @@ impl SegmentSet {
     }
 
     pub(crate) fn fetch_from(&self, source: Arc<dyn AbsentFiles>) {
-        self.elsewhere.get_or_init(|| Mutex::new(source));
+        self.remote.get_or_init(|| Mutex::new(source));
     }
 
     pub(crate) fn is_absent(&self, id: u64) -> bool {
-        self.line.load().iter().rev().find(|slot| slot.head.first <= id).is_some_and(|slot| self.lacks(slot))
+        self.slots
+            .load()
+            .iter()
+            .rev()
+            .find(|slot| slot.header.first <= id)
+            .is_some_and(|slot| self.is_slot_absent(slot))
     }
 
-    pub(crate) fn lacks(&self, slot: &Slot) -> bool {
+    pub(crate) fn is_slot_absent(&self, slot: &Slot) -> bool {
         slot.get().is_none()
             && absent::measure(&self.disk, &self.path_of(slot)).is_ok_and(|(_, is_absent)| is_absent)
     }
 
     /// Replaces a stub by the file from remote storage. Does nothing if the file is local, or no remote storage is set.
     pub(crate) fn fetch(&self, slot: &Slot) -> Result<(), Error> {
-        let Some(source) = self.elsewhere.get() else { return Ok(()) };
+        let Some(source) = self.remote.get() else { return Ok(()) };
         let source = source.lock().unwrap_or_else(PoisonError::into_inner);
         let path = self.path_of(slot);
-        if !self.lacks(slot) {
+        if !self.is_slot_absent(slot) {
             return Ok(());
         }
         let fill = |file: &host::File| {
-            source.fetch(slot.head.number, &slot.head.encode(), &mut Filling { file, offset: 0 })
+            source.fetch(slot.header.number, &slot.header.encode(), &mut SequentialWriter { file, offset: 0 })
         };
         self.disk.publish_written(Path::new(FETCHED), fill)?;
         self.disk.replace(Path::new(FETCHED), &path)?;
 
         // A trim first removes a file from the list, and then deletes it. If one ran during the fetch, the file must
         // not stay.
-        if self.line().iter().all(|kept| kept.head != slot.head) {
+        if self.slots().iter().all(|kept| kept.header != slot.header) {
             if_there(self.disk.remove_file(&path))?;
         }
         Ok(())
@@ -202,18 +207,18 @@ impl SegmentSet {
     pub(crate) fn keyed_appends(&self, mut ids: Range<u64>) -> Result<Vec<KeyedAppend>, Error> {
         let mut appends = Vec::new();
         while !ids.is_empty() {
-            let line = self.line.load();
-            let (segment, end) = match self.segment_of(&line, ids.start) {
+            let slots = self.slots.load();
+            let (segment, end) = match self.segment_of(&slots, ids.start) {
                 // The keys of a missing or damaged file are lost with its records.
                 Err(Error::Corrupt(_)) => {
-                    let mut firsts = line.iter().map(|slot| slot.head.first);
+                    let mut firsts = slots.iter().map(|slot| slot.header.first);
                     ids.start = firsts.find(|first| *first > ids.start).unwrap_or(ids.end);
                     continue;
                 }
                 found => found?,
             };
-            let mut walk = segment.walk();
-            while let Some(batch) = walk.next_batch()? {
+            let mut scanner = segment.scanner();
+            while let Some(batch) = scanner.next_batch()? {
                 for control in batch.controls {
                     if let Control::Keyed(append) = control
                         && append.first.get().saturating_add(append.count.into()) <= end
@@ -231,40 +236,40 @@ impl SegmentSet {
     /// Appends a new file. It supersedes the records of earlier files from its own first id on.
     pub(crate) fn push(&self, segment: Arc<Segment>) {
         self.count_opened(&segment);
-        let mut slots = self.line().to_vec();
+        let mut slots = self.slots().to_vec();
         slots.push(Slot::opened(segment));
-        self.line.store(Arc::new(in_line(slots)));
+        self.slots.store(Arc::new(without_superseded(slots)));
     }
 
     /// Closes the third last file, to free its in-memory table: by now its index is on disk. The last two files stay
     /// open.
     pub(crate) fn close_full(&self) {
-        let mut slots = self.line().to_vec();
+        let mut slots = self.slots().to_vec();
         let full = slots.len().saturating_sub(2);
         if let Some(slot) = slots.get_mut(..full).and_then(|full| full.last_mut()) {
-            *slot = Slot::closed(slot.head);
-            self.line.store(Arc::new(slots));
+            *slot = Slot::closed(slot.header);
+            self.slots.store(Arc::new(slots));
         }
     }
 
     /// Replaces all files.
     pub(crate) fn replace(&self, slots: Vec<Arc<Slot>>) {
-        self.line.store(Arc::new(in_line(slots)));
+        self.slots.store(Arc::new(without_superseded(slots)));
     }
 
     /// Removes the files from the list whose records are all trimmed, and returns their numbers.
     pub(crate) fn drop_before(&self, first: u64) -> BTreeSet<u64> {
-        let line = self.line();
+        let slots = self.slots();
         // A file is no longer needed if the next one begins at or before the first record that is kept.
-        let done = line
+        let done = slots
             .windows(2)
-            .take_while(|pair| pair.get(1).is_some_and(|next| next.head.first <= first))
+            .take_while(|pair| pair.get(1).is_some_and(|next| next.header.first <= first))
             .count();
-        let (gone, kept) = line.split_at(done);
+        let (gone, kept) = slots.split_at(done);
         if done > 0 {
-            self.line.store(Arc::new(kept.to_vec()));
+            self.slots.store(Arc::new(kept.to_vec()));
         }
-        gone.iter().map(|slot| slot.head.number).collect()
+        gone.iter().map(|slot| slot.header.number).collect()
     }
 
     /// Returns the files whose index was missing or invalid, and clears the list of them.
@@ -274,24 +279,29 @@ impl SegmentSet {
 
     /// Reads a record, which must be within the bounds.
     pub(crate) fn read(&self, id: u64) -> Result<Record, Error> {
-        let line = self.line.load();
-        let (segment, end) = self.segment_of(&line, id)?;
-        segment.read(id).map_err(|error| self.whole_gap(error, segment, id, end))
+        let slots = self.slots.load();
+        let (segment, end) = self.segment_of(&slots, id)?;
+        segment.read(id).map_err(|error| self.widen_to_gap(error, segment, id, end))
     }
 
     /// Reads a prefix of `ids`: at least one record, and about `bytes_max` bytes. Reuses the capacity of `buffer`.
-    pub(crate) fn run(&self, ids: Range<u64>, bytes_max: usize, room: Vec<u8>) -> Result<RecordBatch, Error> {
-        let line = self.line.load();
-        let (segment, end) = self.segment_of(&line, ids.start)?;
-        let run = segment.run(ids.start..ids.end.min(end), bytes_max, room);
-        run.map_err(|error| self.whole_gap(error, segment, ids.start, end))
+    pub(crate) fn run(
+        &self,
+        ids: Range<u64>,
+        bytes_max: usize,
+        buffer: Vec<u8>,
+    ) -> Result<RecordBatch, Error> {
+        let slots = self.slots.load();
+        let (segment, end) = self.segment_of(&slots, ids.start)?;
+        let run = segment.run(ids.start..ids.end.min(end), bytes_max, buffer);
+        run.map_err(|error| self.widen_to_gap(error, segment, ids.start, end))
     }
 
     pub(crate) fn peek(&self, id: u64) -> Option<Peeked> {
-        self.segment_of(&self.line.load(), id).ok()?.0.peek(id)
+        self.segment_of(&self.slots.load(), id).ok()?.0.peek(id)
     }
 
-    pub(crate) fn note_passed(&self, bytes: usize) {
+    pub(crate) fn count_read_in_passing(&self, bytes: usize) {
         if self.passed.fetch_add(bytes as u64, Ordering::Relaxed) >= PASSED_BYTES_MAX {
             self.release();
         }
@@ -300,19 +310,24 @@ impl SegmentSet {
     /// Releases the resident pages of all mapped files, until they are read again.
     pub(crate) fn release(&self) {
         self.passed.store(0, Ordering::Relaxed);
-        self.line().iter().filter_map(|slot| slot.get()).for_each(|segment| segment.release());
+        self.slots().iter().filter_map(|slot| slot.get()).for_each(|segment| segment.release());
     }
 
     /// Adds the first records in `ids` that have one of these types to `found`, up to about one run. Adds at least
     /// one, unless none matches. Returns the id at which the search continues.
-    pub(crate) fn select(&self, types: &[u32], ids: Range<u64>, found: &mut Selected) -> Result<u64, Error> {
+    pub(crate) fn select(
+        &self,
+        types: &[u32],
+        ids: Range<u64>,
+        found: &mut SelectedRecords,
+    ) -> Result<u64, Error> {
         let Range { start: mut from, end } = ids;
         while from < end && found.is_empty() {
             // The list is loaded again for each file, because an old one would keep all of its files open.
-            let line = self.line.load();
-            let (segment, segment_end) = self.segment_of(&line, from)?;
+            let slots = self.slots.load();
+            let (segment, segment_end) = self.segment_of(&slots, from)?;
             let next = segment.select(types, from..segment_end.min(end), found);
-            from = next.map_err(|error| self.whole_gap(error, segment, from, segment_end))?;
+            from = next.map_err(|error| self.widen_to_gap(error, segment, from, segment_end))?;
         }
         Ok(from)
     }
@@ -320,30 +335,30 @@ impl SegmentSet {
     /// Returns the first record that was appended at this time or later, see [`TimeSearch`]. `now` is the
     /// time of the clock.
     pub(crate) fn seek_time(&self, micros: u64, now: u64) -> Result<Option<u64>, Error> {
-        let (mut from, next) = self.shown_bounds();
+        let (mut from, next) = self.visible_bounds();
         let mut search = TimeSearch::new(micros, now);
         while from < next {
             // The list is loaded again for each file, because an old one would keep all of its files open.
-            let line = self.line.load();
-            let Some(slot) = line.first() else { break };
-            from = from.max(slot.head.first);
+            let slots = self.slots.load();
+            let Some(slot) = slots.first() else { break };
+            from = from.max(slot.header.first);
             // The creation times in the headers let the search skip absent files, so that it fetches at most one.
-            let after = line.partition_point(|slot| slot.head.first <= from);
-            if let Some([own, later]) = line.get(after.saturating_sub(1)..=after)
-                && self.elsewhere.get().is_some()
-                && self.lacks(own)
+            let after = slots.partition_point(|slot| slot.header.first <= from);
+            if let Some([own, later]) = slots.get(after.saturating_sub(1)..=after)
+                && self.remote.get().is_some()
+                && self.is_slot_absent(own)
             {
-                if later.head.created_at < micros {
-                    from = later.head.first;
+                if later.header.created_at < micros {
+                    from = later.header.first;
                     search.first = None;
                     continue;
                 }
-                if own.head.created_at >= micros {
+                if own.header.created_at >= micros {
                     return Ok(search.first.or(Some(from)));
                 }
             }
 
-            let (segment, end) = self.segment_of(&line, from)?;
+            let (segment, end) = self.segment_of(&slots, from)?;
             if search.visit(segment, &(from..end.min(next)))? {
                 break;
             }
@@ -353,11 +368,11 @@ impl SegmentSet {
     }
 
     /// Returns the file that contains a record, and the id after the last record of that file.
-    fn segment_of<'a>(&self, line: &'a [Arc<Slot>], id: u64) -> Result<(&'a Arc<Segment>, u64), Error> {
-        let after = line.partition_point(|slot| slot.head.first <= id);
-        let slot = after.checked_sub(1).and_then(|index| line.get(index));
-        let Some(slot) = slot else { return Err(missing(id, line, self.bounds().1)) };
-        let end = line.get(after).map_or(u64::MAX, |next| next.head.first);
+    fn segment_of<'a>(&self, slots: &'a [Arc<Slot>], id: u64) -> Result<(&'a Arc<Segment>, u64), Error> {
+        let after = slots.partition_point(|slot| slot.header.first <= id);
+        let slot = after.checked_sub(1).and_then(|index| slots.get(index));
+        let Some(slot) = slot else { return Err(missing(id, slots, self.bounds().1)) };
+        let end = slots.get(after).map_or(u64::MAX, |next| next.header.first);
         Ok((self.open(slot, end)?, end))
     }
 
@@ -367,9 +382,9 @@ impl SegmentSet {
         if let Some(segment) = slot.segment.get() {
             return Ok(segment);
         }
-        let open = || Segment::open_full(&self.disk, slot.head, &self.parameters, end);
+        let open = || Segment::open_full(&self.disk, slot.header, &self.parameters, end);
         let segment = Arc::new(match open() {
-            Err(error) if absent::is_error_of_absence(&error) => self.fetch(slot).and_then(|()| open()),
+            Err(error) if absent::is_absent_error(&error) => self.fetch(slot).and_then(|()| open()),
             opened => opened,
         }?);
         self.count_opened(&segment);
@@ -393,19 +408,19 @@ impl SegmentSet {
 
     /// Closes the files that nobody reads at the moment, except for the last one.
     pub(crate) fn close_unused(&self) {
-        self.line.rcu(|line| {
-            let last = line.len().saturating_sub(1);
+        self.slots.rcu(|slots| {
+            let last = slots.len().saturating_sub(1);
             let is_idle = |slot: &Slot| slot.get().is_some_and(|segment| Arc::strong_count(segment) == 1);
             let closed = |(index, slot): (usize, &Arc<Slot>)| {
-                if index < last && is_idle(slot) { Slot::closed(slot.head) } else { Arc::clone(slot) }
+                if index < last && is_idle(slot) { Slot::closed(slot.header) } else { Arc::clone(slot) }
             };
-            line.iter().enumerate().map(closed).collect::<Vec<_>>()
+            slots.iter().enumerate().map(closed).collect::<Vec<_>>()
         });
     }
 
     /// If record `id` is missing at the end of its file, widens the error to all missing records up to the next file.
     #[cold]
-    fn whole_gap(&self, error: Error, segment: &Segment, id: u64, end: u64) -> Error {
+    fn widen_to_gap(&self, error: Error, segment: &Segment, id: u64, end: u64) -> Error {
         let first = segment.next();
         let upto = end.min(self.bounds().1);
         match error {
@@ -422,21 +437,21 @@ impl SegmentSet {
 
 /// Returns the error for a record that is before the first file but not trimmed. Its file is missing, or all
 /// files before `next` are.
-fn missing(id: u64, line: &[Arc<Slot>], next: u64) -> Error {
-    let last = line.first().map_or(next, |slot| slot.head.first).saturating_sub(1);
-    Corruption::of(Path::new(""), "a data file is missing").losing(id, last.max(id)).into()
+fn missing(id: u64, slots: &[Arc<Slot>], next: u64) -> Error {
+    let last = slots.first().map_or(next, |slot| slot.header.first).saturating_sub(1);
+    Corruption::of(Path::new(""), "a data file is missing").with_lost_ids(id, last.max(id)).into()
 }
 
 /// Drops the files that a later file has completely superseded, after a rollback.
-pub(crate) fn in_line(slots: Vec<Arc<Slot>>) -> Vec<Arc<Slot>> {
-    let mut line: Vec<Arc<Slot>> = Vec::with_capacity(slots.len());
+pub(crate) fn without_superseded(slots: Vec<Arc<Slot>>) -> Vec<Arc<Slot>> {
+    let mut kept: Vec<Arc<Slot>> = Vec::with_capacity(slots.len());
     for slot in slots {
-        while line.last().is_some_and(|last| last.head.first >= slot.head.first) {
-            line.pop();
+        while kept.last().is_some_and(|last| last.header.first >= slot.header.first) {
+            kept.pop();
         }
-        line.push(slot);
+        kept.push(slot);
     }
-    line
+    kept
 }
 
 #[cfg(test)]

@@ -5,16 +5,16 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use crate::error::Error;
-use crate::format2::batch::{BatchHead, HOLE, runs};
+use crate::format2::batch::{BatchHeader, HOLE, runs};
+use crate::format2::batch_scanner::first_batch_at;
 use crate::format2::index_file::{BatchEntry, IndexFile};
-use crate::format2::segment_head::SegmentHead;
-use crate::format2::walk::first_batch_at;
-use crate::frame::BATCH_HEAD_BYTES;
+use crate::format2::segment_header::SegmentHeader;
+use crate::frame::BATCH_HEADER_BYTES;
 
 /// The offsets, types and timestamps of a data file's records.
 #[derive(Debug)]
-pub(crate) enum Table {
-    Growing(Growing),
+pub(crate) enum OffsetTable {
+    InMemory(MemoryTable),
     OnDisk(Arc<IndexFile>),
 }
 
@@ -30,46 +30,46 @@ pub(crate) struct Piece {
 
 /// The location of a record that was found by its type.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Spot {
+pub(crate) struct RecordLocation {
     pub(crate) ordinal: u32,
-    /// See [`Table::offset`].
+    /// See [`OffsetTable::offset`].
     pub(crate) offset: Option<u32>,
     pub(crate) appended_at: u64,
 }
 
-impl Table {
+impl OffsetTable {
     /// Returns where a record's frame begins: `HOLE` if it is lost, and `None` if the batches are compressed.
     #[inline]
     pub(crate) fn offset(&self, ordinal: u32) -> Result<Option<u32>, Error> {
         match self {
-            Table::Growing(growing) if growing.is_batched => Ok(None),
-            Table::Growing(growing) => {
-                Ok(Some(growing.offsets.get(ordinal as usize).copied().unwrap_or(HOLE)))
+            OffsetTable::InMemory(in_memory) if in_memory.is_batched => Ok(None),
+            OffsetTable::InMemory(in_memory) => {
+                Ok(Some(in_memory.offsets.get(ordinal as usize).copied().unwrap_or(HOLE)))
             }
-            Table::OnDisk(index) if index.is_batched() => Ok(None),
-            Table::OnDisk(index) => Ok(Some(index.offset(ordinal)?)),
+            OffsetTable::OnDisk(index) if index.is_batched() => Ok(None),
+            OffsetTable::OnDisk(index) => Ok(Some(index.offset(ordinal)?)),
         }
     }
 
     pub(crate) fn batch(&self, number: usize) -> Result<Option<BatchEntry>, Error> {
         match self {
-            Table::Growing(growing) => Ok(growing.batches.get(number).copied()),
-            Table::OnDisk(index) => Ok(index.batch(narrow(number as u64))?),
+            OffsetTable::InMemory(in_memory) => Ok(in_memory.batches.get(number).copied()),
+            OffsetTable::OnDisk(index) => Ok(index.batch(narrow(number as u64))?),
         }
     }
 
     pub(crate) fn count(&self) -> u32 {
         match self {
-            Table::Growing(growing) => growing.count(),
-            Table::OnDisk(index) => index.head.count,
+            OffsetTable::InMemory(in_memory) => in_memory.count(),
+            OffsetTable::OnDisk(index) => index.header.count,
         }
     }
 
     /// Returns where the data ends.
     pub(crate) fn end(&self) -> u32 {
         match self {
-            Table::Growing(growing) => growing.end,
-            Table::OnDisk(index) => index.head.end,
+            OffsetTable::InMemory(in_memory) => in_memory.end,
+            OffsetTable::OnDisk(index) => index.header.end,
         }
     }
 
@@ -79,8 +79,8 @@ impl Table {
             return Ok(None);
         }
         let number = match self {
-            Table::Growing(growing) => growing.batch_of(ordinal),
-            Table::OnDisk(index) => index.batch_of(ordinal)?,
+            OffsetTable::InMemory(in_memory) => in_memory.batch_of(ordinal),
+            OffsetTable::OnDisk(index) => index.batch_of(ordinal)?,
         };
         let Some(number) = number else { return Ok(None) };
         Ok(self.batch(number)?.map(|batch| (number, batch)))
@@ -101,7 +101,7 @@ impl Table {
             let count = upto.saturating_sub(from);
             pieces.push(Piece { offset, end: stop, count, appended_at: batch.appended_at });
             from = upto;
-            offset = stop.saturating_add(BATCH_HEAD);
+            offset = stop.saturating_add(BATCH_HEADER);
             found = next
                 .filter(|next| next.offset < limit && next.ordinal < end)
                 .map(|next| (number.saturating_add(1), next));
@@ -117,12 +117,12 @@ impl Table {
         types: &[u32],
         range: Range<u32>,
         count_max: usize,
-    ) -> Result<(Vec<Spot>, u32), Error> {
+    ) -> Result<(Vec<RecordLocation>, u32), Error> {
         let from = range.start;
         let end = range.end.min(self.count());
         let has_holes = match self {
-            Table::Growing(growing) => growing.has_holes,
-            Table::OnDisk(index) => index.has_holes,
+            OffsetTable::InMemory(in_memory) => in_memory.has_holes,
+            OffsetTable::OnDisk(index) => index.has_holes,
         };
         let mut types = types.to_vec();
         if has_holes {
@@ -131,12 +131,12 @@ impl Table {
         }
 
         let ordinals = match self {
-            Table::Growing(growing) => growing.find(&types, from..end, count_max),
-            Table::OnDisk(index) => index.find(&types, from..end, count_max)?,
+            OffsetTable::InMemory(in_memory) => in_memory.find(&types, from..end, count_max),
+            OffsetTable::OnDisk(index) => index.find(&types, from..end, count_max)?,
         };
         let next = ordinals.last().filter(|_| ordinals.len() == count_max).map_or(end, |last| last + 1);
 
-        let mut spots = Vec::with_capacity(ordinals.len());
+        let mut locations = Vec::with_capacity(ordinals.len());
         // Consecutive records are mostly in the same batch.
         let mut batch_ordinals = 0..0;
         let mut appended_at = 0;
@@ -144,20 +144,20 @@ impl Table {
             if !batch_ordinals.contains(&ordinal) {
                 // The table has no batch for this record. The search continues with it, and reports the
                 // damage.
-                let Some((number, found)) = self.batch_of(ordinal)? else { return Ok((spots, ordinal)) };
+                let Some((number, found)) = self.batch_of(ordinal)? else { return Ok((locations, ordinal)) };
                 let after = self.batch(number.saturating_add(1))?.map_or(u32::MAX, |next| next.ordinal);
                 batch_ordinals = found.ordinal..after;
                 appended_at = found.appended_at;
             }
-            spots.push(Spot { ordinal, offset: self.offset(ordinal)?, appended_at });
+            locations.push(RecordLocation { ordinal, offset: self.offset(ordinal)?, appended_at });
         }
-        Ok((spots, next))
+        Ok((locations, next))
     }
 }
 
 /// The length of a batch header, as a `u32`.
-pub(crate) const BATCH_HEAD: u32 = 48;
-const _: () = assert!(BATCH_HEAD as usize == BATCH_HEAD_BYTES);
+pub(crate) const BATCH_HEADER: u32 = 48;
+const _: () = assert!(BATCH_HEADER as usize == BATCH_HEADER_BYTES);
 
 /// How many lost records a table can list, in addition to the records that fit into a file of its size.
 const HOLE_RECORDS_MAX: u64 = 1 << 21;
@@ -170,7 +170,7 @@ pub(super) fn last_possible(first: u64, file_bytes: u64) -> u64 {
 
 /// The in-memory form of an [`OffsetTable`]. Batches without records have no entry.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Growing {
+pub(crate) struct MemoryTable {
     /// The id of the first record.
     first: u64,
     /// See [`last_possible`].
@@ -191,17 +191,17 @@ pub(crate) struct Growing {
     pub(crate) next_seq: u64,
 }
 
-impl Growing {
+impl MemoryTable {
     /// Creates the table of a file without batches.
-    pub(crate) fn new(head: &SegmentHead, block: u32, file_bytes: u64) -> Growing {
-        Growing {
-            first: head.first,
-            last_possible: last_possible(head.first, file_bytes),
+    pub(crate) fn new(header: &SegmentHeader, block: u32, file_bytes: u64) -> MemoryTable {
+        MemoryTable {
+            first: header.first,
+            last_possible: last_possible(header.first, file_bytes),
             block: block.into(),
-            is_batched: head.codec != 0,
+            is_batched: header.codec != 0,
             end: narrow(first_batch_at(block)),
-            next_seq: head.first_seq,
-            ..Growing::default()
+            next_seq: header.first_seq,
+            ..MemoryTable::default()
         }
     }
 
@@ -212,14 +212,14 @@ impl Growing {
 
     /// Adds a batch that begins at `offset`, and the lost records before it. `frames` says where its records begin,
     /// counted from the first of them. If some of them are lost, each run of readable ones counts as a batch of its own.
-    pub(crate) fn push(&mut self, head: &BatchHead, offset: u64, frames: &[u32], types: &[u32]) {
-        self.push_hole(head.first);
+    pub(crate) fn push(&mut self, header: &BatchHeader, offset: u64, frames: &[u32], types: &[u32]) {
+        self.push_hole(header.first);
         let mut end = 0usize;
         for run in runs(frames) {
             let start = end;
             end = start.saturating_add(run.len());
             let Some(first) = run.first().copied().filter(|first| *first != HOLE) else {
-                self.push_hole(head.first.saturating_add(end as u64));
+                self.push_hole(header.first.saturating_add(end as u64));
                 continue;
             };
             // Readers expect records directly after a batch header, so the entry points to where this run's header
@@ -228,17 +228,17 @@ impl Growing {
             self.batches.push(BatchEntry {
                 offset: narrow(offset + skipped),
                 ordinal: self.count(),
-                appended_at: head.appended_at,
+                appended_at: header.appended_at,
             });
 
             if !self.is_batched {
-                let frames_at = offset + u64::from(BATCH_HEAD);
+                let frames_at = offset + u64::from(BATCH_HEADER);
                 self.offsets.extend(run.iter().map(|frame| narrow(frames_at + u64::from(*frame))));
             }
             self.types.extend_from_slice(types.get(start..end).unwrap_or_default());
         }
-        self.push_hole(head.next());
-        let after = head.after(offset, self.block);
+        self.push_hole(header.next());
+        let after = header.after(offset, self.block);
         self.end = narrow(after.position);
         self.next_seq = after.seq;
     }
@@ -265,7 +265,7 @@ impl Growing {
         }
     }
 
-    /// See [`Table::find`](super::table::Table::find).
+    /// See [`OffsetTable::find`](super::table::OffsetTable::find).
     fn find(&self, types: &[u32], ids: Range<u32>, count_max: usize) -> Vec<u32> {
         let column = self.types.get(ids.start as usize..ids.end as usize).unwrap_or_default();
         let column = ids.zip(column);

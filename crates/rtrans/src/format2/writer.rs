@@ -10,15 +10,15 @@ use crate::bytes::micros_of;
 use crate::codec::Codec;
 use crate::control::{self, Control, LogState};
 use crate::error::Error;
-use crate::format2::batch::{self, Cursor, Stamp};
+use crate::format2::batch::{self, BatchStamp, Cursor};
+use crate::format2::batch_scanner::first_batch_at;
 use crate::format2::index_file::index_path;
 use crate::format2::pool::{BackgroundJob, FIRST_BYTES, SegmentPool};
-use crate::format2::recover::{self, Found};
+use crate::format2::recover::{self, ScannedLog};
 use crate::format2::segment::{Segment, data_path};
-use crate::format2::segment_head::{SEGMENT_HEAD_BYTES, SegmentHead};
+use crate::format2::segment_header::{SEGMENT_HEADER_BYTES, SegmentHeader};
 use crate::format2::segments::{SegmentSet, Slot, next_time};
-use crate::format2::walk::first_batch_at;
-use crate::frame::{BATCH_HEAD_BYTES, Outgoing};
+use crate::frame::{BATCH_HEADER_BYTES, PendingBatch};
 use crate::ids::unique_number;
 use crate::options::{Level, Threads};
 use crate::ownership::Ownership;
@@ -26,9 +26,9 @@ use crate::parameters::Parameters;
 use crate::pieces::in_pieces;
 use crate::recovery::Recovery;
 use crate::rewrite;
-use crate::tail_page::Tail;
+use crate::tail_file::Tail;
 use crate::timelines::Fork;
-use crate::witness::{Scrutiny, Witness};
+use crate::watched_file::{CheckLevel, WatchedFile};
 
 /// The space reserved at the end of each file for batches without records, so that position commits and trims still
 /// work on a full disk.
@@ -72,13 +72,13 @@ pub(crate) struct Writer {
     segments: Arc<SegmentSet>,
     pub(crate) pool: Arc<SegmentPool>,
     /// The file that is being written, or `None` before the first record.
-    active: Option<Active>,
+    active: Option<ActiveFile>,
     /// The current length of data files, which grows with use.
     file_bytes: u64,
     /// A limit on that length, derived from the size of the disk.
     file_bytes_max: u64,
     /// Earlier files with bytes that are not synced yet.
-    unsynced: Vec<Witness>,
+    unsynced: Vec<WatchedFile>,
     /// The next batch, in the file that is being written.
     pub(crate) at: Cursor,
     /// The value of `at` at the last fsync.
@@ -92,9 +92,9 @@ pub(crate) struct Writer {
 }
 
 #[derive(Debug)]
-struct Active {
+struct ActiveFile {
     segment: Arc<Segment>,
-    witness: Witness,
+    watched: WatchedFile,
     is_dirty: bool,
 }
 
@@ -118,9 +118,9 @@ pub(crate) fn open(
 ) -> Result<Opened, Error> {
     let mut found = recover::find(disk, parameters, tail, threads)?;
     let pool = Arc::new(SegmentPool::new(disk, parameters));
-    pool.put_aside(&found.strays)?;
+    pool.put_aside(&found.set_aside)?;
     pool.discard(&found.discarded)?;
-    let last = found.slots.last().map(|last| last.head.number);
+    let last = found.slots.last().map(|last| last.header.number);
     if let Some(last) = last {
         pool.remove_index(last)?;
     }
@@ -133,7 +133,7 @@ pub(crate) fn open(
     let recovery = std::mem::take(&mut found.recovery);
     let active = reopen(disk, &found)?;
     if let Some(active) = &active {
-        ownership.follow(active.dir());
+        ownership.watch_dir(active.dir());
     }
 
     // Only the stored trim point defines the first id. Untrimmed records that are missing before the first file must
@@ -176,15 +176,15 @@ pub(crate) fn open(
 ///
 /// Data that has survived a process crash may be only in the page cache, so it is synced before it counts as durable.
 /// Batch headers after the end of the log are zeroed, because they could pass for the successors of new batches.
-fn reopen(disk: &Disk, found: &Found) -> Result<Option<Active>, Error> {
+fn reopen(disk: &Disk, found: &ScannedLog) -> Result<Option<ActiveFile>, Error> {
     let Some(segment) = found.slots.last().and_then(|slot| slot.get()) else { return Ok(None) };
     let file = disk.edit_file(&segment.path)?;
     rewrite(&file, segment, durable_in(found, segment), found.at.position)?;
     for position in &found.stale {
-        file.write_all_at(&[0; BATCH_HEAD_BYTES], *position)?;
+        file.write_all_at(&[0; BATCH_HEADER_BYTES], *position)?;
     }
     for slot in &found.slots {
-        if let Some(earlier) = slot.get().filter(|earlier| earlier.head.number != segment.head.number) {
+        if let Some(earlier) = slot.get().filter(|earlier| earlier.header.number != segment.header.number) {
             let file = disk.edit_file(&earlier.path)?;
             rewrite(&file, earlier, durable_in(found, earlier), earlier.table().end().into())?;
             file.sync()?;
@@ -192,17 +192,17 @@ fn reopen(disk: &Disk, found: &Found) -> Result<Option<Active>, Error> {
     }
     file.sync()?;
 
-    let mut head = [0; SEGMENT_HEAD_BYTES];
-    file.read_exact_at(&mut head, 0)?;
-    let mut witness = Witness::new(&segment.path, file)?;
-    witness.note_head(&head);
-    witness.note_end(found.at.position)?;
-    Ok(Some(Active { segment: Arc::clone(segment), witness, is_dirty: false }))
+    let mut header = [0; SEGMENT_HEADER_BYTES];
+    file.read_exact_at(&mut header, 0)?;
+    let mut watched = WatchedFile::new(&segment.path, file)?;
+    watched.note_header(&header);
+    watched.note_end(found.at.position)?;
+    Ok(Some(ActiveFile { segment: Arc::clone(segment), watched, is_dirty: false }))
 }
 
 /// Returns up to where a file is known to be on disk.
-fn durable_in(found: &Found, segment: &Segment) -> u64 {
-    found.durable.map_or(0, |(number, position)| if number == segment.head.number { position } else { 0 })
+fn durable_in(found: &ScannedLog, segment: &Segment) -> u64 {
+    found.durable.map_or(0, |(number, position)| if number == segment.header.number { position } else { 0 })
 }
 
 /// Writes existing bytes again, with the whole blocks that contain them, and always including the block of
@@ -222,7 +222,7 @@ fn rewrite(file: &File, segment: &Segment, from: u64, to: u64) -> Result<(), Err
     Ok(())
 }
 
-impl Active {
+impl ActiveFile {
     fn dir(&self) -> &Path {
         self.segment.path.parent().unwrap_or(Path::new(""))
     }
@@ -243,7 +243,7 @@ impl Writer {
             next: self.segments.bounds().1,
             durable_next: self.durable.next,
             durable_seq: self.durable_seq(),
-            number: self.active.as_ref().map_or(0, |active| active.segment.head.number),
+            number: self.active.as_ref().map_or(0, |active| active.segment.header.number),
             position: self.durable.position,
             first: self.state.first,
             pid: self.pid,
@@ -258,29 +258,29 @@ impl Writer {
 
     /// Checks the log and its files before a commit. Earlier files are included until they are synced, because
     /// recovery ends the log at the first unsynced batch that is missing.
-    pub(crate) fn expect_intact(&self, level: Level) -> Result<Scrutiny, Error> {
-        let scrutiny = self.ownership.expect()?;
-        if (scrutiny, level) == (Scrutiny::Length, Level::Disk) {
-            return Ok(scrutiny);
+    pub(crate) fn ensure_intact(&self, level: Level) -> Result<CheckLevel, Error> {
+        let check_level = self.ownership.ensure_owner()?;
+        if (check_level, level) == (CheckLevel::Length, Level::Disk) {
+            return Ok(check_level);
         }
         if let Some(active) = &self.active {
-            active.witness.expect_intact(&self.segments.disk, scrutiny)?;
+            active.watched.ensure_intact(&self.segments.disk, check_level)?;
         }
-        if scrutiny == Scrutiny::Whole {
-            for witness in self.unsynced.iter().rev().take(CHECKED_MAX) {
-                witness.expect_intact(&self.segments.disk, scrutiny)?;
+        if check_level == CheckLevel::Full {
+            for watched in self.unsynced.iter().rev().take(CHECKED_MAX) {
+                watched.ensure_intact(&self.segments.disk, check_level)?;
             }
         }
-        Ok(scrutiny)
+        Ok(check_level)
     }
 
     /// Closes all files. The last one stays mapped for readers.
-    pub(crate) fn rest(&mut self) {
+    pub(crate) fn suspend(&mut self) {
         self.unsynced.clear();
         if let Some(active) = &mut self.active {
-            active.witness.rest();
+            active.watched.suspend();
         }
-        self.pool.rest();
+        self.pool.suspend();
         self.segments.close_unused();
         // One read can map a whole small file, and a thousand idle logs would take a quarter of a gigabyte.
         self.segments.release();
@@ -289,14 +289,14 @@ impl Writer {
     /// Closes the last file too, at shutdown. NFS and FUSE cannot remove the directory of an open file.
     pub(crate) fn close_last_file(&mut self) {
         self.active = None;
-        self.segments.replace(self.segments.line().iter().map(|slot| Slot::closed(slot.head)).collect());
+        self.segments.replace(self.segments.slots().iter().map(|slot| Slot::closed(slot.header)).collect());
     }
 
     /// Opens the last file again.
-    pub(crate) fn wake(&mut self) -> Result<(), Error> {
+    pub(crate) fn resume(&mut self) -> Result<(), Error> {
         let Some(active) = &mut self.active else { return Ok(()) };
-        self.ownership.follow(active.dir());
-        active.witness.wake(&self.segments.disk)
+        self.ownership.watch_dir(active.dir());
+        active.watched.resume(&self.segments.disk)
     }
 
     /// Makes all writes visible to readers.
@@ -308,7 +308,7 @@ impl Writer {
     /// Writes a batch to the page cache. It is durable after [`Writer::sync`], and visible after [`Writer::publish`].
     ///
     /// After an error the log is unchanged: the next batch overwrites what was written of this one.
-    pub(crate) fn write(&mut self, outgoing: &mut Outgoing) -> Result<(), Error> {
+    pub(crate) fn write(&mut self, outgoing: &mut PendingBatch) -> Result<(), Error> {
         // Records from another log already have a timeline.
         let has_one = outgoing.controls.iter().any(|control| matches!(control, Control::Fork(_)));
         let has_records = outgoing.count() > 0;
@@ -319,7 +319,7 @@ impl Writer {
         }
 
         let len = outgoing.buffer.len().saturating_add(control::len_of(&outgoing.controls));
-        if !self.has_room(len as u64, outgoing) {
+        if !self.has_space(len as u64, outgoing) {
             self.rotate(self.at.next, len as u64)?;
         }
         self.write_here(outgoing)?;
@@ -334,20 +334,20 @@ impl Writer {
     ///
     /// After an error, nothing that was written since the last sync may ever count as durable.
     pub(crate) fn sync(&mut self) -> Result<(), Error> {
-        for witness in &self.unsynced {
-            witness.expect_intact(&self.segments.disk, Scrutiny::Whole)?;
-            witness.file()?.sync()?;
+        for watched in &self.unsynced {
+            watched.ensure_intact(&self.segments.disk, CheckLevel::Full)?;
+            watched.file()?.sync()?;
         }
         self.unsynced.clear();
-        if let Some(Active { witness, is_dirty, .. }) = &mut self.active {
+        if let Some(ActiveFile { watched, is_dirty, .. }) = &mut self.active {
             if *is_dirty {
-                witness.file()?.begin_sync()?;
+                watched.file()?.begin_sync()?;
             }
             // These checks take no extra time, because the device is writing the bytes meanwhile.
-            self.ownership.expect_still()?;
-            witness.expect_intact(&self.segments.disk, Scrutiny::Length)?;
+            self.ownership.ensure_still_owner()?;
+            watched.ensure_intact(&self.segments.disk, CheckLevel::Length)?;
             if *is_dirty {
-                witness.file()?.sync()?;
+                watched.file()?.sync()?;
                 *is_dirty = false;
                 self.syncs += 1;
             }
@@ -368,7 +368,7 @@ impl Writer {
             self.state = before;
             return Err(error);
         }
-        self.sync().map_err(Error::unclean)?;
+        self.sync().map_err(Error::non_retryable)?;
         self.segments.untrim(after.saturating_add(1));
         self.publish();
         Ok(())
@@ -380,7 +380,7 @@ impl Writer {
         if next <= first {
             return Ok(());
         }
-        self.sync().map_err(Error::unclean)?;
+        self.sync().map_err(Error::non_retryable)?;
 
         let before = self.state.clone();
         self.state.apply(&Control::Fork(Fork {
@@ -400,7 +400,7 @@ impl Writer {
             self.state = before;
             return Err(error);
         }
-        self.sync().map_err(Error::unclean)?;
+        self.sync().map_err(Error::non_retryable)?;
         self.has_timeline = false;
         self.drop_before(self.state.first);
         self.publish();
@@ -426,7 +426,7 @@ impl Writer {
             self.state = before;
             return Err(error);
         }
-        self.sync().map_err(Error::unclean)?;
+        self.sync().map_err(Error::non_retryable)?;
         self.segments.trim(first);
         self.publish();
         Ok(())
@@ -440,7 +440,7 @@ impl Writer {
             return;
         }
         // Files that a rollback has superseded are not in the list, and are retired together with their neighbours.
-        let mut kept = self.segments.line().first().map_or(0, |slot| slot.head.number);
+        let mut kept = self.segments.slots().first().map_or(0, |slot| slot.header.number);
         while let Some(before) = kept.checked_sub(1)
             && self.segments.disk.stat(&data_path(&self.segments.parameters, before)).is_ok()
         {
@@ -452,13 +452,13 @@ impl Writer {
 
     /// Returns the first id of the file after the one that contains `id`. Rotates if there is no such file yet.
     pub(crate) fn end_file_of(&mut self, id: u64) -> Result<u64, Error> {
-        let line = self.segments.line();
-        if let Some(later) = line.iter().find(|slot| slot.head.first > id) {
-            return Ok(later.head.first);
+        let slots = self.segments.slots();
+        if let Some(later) = slots.iter().find(|slot| slot.header.first > id) {
+            return Ok(later.header.first);
         }
-        if line.last().is_some_and(|last| last.head.first < self.at.next) {
+        if slots.last().is_some_and(|last| last.header.first < self.at.next) {
             self.rotate(self.at.next, 0)?;
-            self.sync().map_err(Error::unclean)?;
+            self.sync().map_err(Error::non_retryable)?;
             self.publish();
         }
         Ok(self.at.next)
@@ -466,9 +466,9 @@ impl Writer {
 
     pub(crate) fn file_end_of(&self, id: u64) -> u64 {
         self.segments
-            .line()
+            .slots()
             .iter()
-            .map(|slot| slot.head.first)
+            .map(|slot| slot.header.first)
             .find(|first| *first > id)
             .unwrap_or(self.at.next)
     }
@@ -476,7 +476,7 @@ impl Writer {
     /// Removes the files that have only trimmed records.
     pub(crate) fn remove_freed_files(&mut self) -> Result<(), Error> {
         self.drop_before(self.state.first);
-        self.pool.remove_before(self.segments.line().first().map_or(0, |slot| slot.head.number))
+        self.pool.remove_before(self.segments.slots().first().map_or(0, |slot| slot.header.number))
     }
 
     /// If all records are trimmed, continues in a short file and removes the others.
@@ -485,11 +485,11 @@ impl Writer {
         if self.state.first < self.at.next || self.file_bytes <= FIRST_BYTES {
             return Ok(());
         }
-        self.pool.forget_prepared(active.segment.head.number.saturating_add(1))?;
+        self.pool.forget_prepared(active.segment.header.number.saturating_add(1))?;
         self.rotate_to(self.at.next, 0, FIRST_BYTES)?;
         // The log's state alone may need a longer file, which the next call must not replace again.
         self.file_bytes = FIRST_BYTES;
-        self.sync().map_err(Error::unclean)?;
+        self.sync().map_err(Error::non_retryable)?;
         self.publish();
         self.remove_freed_files()
     }
@@ -501,14 +501,14 @@ impl Writer {
         for (slot, after) in slots.iter().zip(slots.iter().skip(1)) {
             if let Some(segment) = slot.get() {
                 self.jobs.push(BackgroundJob::Index(Arc::clone(segment)));
-            } else if disk.stat(&index_path(parameters, slot.head.number)).is_err() {
+            } else if disk.stat(&index_path(parameters, slot.header.number)).is_err() {
                 // The file is read by the job, so that opening the log takes no longer.
-                self.jobs.push(BackgroundJob::Reindex { head: slot.head, end: after.head.first });
+                self.jobs.push(BackgroundJob::Reindex { header: slot.header, end: after.header.first });
             }
         }
     }
 
-    fn has_room(&self, len: u64, outgoing: &Outgoing) -> bool {
+    fn has_space(&self, len: u64, outgoing: &PendingBatch) -> bool {
         let Some(active) = &self.active else { return false };
         let count = outgoing.count();
         let is_trim = || outgoing.controls.iter().any(|control| matches!(control, Control::First(_)));
@@ -518,7 +518,7 @@ impl Writer {
             _ => self.reserve(),
         };
         let end = self.at.position.saturating_add(len).saturating_add(kept);
-        let records = self.at.next.saturating_sub(active.segment.head.first).saturating_add(count);
+        let records = self.at.next.saturating_sub(active.segment.header.first).saturating_add(count);
         end <= active.segment.map.len() && records <= u64::from(self.segments.parameters.index_num_per_file)
     }
 
@@ -526,39 +526,41 @@ impl Writer {
         RESERVE_BYTES_MAX.min(self.segments.parameters.max_size_data_file / 16)
     }
 
-    fn write_here(&mut self, outgoing: &mut Outgoing) -> Result<(), Error> {
+    fn write_here(&mut self, outgoing: &mut PendingBatch) -> Result<(), Error> {
         let durable_upto = self.durable_seq();
         let Some(active) = &mut self.active else { return Err(Error::Closed) };
         self.time = next_time(self.time, micros_of(self.clock.wall()));
         outgoing.appended_at = outgoing.original_time.unwrap_or(self.time);
-        let SegmentHead { generation, codec, .. } = active.segment.head;
+        let SegmentHeader { generation, codec, .. } = active.segment.header;
         let codec = Codec::from_number(codec).unwrap_or_default();
-        let batch = batch::encode(outgoing, Stamp { generation, seq: self.at.seq, durable_upto, codec });
+        let batch = batch::encode(outgoing, BatchStamp { generation, seq: self.at.seq, durable_upto, codec });
 
         // This is set before the first byte, because a write that fails half way leaves bytes that a later
         // sync has to cover.
         active.is_dirty = true;
         let offset = self.at.position;
-        in_pieces(&outgoing.buffer, offset, |piece, at| active.witness.file()?.write_all_at(piece, at))?;
-        active.witness.note_write(&outgoing.buffer, offset);
+        in_pieces(&outgoing.buffer, offset, |piece, at| active.watched.file()?.write_all_at(piece, at))?;
+        active.watched.note_write(&outgoing.buffer, offset);
 
-        active.segment.grow(|growing| growing.push(&batch, offset, &outgoing.offsets, &outgoing.types));
+        active
+            .segment
+            .update_table(|in_memory| in_memory.push(&batch, offset, &outgoing.offsets, &outgoing.types));
         self.at = batch.after(offset, self.segments.parameters.data_blk_size.into());
         self.segments.note_written(self.at.seq);
         for control in &outgoing.controls {
             self.state.apply(control);
         }
         self.segments.timelines.put(&self.state.timelines);
-        self.prepare_in_time();
+        self.request_next_file();
         Ok(())
     }
 
     /// Requests the preparation of the next file once this one is half full.
-    fn prepare_in_time(&mut self) {
+    fn request_next_file(&mut self) {
         let Some(active) = &self.active else { return };
-        let number = active.segment.head.number.saturating_add(1);
-        let is_asked = self.jobs.iter().any(|job| matches!(job, BackgroundJob::Prepare { .. }));
-        if self.is_half_full(0) && !is_asked && !self.pool.is_prepared(number) {
+        let number = active.segment.header.number.saturating_add(1);
+        let is_requested = self.jobs.iter().any(|job| matches!(job, BackgroundJob::Prepare { .. }));
+        if self.is_half_full(0) && !is_requested && !self.pool.is_prepared(number) {
             let len = self.next_file_bytes(0);
             let is_zeroed = self.syncs >= SYNCS_TO_ZERO;
             self.jobs.push(BackgroundJob::Prepare { number, len, is_zeroed });
@@ -595,9 +597,9 @@ impl Writer {
 
     /// Like [`Writer::rotate`], with the planned length of the new file.
     fn rotate_to(&mut self, first: u64, len: u64, file_bytes: u64) -> Result<(), Error> {
-        let number = self.active.as_ref().map_or(0, |active| active.segment.head.number.saturating_add(1));
+        let number = self.active.as_ref().map_or(0, |active| active.segment.header.number.saturating_add(1));
         let start = first_batch_at(self.segments.parameters.data_blk_size);
-        let mut first_batch = Outgoing::new(first, Vec::new(), Vec::new());
+        let mut first_batch = PendingBatch::new(first, Vec::new(), Vec::new());
         first_batch.controls = self.state.controls();
         first_batch.appended_at = self.time;
         let snapshot = control::len_of(&first_batch.controls).saturating_add(first_batch.buffer.len());
@@ -608,12 +610,12 @@ impl Writer {
 
         let is_synced_often = self.active.is_none() || self.syncs >= SYNCS_TO_ZERO;
         if self.unsynced.len() >= UNSYNCED_MAX.min(spare_handles()) {
-            self.sync().map_err(Error::unclean)?;
+            self.sync().map_err(Error::non_retryable)?;
         }
         let file = self.pool.take(number, needed, file_bytes, is_synced_often)?;
 
         let now = micros_of(self.clock.wall());
-        let head = SegmentHead {
+        let header = SegmentHeader {
             codec: self.segments.parameters.need_compress,
             metadata_crc: self.segments.parameters.checksum(),
             log_id: self.log_id,
@@ -625,27 +627,28 @@ impl Writer {
             created_at: now,
             key_id: 0,
         };
-        let SegmentHead { generation, first_seq: seq, durable_seq: durable_upto, .. } = head;
-        let stamp = Stamp { generation, seq, durable_upto, codec: Codec::None };
+        let SegmentHeader { generation, first_seq: seq, durable_seq: durable_upto, .. } = header;
+        let stamp = BatchStamp { generation, seq, durable_upto, codec: Codec::None };
         let batch = batch::encode(&mut first_batch, stamp);
-        let mut bytes = head.encode().to_vec();
+        let mut bytes = header.encode().to_vec();
         bytes.resize(usize::try_from(start).unwrap_or(0), 0);
         bytes.extend_from_slice(&first_batch.buffer);
 
         // This comes before the first byte, so that a failure leaves the log unchanged.
-        let segment = Arc::new(Segment::open(&self.segments.disk, head, &self.segments.parameters)?);
-        let mut witness = Witness::new(&segment.path, file)?;
-        in_pieces(&bytes, 0, |piece, at| witness.file()?.write_all_at(piece, at)).map_err(Error::unclean)?;
-        witness.note_head(&head.encode());
-        witness.note_write(&bytes, 0);
-        segment.grow(|growing| growing.push(&batch, start, &[], &[]));
+        let segment = Arc::new(Segment::open(&self.segments.disk, header, &self.segments.parameters)?);
+        let mut watched = WatchedFile::new(&segment.path, file)?;
+        in_pieces(&bytes, 0, |piece, at| watched.file()?.write_all_at(piece, at))
+            .map_err(Error::non_retryable)?;
+        watched.note_header(&header.encode());
+        watched.note_write(&bytes, 0);
+        segment.update_table(|in_memory| in_memory.push(&batch, start, &[], &[]));
 
         // From here on nothing can fail, and the new file takes over.
-        let active = Active { segment: Arc::clone(&segment), witness, is_dirty: true };
-        self.ownership.follow(active.dir());
+        let active = ActiveFile { segment: Arc::clone(&segment), watched, is_dirty: true };
+        self.ownership.watch_dir(active.dir());
         if let Some(full) = self.active.replace(active) {
             if full.is_dirty {
-                self.unsynced.push(full.witness);
+                self.unsynced.push(full.watched);
             }
             self.jobs.push(BackgroundJob::Index(full.segment));
         }

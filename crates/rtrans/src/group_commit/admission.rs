@@ -5,8 +5,8 @@ use std::sync::PoisonError;
 #[cfg(feature = "async")]
 use std::task::{Poll, Waker};
 
-use super::Commit;
-use super::queue::{Entry, Queue, Queued};
+use super::GroupCommit;
+use super::queue::{Entry, Queue, QueuedEntry};
 #[cfg(feature = "async")]
 use super::round::WAKERS_MAX;
 use crate::error::Error;
@@ -14,9 +14,9 @@ use crate::options::{Level, Threads};
 use crate::sync::MutexGuard;
 use crate::sync::atomic::Ordering;
 
-impl Commit {
+impl GroupCommit {
     /// Adds an entry to the open round, and waits until the entry has reached its durability level.
-    pub(crate) fn put_and_wait(&self, entry: Entry<'_>) -> Result<(Queued, Level), Error> {
+    pub(crate) fn put_and_wait(&self, entry: Entry<'_>) -> Result<(QueuedEntry, Level), Error> {
         let mut queue = self.admit(&entry)?;
         let queued = queue.push(&entry, &self.options);
         let level = self.wait_in(queue, &queued)?;
@@ -24,13 +24,13 @@ impl Commit {
     }
 
     /// Adds an entry to the open round, and returns without waiting for that round.
-    pub(crate) fn put(&self, entry: Entry<'_>) -> Result<Queued, Error> {
+    pub(crate) fn put(&self, entry: Entry<'_>) -> Result<QueuedEntry, Error> {
         Ok(self.push_ticket(self.admit(&entry)?, &entry))
     }
 
     /// Like [`GroupCommit::put`], but registers `waker` instead of blocking for admission.
     #[cfg(feature = "async")]
-    pub(crate) fn poll_put(&self, entry: Entry<'_>, waker: &Waker) -> Poll<Result<Queued, Error>> {
+    pub(crate) fn poll_put(&self, entry: Entry<'_>, waker: &Waker) -> Poll<Result<QueuedEntry, Error>> {
         if self.options.threads == Threads::None {
             // No other thread would drain the queue.
             return Poll::Ready(self.put(entry));
@@ -40,31 +40,31 @@ impl Commit {
         if queue.admits(&entry, &self.options)? {
             return Poll::Ready(Ok(self.push_ticket(queue, &entry)));
         }
-        if queue.room_wakers.len() >= WAKERS_MAX {
+        if queue.admission_wakers.len() >= WAKERS_MAX {
             drop(queue);
             waker.wake_by_ref();
-        } else if !queue.room_wakers.iter().any(|known| known.will_wake(waker)) {
-            queue.room_wakers.push(waker.clone());
-            self.room_waiters.fetch_add(1, Ordering::Relaxed);
+        } else if !queue.admission_wakers.iter().any(|known| known.will_wake(waker)) {
+            queue.admission_wakers.push(waker.clone());
+            self.admission_waiters.fetch_add(1, Ordering::Relaxed);
         }
         Poll::Pending
     }
 
     /// Wakes the threads and futures that wait for admission.
-    pub(super) fn wake_room_waiters(&self) {
-        if self.room_waiters.load(Ordering::Relaxed) == 0 {
+    pub(super) fn wake_admission_waiters(&self) {
+        if self.admission_waiters.load(Ordering::Relaxed) == 0 {
             return;
         }
-        let wakers = std::mem::take(&mut self.queue().room_wakers);
-        self.room_waiters.fetch_sub(wakers.len(), Ordering::Relaxed);
-        self.room.notify_all();
+        let wakers = std::mem::take(&mut self.queue().admission_wakers);
+        self.admission_waiters.fetch_sub(wakers.len(), Ordering::Relaxed);
+        self.admission_ready.notify_all();
         for waker in wakers {
             waker.wake();
         }
     }
 
     /// Adds the admitted entry of a ticket, for which no thread waits, and finds a leader for its round.
-    fn push_ticket(&self, mut queue: MutexGuard<'_, Queue>, entry: &Entry<'_>) -> Queued {
+    fn push_ticket(&self, mut queue: MutexGuard<'_, Queue>, entry: &Entry<'_>) -> QueuedEntry {
         let queued = queue.push(entry, &self.options);
         queue.tickets_need = queue.tickets_need.max(queued.needed);
         // The flag changes only under the queue's lock, so this check does not race.
@@ -98,9 +98,9 @@ impl Commit {
                 self.lead(queue);
                 queue = self.queue();
             } else {
-                self.room_waiters.fetch_add(1, Ordering::Relaxed);
-                queue = self.room.wait(queue).unwrap_or_else(PoisonError::into_inner);
-                self.room_waiters.fetch_sub(1, Ordering::Relaxed);
+                self.admission_waiters.fetch_add(1, Ordering::Relaxed);
+                queue = self.admission_ready.wait(queue).unwrap_or_else(PoisonError::into_inner);
+                self.admission_waiters.fetch_sub(1, Ordering::Relaxed);
             }
         }
         Ok(queue)

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
 
+use super::committed_positions::CommittedPositions;
 use super::round::Round;
-use super::settled::Settled;
-use super::unclaimed::Unclaimed;
+use super::unreported::UnreportedFailures;
 use crate::append::Appended;
 use crate::append_key::KeyedAppend;
 use crate::control::Control;
 use crate::error::Error;
-use crate::frame::{Outgoing, Unframed};
+use crate::frame::{PendingBatch, UnframedRecord};
 use crate::ids::TransId;
 use crate::metrics::Metrics;
 use crate::options::{Level, Options, WhenFull};
@@ -24,8 +24,8 @@ use crate::timelines::Fork;
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
     /// The full batches of the open round. `open` is the batch that is being filled.
-    pub(crate) full: VecDeque<Outgoing>,
-    pub(crate) open: Outgoing,
+    pub(crate) full: VecDeque<PendingBatch>,
+    pub(crate) open: PendingBatch,
     pub(crate) round: Arc<Round>,
     /// The highest durability level that a caller in the open round has requested.
     pub(crate) level: Level,
@@ -33,10 +33,10 @@ pub(crate) struct Queue {
     pub(crate) waiters: Vec<Thread>,
     /// The highest [`QueuedEntry::needed`] of the tickets in the open round; 0 if the round has no tickets.
     pub(crate) tickets_need: u64,
-    pub(crate) unclaimed: Unclaimed,
+    pub(crate) unreported: UnreportedFailures,
     /// `None` while a leader or a reservation has taken the store out.
     pub(crate) store: Option<Store>,
-    pub(crate) turn: Turn,
+    pub(crate) access: StoreAccess,
     pub(crate) delay: BatchDelay,
     /// The number of callers that wait for or have exclusive access to the store. They have priority over the next
     /// round.
@@ -48,7 +48,7 @@ pub(crate) struct Queue {
     pub(crate) epoch: u64,
     /// The first record that is not trimmed.
     pub(crate) first: u64,
-    pub(crate) settled: Settled,
+    pub(crate) committed: CommittedPositions,
     /// The number of callers in `GroupCommit::hold_back`, whose positions are not in `committed` yet.
     pub(crate) holding_back: usize,
     /// All metrics except the latency histograms.
@@ -56,7 +56,7 @@ pub(crate) struct Queue {
     /// The reason for the log's shutdown. Once set, every entry is rejected.
     pub(crate) failure: Option<Error>,
     /// Futures that wait for admission.
-    pub(crate) room_wakers: Vec<Waker>,
+    pub(crate) admission_wakers: Vec<Waker>,
     /// The log is being closed, so it admits only entries that wait for earlier ones to become visible.
     pub(crate) is_closing: bool,
     /// Whether the commit thread is running or starting.
@@ -64,14 +64,14 @@ pub(crate) struct Queue {
     /// The commit thread, once it has parked and may need to be woken.
     pub(crate) commit_thread: Option<Thread>,
     /// The join handle of the most recent commit thread, so that closing can wait for it.
-    pub(crate) started: Option<JoinHandle<()>>,
+    pub(crate) join_handle: Option<JoinHandle<()>>,
     /// Tells the commit thread to exit.
-    pub(crate) is_closed: bool,
+    pub(crate) must_thread_exit: bool,
 }
 
 /// What the store is reserved for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Turn {
+pub(crate) enum StoreAccess {
     /// Not reserved. If the store is taken out, a round is in progress.
     #[default]
     Free,
@@ -85,7 +85,7 @@ pub(crate) enum Turn {
 
 /// A round that was taken out of the queue, to be written.
 pub(crate) struct TakenRound {
-    pub(crate) batches: VecDeque<Outgoing>,
+    pub(crate) batches: VecDeque<PendingBatch>,
     pub(crate) round: Arc<Round>,
     /// The highest durability level that one of its callers has requested.
     pub(crate) level: Level,
@@ -96,13 +96,13 @@ pub(crate) struct TakenRound {
 pub(crate) struct FailedRound {
     pub(crate) round: Arc<Round>,
     pub(crate) waiters: Vec<Thread>,
-    /// The error's id in [`Unclaimed`], if it has affected any ticket.
-    pub(crate) claim: Option<u64>,
+    /// The error's id in [`UnreportedFailures`], if it has affected any ticket.
+    pub(crate) failure_id: Option<u64>,
 }
 
 /// An entry that was added to a round, with its assigned ids.
 #[derive(Clone, Debug)]
-pub(crate) struct Queued {
+pub(crate) struct QueuedEntry {
     pub(crate) round: Arc<Round>,
     /// The first record, and the id after the last one.
     pub(crate) first: u64,
@@ -111,7 +111,7 @@ pub(crate) struct Queued {
     pub(crate) needed: u64,
 }
 
-impl Queued {
+impl QueuedEntry {
     /// Returns the id of its first record, if it has any.
     pub(crate) fn first_id(&self) -> Option<TransId> {
         TransId::new(self.first).filter(|_| self.first < self.next)
@@ -125,7 +125,7 @@ impl Queued {
 /// One request to the group commit: records and controls, with their preconditions. An empty entry is a barrier.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Entry<'a> {
-    pub(crate) records: &'a [Unframed<'a>],
+    pub(crate) records: &'a [UnframedRecord<'a>],
     pub(crate) controls: &'a [Control],
     pub(crate) level: Level,
     /// The record that the log has to end with; 0 if it must have no records.
@@ -137,12 +137,12 @@ pub(crate) struct Entry<'a> {
 
 impl Entry<'_> {
     fn bytes(&self) -> usize {
-        self.records.iter().map(|record| Outgoing::bytes_of(record.payload.len())).sum()
+        self.records.iter().map(|record| PendingBatch::bytes_of(record.payload.len())).sum()
     }
 
     /// Whether the entry only commits consumer positions. It need not wait for a rollback, because positions are
     /// rebased when they are written.
-    fn is_of_consumers(&self) -> bool {
+    fn has_only_positions(&self) -> bool {
         let is_position = |control: &Control| matches!(control, Control::Position { .. });
         !self.controls.is_empty() && self.controls.iter().all(is_position) && self.expect_id.is_none()
     }
@@ -157,11 +157,11 @@ impl Queue {
     /// Returns an empty queue that continues after the records of the store, without a thread yet.
     pub(crate) fn new(store: Store) -> Queue {
         Queue {
-            open: Outgoing::new(store.next(), Vec::new(), Vec::new()),
+            open: PendingBatch::new(store.next(), Vec::new(), Vec::new()),
             level: Level::Os,
             epoch: store.state().epoch,
             first: store.state().first,
-            settled: Settled::of(store.state()),
+            committed: CommittedPositions::of(store.state()),
             store: Some(store),
             ..Queue::default()
         }
@@ -179,7 +179,7 @@ impl Queue {
         if self.is_closing && !entry.is_refresh() {
             return Err(Error::Closed);
         }
-        if self.turn == Turn::Exclusive && !entry.is_of_consumers() {
+        if self.access == StoreAccess::Exclusive && !entry.has_only_positions() {
             return Ok(false);
         }
 
@@ -206,7 +206,7 @@ impl Queue {
     }
 
     /// Adds an admitted entry, and assigns ids to its records.
-    pub(crate) fn push(&mut self, entry: &Entry<'_>, options: &Options) -> Queued {
+    pub(crate) fn push(&mut self, entry: &Entry<'_>, options: &Options) -> QueuedEntry {
         let len = entry.bytes();
         if self.open.pushed.saturating_add(len) > options.batch_bytes_max as usize {
             self.begin_buffer();
@@ -232,14 +232,14 @@ impl Queue {
         // written.
         let has_controls_only = entry.records.is_empty() && !entry.controls.is_empty();
         let needed = next.saturating_add(u64::from(has_controls_only));
-        Queued { round: Arc::clone(&self.round), first, next, needed }
+        QueuedEntry { round: Arc::clone(&self.round), first, next, needed }
     }
 
     /// Starts a new batch, unless the open one is empty.
     fn begin_buffer(&mut self) {
         if !self.open.is_empty() {
             let (buffer, offsets) = self.spare.pop().unwrap_or_default();
-            let open = Outgoing::new(self.open.next(), buffer, offsets);
+            let open = PendingBatch::new(self.open.next(), buffer, offsets);
             self.full.push_back(std::mem::replace(&mut self.open, open));
         }
     }
@@ -252,7 +252,7 @@ impl Queue {
     pub(crate) fn free_buffers(&mut self) {
         self.spare = Vec::new();
         if self.open.is_empty() {
-            self.open = Outgoing::new(self.open.first, Vec::new(), Vec::new());
+            self.open = PendingBatch::new(self.open.first, Vec::new(), Vec::new());
         }
     }
 
@@ -280,17 +280,17 @@ impl Queue {
 
     /// Whether a leader is gathering, and all expected callers have arrived.
     pub(crate) fn is_gathered(&self) -> bool {
-        self.turn == Turn::Gathering && self.delay.is_complete(self.waiters.len(), self.records())
+        self.access == StoreAccess::Gathering && self.delay.is_complete(self.waiters.len(), self.records())
     }
 
     /// Whether the store is in the queue, and not reserved.
-    pub(crate) fn is_at_rest(&self) -> bool {
-        self.store.is_some() && self.turn == Turn::Free
+    pub(crate) fn is_store_available(&self) -> bool {
+        self.store.is_some() && self.access == StoreAccess::Free
     }
 
     /// Whether a caller may lead the open round now.
     pub(crate) fn is_free(&self) -> bool {
-        self.is_at_rest() && self.exclusive_waiters == 0
+        self.is_store_available() && self.exclusive_waiters == 0
     }
 
     pub(crate) fn has_tickets(&self) -> bool {
@@ -309,14 +309,14 @@ impl Queue {
 
     /// Handles the error of a round. The open round fails too, because its ids follow records that were not written.
     /// Takes that round out, and returns it.
-    pub(crate) fn fail(&mut self, error: &Error, has_hit_tickets: bool) -> FailedRound {
-        if error.ends_writing() {
+    pub(crate) fn fail(&mut self, error: &Error, affects_tickets: bool) -> FailedRound {
+        if error.is_fatal() {
             self.failure.get_or_insert_with(|| error.clone());
         }
-        let claim = (has_hit_tickets || self.has_tickets()).then(|| self.unclaimed.add(error.clone()));
+        let failure_id = (affects_tickets || self.has_tickets()).then(|| self.unreported.add(error.clone()));
         let TakenRound { round, waiters, .. } = self.take();
         self.bytes = 0;
-        FailedRound { round, waiters, claim }
+        FailedRound { round, waiters, failure_id }
     }
 
     pub(crate) fn is_idle(&self) -> bool {
@@ -333,7 +333,7 @@ impl Queue {
 }
 
 /// The limit on the commit delay, as a percentage of the mean fsync latency.
-const SHARE_PERCENT: u32 = 35;
+const DELAY_PERCENT: u32 = 35;
 
 /// The newest fsync has a weight of 1/`WEIGHT` in the moving average.
 const WEIGHT: u32 = 8;
@@ -352,7 +352,7 @@ pub(crate) struct BatchDelay {
 impl BatchDelay {
     /// Returns how long the next leader may wait at most; `None` when waiting is not worth it.
     pub(crate) fn wait_max(&self, threads: usize) -> Option<Duration> {
-        let limit = self.sync.saturating_mul(SHARE_PERCENT) / 100;
+        let limit = self.sync.saturating_mul(DELAY_PERCENT) / 100;
         let is_worth_it = if threads > 0 { self.threads > 1 } else { self.burst() > 1 };
         (is_worth_it && !limit.is_zero()).then_some(limit)
     }
@@ -366,7 +366,7 @@ impl BatchDelay {
     }
 
     /// Records a round: the number of threads that waited for it, its number of records, and its fsync latency.
-    pub(crate) fn note(&mut self, threads: usize, records: u64, sync: Duration) {
+    pub(crate) fn record(&mut self, threads: usize, records: u64, sync: Duration) {
         self.threads = threads;
         self.records = [records, self.records[0]];
         self.sync = if self.sync.is_zero() {
@@ -394,7 +394,7 @@ mod tests {
         let mut delay = BatchDelay::default();
         assert_eq!(delay.wait_max(1), None);
         for threads in [1, 0, 0] {
-            delay.note(threads, 1, SYNC);
+            delay.record(threads, 1, SYNC);
             assert_eq!((delay.wait_max(1), delay.wait_max(0)), (None, None));
         }
     }
@@ -402,10 +402,10 @@ mod tests {
     #[test]
     fn as_many_threads_as_last_time_are_waited_for_a_share_of_a_sync() {
         let mut delay = BatchDelay::default();
-        delay.note(8, 8, SYNC);
+        delay.record(8, 8, SYNC);
         assert_eq!(delay.wait_max(1), Some(Duration::from_micros(35)));
         assert!(!delay.is_complete(7, 100) && delay.is_complete(8, 8));
-        delay.note(3, 3, Duration::from_micros(900));
+        delay.record(3, 3, Duration::from_micros(900));
         assert_eq!(delay.wait_max(1), Some(Duration::from_micros(70)));
         assert!(delay.is_complete(3, 3));
     }
@@ -413,13 +413,13 @@ mod tests {
     #[test]
     fn a_burst_of_records_is_waited_for_until_its_producer_waits() {
         let mut delay = BatchDelay::default();
-        delay.note(0, 1, SYNC);
-        delay.note(1, 1023, SYNC);
-        delay.note(0, 1, SYNC);
+        delay.record(0, 1, SYNC);
+        delay.record(1, 1023, SYNC);
+        delay.record(0, 1, SYNC);
         assert_eq!(delay.wait_max(0), Some(Duration::from_micros(35)));
         assert!(!delay.is_complete(0, 1022) && delay.is_complete(0, 1023));
         assert!(delay.is_complete(1, 2), "somebody waits for what there is");
-        delay.note(0, 1, SYNC);
+        delay.record(0, 1, SYNC);
         assert_eq!(delay.wait_max(0), None, "there are no bursts any more");
     }
 }

@@ -2,32 +2,32 @@
 
 use std::sync::PoisonError;
 
-use super::Commit;
-use super::queue::{FailedRound, Queue, Turn};
+use super::GroupCommit;
+use super::committed_positions::CommittedPositions;
+use super::queue::{FailedRound, Queue, StoreAccess};
 use super::round::Outcome;
-use super::settled::Settled;
 use crate::error::Error;
 use crate::options::Level;
 use crate::store::Store;
 use crate::sync::MutexGuard;
-use crate::tail_page::Tail;
+use crate::tail_file::Tail;
 
-impl Commit {
+impl GroupCommit {
     /// Calls `work` with the store, after all earlier entries have been written. The next round fills meanwhile, so
     /// `work` must change neither the next id nor the epoch.
     pub(crate) fn with_store<T>(
         &self,
         work: impl FnOnce(&mut Store) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        self.reserve(Turn::Reserved, |store| self.work_on(store, work))
+        self.reserve(StoreAccess::Reserved, |store| self.work_on(store, work))
     }
 
-    /// Like [`Commit::with_store`], but no record is accepted until the work is done.
+    /// Like [`GroupCommit::with_store`], but no record is accepted until the work is done.
     pub(crate) fn without_appends<T>(
         &self,
         work: impl FnOnce(&mut Store) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        self.reserve(Turn::Exclusive, |store| self.work_on(store, work))
+        self.reserve(StoreAccess::Exclusive, |store| self.work_on(store, work))
     }
 
     /// Calls `read` with the store between two rounds, under the queue's lock.
@@ -35,29 +35,29 @@ impl Commit {
     /// # Errors
     /// If the log is shut down. The store's state may then never have been durable, or another writer may have
     /// changed it.
-    pub(crate) fn ask<T>(&self, question: impl FnOnce(&Store) -> T) -> Result<T, Error> {
+    pub(crate) fn inspect_store<T>(&self, read: impl FnOnce(&Store) -> T) -> Result<T, Error> {
         let mut queue = self.wait_for_store();
         queue.exclusive_waiters -= 1;
-        let answer = queue.store.as_ref().map(question);
-        self.hand_over(queue);
-        self.expect_open().and(answer.ok_or(Error::Closed))
+        let result = queue.store.as_ref().map(read);
+        self.wake_successor(queue);
+        self.ensure_open().and(result.ok_or(Error::Closed))
     }
 
     /// Makes everything durable, and releases all file descriptors and buffers. The next write reacquires them.
-    pub(crate) fn rest(&self) -> Result<(), Error> {
-        let rested = self.reserve(Turn::Reserved, |store| {
-            self.expect_open()?;
-            if !store.ownership().is_resting {
+    pub(crate) fn suspend(&self) -> Result<(), Error> {
+        let suspended = self.reserve(StoreAccess::Reserved, |store| {
+            self.ensure_open()?;
+            if !store.ownership().is_suspended {
                 self.work_on(store, Store::finish)?;
             }
-            if store.ownership().can_rest() {
+            if store.ownership().can_suspend() {
                 self.close_files(store);
-                store.ownership().rest();
+                store.ownership().suspend();
             }
             Ok(())
         });
         self.free_buffers();
-        rested.map_err(Error::poison)
+        suspended.map_err(Error::poison)
     }
 
     pub(crate) fn free_buffers(&self) {
@@ -66,12 +66,12 @@ impl Commit {
 
     /// Reopens the lock and the files if the log is suspended. The check before each write then detects whether they
     /// were changed meanwhile. After a retryable error the log stays suspended.
-    pub(super) fn wake(&self, store: &mut Store) -> Result<(), Error> {
-        if store.ownership().is_resting {
-            store.ownership().wake()?;
+    pub(super) fn resume(&self, store: &mut Store) -> Result<(), Error> {
+        if store.ownership().is_suspended {
+            store.ownership().resume()?;
             store.open_files()?;
-            self.tail.wake()?;
-            store.ownership().is_resting = false;
+            self.tail.resume()?;
+            store.ownership().is_suspended = false;
         }
         Ok(())
     }
@@ -79,10 +79,10 @@ impl Commit {
     /// Rejects new entries, and makes the queued ones durable. Shuts down the log and its threads, even if that fails.
     pub(crate) fn close(&self) -> Result<(), Error> {
         self.queue().is_closing = true;
-        let finished = self.reserve(Turn::Exclusive, |store| {
+        let finished = self.reserve(StoreAccess::Exclusive, |store| {
             let finished = self.finish(store).map_err(Error::poison);
-            let failure = finished.as_ref().err().filter(|error| error.ends_writing());
-            self.end(store, failure.unwrap_or(&Error::Closed));
+            let failure = finished.as_ref().err().filter(|error| error.is_fatal());
+            self.shut_down(store, failure.unwrap_or(&Error::Closed));
             if let Store::Format2(writer) = store {
                 writer.close_last_file();
             }
@@ -98,7 +98,7 @@ impl Commit {
     fn finish(&self, store: &mut Store) -> Result<(), Error> {
         match self.work_on(store, Store::finish) {
             // The log is still suspended, so everything is durable.
-            Err(Error::NoHandles(_)) if store.ownership().is_resting => return Ok(()),
+            Err(Error::NoHandles(_)) if store.ownership().is_suspended => return Ok(()),
             finished => finished?,
         }
         drop(self.tail.write_durably(&Tail { is_clean: true, ..store.tail() }));
@@ -107,20 +107,20 @@ impl Commit {
 
     /// Shuts the log down, unless it already is: closes the files, and unlocks the consumer names and the directory.
     /// Nothing is written afterwards, and every call returns `why`.
-    pub(super) fn end(&self, store: &mut Store, why: &Error) {
-        if self.ending.get().is_some() {
+    pub(super) fn shut_down(&self, store: &mut Store, why: &Error) {
+        if self.shutdown.get().is_some() {
             return;
         }
         self.close_files(store);
         // The names are released first, so that the next owner of the directory finds them free.
         self.names.close();
         store.ownership().prepare_release();
-        self.ending.end(why, || store.ownership().release());
+        self.shutdown.end(why, || store.ownership().release());
     }
 
     fn close_files(&self, store: &mut Store) {
         self.jobs.finish();
-        self.tail.rest();
+        self.tail.suspend();
         store.close_files();
     }
 
@@ -130,9 +130,9 @@ impl Commit {
         store: &mut Store,
         work: impl FnOnce(&mut Store) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        self.expect_open()?;
-        self.wake(store)?;
-        let done = self.expect_intact(store, Level::Os).and_then(|()| work(store));
+        self.ensure_open()?;
+        self.resume(store)?;
+        let done = self.ensure_intact(store, Level::Os).and_then(|()| work(store));
         self.write_tail(&store.tail(), done.as_ref().err());
         self.jobs.put(store.take_jobs());
         // `work` has several steps, and may have run out of file descriptors halfway. `NoHandles` would wrongly
@@ -145,11 +145,15 @@ impl Commit {
 
     /// Commits the open round, and calls `work` with exclusive access to the store. A fatal error of `work` shuts the
     /// log down.
-    fn reserve<T>(&self, turn: Turn, work: impl FnOnce(&mut Store) -> Result<T, Error>) -> Result<T, Error> {
+    fn reserve<T>(
+        &self,
+        access: StoreAccess,
+        work: impl FnOnce(&mut Store) -> Result<T, Error>,
+    ) -> Result<T, Error> {
         let mut queue = self.wait_for_store();
-        queue.turn = turn;
+        queue.access = access;
         if !queue.is_idle() {
-            self.round(queue);
+            self.run_round(queue);
             queue = self.queue();
         }
 
@@ -158,35 +162,36 @@ impl Commit {
         let before = store.next();
         let done = work(&mut store);
         let has_moved = store.next() != before;
-        if let Some(error) =
-            done.as_ref().err().map(|error| error.clone().poison()).filter(Error::ends_writing)
-        {
-            self.end(&mut store, &error);
+        if let Some(error) = done.as_ref().err().map(|error| error.clone().poison()).filter(Error::is_fatal) {
+            self.shut_down(&mut store, &error);
         }
 
-        let settled = Settled::of(store.state());
+        let committed = CommittedPositions::of(store.state());
         let failure = self.failure();
         let mut queue = self.queue();
         queue.epoch = store.state().epoch;
         queue.first = store.state().first;
         queue.store = Some(store);
-        queue.settled = settled;
+        queue.committed = committed;
         queue.failure = failure;
         // If the log was shut down, the entries that were queued during the work fail too.
         let failed = queue.failure.clone().map(|error| (queue.fail(&error, false), error));
         queue.renumber();
-        queue.turn = Turn::Free;
+        queue.access = StoreAccess::Free;
         queue.exclusive_waiters -= 1;
-        self.hand_over(queue);
+        self.wake_successor(queue);
 
-        if let Some((FailedRound { round, waiters, claim }, error)) = failed {
-            self.moved.end();
+        if let Some((FailedRound { round, waiters, failure_id }, error)) = failed {
+            self.changed.end();
             let ended_at = self.clock.monotonic();
-            round.end(Outcome { level: Level::Os, upto: 0, error: Some(error), claim, ended_at }, &waiters);
+            round.end(
+                Outcome { level: Level::Os, upto: 0, error: Some(error), failure_id, ended_at },
+                &waiters,
+            );
         } else if has_moved {
-            self.moved.notify_all();
+            self.changed.notify_all();
         }
-        self.wake_room_waiters();
+        self.wake_admission_waiters();
         done
     }
 
@@ -195,7 +200,7 @@ impl Commit {
     fn wait_for_store(&self) -> MutexGuard<'_, Queue> {
         let mut queue = self.queue();
         queue.exclusive_waiters += 1;
-        while !queue.is_at_rest() {
+        while !queue.is_store_available() {
             queue = self.idle.wait(queue).unwrap_or_else(PoisonError::into_inner);
         }
         queue

@@ -21,14 +21,14 @@ pub(crate) struct Outcome {
     /// Why the other records were not committed.
     pub(crate) error: Option<Error>,
     /// The error's id in `UnreportedFailures`, if it has affected any ticket.
-    pub(crate) claim: Option<u64>,
+    pub(crate) failure_id: Option<u64>,
     /// The monotonic time at which the round ended.
     pub(crate) ended_at: Duration,
 }
 
 impl Outcome {
     /// Returns the result for an entry that needs all records below `needed` to be committed.
-    pub(crate) fn of(&self, needed: u64) -> Result<Level, Error> {
+    pub(crate) fn result_for(&self, needed: u64) -> Result<Level, Error> {
         match &self.error {
             Some(error) if needed > self.upto => Err(error.clone()),
             _ => Ok(self.level),
@@ -107,7 +107,7 @@ pub(crate) struct Signal {
     waiting: AtomicUsize,
     /// Futures to wake. A waiter holds this lock during its last check, so that it misses no notification.
     wakers: Mutex<Vec<Waker>>,
-    moved: Condvar,
+    changed: Condvar,
     /// The log was shut down. Set before the last notification, and checked by each waiter before it sleeps.
     is_ended: AtomicBool,
 }
@@ -121,7 +121,7 @@ impl Signal {
             return;
         }
         let wakers = std::mem::take(&mut *self.wakers.lock().unwrap_or_else(PoisonError::into_inner));
-        self.moved.notify_all();
+        self.changed.notify_all();
         self.waiting.fetch_sub(wakers.len(), Ordering::Relaxed);
         for waker in wakers {
             waker.wake();
@@ -135,23 +135,23 @@ impl Signal {
     }
 
     /// Blocks until a notification or the timeout, unless `is_ready` returns true. Returns whether the wait timed out.
-    pub(crate) fn wait(&self, timeout: Duration, is_there: impl Fn() -> bool) -> bool {
+    pub(crate) fn wait(&self, timeout: Duration, is_ready: impl Fn() -> bool) -> bool {
         let wakers = self.wakers.lock().unwrap_or_else(PoisonError::into_inner);
         self.waiting.fetch_add(1, Ordering::Relaxed);
         fence(Ordering::SeqCst);
-        let mut is_over = false;
-        if !is_there() && !self.is_ended.load(Ordering::Acquire) {
-            let waited = self.moved.wait_timeout(wakers, timeout).unwrap_or_else(PoisonError::into_inner);
-            is_over = waited.1.timed_out();
+        let mut timed_out = false;
+        if !is_ready() && !self.is_ended.load(Ordering::Acquire) {
+            let waited = self.changed.wait_timeout(wakers, timeout).unwrap_or_else(PoisonError::into_inner);
+            timed_out = waited.1.timed_out();
         }
         self.waiting.fetch_sub(1, Ordering::Relaxed);
-        is_over
+        timed_out
     }
 
     /// Registers `waker` for the next notification. Returns true instead if `is_ready` does, or if the log was shut
     /// down.
     #[cfg(feature = "async")]
-    pub(crate) fn register(&self, waker: &Waker, is_there: impl Fn() -> bool) -> bool {
+    pub(crate) fn register(&self, waker: &Waker, is_ready: impl Fn() -> bool) -> bool {
         let mut wakers = self.wakers.lock().unwrap_or_else(PoisonError::into_inner);
         let is_known = wakers.iter().any(|known| known.will_wake(waker));
         let is_new = !is_known && wakers.len() < WAKERS_MAX;
@@ -160,7 +160,7 @@ impl Signal {
         }
 
         fence(Ordering::SeqCst);
-        if is_there() || self.is_ended.load(Ordering::Acquire) {
+        if is_ready() || self.is_ended.load(Ordering::Acquire) {
             if is_new {
                 self.waiting.fetch_sub(1, Ordering::Relaxed);
             }

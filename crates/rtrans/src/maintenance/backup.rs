@@ -12,11 +12,11 @@ use crate::log::Log;
 use crate::options::Level;
 use crate::parameters::METADATA;
 use crate::positions::{self, TRANSID};
-use crate::read::beginnings;
 use crate::read::read_only::read_parameters;
 use crate::read::reader::Reader;
 use crate::read::roles;
-use crate::tail_page::TailPage;
+use crate::read::start_ids;
+use crate::tail_file::TailFile;
 use crate::{format1, format2};
 
 /// The limit on attempts. A copy is restarted if a concurrent trim or rollback has interfered with it.
@@ -150,7 +150,7 @@ fn copy_once(from: &Disk, to: &Disk) -> Result<BackedUp, Error> {
     for dir in &dirs {
         to.sync_dir(dir)?;
     }
-    TailPage::open(to)?.write_durably(&snapshot.tail)?;
+    TailFile::open(to)?.write_durably(&snapshot.tail)?;
     to.sync_dir(Path::new(""))?;
 
     // Reading the copy back needs its parameters. Everything else is durable, so a crash here leaves a
@@ -163,7 +163,7 @@ fn copy_once(from: &Disk, to: &Disk) -> Result<BackedUp, Error> {
 
 fn copy_positions(from: &Disk, to: &Disk) -> Result<(), Error> {
     to.ensure_dir(Path::new(TRANSID))?;
-    beginnings::copy(from, to)?;
+    start_ids::copy(from, to)?;
     for name in positions::list(from)? {
         if let Some(position) = positions::read(from, &name)? {
             positions::write(to, &name, position)?;

@@ -80,7 +80,7 @@ pub fn check_watched(
 
 /// Returns true if these parameters fit all data files of a log of format 1, so that every entry of every
 /// index can be read.
-pub(crate) fn is_whole_with(disk: &Disk, parameters: &Parameters) -> Result<bool, Error> {
+pub(crate) fn is_readable_with(disk: &Disk, parameters: &Parameters) -> Result<bool, Error> {
     let watch = &mut |_| Ok(());
     let mut audit = Audit::new(watch);
     match format1::audit(disk, parameters, &mut audit) {
@@ -181,7 +181,7 @@ impl Log {
         let clock = Clock::system();
         let began = clock.monotonic();
         let mut pace = |progress: CheckProgress| {
-            self.reader().expect_open()?;
+            self.reader().ensure_open()?;
             let due =
                 scrub.bytes_per_second_max.map_or(Duration::ZERO, |rate| time_for(progress.bytes_done, rate));
             scrub.stop.pause(due.saturating_sub(clock.monotonic().saturating_sub(began)))

@@ -15,7 +15,7 @@ use crate::ids::TransId;
 use crate::log::Log;
 use crate::read::reader::Reader;
 use crate::store::{Segments, Store};
-use crate::tail_page::Tail;
+use crate::tail_file::Tail;
 
 /// A snapshot manifest: describes the durable contents of a log's files at one point in time.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,23 +58,23 @@ impl Log {
         let commit = &self.inner.commit;
         let durable = |store: &Store| {
             let tail = store.tail();
-            (tail.durable_seq == set.batches_written()).then(|| (tail, set.line()))
+            (tail.durable_seq == set.batches_written()).then(|| (tail, set.slots()))
         };
-        let (tail, line) = match commit.ask(durable)? {
+        let (tail, slots) = match commit.inspect_store(durable)? {
             Some(durable) => durable,
-            None => commit.with_store(|store| store.sync().map(|()| (store.tail(), set.line())))?,
+            None => commit.with_store(|store| store.sync().map(|()| (store.tail(), set.slots())))?,
         };
         let tail = Tail { next: tail.durable_next, pid: 0, is_clean: true, ..tail };
 
-        let mut files = Vec::with_capacity(line.len());
-        for (index, slot) in line.iter().enumerate() {
-            let written = match line.get(index + 1) {
+        let mut files = Vec::with_capacity(slots.len());
+        for (index, slot) in slots.iter().enumerate() {
+            let written = match slots.get(index + 1) {
                 None => Some((tail.position, set.bytes_of(slot)?)),
-                Some(_) if slot.head.number < from => None,
-                Some(later) => set.written(slot, later.head.first)?,
+                Some(_) if slot.header.number < from => None,
+                Some(later) => set.written(slot, later.header.first)?,
             };
-            let number = slot.head.number;
-            let head = slot.head.encode().to_vec();
+            let number = slot.header.number;
+            let head = slot.header.encode().to_vec();
             files.push(CutFile { number, head, path: set.path_of(slot), written });
         }
         let next = TransId::new(tail.next).unwrap_or(TransId::FIRST);
@@ -93,7 +93,7 @@ impl Log {
     pub fn hide_from(&self, first: Option<TransId>) {
         if let Ok(set) = files_of(self.reader()) {
             set.hide_from(first.map_or(u64::MAX, TransId::get));
-            self.inner.commit.moved.notify_all();
+            self.inner.commit.changed.notify_all();
         }
     }
 
@@ -114,7 +114,7 @@ impl Log {
     /// The errors of [`AbsentFiles::fetch`], and I/O errors.
     pub fn fetch_all(&self) -> Result<(), Error> {
         let set = files_of(self.reader())?;
-        set.line().iter().try_for_each(|slot| set.fetch(slot))
+        set.slots().iter().try_for_each(|slot| set.fetch(slot))
     }
 }
 
@@ -126,7 +126,7 @@ impl Reader {
 
     /// Returns whether any data file of the log is absent, with only a stub on the local disk.
     pub fn has_absent_files(&self) -> bool {
-        files_of(self).is_ok_and(|set| set.line().iter().any(|slot| set.lacks(slot)))
+        files_of(self).is_ok_and(|set| set.slots().iter().any(|slot| set.is_slot_absent(slot)))
     }
 }
 

@@ -13,7 +13,7 @@ impl Log {
     /// # Errors
     /// The error from [`Log::failure`].
     pub fn never_reuse_files(&self) -> Result<(), Error> {
-        self.inner.commit.ask(|store| {
+        self.inner.commit.inspect_store(|store| {
             if let Store::Format2(writer) = store {
                 writer.pool.never_reuse();
             }

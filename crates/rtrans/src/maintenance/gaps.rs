@@ -23,7 +23,7 @@ impl Log {
     /// # Errors
     /// [`Error::Unsupported`] in format 1, and if anything was written to the log; the errors of [`Log::append`].
     pub fn begin_at(&self, first: TransId) -> Result<(), Error> {
-        self.expect_controls()?;
+        self.ensure_controls_supported()?;
         self.inner.commit.without_appends(|store| match store {
             Store::Format2(writer) => writer.begin_at(first.get()),
             Store::Format1(_) => Ok(()),
@@ -36,7 +36,7 @@ impl Log {
     /// # Errors
     /// [`Error::Unsupported`] in format 1, and if record `first` or `last` is readable; the errors of [`Log::append`].
     pub fn give_up(&self, first: TransId, last: TransId) -> Result<(), Error> {
-        self.expect_controls()?;
+        self.ensure_controls_supported()?;
         if ![first, last].into_iter().all(|id| matches!(self.read(id), Err(Error::Corrupt(_)))) {
             return Err(Error::Unsupported {
                 what: "cannot discard records that are not corrupt",
@@ -45,6 +45,6 @@ impl Log {
         }
         self.inner
             .commit
-            .with_store(|store| store.note(Control::Lost { first: first.get(), last: last.get() }))
+            .with_store(|store| store.commit_control(Control::Lost { first: first.get(), last: last.get() }))
     }
 }

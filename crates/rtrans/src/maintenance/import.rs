@@ -87,25 +87,25 @@ pub fn resume_import(from: &Reader, to: &Log, after: Option<TransId>) -> Result<
     let mut imported = Imported::default();
     from.refresh()?;
     let (Some(first), Some(last)) = (from.first(), from.last_seen()) else { return Ok(imported) };
-    let mut there = to.scan(after.map_or(TransId::FIRST, TransId::next)..).fuse();
-    let places = Some(from).filter(|_| after.is_none() && first == TransId::FIRST);
+    let mut existing = to.scan(after.map_or(TransId::FIRST, TransId::next)..).fuse();
+    let timelines_from = Some(from).filter(|_| after.is_none() && first == TransId::FIRST);
 
     for batch in from.batches(first..=last) {
         match batch {
-            Ok(batch) => append(&batch, places, &mut there, to, &mut imported)?,
-            Err(Error::Corrupt(corruption)) => imported.lose(corruption),
+            Ok(batch) => append(&batch, timelines_from, &mut existing, to, &mut imported)?,
+            Err(Error::Corrupt(corruption)) => imported.count_lost(corruption),
             Err(other) => return Err(other),
         }
     }
 
-    if there.next().is_some() {
-        return Err(others_there());
+    if existing.next().is_some() {
+        return Err(diverged_error());
     }
     to.sync()?;
     Ok(imported)
 }
 
-fn others_there() -> Error {
+fn diverged_error() -> Error {
     Error::Unsupported {
         what: "cannot resume the import, because other records were appended after it",
         instead: "roll the log back to where the import started, and import again",
@@ -116,8 +116,8 @@ fn others_there() -> Error {
 /// appended. If `timelines_from` is set, the records keep their timelines from that log. The caller syncs at the end.
 fn append(
     records: &RecordBatch,
-    places: Option<&Reader>,
-    there: &mut impl Iterator<Item = Result<Record, Error>>,
+    timelines_from: Option<&Reader>,
+    existing: &mut impl Iterator<Item = Result<Record, Error>>,
     to: &Log,
     imported: &mut Imported,
 ) -> Result<(), Error> {
@@ -129,19 +129,22 @@ fn append(
     };
     let mut batch = begin(timeline);
     for record in records.records() {
-        if let Some(found) = there.next().transpose()? {
+        if let Some(found) = existing.next().transpose()? {
             if (found.type_no, found.bytes.as_slice()) != (record.type_no, record.bytes) {
-                return Err(others_there());
+                return Err(diverged_error());
             }
             imported.found += 1;
             continue;
         }
 
-        let places = places.filter(|_| imported.lost == 0);
-        let its = places.map_or(0, |places| places.place(record.id).timeline());
-        if its != timeline || (bytes > 0 && bytes.saturating_add(record.bytes.len()) > BATCH_BYTES) {
+        let timelines_from = timelines_from.filter(|_| imported.lost == 0);
+        let record_timeline =
+            timelines_from.map_or(0, |timelines_from| timelines_from.place(record.id).timeline());
+        if record_timeline != timeline
+            || (bytes > 0 && bytes.saturating_add(record.bytes.len()) > BATCH_BYTES)
+        {
             imported.append(&batch, to)?;
-            timeline = its;
+            timeline = record_timeline;
             bytes = 0;
             batch = begin(timeline);
         }
@@ -162,7 +165,7 @@ impl Imported {
         Ok(())
     }
 
-    fn lose(&mut self, corruption: Corruption) {
+    fn count_lost(&mut self, corruption: Corruption) {
         let count = corruption
             .ids
             .map_or(0, |(first, last)| last.get().saturating_sub(first.get()).saturating_add(1));

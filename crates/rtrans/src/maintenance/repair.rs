@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use host::{Clock, Disk, if_there};
 
-use super::check::{check_on, is_whole_with};
+use super::check::{check_on, is_readable_with};
 use crate::consumer_name::ConsumerName;
 use crate::control::Control;
 use crate::error::{Corruption, Error};
@@ -241,7 +241,7 @@ fn while_open(log: &Log, action: &Action) -> Result<(), Error> {
     match action {
         Action::GiveUp { first, upto, .. } => {
             let lost = Control::Lost { first: *first, last: upto.saturating_sub(1) };
-            log.inner.commit.with_store(|store| store.note(lost))
+            log.inner.commit.with_store(|store| store.commit_control(lost))
         }
         Action::MendPosition { consumer } => {
             // Each write goes to the slot that the previous one did not use.
@@ -264,7 +264,7 @@ fn find_parameters(disk: &Disk) -> Result<Option<Parameters>, Error> {
         // possible.
         for need_compress in [1, 0] {
             let usual = Parameters { need_compress, ..Parameters::format_1() };
-            if is_lost && is_whole_with(disk, &usual)? {
+            if is_lost && is_readable_with(disk, &usual)? {
                 return Ok(Some(usual));
             }
         }

@@ -74,7 +74,7 @@ impl Log {
             }
             if first.get() > old_first {
                 if store.has_controls() {
-                    store.note(Control::First(first.get()))?;
+                    store.commit_control(Control::First(first.get()))?;
                 }
                 store.drop_before(first.get())?;
             }
@@ -103,7 +103,7 @@ impl Log {
     /// # Errors
     /// The errors of [`Log::retain`].
     pub fn first_kept(&self, policy: &Retention) -> Result<Option<TransId>, Error> {
-        self.reader().expect_open()?;
+        self.reader().ensure_open()?;
         let (first, next) = self.reader().segments.bounds();
         let mut keep_from = first;
         if let Some(records_max) = policy.records_max {
@@ -161,7 +161,7 @@ impl Log {
             if let Some(id) = last.filter(|id| id.get() >= next) {
                 return Err(Error::BeyondEnd { id, last: TransId::new(next.saturating_sub(1)) });
             }
-            self.reader().expect_not_trimmed(after.saturating_add(1))?;
+            self.reader().ensure_not_trimmed(after.saturating_add(1))?;
             if after.saturating_add(1) >= next {
                 return Ok(());
             }
@@ -175,7 +175,7 @@ impl Log {
     /// # Errors
     /// [`Error::BeyondEnd`]; [`Error::Unsupported`] in format 1.
     pub fn finalize(&self, id: TransId) -> Result<(), Error> {
-        self.expect_controls()?;
+        self.ensure_controls_supported()?;
         self.inner.commit.with_store(|store| {
             // The log cannot be rolled back during this check. An id past the end would finalize records that are
             // appended later.
@@ -183,7 +183,7 @@ impl Log {
             if Some(id) > last {
                 return Err(Error::BeyondEnd { id, last });
             }
-            store.note(Control::Finalized(id.get()))
+            store.commit_control(Control::Finalized(id.get()))
         })
     }
 
@@ -192,7 +192,7 @@ impl Log {
     /// # Errors
     /// The error from [`Log::failure`].
     pub fn finalized(&self) -> Result<Option<TransId>, Error> {
-        self.inner.commit.ask(|store| TransId::new(store.state().finalized))
+        self.inner.commit.inspect_store(|store| TransId::new(store.state().finalized))
     }
 
     /// Fences older writers: from now on, the log rejects batches with a lower epoch. The epoch is stored durably. See
@@ -201,18 +201,18 @@ impl Log {
     /// # Errors
     /// [`Error::Fenced`] if the log already has a higher epoch; [`Error::Unsupported`] in format 1.
     pub fn fence(&self, epoch: u64) -> Result<(), Error> {
-        self.expect_controls()?;
+        self.ensure_controls_supported()?;
         self.inner.commit.without_appends(|store| {
             let found = store.state().epoch;
             if found > epoch {
                 return Err(Error::Fenced { epoch: found });
             }
-            store.note(Control::Epoch(epoch))
+            store.commit_control(Control::Epoch(epoch))
         })
     }
 
-    pub(crate) fn expect_controls(&self) -> Result<(), Error> {
-        self.reader().expect_open()?;
+    pub(crate) fn ensure_controls_supported(&self) -> Result<(), Error> {
+        self.reader().ensure_open()?;
         if self.parameters().format_version > 1 {
             return Ok(());
         }
@@ -224,22 +224,22 @@ impl Log {
 
     /// Returns the first record of the last files that together have at most `bytes_max` bytes.
     fn first_within(&self, bytes_max: u64) -> Result<u64, Error> {
-        let Segments::Format2(files_in_line) = &self.reader().segments else {
+        let Segments::Format2(set) = &self.reader().segments else {
             return Err(Error::Unsupported {
                 what: "retention by size needs format 2",
                 instead: "limit the number of records, or import the log into a new log of format 2",
             });
         };
-        let line = files_in_line.line();
+        let slots = set.slots();
         let mut bytes = 0u64;
         let mut first = None;
         // The last file is always kept. A file with one large record is larger than the others.
-        for slot in line.iter().rev() {
-            bytes = bytes.saturating_add(files_in_line.bytes_of(slot)?);
+        for slot in slots.iter().rev() {
+            bytes = bytes.saturating_add(set.bytes_of(slot)?);
             if first.is_some() && bytes > bytes_max {
                 break;
             }
-            first = Some(slot.head.first);
+            first = Some(slot.header.first);
         }
         Ok(first.unwrap_or(0))
     }

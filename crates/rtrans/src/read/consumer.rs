@@ -5,17 +5,17 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::beginnings;
-use super::bookmark::Bookmark;
-use super::follow::{Follow, Look};
+use super::follow::{Follow, Visibility};
+use super::position_tracker::PositionTracker;
 use super::reader::Reader;
 use super::roles;
+use super::start_ids;
+#[cfg(feature = "async")]
+use crate::blocking_task::{self, BlockingTask};
 use crate::consumer_name::ConsumerName;
 use crate::control::Position;
-#[cfg(feature = "async")]
-use crate::errand::{self, Errand};
 use crate::error::Error;
-use crate::group_commit::Queued;
+use crate::group_commit::QueuedEntry;
 use crate::ids::TransId;
 use crate::name_locks::NameLock;
 #[cfg(feature = "async")]
@@ -66,27 +66,27 @@ pub struct ConsumerStatus {
 /// ```
 #[doc(alias("backend", "consumer group"))]
 pub struct Consumer {
-    bookmark: Bookmark,
+    tracker: PositionTracker,
     follow: Follow,
     /// The previous position, if the consumer was rewound while it was closed.
     set_back_from: Option<TransId>,
     /// There was no consumer of this name before.
     is_new: bool,
     /// The last asynchronous commit, which may still be pending.
-    last_commit: Option<Queued>,
+    last_commit: Option<QueuedEntry>,
     /// Writes positions for futures. Created when the first future is polled.
     #[cfg(feature = "async")]
     worker: Option<Worker>,
     /// A write on `worker` whose future may have been dropped. It holds the newer tracker, so every call waits for it
     /// first.
     #[cfg(feature = "async")]
-    errand: Option<Errand<Written>>,
+    pending_write: Option<BlockingTask<WriteOutcome>>,
 }
 
 /// The result of a position write on the worker thread, with the updated tracker.
 #[cfg(feature = "async")]
-struct Written {
-    bookmark: Bookmark,
+struct WriteOutcome {
+    tracker: PositionTracker,
     result: Result<(), Error>,
 }
 
@@ -99,42 +99,42 @@ impl Reader {
     pub fn consumer(&self, name: &str) -> Result<Consumer, Error> {
         let name = ConsumerName::new(name)?;
         let disk = self.segments.disk();
-        self.expect_open()?;
-        let lock = self.take_name(&name)?;
+        self.ensure_open()?;
+        let lock = self.lock_name(&name)?;
 
-        let (mut position, was) = opening_position(self, &name, &lock)?;
+        let (mut position, stored_id) = opening_position(self, &name, &lock)?;
         let is_new = position == Position::default() || position.is_removed;
         position.is_removed = false;
         let from = match TransId::new(position.transid) {
             Some(done) => done.next(),
             None if is_new => self.first_id(),
             // If a forced trim has since passed the consumer's start id, its first read reports that.
-            None => beginnings::read(disk, &name)?.min(self.first_id()),
+            None => start_ids::read(disk, &name)?.min(self.first_id()),
         };
 
         let reader = self.clone();
-        let is_noted = !is_new;
+        let is_registered = !is_new;
         Ok(Consumer {
-            bookmark: Bookmark {
+            tracker: PositionTracker {
                 name,
                 reader,
                 returned_id: 0,
                 returned_timeline: 0,
-                riding: VecDeque::new(),
+                pending_commits: VecDeque::new(),
                 position,
-                is_noted,
+                is_registered,
                 restart_at: None,
                 failure: None,
                 lock,
             },
             follow: self.follow(from),
-            set_back_from: TransId::new(was).filter(|was| was.get() > position.transid),
+            set_back_from: TransId::new(stored_id).filter(|stored_id| stored_id.get() > position.transid),
             is_new,
             last_commit: None,
             #[cfg(feature = "async")]
             worker: None,
             #[cfg(feature = "async")]
-            errand: None,
+            pending_write: None,
         })
     }
 
@@ -151,10 +151,10 @@ impl Reader {
             return Ok(false);
         }
 
-        let lock = self.take_name(&name)?;
-        let in_file = self.with_name(&lock, || positions::read_durably(disk, &name))?;
-        let (known, _) = known(self, &name, in_file)?;
-        self.with_name(&lock, || {
+        let lock = self.lock_name(&name)?;
+        let in_file = self.with_name_lock(&lock, || positions::read_durably(disk, &name))?;
+        let (known, _) = stored_position(self, &name, in_file)?;
+        self.with_name_lock(&lock, || {
             let generation = known.generation.saturating_add(1);
             positions::write(disk, &name, Position { generation, is_removed: true, ..known })?;
             roles::forget(disk, &name)?;
@@ -166,12 +166,12 @@ impl Reader {
 impl Consumer {
     /// Returns the consumer's name.
     pub fn name(&self) -> &str {
-        self.bookmark.name.as_str()
+        self.tracker.name.as_str()
     }
 
     /// Returns the committed position, or `None` if the consumer has committed nothing.
     pub fn position(&self) -> Option<TransId> {
-        self.bookmark.id()
+        self.tracker.id()
     }
 
     /// Returns the previous position, if the consumer was rewound because records that it had processed were rolled
@@ -201,15 +201,15 @@ impl Consumer {
     /// Like [`Consumer::next_batch`], but waits for the first record, for at most `timeout`.
     pub fn wait_batch(&mut self, max: usize, timeout: Duration) -> Result<Vec<Record>, Error> {
         if max == 0 {
-            return self.bookmark.reader.expect_open().map(|()| Vec::new());
+            return self.tracker.reader.ensure_open().map(|()| Vec::new());
         }
-        self.end_errand();
-        if !self.bookmark.is_noted {
-            self.bookmark.note(self.follow.position());
-            self.restart();
+        self.wait_for_pending_write();
+        if !self.tracker.is_registered {
+            self.tracker.register(self.follow.position());
+            self.reposition();
         }
         let first = self.follow.next_within(timeout);
-        self.gather(max, first, Look::Appended)
+        self.collect_batch(max, first, Visibility::Appended)
     }
 
     /// Like [`Consumer::next_batch`], but waits for the first record, as long as necessary and without blocking its
@@ -220,27 +220,27 @@ impl Consumer {
     #[cfg(feature = "async")]
     pub async fn batch(&mut self, max: usize) -> Result<Vec<Record>, Error> {
         if max == 0 {
-            return self.bookmark.reader.expect_open().map(|()| Vec::new());
+            return self.tracker.reader.ensure_open().map(|()| Vec::new());
         }
-        self.await_errand().await;
-        if !self.bookmark.is_noted {
+        self.await_pending_write().await;
+        if !self.tracker.is_registered {
             let next = self.follow.position();
-            let note = move |bookmark: &mut Bookmark| {
-                bookmark.note(next);
+            let register = move |tracker: &mut PositionTracker| {
+                tracker.register(next);
                 Ok(())
             };
-            self.write_aside(note).await?;
+            self.write_on_worker(register).await?;
         }
         let first = std::future::poll_fn(|context| self.follow.poll_record(context)).await;
-        self.gather(max, first, self.follow.look_of_futures())
+        self.collect_batch(max, first, self.follow.visibility_for_futures())
     }
 
     /// Builds a batch from `first` and the following records that are available without waiting for an append.
-    fn gather(
+    fn collect_batch(
         &mut self,
         max: usize,
         first: Result<Option<Record>, Error>,
-        look: Look,
+        visibility: Visibility,
     ) -> Result<Vec<Record>, Error> {
         let mut records: Vec<Record> = Vec::new();
         let mut bytes = 0usize;
@@ -248,8 +248,8 @@ impl Consumer {
         loop {
             match next {
                 Ok(Some(record)) => {
-                    self.bookmark.returned_id = record.id.get();
-                    self.bookmark.returned_timeline = self.follow.timeline();
+                    self.tracker.returned_id = record.id.get();
+                    self.tracker.returned_timeline = self.follow.timeline();
                     bytes += record.bytes.len();
                     records.push(record);
                 }
@@ -258,8 +258,8 @@ impl Consumer {
                     // The caller learns of the rollback here, so its next commits refer to the log after the
                     // rollback.
                     let left = self.follow.position().map_or(0, |next| next.get() - 1);
-                    self.bookmark.returned_id = self.bookmark.returned_id.min(left);
-                    self.bookmark.returned_timeline = self.follow.timeline();
+                    self.tracker.returned_id = self.tracker.returned_id.min(left);
+                    self.tracker.returned_timeline = self.follow.timeline();
                     return Err(error);
                 }
                 Err(error) => {
@@ -272,7 +272,7 @@ impl Consumer {
             if records.len() >= max || bytes >= BATCH_BYTES_MAX {
                 break;
             }
-            next = self.follow.try_next(look);
+            next = self.follow.try_next(visibility);
         }
         Ok(records)
     }
@@ -287,8 +287,8 @@ impl Consumer {
     /// log is poisoned. If another process writes the log, only this consumer is poisoned: it can still read, and the
     /// next consumer with the same name makes the position that it finds durable.
     pub fn commit(&mut self, id: TransId) -> Result<(), Error> {
-        self.end_errand();
-        self.bookmark.advance(id)
+        self.wait_for_pending_write();
+        self.tracker.advance(id)
     }
 
     /// Like [`Consumer::commit`], but does not block its thread, whichever process writes the log. If the future is
@@ -298,21 +298,21 @@ impl Consumer {
     /// The errors of [`Consumer::commit`].
     #[cfg(feature = "async")]
     pub async fn save(&mut self, id: TransId) -> Result<(), Error> {
-        self.await_errand().await;
-        self.write_aside(move |bookmark| bookmark.advance(id)).await
+        self.await_pending_write().await;
+        self.write_on_worker(move |tracker| tracker.advance(id)).await
     }
 
     /// Seeks forwards or backwards, and commits the position durably. The next batch starts after `id`. `None` is the
     /// position before the first remaining record.
     pub fn reset(&mut self, id: Option<TransId>) -> Result<(), Error> {
-        self.end_errand();
-        self.bookmark.returned_id = 0;
-        self.bookmark.returned_timeline = 0;
+        self.wait_for_pending_write();
+        self.tracker.returned_id = 0;
+        self.tracker.returned_timeline = 0;
         let set = match id {
-            Some(id) => self.bookmark.set(Some(id)).inspect(|()| self.bookmark.restart_at = Some(id.next())),
-            None => self.bookmark.begin(),
+            Some(id) => self.tracker.set(Some(id)).inspect(|()| self.tracker.restart_at = Some(id.next())),
+            None => self.tracker.begin(),
         };
-        self.restart();
+        self.reposition();
         set
     }
 
@@ -326,78 +326,78 @@ impl Consumer {
     /// The errors of [`Consumer::commit`], from this call or from the ticket. [`Error::Unsupported`] if another process
     /// writes the log, because this process then has no group commit.
     pub fn commit_async(&mut self, id: TransId) -> Result<Ticket, Error> {
-        self.end_errand();
-        let Some(commit) = self.bookmark.reader.commit().cloned() else {
+        self.wait_for_pending_write();
+        let Some(commit) = self.tracker.reader.commit().cloned() else {
             return Err(Error::Unsupported {
                 what: "a consumer cannot join the group commit of a log that another process writes",
                 instead: "use `commit`, or `save` in a task",
             });
         };
-        let queued = self.bookmark.advance_with(&commit, id)?;
+        let queued = self.tracker.advance_with(&commit, id)?;
         self.last_commit = Some(queued.clone());
         Ok(Ticket::new(queued, &commit))
     }
 
     /// Writes the position into the consumer's own file, whether or not this process writes the log.
     pub(crate) fn write_file(&mut self, id: Option<TransId>) -> Result<(), Error> {
-        self.bookmark.write_file(id)
+        self.tracker.write_file(id)
     }
 
     /// Repositions the iterator if the last write of the position requires that.
-    fn restart(&mut self) {
-        if let Some(from) = self.bookmark.restart_at.take() {
-            self.follow = self.bookmark.reader.follow(from);
+    fn reposition(&mut self) {
+        if let Some(from) = self.tracker.restart_at.take() {
+            self.follow = self.tracker.reader.follow(from);
         }
     }
 
     #[cfg(not(feature = "async"))]
     #[expect(clippy::unused_self, reason = "without futures there are no errands")]
-    fn end_errand(&mut self) {}
+    fn wait_for_pending_write(&mut self) {}
 }
 
 #[cfg(feature = "async")]
 impl Consumer {
     /// Runs `write` on a copy of the tracker, on the worker thread if there is one. No other write may be pending.
-    async fn write_aside(
+    async fn write_on_worker(
         &mut self,
-        write: impl FnOnce(&mut Bookmark) -> Result<(), Error> + Send + 'static,
+        write: impl FnOnce(&mut PositionTracker) -> Result<(), Error> + Send + 'static,
     ) -> Result<(), Error> {
-        let mut bookmark = self.bookmark.clone();
+        let mut tracker = self.tracker.clone();
         let work = move || {
-            let result = write(&mut bookmark);
-            Written { bookmark, result }
+            let result = write(&mut tracker);
+            WriteOutcome { tracker, result }
         };
         let written = match &self.worker {
-            Some(worker) => self.errand.insert(Errand::start(worker, work)).await,
+            Some(worker) => self.pending_write.insert(BlockingTask::start(worker, work)).await,
             None => work(),
         };
-        self.adopt(written)
+        self.apply_write(written)
     }
 
     /// Starts an async call: creates the worker, and awaits the write of an earlier future that was dropped.
-    async fn await_errand(&mut self) {
-        if self.bookmark.reader.commit().is_none_or(|commit| commit.options.threads == Threads::Own) {
-            self.worker.get_or_insert_with(errand::worker);
+    async fn await_pending_write(&mut self) {
+        if self.tracker.reader.commit().is_none_or(|commit| commit.options.threads == Threads::Own) {
+            self.worker.get_or_insert_with(blocking_task::worker);
         }
-        if let Some(errand) = &mut self.errand {
-            let written = errand.await;
+        if let Some(pending_write) = &mut self.pending_write {
+            let written = pending_write.await;
             // The future that wanted this result was dropped.
-            drop(self.adopt(written));
+            drop(self.apply_write(written));
         }
     }
 
     /// Blocks until the write of a dropped future has finished.
-    fn end_errand(&mut self) {
-        if let Some(errand) = self.errand.take() {
+    fn wait_for_pending_write(&mut self) {
+        if let Some(pending_write) = self.pending_write.take() {
             // The future that wanted this result was dropped.
-            drop(self.adopt(errand.wait()));
+            drop(self.apply_write(pending_write.wait()));
         }
     }
 
-    fn adopt(&mut self, written: Written) -> Result<(), Error> {
-        self.bookmark = written.bookmark;
-        self.errand = None;
-        self.restart();
+    fn apply_write(&mut self, written: WriteOutcome) -> Result<(), Error> {
+        self.tracker = written.tracker;
+        self.pending_write = None;
+        self.reposition();
         written.result
     }
 }
@@ -406,7 +406,7 @@ impl fmt::Debug for Consumer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut fields = f.debug_struct("Consumer");
         fields.field("name", &self.name()).field("position", &self.position());
-        fields.field("reader", &self.bookmark.reader).finish_non_exhaustive()
+        fields.field("reader", &self.tracker.reader).finish_non_exhaustive()
     }
 }
 
@@ -416,10 +416,10 @@ impl Drop for Consumer {
     fn drop(&mut self) {
         let pending = self.last_commit.take().filter(|queued| queued.round.outcome.get().is_none());
         #[cfg(feature = "async")]
-        let worker = self.worker.as_ref().filter(|_| pending.is_some() || self.errand.is_some());
-        let pending = pending.zip(self.bookmark.reader.commit().cloned());
-        let lock = Arc::clone(&self.bookmark.lock);
-        let leave = move || {
+        let worker = self.worker.as_ref().filter(|_| pending.is_some() || self.pending_write.is_some());
+        let pending = pending.zip(self.tracker.reader.commit().cloned());
+        let lock = Arc::clone(&self.tracker.lock);
+        let release = move || {
             if let Some((queued, commit)) = pending {
                 // A caller that needs the outcome has the ticket.
                 drop(commit.wait_for(&queued));
@@ -429,10 +429,10 @@ impl Drop for Consumer {
 
         #[cfg(feature = "async")]
         if let Some(worker) = worker {
-            self.bookmark.lock.begin_to_leave();
-            return worker.put(leave);
+            self.tracker.lock.begin_release();
+            return worker.put(release);
         }
-        leave();
+        release();
     }
 }
 
@@ -448,27 +448,31 @@ fn opening_position(reader: &Reader, name: &ConsumerName, lock: &NameLock) -> Re
 
     reader.refresh()?;
     let read = if is_durable { positions::read } else { positions::read_durably };
-    let in_file = reader.with_name(lock, || read(disk, name))?;
-    let (mut position, was) = known(reader, name, in_file)?;
+    let in_file = reader.with_name_lock(lock, || read(disk, name))?;
+    let (mut position, stored_id) = stored_position(reader, name, in_file)?;
 
     let last = reader.segments.bounds().1.saturating_sub(1);
     if position.transid > last {
         // A backup was restored, or a power failure removed records. Other records may get their ids before
         // the consumer's next commit, so the position is corrected now.
         position = Position { transid: last, generation: position.generation.saturating_add(1), ..position };
-        reader.with_name(lock, || positions::write(disk, name, position))?;
+        reader.with_name_lock(lock, || positions::write(disk, name, position))?;
     }
-    Ok((position, was))
+    Ok((position, stored_id))
 }
 
 /// Returns the stored position of a consumer, from the log or from its file, whichever is newer. Also returns the id
 /// that was stored, which may have been rolled back since.
-fn known(reader: &Reader, name: &ConsumerName, in_file: Option<Position>) -> Result<(Position, u64), Error> {
+fn stored_position(
+    reader: &Reader,
+    name: &ConsumerName,
+    in_file: Option<Position>,
+) -> Result<(Position, u64), Error> {
     let later =
         reader.with_state(|state| positions::later(in_file, state.positions.get(name).copied(), state))?;
-    let was = in_file.filter(|in_file| in_file.generation == later.generation);
+    let stored_id = in_file.filter(|in_file| in_file.generation == later.generation);
     if later.is_removed {
         return Ok((Position { transid: 0, ..later }, 0));
     }
-    Ok((later, was.map_or(later.transid, |was| was.transid)))
+    Ok((later, stored_id.map_or(later.transid, |stored_id| stored_id.transid)))
 }

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use host::Watch;
 
-#[cfg(feature = "async")]
-use super::lookout::Lookout;
 use super::reader::Reader;
 use super::scan::id_after;
+#[cfg(feature = "async")]
+use super::writer_watcher::WriterWatcher;
 use crate::error::Error;
 use crate::ids::{Place, TransId};
 #[cfg(feature = "async")]
@@ -53,9 +53,9 @@ pub struct Follow {
     watch: Option<Watch>,
     /// Waits for those writes on a thread, on behalf of a future.
     #[cfg(feature = "async")]
-    lookout: Option<Lookout>,
+    watcher: Option<WriterWatcher>,
     /// The iterator has returned its last item.
-    is_over: bool,
+    is_finished: bool,
     /// An error that the next call returns first.
     pub(crate) error: Option<Error>,
     is_stopped: Arc<AtomicBool>,
@@ -65,7 +65,7 @@ type Announce<'a> = Option<&'a mut dyn FnMut(usize)>;
 
 /// Which records a read can see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Look {
+pub(crate) enum Visibility {
     /// All appended records, including those of pending tickets. The read may block for their commit.
     Appended,
     /// Only records that are already visible. The read does not wait for a commit.
@@ -85,7 +85,7 @@ impl FollowStop {
     pub fn stop(&self) {
         self.is_stopped.store(true, Ordering::Release);
         if let Some(commit) = self.reader.commit() {
-            commit.moved.notify_all();
+            commit.changed.notify_all();
         }
     }
 }
@@ -100,8 +100,8 @@ impl Follow {
             records: None,
             watch: None,
             #[cfg(feature = "async")]
-            lookout: None,
-            is_over: false,
+            watcher: None,
+            is_finished: false,
             error: None,
             is_stopped: Arc::default(),
         }
@@ -148,14 +148,14 @@ impl Follow {
     ) -> Result<Option<Record>, Error> {
         let mut left = timeout;
         loop {
-            if let Some(record) = self.try_next_announced(Look::Appended, &mut announce)? {
+            if let Some(record) = self.try_next_announced(Visibility::Appended, &mut announce)? {
                 return Ok(Some(record));
             }
             if left.is_zero() || self.is_stopped.load(Ordering::Acquire) {
                 return Ok(None);
             }
             let mut watch = self.watch.take();
-            let waited = self.reader.wait(&mut watch, left, || self.has_news());
+            let waited = self.reader.wait(&mut watch, left, || self.has_update());
             self.watch = watch;
             left = left.saturating_sub(waited?);
         }
@@ -166,14 +166,14 @@ impl Follow {
     #[cfg(feature = "async")]
     pub(crate) fn poll_record(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Record>, Error>> {
         loop {
-            if let Some(record) = self.try_next(self.look_of_futures())? {
+            if let Some(record) = self.try_next(self.visibility_for_futures())? {
                 return Poll::Ready(Ok(Some(record)));
             }
             if self.is_stopped.load(Ordering::Acquire) {
                 return Poll::Ready(Ok(None));
             }
             if let Some(commit) = self.reader.commit() {
-                if !commit.moved.register(context.waker(), || self.has_news()) {
+                if !commit.changed.register(context.waker(), || self.has_update()) {
                     return Poll::Pending;
                 }
                 continue;
@@ -182,9 +182,13 @@ impl Follow {
             let reader = self.reader.clone();
             let next = self.next;
             let timeline = self.timeline();
-            let is_there = move || has_moved(&reader, next, timeline);
-            ready!(self.lookout.get_or_insert_with(Lookout::new).poll_wait(context, &self.reader, is_there))?;
-            if !self.has_news() {
+            let is_ready = move || has_moved(&reader, next, timeline);
+            ready!(self.watcher.get_or_insert_with(WriterWatcher::new).poll_wait(
+                context,
+                &self.reader,
+                is_ready
+            ))?;
+            if !self.has_update() {
                 // Yields to other tasks before the next wait.
                 context.waker().wake_by_ref();
                 return Poll::Pending;
@@ -194,21 +198,21 @@ impl Follow {
 
     /// Returns which records a future can see. With `Threads::None`, the future must commit pending tickets itself.
     #[cfg(feature = "async")]
-    pub(crate) fn look_of_futures(&self) -> Look {
+    pub(crate) fn visibility_for_futures(&self) -> Visibility {
         let has_no_threads =
             self.reader.commit().is_some_and(|commit| commit.options.threads == Threads::None);
-        if has_no_threads { Look::Appended } else { Look::Readable }
+        if has_no_threads { Visibility::Appended } else { Visibility::Readable }
     }
 
     /// Returns true if the next call has something to return, or if the follower was stopped.
-    fn has_news(&self) -> bool {
+    fn has_update(&self) -> bool {
         has_moved(&self.reader, self.next, self.timeline()) || self.is_stopped.load(Ordering::Acquire)
     }
 
     /// Converts an error into an item of the iterator. A permanent error ends the iteration.
     fn item_of(&mut self, error: Error) -> Option<Result<Record, Error>> {
         let is_closed = matches!(error, Error::Closed);
-        self.is_over = is_closed || error.ends_writing();
+        self.is_finished = is_closed || error.is_fatal();
         // A program that stops its follower and then closes the log expects no error.
         (!is_closed || !self.is_stopped.load(Ordering::Acquire)).then_some(Err(error))
     }
@@ -225,17 +229,17 @@ impl Follow {
     }
 
     /// Returns the next record if it already exists.
-    pub(crate) fn try_next(&mut self, look: Look) -> Result<Option<Record>, Error> {
-        self.try_next_announced(look, &mut None)
+    pub(crate) fn try_next(&mut self, visibility: Visibility) -> Result<Option<Record>, Error> {
+        self.try_next_announced(visibility, &mut None)
     }
 
     #[inline]
     fn try_next_announced(
         &mut self,
-        look: Look,
+        visibility: Visibility,
         announce: &mut Announce<'_>,
     ) -> Result<Option<Record>, Error> {
-        self.reader.expect_open()?;
+        self.reader.ensure_open()?;
         if let Some(error) = self.error.take() {
             return Err(error);
         }
@@ -244,7 +248,7 @@ impl Follow {
             return Ok(Some(record));
         }
 
-        if look == Look::Appended && self.next >= self.reader.segments.bounds().1 {
+        if visibility == Visibility::Appended && self.next >= self.reader.segments.bounds().1 {
             self.reader.refresh()?;
             self.check_rollback()?;
         }
@@ -284,7 +288,7 @@ impl Follow {
     /// Reads a batch from the next record on. Returns `None` at the end of the log.
     fn read_batch(&mut self) -> Result<Option<RecordBatch>, Error> {
         let next = self.reader.segments.bounds().1;
-        if let Err(error) = self.reader.expect_not_trimmed(self.next) {
+        if let Err(error) = self.reader.ensure_not_trimmed(self.next) {
             self.next = id_after(&error, self.next);
             return Err(error);
         }
@@ -330,7 +334,7 @@ impl Iterator for Follow {
     type Item = Result<Record, Error>;
 
     fn next(&mut self) -> Option<Result<Record, Error>> {
-        while !self.is_over {
+        while !self.is_finished {
             match self.next_within(Duration::MAX) {
                 Ok(Some(record)) => return Some(Ok(record)),
                 Ok(None) if self.is_stopped.load(Ordering::Acquire) => break,
@@ -349,7 +353,7 @@ impl futures_core::Stream for Follow {
     /// A writer in this process wakes the stream. For one in another process, a thread waits while the stream does.
     fn poll_next(self: std::pin::Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let follow = self.get_mut();
-        if follow.is_over {
+        if follow.is_finished {
             return Poll::Ready(None);
         }
         Poll::Ready(match ready!(follow.poll_record(context)) {

@@ -15,7 +15,7 @@ impl Reader {
     /// [`Error::BadName`] if the name or the role is not a valid consumer name; the error from
     /// [`Log::failure`](crate::Log::failure) if this process was the writer.
     pub fn give_role(&self, name: &str, role: &str) -> Result<(), Error> {
-        self.expect_open()?;
+        self.ensure_open()?;
         roles::give(self.segments.disk(), &ConsumerName::new(name)?, &ConsumerName::new(role)?)
     }
 

@@ -18,7 +18,7 @@ use crate::format1;
 use crate::format2::{self, TailReader};
 use crate::parameters::{METADATA, METADATA_BYTES, Parameters};
 use crate::store::Segments;
-use crate::tail_page::TAIL;
+use crate::tail_file::TAIL;
 
 /// The longest single wait. After it the caller checks whether it was stopped, and whether a log has appeared
 /// or was replaced, because no event reports this.
@@ -68,7 +68,7 @@ impl ReadOnlyLog {
     pub(crate) fn refresh(&self) -> Result<(), Error> {
         let now = Clock::system().monotonic_coarse_ms();
         if now.saturating_sub(self.checked_at.load(Ordering::Relaxed)) >= CHECK_EVERY_MS {
-            expect_in_place(self.segments.disk())?;
+            ensure_in_place(self.segments.disk())?;
             self.checked_at.store(now, Ordering::Relaxed);
         }
         match (&self.segments, &self.tail_reader) {
@@ -82,7 +82,7 @@ impl ReadOnlyLog {
     pub(crate) fn with_state<T>(&self, read: impl FnOnce(&LogState) -> T) -> Result<T, Error> {
         match &self.tail_reader {
             Some(tail_reader) => Ok(read(&tail_reader.lock().unwrap_or_else(PoisonError::into_inner).state)),
-            None => Ok(read(&format1::marks::read_whole(self.segments.disk())?)),
+            None => Ok(read(&format1::marks::read_or_default(self.segments.disk())?)),
         }
     }
 
@@ -93,7 +93,7 @@ impl ReadOnlyLog {
         &self,
         watch: &mut Option<Watch>,
         timeout: Duration,
-        is_there: impl Fn() -> bool,
+        is_ready: impl Fn() -> bool,
     ) -> Result<Duration, Error> {
         let timeout = timeout.min(WAIT_MAX);
         let watching = if let Some(watching) = watch {
@@ -105,7 +105,7 @@ impl ReadOnlyLog {
             self.refresh()?;
             watching
         };
-        if is_there() {
+        if is_ready() {
             return Ok(Duration::ZERO);
         }
 
@@ -117,7 +117,7 @@ impl ReadOnlyLog {
 
         // After a timeout, the watched file or the whole log may have been replaced.
         *watch = None;
-        expect_in_place(self.segments.disk())?;
+        ensure_in_place(self.segments.disk())?;
         Ok(timeout)
     }
 
@@ -132,7 +132,7 @@ impl ReadOnlyLog {
 }
 
 /// Returns [`Error::Replaced`] if the log's directory was moved, removed or replaced.
-pub(crate) fn expect_in_place(disk: &Disk) -> Result<(), Error> {
+pub(crate) fn ensure_in_place(disk: &Disk) -> Result<(), Error> {
     if disk.is_in_place()? { Ok(()) } else { Err(Error::Replaced { path: disk.root().to_owned() }) }
 }
 

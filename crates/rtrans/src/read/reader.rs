@@ -11,13 +11,13 @@ use host::{Clock, Watch};
 
 use super::consumer::ConsumerStatus;
 use super::follow::Follow;
-use super::read_only::{ReadOnlyLog, expect_in_place, open_dir};
+use super::read_only::{ReadOnlyLog, ensure_in_place, open_dir};
 use super::scan::{Batches, Scan, ScanRev};
 use crate::bytes::micros_of;
 use crate::consumer_name::ConsumerName;
 use crate::control::{LogState, Position};
 use crate::error::Error;
-use crate::group_commit::Commit;
+use crate::group_commit::GroupCommit;
 use crate::ids::{Place, TransId};
 use crate::name_locks::{NameLock, NameLocks};
 use crate::options::{Level, Threads};
@@ -77,7 +77,7 @@ impl Moment {
 #[derive(Clone, Debug)]
 pub(crate) enum Source {
     /// The writer is this process.
-    Commit(Arc<Commit>),
+    GroupCommit(Arc<GroupCommit>),
     /// The writer, if there is one, is another process.
     Files(Arc<ReadOnlyLog>),
 }
@@ -102,7 +102,7 @@ impl Reader {
 
     pub(crate) fn new(segments: Segments, parameters: Parameters, source: Source) -> Reader {
         let names = match &source {
-            Source::Commit(commit) => Arc::clone(&commit.names),
+            Source::GroupCommit(commit) => Arc::clone(&commit.names),
             Source::Files(_) => Arc::default(),
         };
         Reader { segments, parameters, source, names }
@@ -152,7 +152,7 @@ impl Reader {
     /// Makes all records appended so far, by any process, visible to this reader. Waits for pending tickets.
     pub fn refresh(&self) -> Result<(), Error> {
         match &self.source {
-            Source::Commit(commit) => commit.flush(Level::Os),
+            Source::GroupCommit(commit) => commit.flush(Level::Os),
             Source::Files(read_only) => read_only.refresh(),
         }
     }
@@ -160,7 +160,7 @@ impl Reader {
     /// Like [`Reader::refresh`], but does not wait for pending tickets if the commit thread will commit them.
     fn catch_up(&self) -> Result<(), Error> {
         match self.commit() {
-            Some(commit) if commit.options.threads == Threads::Own => commit.expect_open(),
+            Some(commit) if commit.options.threads == Threads::Own => commit.ensure_open(),
             _ => self.refresh(),
         }
     }
@@ -194,7 +194,7 @@ impl Reader {
     /// Reads a record, if it exists according to the last refresh.
     fn read_seen(&self, id: TransId) -> Result<Option<Record>, Error> {
         self.while_open(|| {
-            self.expect_not_trimmed(id.get())?;
+            self.ensure_not_trimmed(id.get())?;
             if id.get() >= self.segments.bounds().1 {
                 return Ok(None);
             }
@@ -203,7 +203,7 @@ impl Reader {
     }
 
     /// Returns [`Error::Trimmed`] for a record before the first one that exists.
-    pub(crate) fn expect_not_trimmed(&self, id: u64) -> Result<(), Error> {
+    pub(crate) fn ensure_not_trimmed(&self, id: u64) -> Result<(), Error> {
         match TransId::new(self.segments.bounds().0) {
             Some(first) if id < first.get() => Err(Error::Trimmed { first }),
             _ => Ok(()),
@@ -256,7 +256,7 @@ impl Reader {
     pub fn seek_time(&self, time: SystemTime) -> Result<Option<TransId>, Error> {
         self.refresh()?;
         let now = match &self.source {
-            Source::Commit(commit) => commit.clock.wall(),
+            Source::GroupCommit(commit) => commit.clock.wall(),
             Source::Files(_) => Clock::system().wall(),
         };
         self.while_open(|| self.segments.seek_time(micros_of(time), micros_of(now)))
@@ -346,8 +346,8 @@ impl Reader {
     /// # Errors
     /// Also fails if the directory cannot be inspected, or if this reader's log is closed or has failed.
     pub fn expect_in_place(&self) -> Result<(), Error> {
-        expect_in_place(self.segments.disk())?;
-        self.expect_open()
+        ensure_in_place(self.segments.disk())?;
+        self.ensure_open()
     }
 
     /// Checks that the log is the leader. Returns [`Error::Follower`] if it follows a log on another machine, and so
@@ -370,7 +370,7 @@ impl Reader {
     /// # Errors
     /// If the demotion cannot be written to disk, or if this reader's log is closed or has failed.
     pub fn hand_over(&self) -> Result<(), Error> {
-        self.expect_open()?;
+        self.ensure_open()?;
         ownership::hand_over(self.segments.disk())?;
         if let Some(commit) = self.commit() {
             // Its followers and consumers learn of this now, and not only with the next append.
@@ -381,9 +381,9 @@ impl Reader {
 
     /// Returns the failure of the log, if this process was its writer and has stopped.
     #[inline]
-    pub(crate) fn expect_open(&self) -> Result<(), Error> {
+    pub(crate) fn ensure_open(&self) -> Result<(), Error> {
         match self.commit() {
-            Some(commit) => commit.expect_open(),
+            Some(commit) => commit.ensure_open(),
             None => Ok(()),
         }
     }
@@ -391,14 +391,14 @@ impl Reader {
     /// Runs `read`, and discards its result if the log was shut down meanwhile, because the next writer may be
     /// changing the files.
     pub(crate) fn while_open<T>(&self, read: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
-        self.expect_open()?;
+        self.ensure_open()?;
         let read = read();
-        self.expect_open()?;
+        self.ensure_open()?;
         read
     }
 
     /// Locks the name of a consumer.
-    pub(crate) fn take_name(&self, name: &ConsumerName) -> Result<Arc<NameLock>, Error> {
+    pub(crate) fn lock_name(&self, name: &ConsumerName) -> Result<Arc<NameLock>, Error> {
         let similar: Vec<_> = self.with_positions(|state| {
             let is_new = !state.positions.contains_key(name);
             let names = state.positions.keys();
@@ -411,7 +411,7 @@ impl Reader {
     }
 
     /// Writes the files of a consumer, unless the log was shut down. See [`NameLock::while_held`].
-    pub(crate) fn with_name<T>(
+    pub(crate) fn with_name_lock<T>(
         &self,
         lock: &NameLock,
         write: impl FnOnce() -> Result<T, Error>,
@@ -422,7 +422,7 @@ impl Reader {
     /// If a shutdown has released the name locks, replaces `error` by the reason for the shutdown.
     fn explain(&self, error: Error) -> Error {
         match self.commit() {
-            Some(commit) if self.names.is_closed() => commit.ending.wait().clone(),
+            Some(commit) if self.names.is_closed() => commit.shutdown.wait().clone(),
             _ => error,
         }
     }
@@ -443,7 +443,7 @@ impl Reader {
 
     pub(crate) fn with_state<T>(&self, read: impl FnOnce(&LogState) -> T) -> Result<T, Error> {
         match &self.source {
-            Source::Commit(commit) => commit.ask(|store| read(store.state())),
+            Source::GroupCommit(commit) => commit.inspect_store(|store| read(store.state())),
             Source::Files(read_only) => read_only.with_state(read),
         }
     }
@@ -452,7 +452,7 @@ impl Reader {
     /// round in progress.
     fn with_positions<T>(&self, read: impl FnOnce(&LogState) -> T) -> Result<T, Error> {
         match &self.source {
-            Source::Commit(commit) => commit.with_positions(read),
+            Source::GroupCommit(commit) => commit.with_positions(read),
             Source::Files(read_only) => read_only.with_state(read),
         }
     }
@@ -492,9 +492,9 @@ impl Reader {
         ResolvedRange { from, end: end.min(next), error }
     }
 
-    pub(crate) fn commit(&self) -> Option<&Arc<Commit>> {
+    pub(crate) fn commit(&self) -> Option<&Arc<GroupCommit>> {
         match &self.source {
-            Source::Commit(commit) => Some(commit),
+            Source::GroupCommit(commit) => Some(commit),
             Source::Files(_) => None,
         }
     }
@@ -502,7 +502,7 @@ impl Reader {
     /// Returns the positions that this process has synced, if another process writes the log.
     pub(crate) fn synced(&self) -> Option<MutexGuard<'_, HashMap<ConsumerName, Position>>> {
         match &self.source {
-            Source::Commit(_) => None,
+            Source::GroupCommit(_) => None,
             Source::Files(log) => Some(log.synced.lock().unwrap_or_else(PoisonError::into_inner)),
         }
     }
@@ -512,16 +512,16 @@ impl Reader {
         &self,
         watch: &mut Option<Watch>,
         timeout: Duration,
-        is_there: impl Fn() -> bool,
+        is_ready: impl Fn() -> bool,
     ) -> Result<Duration, Error> {
         match &self.source {
-            Source::Commit(commit) => {
+            Source::GroupCommit(commit) => {
                 let began = commit.clock.monotonic();
-                let is_over = commit.moved.wait(timeout, is_there);
+                let timed_out = commit.changed.wait(timeout, is_ready);
                 // A simulated clock may not have advanced, so a timeout counts as the full duration.
-                Ok(if is_over { timeout } else { commit.clock.monotonic().saturating_sub(began) })
+                Ok(if timed_out { timeout } else { commit.clock.monotonic().saturating_sub(began) })
             }
-            Source::Files(read_only) => read_only.wait(watch, timeout, is_there),
+            Source::Files(read_only) => read_only.wait(watch, timeout, is_ready),
         }
     }
 }

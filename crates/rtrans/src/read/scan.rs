@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::reader::Reader;
 use crate::error::{Corruption, Error};
 use crate::ids::{TransId, TypeNo};
-use crate::record::{IntoRecords, RUN_BYTES, Record, RecordBatch, Selected};
+use crate::record::{IntoRecords, RUN_BYTES, Record, RecordBatch, SelectedRecords};
 
 /// The size of the first read, for callers that want only a few records. Each further read is four times as
 /// large, up to [`RUN_BYTES`].
@@ -59,12 +59,12 @@ impl Batches {
         mut read: impl FnMut(&Reader, Range<u64>) -> Result<T, Error>,
     ) -> Option<Result<T, Error>> {
         if let Some(error) = self.error.take() {
-            return Some(self.expect_open().and(Err(error)));
+            return Some(self.ensure_open().and(Err(error)));
         }
 
         let reader = &self.reader;
         let mut read = |ids: Range<u64>| {
-            reader.while_open(|| reader.expect_not_trimmed(ids.start).and_then(|()| read(reader, ids)))
+            reader.while_open(|| reader.ensure_not_trimmed(ids.start).and_then(|()| read(reader, ids)))
         };
         let mut done = (self.next < self.end).then(|| read(self.next..self.end))?;
         if done.as_ref().is_err_and(|error| reader.refresh_for_retry(error)) {
@@ -80,8 +80,8 @@ impl Batches {
     }
 
     /// Fails if the log was shut down, and ends the iteration then.
-    fn expect_open(&mut self) -> Result<(), Error> {
-        self.reader.expect_open().inspect_err(|_| self.next = u64::MAX)
+    fn ensure_open(&mut self) -> Result<(), Error> {
+        self.reader.ensure_open().inspect_err(|_| self.next = u64::MAX)
     }
 }
 
@@ -108,7 +108,7 @@ impl Iterator for Batches {
             self.buffer = Arc::clone(&batch.frames);
             self.run_bytes = RUN_BYTES.min(run_bytes * 4);
             if self.is_in_passing {
-                self.reader.segments.note_passed(batch.frames.len());
+                self.reader.segments.count_read_in_passing(batch.frames.len());
             }
         }
         Some(batch)
@@ -134,12 +134,12 @@ pub struct Scan {
     records: Option<IntoRecords>,
     types: Vec<u32>,
     /// Records of these types that were already read.
-    found: Selected,
+    found: SelectedRecords,
 }
 
 impl Scan {
     pub(crate) fn new(batches: Batches) -> Scan {
-        Scan { batches, records: None, types: Vec::new(), found: Selected::default() }
+        Scan { batches, records: None, types: Vec::new(), found: SelectedRecords::default() }
     }
 
     /// Limits the scan to records of these types. Files without such records are skipped. If a file's index lists the
@@ -166,7 +166,7 @@ impl Scan {
     fn next_of_types(&mut self) -> Option<Result<Record, Error>> {
         loop {
             if let Some(record) = self.found.next() {
-                return Some(self.batches.expect_open().inspect_err(|_| self.found.clear()).map(|()| record));
+                return Some(self.batches.ensure_open().inspect_err(|_| self.found.clear()).map(|()| record));
             }
             self.found.clear();
             let types = &self.types;
@@ -199,7 +199,7 @@ impl Iterator for Scan {
         loop {
             if let Some(record) = self.records.as_mut().and_then(Iterator::next) {
                 return Some(
-                    self.batches.expect_open().inspect_err(|_| self.records = None).map(|()| record),
+                    self.batches.ensure_open().inspect_err(|_| self.records = None).map(|()| record),
                 );
             }
             match self.batches.next()? {
@@ -231,7 +231,7 @@ impl Iterator for ScanRev {
             self.end = id.get();
             self.reader.read(id)
         };
-        if let Err(end) = self.reader.expect_open() {
+        if let Err(end) = self.reader.ensure_open() {
             self.end = 0;
             return Some(Err(end));
         }

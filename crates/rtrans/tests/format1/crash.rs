@@ -79,8 +79,8 @@ fn fresh() -> Done {
 }
 
 /// Opens the remaining log, compares it with the calls, and continues to use it.
-fn check(sim: &SimDisk, done: &Done, attested: u64, what: &str) {
-    let Opened { mut writer, segments, recovery } = reopen(sim, &small(), attested);
+fn check(sim: &SimDisk, done: &Done, known_durable: u64, what: &str) {
+    let Opened { mut writer, segments, recovery } = reopen(sim, &small(), known_durable);
     let trace = || format!("{what}\n{}", sim.trace().join("\n"));
     let (first, next) = segments.bounds();
     assert!(recovery.damaged.is_empty(), "{recovery}: {}", trace());
@@ -117,8 +117,8 @@ fn a_power_cut_at_any_call_loses_nothing_that_was_durable() {
             assert_eq!(cut.is_err(), call <= calls);
             sim.crash();
             // The last start may have recorded an older end than the durable one.
-            let attested = if seed % 3 == 0 { 0 } else { done.durable };
-            check(&sim, &done, attested, &format!("power cut at call {call}, seed {seed}"));
+            let known_durable = if seed % 3 == 0 { 0 } else { done.durable };
+            check(&sim, &done, known_durable, &format!("power cut at call {call}, seed {seed}"));
         }
     }
 }
@@ -129,11 +129,11 @@ fn a_power_cut_while_directories_that_cannot_be_moved_are_trimmed_leaves_the_res
     let sim = SimDisk::new(0);
     scenario(&sim, &mut of_image()).unwrap();
     let calls = sim.calls();
-    let moved = calls_of_the_scenario();
+    let changed = calls_of_the_scenario();
     assert!(read_all(&reopen(&sim, &small(), 0).segments).first().is_some_and(|(id, _)| *id == 13));
-    assert!(calls > moved, "the directories were not moved");
+    assert!(calls > changed, "the directories were not moved");
     // Starts before the trim.
-    for call in moved / 2..=calls {
+    for call in changed / 2..=calls {
         for seed in 0..12 {
             let sim = SimDisk::new(seed);
             sim.crash_at(call);

@@ -26,8 +26,8 @@ fn use_it(disk: &Disk, parameters: &Parameters) {
         }
         segments.refresh().ok();
     }
-    for attested in [Some(0), Some(5), Some(u64::MAX), None] {
-        if let Ok(mut opened) = open(disk, parameters, attested) {
+    for known_durable in [Some(0), Some(5), Some(u64::MAX), None] {
+        if let Ok(mut opened) = open(disk, parameters, known_durable) {
             let item: Item = (1, b"more".to_vec());
             drop(super::support::write(&mut opened.writer, &[item]));
         }
@@ -155,11 +155,11 @@ fn the_end_of_an_enormous_index_of_zeros_is_found_soon() {
 
 #[test]
 fn a_bomb_of_zlib_is_refused_at_the_size_of_the_largest_record() {
-    use super::super::stored::Packing;
+    use super::super::stored::PayloadEncoding;
     let bomb = crate::codec::compress(crate::codec::Codec::Zlib, &vec![0; 1 << 20]).unwrap();
-    assert_eq!(Packing::Zlib.unpack(&bomb).map(|bytes| bytes.len()), Some(1 << 20));
+    assert_eq!(PayloadEncoding::Zlib.decode_payload(&bomb).map(|bytes| bytes.len()), Some(1 << 20));
     assert_eq!(crate::codec::inflate(&bomb, (1 << 20) - 1), None);
-    assert_eq!(Packing::Zlib.unpack(&bomb[..bomb.len() - 1]), None);
-    assert_eq!(Packing::Zlib.unpack(b"no zlib"), None);
-    assert_eq!(Packing::MarshalZlib.unpack(&bomb), None);
+    assert_eq!(PayloadEncoding::Zlib.decode_payload(&bomb[..bomb.len() - 1]), None);
+    assert_eq!(PayloadEncoding::Zlib.decode_payload(b"no zlib"), None);
+    assert_eq!(PayloadEncoding::MarshalZlib.decode_payload(&bomb), None);
 }

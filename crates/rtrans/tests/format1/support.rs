@@ -8,8 +8,8 @@ use host::{Disk, Kind};
 
 use super::super::{Opened, SegmentSet, Writer, open};
 use crate::error::Error;
-use crate::frame::Outgoing;
-use crate::frame::Unframed;
+use crate::frame::PendingBatch;
+use crate::frame::UnframedRecord;
 use crate::parameters::Parameters;
 
 /// A type and its bytes.
@@ -50,9 +50,9 @@ impl Dice {
 
 /// Appends records in one batch.
 pub(super) fn write(writer: &mut Writer, items: &[Item]) -> Result<(), Error> {
-    let mut outgoing = Outgoing::new(writer.next(), Vec::new(), Vec::new());
+    let mut outgoing = PendingBatch::new(writer.next(), Vec::new(), Vec::new());
     for (type_no, bytes) in items {
-        outgoing.push(&Unframed::new(*type_no, bytes));
+        outgoing.push(&UnframedRecord::new(*type_no, bytes));
     }
     writer.write(&outgoing).inspect(|()| writer.publish())
 }
@@ -114,8 +114,12 @@ pub(super) fn read_in_runs(segments: &SegmentSet, bytes_max: usize) -> Vec<(u64,
     records
 }
 
-pub(super) fn reopen(sim: &SimDisk, parameters: &Parameters, attested: impl Into<Option<u64>>) -> Opened {
-    open(&sim.disk(), parameters, attested)
+pub(super) fn reopen(
+    sim: &SimDisk,
+    parameters: &Parameters,
+    known_durable: impl Into<Option<u64>>,
+) -> Opened {
+    open(&sim.disk(), parameters, known_durable)
         .unwrap_or_else(|error| panic!("{error}\n{}", sim.trace().join("\n")))
 }
 

@@ -31,15 +31,15 @@ fn torn(image: &Image, path: &str, kept: usize, is_zeroed: bool) -> SimDisk {
     disk_of(&image)
 }
 
-fn check(sim: &SimDisk, attested: u64, next: u64, is_torn: bool, what: &str) {
-    let opened = reopen(sim, &small(), attested);
+fn check(sim: &SimDisk, known_durable: u64, next: u64, is_torn: bool, what: &str) {
+    let opened = reopen(sim, &small(), known_durable);
     assert_eq!(opened.segments.bounds(), (1, next), "{what}");
     assert!(opened.recovery.damaged.is_empty(), "{what}: {}", opened.recovery);
     assert_eq!(opened.recovery.torn.is_some(), is_torn, "{what}: {}", opened.recovery);
     for ((id, found), item) in read_all(&opened.segments).into_iter().zip(items()) {
         assert_eq!(found, Found::Record(item), "{what}: record {id}");
     }
-    assert!(reopen(sim, &small(), attested).recovery.is_clean(), "{what}");
+    assert!(reopen(sim, &small(), known_durable).recovery.is_clean(), "{what}");
 }
 
 #[test]

@@ -6,8 +6,8 @@ use std::path::Path;
 use host::sim::SimDisk;
 use host::{Clock, Disk};
 
-use super::super::batch::BatchHead;
-use super::super::segment::read_head;
+use super::super::batch::BatchHeader;
+use super::super::segment::read_header;
 use super::*;
 use crate::{Level, Log, Options, Parameters, Threads, TypeNo};
 
@@ -19,8 +19,8 @@ fn parameters() -> Parameters {
 }
 
 fn segment(disk: &Disk) -> Segment {
-    let head = read_head(disk, Path::new(DATA)).expect("the file is read").expect("it has a head");
-    Segment::open(disk, head, &parameters()).expect("the file is mapped")
+    let header = read_header(disk, Path::new(DATA)).expect("the file is read").expect("it has a head");
+    Segment::open(disk, header, &parameters()).expect("the file is mapped")
 }
 
 /// Returns a file of many batches. Every fourth record has the bytes of the batch before it, which look like
@@ -37,11 +37,11 @@ fn filled(disk: &Disk) -> Segment {
         }
         log.append_at(Level::Os, TypeNo(1), &payload).expect("the record is appended");
         let segment = segment(disk);
-        let mut walk = segment.walk();
-        walk.at.position = last.1.max(80);
-        while let Ok(Some(batch)) = walk.next_whole(0) {
-            walk.resume(&batch);
-            last = (batch.offset, walk.at.position);
+        let mut scanner = segment.scanner();
+        scanner.at.position = last.1.max(80);
+        while let Ok(Some(batch)) = scanner.next_intact(0) {
+            scanner.resume(&batch);
+            last = (batch.offset, scanner.at.position);
         }
     }
     segment(disk)
@@ -49,20 +49,20 @@ fn filled(disk: &Disk) -> Segment {
 
 /// Returns the places of all batches, and continues after damage.
 fn places(segment: &Segment, upto: u64, parts: u64) -> Vec<(u64, u64, u32)> {
-    walk_in_parts(segment, upto, parts, |mut walk| {
+    scan_in_parallel(segment, upto, parts, |mut scanner| {
         let mut places = Vec::new();
         loop {
-            let batch = match walk.next_batch().expect("the file is read") {
+            let batch = match scanner.next_batch().expect("the file is read") {
                 Some(batch) => batch,
-                None => match walk.next_whole(walk.at.seq).expect("the file is read") {
+                None => match scanner.next_intact(scanner.at.seq).expect("the file is read") {
                     Some(batch) => {
-                        walk.resume(&batch);
+                        scanner.resume(&batch);
                         batch
                     }
                     None => return places,
                 },
             };
-            places.push((batch.offset, batch.head.seq, batch.head.count));
+            places.push((batch.offset, batch.header.seq, batch.header.count));
         }
     })
 }
@@ -99,9 +99,17 @@ fn what_others_found_counts_in_its_own_place_only() {
         let seq = offset;
         let first = offset;
         let appended_at = 0;
-        let head =
-            BatchHead { flags: 0, seq, first, appended_at, body_len: 0, count: 0, digest: 0, durable_lag: 0 };
-        FoundBatch { offset, head, offsets: Vec::new(), types: Vec::new(), controls: Vec::new() }
+        let header = BatchHeader {
+            flags: 0,
+            seq,
+            first,
+            appended_at,
+            body_len: 0,
+            count: 0,
+            digest: 0,
+            durable_lag: 0,
+        };
+        FoundBatch { offset, header, offsets: Vec::new(), types: Vec::new(), controls: Vec::new() }
     };
     let (sender, receiver) = sync_channel(1);
     let (failed, nothing) = sync_channel(1);

@@ -16,7 +16,7 @@ const RECORDS: u64 = OPENED_MAX * 2 + 100;
 fn open_files(segments: &Segments) -> u64 {
     let Segments::Format2(segments): &Segments = segments else { panic!("it is a log of format 2") };
     let segments: &SegmentSet = segments;
-    segments.line().iter().filter(|slot| slot.get().is_some()).count() as u64
+    segments.slots().iter().filter(|slot| slot.get().is_some()).count() as u64
 }
 
 #[test]

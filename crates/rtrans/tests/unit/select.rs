@@ -3,7 +3,7 @@
 use host::Clock;
 use host::sim::SimDisk;
 
-use crate::record::{RUN_BYTES, Selected};
+use crate::record::{RUN_BYTES, SelectedRecords};
 use crate::{Level, Log, Options, Parameters, Threads, TypeNo};
 
 const RECORDS: u64 = 40;
@@ -19,7 +19,7 @@ fn compressed_records_are_selected_about_as_many_as_are_asked_for() {
     }
     let mut next = 1;
     let mut count = 0;
-    let mut selected = Selected::default();
+    let mut selected = SelectedRecords::default();
     while next <= RECORDS {
         selected.clear();
         next = log
@@ -35,7 +35,7 @@ fn compressed_records_are_selected_about_as_many_as_are_asked_for() {
 
 #[test]
 fn the_room_of_large_records_is_given_back() {
-    let mut selected = Selected::default();
+    let mut selected = SelectedRecords::default();
     selected.bytes.resize(8 << 20, 0);
     selected.clear();
     assert!(selected.bytes.capacity() <= 1 << 20, "{} bytes", selected.bytes.capacity());

@@ -8,14 +8,14 @@ use std::thread;
 
 use memchr::memmem;
 
-use super::batch::{self, BatchHead, Body, Cursor, HOLE, runs, salvage};
+use super::batch::{self, BatchHeader, Body, Cursor, HOLE, runs, salvage};
 use super::segment::Segment;
-use super::segment_head::SEGMENT_HEAD_BYTES;
+use super::segment_header::SEGMENT_HEADER_BYTES;
 use super::table::last_possible;
 use crate::control::Control;
 use crate::error::Error;
-use crate::frame::BATCH_HEAD_BYTES;
-use crate::tail_page::Tail;
+use crate::frame::BATCH_HEADER_BYTES;
+use crate::tail_file::Tail;
 
 /// The size limit of the read buffer, which fits into the CPU cache. A larger batch is still read at once.
 const WINDOW_BYTES: u64 = 64 << 10;
@@ -36,7 +36,7 @@ const RAW_BYTES_MAX: usize = (1 << 30) + (1 << 20);
 pub(crate) struct FoundBatch {
     /// The offset of the batch in its file.
     pub(crate) offset: u64,
-    pub(crate) head: BatchHead,
+    pub(crate) header: BatchHeader,
     /// Where its records begin, counted from the first one. These offsets have no meaning if the batch is
     /// compressed. In a damaged batch, a lost record has `HOLE`, and lost records at the end have no entry.
     pub(crate) offsets: Vec<u32>,
@@ -46,7 +46,7 @@ pub(crate) struct FoundBatch {
 
 /// A corrupt range of a data file, and the records lost in it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Lost {
+pub(crate) struct LostRange {
     /// The position in the data file.
     pub(crate) position: u64,
     /// The first lost record. It is the same as `upto` if the damage cost no record.
@@ -57,21 +57,24 @@ pub(crate) struct Lost {
 
 impl FoundBatch {
     /// Returns the corrupt ranges between `expected`, where a batch should have begun, and the end of this batch.
-    pub(crate) fn lost_since(&self, expected: Cursor) -> Vec<Lost> {
+    pub(crate) fn lost_since(&self, expected: Cursor) -> Vec<LostRange> {
         let mut lost = Vec::new();
-        let mut first = self.head.first;
+        let mut first = self.header.first;
         for run in runs(&self.offsets) {
             let upto = first.saturating_add(run.len() as u64);
             if run.starts_with(&[HOLE]) {
-                lost.push(Lost { position: self.offset, first, upto });
+                lost.push(LostRange { position: self.offset, first, upto });
             }
             first = upto;
         }
-        if first < self.head.next() {
-            lost.push(Lost { position: self.offset, first, upto: self.head.next() });
+        if first < self.header.next() {
+            lost.push(LostRange { position: self.offset, first, upto: self.header.next() });
         }
-        if self.head.first > expected.next || lost.is_empty() {
-            lost.insert(0, Lost { position: expected.position, first: expected.next, upto: self.head.first });
+        if self.header.first > expected.next || lost.is_empty() {
+            lost.insert(
+                0,
+                LostRange { position: expected.position, first: expected.next, upto: self.header.first },
+            );
         }
         lost
     }
@@ -79,9 +82,9 @@ impl FoundBatch {
 
 /// A summary of the batch headers at and after the position where a scan has stopped.
 #[derive(Debug, Default)]
-pub(crate) struct Beyond {
+pub(crate) struct LaterHeaders {
     /// The positions of heads of this generation, whether or not their batches are complete.
-    pub(crate) heads: Vec<u64>,
+    pub(crate) headers: Vec<u64>,
     /// The highest batch that was durable according to one of them.
     pub(crate) durable_upto: u64,
     /// Where the last of these batches ends, as far as its bytes exist.
@@ -111,7 +114,7 @@ impl ReadAhead {
 
 /// A sequential reader of the batches in a data file.
 #[derive(Debug)]
-pub(crate) struct Walk<'a> {
+pub(crate) struct BatchScanner<'a> {
     segment: &'a Segment,
     block: u64,
     /// The next batch.
@@ -128,13 +131,13 @@ pub(crate) struct Walk<'a> {
 
 impl Segment {
     /// Returns a scanner at the first batch of the file.
-    pub(crate) fn walk(&self) -> Walk<'_> {
-        let head = &self.head;
+    pub(crate) fn scanner(&self) -> BatchScanner<'_> {
+        let header = &self.header;
         let block = self.data_blk_size;
-        Walk {
+        BatchScanner {
             segment: self,
             block: block.into(),
-            at: Cursor { position: first_batch_at(block), seq: head.first_seq, next: head.first },
+            at: Cursor { position: first_batch_at(block), seq: header.first_seq, next: header.first },
             window: Vec::new(),
             window_at: 0,
             window_len: 0,
@@ -144,14 +147,15 @@ impl Segment {
     }
 }
 
-impl Walk<'_> {
+impl BatchScanner<'_> {
     /// Returns the next batch, if it is complete and has the expected number and first record.
     pub(crate) fn next_batch(&mut self) -> Result<Option<FoundBatch>, Error> {
         let batch = match self.ahead.take(self.at.position) {
             Some(batch) => Some(batch),
             None => self.read(self.at.position)?,
         };
-        let batch = batch.filter(|batch| (batch.head.seq, batch.head.first) == (self.at.seq, self.at.next));
+        let batch =
+            batch.filter(|batch| (batch.header.seq, batch.header.first) == (self.at.seq, self.at.next));
         if let Some(batch) = &batch {
             self.resume(batch);
         }
@@ -160,21 +164,22 @@ impl Walk<'_> {
 
     /// Moves the cursor past `batch`.
     pub(crate) fn resume(&mut self, batch: &FoundBatch) {
-        self.at = batch.head.after(batch.offset, self.block);
+        self.at = batch.header.after(batch.offset, self.block);
     }
 
     /// Searches the rest of the file for headers of the expected batch and of later ones.
-    pub(crate) fn beyond(&mut self) -> Result<Beyond, Error> {
-        let mut beyond = Beyond::default();
+    pub(crate) fn later_headers(&mut self) -> Result<LaterHeaders, Error> {
+        let mut later_headers = LaterHeaders::default();
         let mut position = self.at.position;
-        while let Some((at, head)) = self.next_head(position, self.at.seq)? {
-            beyond.heads.push(at);
-            beyond.durable_upto = beyond.durable_upto.max(head.durable_upto());
-            beyond.end = beyond.end.max(at.saturating_add(head.batch_bytes())).min(self.segment.map.len());
+        while let Some((at, header)) = self.next_header(position, self.at.seq)? {
+            later_headers.headers.push(at);
+            later_headers.durable_upto = later_headers.durable_upto.max(header.durable_upto());
+            later_headers.end =
+                later_headers.end.max(at.saturating_add(header.batch_bytes())).min(self.segment.map.len());
             position = at.saturating_add(self.block);
         }
-        beyond.end = self.end_of_bytes(beyond.end)?;
-        Ok(beyond)
+        later_headers.end = self.end_of_bytes(later_headers.end)?;
+        Ok(later_headers)
     }
 
     /// Returns the offset after the last non-zero byte between the cursor and `end`, or the cursor's offset if there
@@ -195,12 +200,12 @@ impl Walk<'_> {
 
     /// Returns true if nothing was ever written where the next batch should be.
     pub(crate) fn is_blank(&mut self) -> Result<bool, Error> {
-        let end = self.at.position.saturating_add(BATCH_HEAD_BYTES as u64).min(self.segment.map.len());
+        let end = self.at.position.saturating_add(BATCH_HEADER_BYTES as u64).min(self.segment.map.len());
         Ok(self.end_of_bytes(end)? == self.at.position)
     }
 
     /// Searches from the cursor on for the first intact batch with sequence number `seq` or higher.
-    pub(crate) fn next_whole(&mut self, seq: u64) -> Result<Option<FoundBatch>, Error> {
+    pub(crate) fn next_intact(&mut self, seq: u64) -> Result<Option<FoundBatch>, Error> {
         self.search(seq, 0)
     }
 
@@ -208,38 +213,38 @@ impl Walk<'_> {
     /// identified. Batches up to `durable_upto` had been durable.
     pub(crate) fn next_salvaged(&mut self, durable_upto: u64) -> Result<Option<FoundBatch>, Error> {
         let Cursor { seq, next, .. } = self.at;
-        let last_possible = last_possible(self.segment.head.first, self.segment.map.len());
+        let last_possible = last_possible(self.segment.header.first, self.segment.map.len());
         let found = self.search(seq, durable_upto)?;
-        let is_possible = |head: &BatchHead| head.first >= next && head.next() <= last_possible;
-        let Some(batch) = found.filter(|batch| is_possible(&batch.head)) else { return Ok(None) };
-        let is_next = batch.head.seq == seq.saturating_add(1) && seq <= durable_upto;
-        let headless = if is_next { self.headless(&batch)? } else { None };
-        Ok(Some(headless.unwrap_or(batch)))
+        let is_possible = |header: &BatchHeader| header.first >= next && header.next() <= last_possible;
+        let Some(batch) = found.filter(|batch| is_possible(&batch.header)) else { return Ok(None) };
+        let is_next = batch.header.seq == seq.saturating_add(1) && seq <= durable_upto;
+        let headerless = if is_next { self.headerless(&batch)? } else { None };
+        Ok(Some(headerless.unwrap_or(batch)))
     }
 
     fn search(&mut self, seq: u64, durable_upto: u64) -> Result<Option<FoundBatch>, Error> {
         let mut left = self.segment.map.len().saturating_mul(SEARCH_FILES_MAX);
         let mut position = self.at.position;
-        while let Some((at, head)) = self.next_head(position, seq)? {
+        while let Some((at, header)) = self.next_header(position, seq)? {
             position = at.saturating_add(self.block);
-            let Some(less) = left.checked_sub(u64::from(head.body_len)) else { continue };
+            let Some(less) = left.checked_sub(u64::from(header.body_len)) else { continue };
             left = less;
             if let Some(batch) = self.read(at)? {
                 return Ok(Some(batch));
             }
-            if head.seq <= durable_upto {
-                return self.salvage(at, head, Some(head.digest)).map(Some);
+            if header.seq <= durable_upto {
+                return self.salvage(at, header, Some(header.digest)).map(Some);
             }
         }
         Ok(None)
     }
 
     /// Returns the first head from a position on that has this number or a higher one.
-    fn next_head(&mut self, from: u64, seq: u64) -> Result<Option<(u64, BatchHead)>, Error> {
+    fn next_header(&mut self, from: u64, seq: u64) -> Result<Option<(u64, BatchHeader)>, Error> {
         let mut position = from;
-        while position.saturating_add(BATCH_HEAD_BYTES as u64) <= self.segment.map.len() {
-            if let Some(head) = self.head(position)?.filter(|head| head.seq >= seq) {
-                return Ok(Some((position, head)));
+        while position.saturating_add(BATCH_HEADER_BYTES as u64) <= self.segment.map.len() {
+            if let Some(header) = self.header(position)?.filter(|header| header.seq >= seq) {
+                return Ok(Some((position, header)));
             }
             position = self.skip(position)?;
         }
@@ -248,24 +253,29 @@ impl Walk<'_> {
 
     /// Salvages the batch before `next`, assuming that only its header is corrupt. Its records are then between the
     /// cursor and `next`.
-    fn headless(&mut self, next: &FoundBatch) -> Result<Option<FoundBatch>, Error> {
+    fn headerless(&mut self, next: &FoundBatch) -> Result<Option<FoundBatch>, Error> {
         let Cursor { position, seq, next: first } = self.at;
-        let body = next.offset.saturating_sub(position).saturating_sub(BATCH_HEAD_BYTES as u64);
-        let count = next.head.first.saturating_sub(first);
+        let body = next.offset.saturating_sub(position).saturating_sub(BATCH_HEADER_BYTES as u64);
+        let count = next.header.first.saturating_sub(first);
         let (Ok(body_len), Ok(count @ 1..)) = (u32::try_from(body), u32::try_from(count)) else {
             return Ok(None);
         };
-        let head = BatchHead { flags: 0, seq, first, body_len, count, ..next.head };
-        let batch = self.salvage(position, head, None)?;
+        let header = BatchHeader { flags: 0, seq, first, body_len, count, ..next.header };
+        let batch = self.salvage(position, header, None)?;
         Ok((!batch.offsets.is_empty()).then_some(batch))
     }
 
     /// Salvages the batch at `position`. `header` is its header, or a reconstruction of it.
-    fn salvage(&mut self, position: u64, head: BatchHead, digest: Option<u32>) -> Result<FoundBatch, Error> {
-        let body_at = position.saturating_add(BATCH_HEAD_BYTES as u64);
-        let len = u64::from(head.body_len).min(self.segment.map.len().saturating_sub(body_at));
-        let Body { offsets, types, controls, .. } = salvage(&head, digest, self.bytes(body_at, len)?);
-        Ok(FoundBatch { offset: position, head, offsets, types, controls })
+    fn salvage(
+        &mut self,
+        position: u64,
+        header: BatchHeader,
+        digest: Option<u32>,
+    ) -> Result<FoundBatch, Error> {
+        let body_at = position.saturating_add(BATCH_HEADER_BYTES as u64);
+        let len = u64::from(header.body_len).min(self.segment.map.len().saturating_sub(body_at));
+        let Body { offsets, types, controls, .. } = salvage(&header, digest, self.bytes(body_at, len)?);
+        Ok(FoundBatch { offset: position, header, offsets, types, controls })
     }
 
     /// Returns the next position at which a head may begin. Every head begins with the same two bytes.
@@ -280,33 +290,33 @@ impl Walk<'_> {
         Ok(position.saturating_add(block.saturating_mul(blocks.max(1) as u64)))
     }
 
-    fn head(&mut self, position: u64) -> Result<Option<BatchHead>, Error> {
-        let generation = self.segment.head.generation;
-        if position.saturating_add(BATCH_HEAD_BYTES as u64) > self.segment.map.len() {
+    fn header(&mut self, position: u64) -> Result<Option<BatchHeader>, Error> {
+        let generation = self.segment.header.generation;
+        if position.saturating_add(BATCH_HEADER_BYTES as u64) > self.segment.map.len() {
             return Ok(None);
         }
-        let bytes = self.bytes(position, BATCH_HEAD_BYTES as u64)?;
-        Ok(BatchHead::decode(bytes, generation))
+        let bytes = self.bytes(position, BATCH_HEADER_BYTES as u64)?;
+        Ok(BatchHeader::decode(bytes, generation))
     }
 
     /// Returns the head and the body of the batch at a position, or `None` if the head is damaged or the file
     /// ends too early.
-    pub(crate) fn batch_at(&mut self, position: u64) -> Result<Option<(BatchHead, &[u8])>, Error> {
-        let Some(head) = self.head(position)? else { return Ok(None) };
-        if position.saturating_add(head.batch_bytes()) > self.segment.map.len() {
+    pub(crate) fn batch_at(&mut self, position: u64) -> Result<Option<(BatchHeader, &[u8])>, Error> {
+        let Some(header) = self.header(position)? else { return Ok(None) };
+        if position.saturating_add(header.batch_bytes()) > self.segment.map.len() {
             return Ok(None);
         }
-        let bytes = self.bytes(position, head.batch_bytes())?;
-        Ok(Some((head, bytes.get(BATCH_HEAD_BYTES..).unwrap_or_default())))
+        let bytes = self.bytes(position, header.batch_bytes())?;
+        Ok(Some((header, bytes.get(BATCH_HEADER_BYTES..).unwrap_or_default())))
     }
 
     /// Reads and verifies the batch at a position, whatever its number is.
     fn read(&mut self, position: u64) -> Result<Option<FoundBatch>, Error> {
-        let generation = self.segment.head.generation;
-        let Some((head, body)) = self.batch_at(position)? else { return Ok(None) };
-        let whole = batch::open(&head, body, generation, RAW_BYTES_MAX);
+        let generation = self.segment.header.generation;
+        let Some((header, body)) = self.batch_at(position)? else { return Ok(None) };
+        let whole = batch::open(&header, body, generation, RAW_BYTES_MAX);
         let Some(Body { offsets, types, controls, .. }) = whole else { return Ok(None) };
-        Ok(Some(FoundBatch { offset: position, head, offsets, types, controls }))
+        Ok(Some(FoundBatch { offset: position, header, offsets, types, controls }))
     }
 
     /// Returns bytes of the file. Following bytes are read with them and kept for the next call.
@@ -333,7 +343,7 @@ impl Walk<'_> {
 
 /// Returns where the first batch of a file begins.
 pub(crate) fn first_batch_at(data_blk_size: u32) -> u64 {
-    (SEGMENT_HEAD_BYTES as u64).next_multiple_of(u64::from(data_blk_size.max(1)))
+    (SEGMENT_HEADER_BYTES as u64).next_multiple_of(u64::from(data_blk_size.max(1)))
 }
 
 /// The smallest part that is worth a thread. A smaller one takes less than a millisecond.
@@ -370,15 +380,15 @@ pub(crate) fn cores() -> u64 {
 
 /// Calls `scan` with a scanner for the file. Meanwhile, helper threads verify all but the first of `parts` equal
 /// parts of the data before `upto`.
-pub(crate) fn walk_in_parts<T>(
+pub(crate) fn scan_in_parallel<T>(
     segment: &Segment,
     upto: u64,
     parts: u64,
-    walk: impl FnOnce(Walk<'_>) -> T,
+    scan: impl FnOnce(BatchScanner<'_>) -> T,
 ) -> T {
-    let mut whole = segment.walk();
-    let start = whole.at.position;
-    let block = whole.block.max(1);
+    let mut main_scanner = segment.scanner();
+    let start = main_scanner.at.position;
+    let block = main_scanner.block.max(1);
     let part_bytes = upto.saturating_sub(start) / parts.max(1) / block * block;
     thread::scope(|scope| {
         for part in 1..parts {
@@ -386,24 +396,24 @@ pub(crate) fn walk_in_parts<T>(
             let (sender, receiver) = sync_channel(1);
             let help = move || drop(sender.send(read_part(segment, from..from.saturating_add(part_bytes))));
             if thread::Builder::new().name("rtrans-start".to_owned()).spawn_scoped(scope, help).is_ok() {
-                whole.ahead.parts.push_back((from, receiver));
+                main_scanner.ahead.parts.push_back((from, receiver));
             }
         }
-        walk(whole)
+        scan(main_scanner)
     })
 }
 
 /// Finds the intact batches that begin in a part of a file. Stops at an error or after [`BATCHES_MAX`] batches. The
 /// main scanner reads whatever is left, and reports any corruption.
 fn read_part(segment: &Segment, part: Range<u64>) -> Vec<FoundBatch> {
-    let mut walk = segment.walk();
-    walk.at.position = part.start;
+    let mut scanner = segment.scanner();
+    scanner.at.position = part.start;
     let mut batches = Vec::new();
-    while walk.at.position < part.end
+    while scanner.at.position < part.end
         && batches.len() < BATCHES_MAX
-        && let Ok(Some(batch)) = walk.next_whole(0)
+        && let Ok(Some(batch)) = scanner.next_intact(0)
     {
-        walk.resume(&batch);
+        scanner.resume(&batch);
         batches.push(batch);
     }
     batches

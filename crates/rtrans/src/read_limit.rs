@@ -14,11 +14,11 @@ use std::io::{self, ErrorKind};
 use host::lacks_handles;
 
 use crate::error::Error;
-use crate::tail_page::{Report, Tail};
+use crate::tail_file::{Tail, TailStatus};
 
 /// Tracks which unconfirmed records a reader has made durable itself.
 #[derive(Debug, Default)]
-pub(crate) struct Horizon {
+pub(crate) struct ReadLimit {
     /// The reader's last fsync. It is valid only while `tail` is unchanged, because a writer may roll records back.
     synced: Option<Synced>,
 }
@@ -31,7 +31,7 @@ struct Synced {
     outcome: Result<u64, Error>,
 }
 
-impl Horizon {
+impl ReadLimit {
     /// Returns the id after the last record that may be read, at most `found`. `status` must be no older than the
     /// last rollback before those records.
     ///
@@ -39,17 +39,17 @@ impl Horizon {
     ///
     /// # Errors
     /// If the fsync fails. The records before [`TailStatus::confirmed`] may still be read.
-    pub(crate) fn reach(
+    pub(crate) fn readable_end(
         &mut self,
-        report: Report,
+        status: TailStatus,
         found: u64,
         sync: impl FnOnce(u64) -> Result<(), Error>,
     ) -> Result<u64, Error> {
-        if report.confirmed() >= found || report.is_binding() {
-            return Ok(report.confirmed().min(found));
+        if status.confirmed() >= found || status.is_authoritative() {
+            return Ok(status.confirmed().min(found));
         }
 
-        let synced = self.synced.clone().filter(|synced| synced.tail == report.tail);
+        let synced = self.synced.clone().filter(|synced| synced.tail == status.tail);
         let from = synced.map_or(Ok(0), |synced| synced.outcome)?;
         if from >= found {
             return Ok(found);
@@ -58,7 +58,7 @@ impl Horizon {
         let outcome = sync(from).map(|()| found);
         // Without a file descriptor the fsync was never attempted, so it may be retried.
         if !matches!(outcome, Err(Error::NoHandles(_))) {
-            self.synced = Some(Synced { tail: report.tail, outcome: outcome.clone() });
+            self.synced = Some(Synced { tail: status.tail, outcome: outcome.clone() });
         }
         outcome
     }
@@ -67,13 +67,13 @@ impl Horizon {
 /// Converts the result of a reader's attempt to open and fsync a file or a directory.
 ///
 /// Two cases are no error: a missing file was trimmed, and a read-only file system has nothing to sync.
-pub(crate) fn as_reader(synced: io::Result<()>) -> Result<(), Error> {
+pub(crate) fn reader_sync_result(synced: io::Result<()>) -> Result<(), Error> {
     use ErrorKind::{InvalidInput, NotFound, ReadOnlyFilesystem, Unsupported};
     match synced {
         Err(error) if matches!(error.kind(), NotFound | ReadOnlyFilesystem | InvalidInput | Unsupported) => {
             Ok(())
         }
-        Err(error) if !lacks_handles(&error) => Err(Error::from(error).unclean()),
+        Err(error) if !lacks_handles(&error) => Err(Error::from(error).non_retryable()),
         synced => Ok(synced?),
     }
 }

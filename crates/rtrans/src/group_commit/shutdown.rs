@@ -10,14 +10,14 @@ use crate::error::Error;
 
 /// The shutdown state of a log, which is set once.
 #[derive(Debug, Default)]
-pub(crate) struct Ending {
+pub(crate) struct Shutdown {
     /// Set before the directory is unlocked.
     has_begun: AtomicBool,
     /// Set after the directory is unlocked.
     why: OnceLock<Error>,
 }
 
-impl Ending {
+impl Shutdown {
     /// Shuts the log down, unless it already is. Concurrent callers of `get` block during `unlock`, so it must be
     /// quick.
     pub(super) fn end(&self, why: &Error, unlock: impl FnOnce()) {

@@ -13,7 +13,7 @@ impl Log {
     /// # Errors
     /// [`Error::Unsupported`] in format 1, and the errors of [`Log::append`].
     pub fn adopt_sources(&self, spans: Vec<SourceSpan>, is_incomplete: bool) -> Result<(), Error> {
-        self.expect_controls()?;
+        self.ensure_controls_supported()?;
         let mut controls: Vec<Control> = spans.into_iter().map(Control::Source).collect();
         if is_incomplete {
             controls.push(Control::SourcesIncomplete);
@@ -21,7 +21,7 @@ impl Log {
         if controls.is_empty() {
             return Ok(());
         }
-        self.inner.commit.with_store(|store| store.note_all(controls))
+        self.inner.commit.with_store(|store| store.commit_controls(controls))
     }
 
     /// Replaces the [labels](SourceLabel) of sources, and [adopts](Log::adopt_sources) `spans`, atomically and durably.
@@ -36,7 +36,7 @@ impl Log {
         labels: &[(SourceKey, Vec<u8>)],
         spans: Vec<SourceSpan>,
     ) -> Result<(), Error> {
-        self.expect_controls()?;
+        self.ensure_controls_supported()?;
         let stored_at = self.next_id().get();
         let mut controls = Vec::new();
         for (key, bytes) in labels {
@@ -47,7 +47,7 @@ impl Log {
         if controls.is_empty() {
             return Ok(());
         }
-        self.inner.commit.with_store(|store| store.note_all(controls))
+        self.inner.commit.with_store(|store| store.commit_controls(controls))
     }
 
     /// Durably marks the sources with records from `first` to `last` as [doubtful](crate::SourceProgress::is_doubtful)
@@ -56,8 +56,8 @@ impl Log {
     /// # Errors
     /// [`Error::Unsupported`] in format 1, and the errors of [`Log::append`].
     pub fn doubt_sources(&self, first: TransId, last: TransId) -> Result<(), Error> {
-        self.expect_controls()?;
+        self.ensure_controls_supported()?;
         let control = Control::SourcesInDoubt { first: first.get(), last: last.get() };
-        self.inner.commit.with_store(|store| store.note(control))
+        self.inner.commit.with_store(|store| store.commit_control(control))
     }
 }

@@ -5,18 +5,21 @@ use crate::control::{Control, LogState};
 
 /// A copy of the store's positions, and of the timelines that they refer to.
 #[derive(Debug, Default)]
-pub(crate) struct Settled {
+pub(crate) struct CommittedPositions {
     /// Only `positions` and `timelines` are set.
     pub(crate) state: LogState,
     /// The position and fork controls that the round in progress has written.
     written: Vec<Control>,
 }
 
-impl Settled {
-    pub(crate) fn of(state: &LogState) -> Settled {
+impl CommittedPositions {
+    pub(crate) fn of(state: &LogState) -> CommittedPositions {
         let positions = state.positions.clone();
         let timelines = state.timelines.clone();
-        Settled { state: LogState { positions, timelines, ..LogState::default() }, written: Vec::new() }
+        CommittedPositions {
+            state: LogState { positions, timelines, ..LogState::default() },
+            written: Vec::new(),
+        }
     }
 
     /// Buffers the controls of a written batch. [`CommittedPositions::end_round`] applies them.

@@ -9,17 +9,17 @@ use crate::error::Error;
 const FAILURES_MAX: usize = 1024;
 
 /// The id of the overflow entry, which no ticket can report.
-const NOBODY: u64 = 0;
+const OVERFLOW_ID: u64 = 0;
 
 /// The failures that have affected tickets, until one of those tickets, a sync or a close returns them.
 #[derive(Debug, Default)]
-pub(crate) struct Unclaimed {
+pub(crate) struct UnreportedFailures {
     failures: BTreeMap<u64, Error>,
     /// The id of the most recent failure.
     last: u64,
 }
 
-impl Unclaimed {
+impl UnreportedFailures {
     /// Adds a failure, and returns the id by which its tickets mark it as reported.
     pub(crate) fn add(&mut self, error: Error) -> u64 {
         if self.failures.len() >= FAILURES_MAX
@@ -27,7 +27,7 @@ impl Unclaimed {
         {
             // One entry replaces all evicted failures, so that the next sync still fails.
             self.failures.clear();
-            self.failures.insert(NOBODY, oldest);
+            self.failures.insert(OVERFLOW_ID, oldest);
         }
         self.last += 1;
         self.failures.insert(self.last, error);
@@ -35,7 +35,7 @@ impl Unclaimed {
     }
 
     /// Removes a failure, because a ticket has returned it.
-    pub(crate) fn claim(&mut self, number: u64) {
+    pub(crate) fn mark_reported(&mut self, number: u64) {
         self.failures.remove(&number);
     }
 
@@ -51,11 +51,11 @@ mod tests {
 
     #[test]
     fn a_failure_that_found_no_room_is_still_reported() {
-        let mut unclaimed = Unclaimed::default();
-        let numbers: Vec<u64> = (0..3 * FAILURES_MAX).map(|_| unclaimed.add(Error::Closed)).collect();
-        assert!(unclaimed.failures.len() <= FAILURES_MAX);
-        numbers.into_iter().skip(1).for_each(|number| unclaimed.claim(number));
-        assert!(unclaimed.take().is_some());
-        assert!(unclaimed.take().is_none());
+        let mut unreported = UnreportedFailures::default();
+        let numbers: Vec<u64> = (0..3 * FAILURES_MAX).map(|_| unreported.add(Error::Closed)).collect();
+        assert!(unreported.failures.len() <= FAILURES_MAX);
+        numbers.into_iter().skip(1).for_each(|number| unreported.mark_reported(number));
+        assert!(unreported.take().is_some());
+        assert!(unreported.take().is_none());
     }
 }

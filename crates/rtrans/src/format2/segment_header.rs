@@ -6,7 +6,7 @@
 use crate::bytes::{has_crc, on_disk, with_crc};
 
 /// The length of a head. The first batch begins at the next block after it.
-pub(crate) const SEGMENT_HEAD_BYTES: usize = 80;
+pub(crate) const SEGMENT_HEADER_BYTES: usize = 80;
 
 /// The magic number, followed by the header version 1.
 const MAGIC: &[u8; 10] = b"LOGHOLD2\x01\x00";
@@ -14,7 +14,7 @@ const MAGIC: &[u8; 10] = b"LOGHOLD2\x01\x00";
 on_disk! {
     /// The head of a data file.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-    pub(crate) struct SegmentHead {
+    pub(crate) struct SegmentHeader {
         /// The number of the codec of its batches.
         pub(crate) codec: u16 at 10,
         /// The checksum of the file `metadata`, which does not contain one.
@@ -38,15 +38,15 @@ on_disk! {
     }
 }
 
-impl SegmentHead {
-    pub(crate) fn encode(&self) -> [u8; SEGMENT_HEAD_BYTES] {
+impl SegmentHeader {
+    pub(crate) fn encode(&self) -> [u8; SEGMENT_HEADER_BYTES] {
         with_crc(MAGIC, |bytes| self.put_into(bytes))
     }
 
     /// Decodes the head of a data file. Returns `None` for zeros, for another version, and for damaged bytes.
-    pub(crate) fn decode(bytes: &[u8]) -> Option<SegmentHead> {
-        let bytes = bytes.get(..SEGMENT_HEAD_BYTES)?;
-        if bytes.starts_with(MAGIC) && has_crc(bytes) { SegmentHead::read_from(bytes) } else { None }
+    pub(crate) fn decode(bytes: &[u8]) -> Option<SegmentHeader> {
+        let bytes = bytes.get(..SEGMENT_HEADER_BYTES)?;
+        if bytes.starts_with(MAGIC) && has_crc(bytes) { SegmentHeader::read_from(bytes) } else { None }
     }
 }
 
@@ -56,7 +56,7 @@ mod tests {
 
     #[test]
     fn every_flipped_bit_of_a_head_is_found() {
-        let head = SegmentHead {
+        let header = SegmentHeader {
             codec: 3,
             metadata_crc: 4,
             log_id: 5,
@@ -68,11 +68,11 @@ mod tests {
             created_at: 11,
             key_id: 0,
         };
-        let mut bytes = head.encode();
-        assert_eq!(SegmentHead::decode(&bytes), Some(head));
+        let mut bytes = header.encode();
+        assert_eq!(SegmentHeader::decode(&bytes), Some(header));
         for bit in 0..bytes.len() * 8 {
             bytes[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(SegmentHead::decode(&bytes), None, "bit {bit}");
+            assert_eq!(SegmentHeader::decode(&bytes), None, "bit {bit}");
             bytes[bit / 8] ^= 1 << (bit % 8);
         }
     }

@@ -13,7 +13,7 @@ use crate::bytes::micros_of;
 use crate::control::Control;
 use crate::error::Error;
 use crate::format2::absent::stand_in;
-use crate::frame::Outgoing;
+use crate::frame::PendingBatch;
 use crate::ids::TransId;
 use crate::log::Log;
 use crate::maintenance::cut::files_of;
@@ -21,7 +21,7 @@ use crate::maintenance::erasure::writer_of;
 use crate::parameters::METADATA;
 use crate::positions;
 use crate::read::reader::Reader;
-use crate::tail_page::TAIL;
+use crate::tail_file::TAIL;
 use crate::timelines::Fork;
 
 impl Log {
@@ -32,18 +32,18 @@ impl Log {
     /// [`Error::Unsupported`] in format 1; I/O errors.
     pub fn copy_from(&self, first: TransId, to: &Disk, dir: &Path) -> Result<(), Error> {
         let set = files_of(self.reader())?;
-        let line = set.line();
-        let earlier = line.partition_point(|slot| slot.head.first <= first.get()).saturating_sub(1);
+        let slots = set.slots();
+        let earlier = slots.partition_point(|slot| slot.header.first <= first.get()).saturating_sub(1);
         let mut paths = vec![PathBuf::from(METADATA)];
         paths.extend(positions::list(self.disk())?.iter().map(positions::path_of));
         to.create_dir_all(&dir.join(positions::TRANSID))?;
         to.publish_file(&dir.join(TAIL), &self.cut(u64::MAX)?.tail)?;
 
-        for (index, slot) in line.iter().enumerate() {
+        for (index, slot) in slots.iter().enumerate() {
             let target = dir.join(set.path_of(slot));
             to.create_dir_all(target.parent().unwrap_or(dir))?;
             if index < earlier {
-                to.publish_file(&target, &stand_in(&slot.head.encode(), set.bytes_of(slot)?))?;
+                to.publish_file(&target, &stand_in(&slot.header.encode(), set.bytes_of(slot)?))?;
             } else {
                 set.fetch(slot)?;
                 paths.push(set.path_of(slot));
@@ -96,7 +96,7 @@ impl Log {
             let after = store.next().saturating_sub(1);
             let first = TransId::after(TransId::new(after));
             let count = u32::try_from(batch.records.len()).unwrap_or(u32::MAX);
-            let mut outgoing = Outgoing::new(first.get(), Vec::new(), Vec::new());
+            let mut outgoing = PendingBatch::new(first.get(), Vec::new(), Vec::new());
             outgoing.original_time = Some(micros_of(appended_at));
             for record in &batch.records {
                 outgoing.push(record);
@@ -125,13 +125,13 @@ impl Log {
     /// # Errors
     /// [`Error::Unsupported`] in format 1; the errors of [`Log::append`].
     pub fn adopt_keys(&self, appends: Vec<KeyedAppend>) -> Result<(), Error> {
-        self.expect_controls()?;
+        self.ensure_controls_supported()?;
         if appends.is_empty() {
             return Ok(());
         }
         self.inner
             .commit
-            .with_store(|store| store.note_all(appends.into_iter().map(Control::Keyed).collect()))
+            .with_store(|store| store.commit_controls(appends.into_iter().map(Control::Keyed).collect()))
     }
 }
 

@@ -7,23 +7,23 @@ use std::time::Duration;
 use host::Watch;
 
 use super::reader::Reader;
-use crate::errand::{self, Errand};
+use crate::blocking_task::{self, BlockingTask};
 use crate::error::Error;
 use crate::worker::Worker;
 
 /// Runs the blocking waits of one `Follow`. Each lasts at most 250 ms, so the thread exits soon after that is dropped.
-pub(super) struct Lookout {
+pub(super) struct WriterWatcher {
     worker: Worker,
     /// The file watch. A running wait takes it, and returns it when it ends.
     watch: Option<Watch>,
-    waiting: Option<Errand<Waited>>,
+    waiting: Option<BlockingTask<WaitOutcome>>,
 }
 
-type Waited = (Option<Watch>, Result<(), Error>);
+type WaitOutcome = (Option<Watch>, Result<(), Error>);
 
-impl Lookout {
-    pub(super) fn new() -> Lookout {
-        Lookout { worker: errand::worker(), watch: None, waiting: None }
+impl WriterWatcher {
+    pub(super) fn new() -> WriterWatcher {
+        WriterWatcher { worker: blocking_task::worker(), watch: None, waiting: None }
     }
 
     /// Completes after one wait, which is skipped if `is_ready` returns true. The reader is refreshed on the thread
@@ -32,13 +32,13 @@ impl Lookout {
         &mut self,
         context: &mut Context<'_>,
         reader: &Reader,
-        is_there: impl Fn() -> bool + Send + 'static,
+        is_ready: impl Fn() -> bool + Send + 'static,
     ) -> Poll<Result<(), Error>> {
         let waiting = self.waiting.get_or_insert_with(|| {
             let reader = reader.clone();
             let mut watch = self.watch.take();
-            Errand::start(&self.worker, move || {
-                let waited = wait(&reader, &mut watch, is_there);
+            BlockingTask::start(&self.worker, move || {
+                let waited = wait(&reader, &mut watch, is_ready);
                 (watch, waited)
             })
         });
@@ -49,7 +49,7 @@ impl Lookout {
     }
 }
 
-impl Drop for Lookout {
+impl Drop for WriterWatcher {
     /// Drops the watch on the thread, because the OS takes some milliseconds to remove one.
     fn drop(&mut self) {
         let watch = self.watch.take();
@@ -60,11 +60,11 @@ impl Drop for Lookout {
     }
 }
 
-fn wait(reader: &Reader, watch: &mut Option<Watch>, is_there: impl Fn() -> bool) -> Result<(), Error> {
+fn wait(reader: &Reader, watch: &mut Option<Watch>, is_ready: impl Fn() -> bool) -> Result<(), Error> {
     reader.refresh()?;
-    if is_there() {
+    if is_ready() {
         return Ok(());
     }
-    reader.wait(watch, Duration::MAX, is_there)?;
+    reader.wait(watch, Duration::MAX, is_ready)?;
     reader.refresh()
 }

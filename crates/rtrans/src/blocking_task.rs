@@ -11,7 +11,7 @@ use host::{Scheduling, locked};
 use crate::worker::Worker;
 
 /// The future result of blocking work. Dropping it does not cancel the work.
-pub(crate) struct Errand<T> {
+pub(crate) struct BlockingTask<T> {
     shared: Arc<Shared<T>>,
 }
 
@@ -30,11 +30,11 @@ pub(crate) fn worker() -> Worker {
     Worker::new("rtrans-errand", Scheduling::Inherited)
 }
 
-impl<T: Send + 'static> Errand<T> {
-    pub(crate) fn start(worker: &Worker, work: impl FnOnce() -> T + Send + 'static) -> Errand<T> {
+impl<T: Send + 'static> BlockingTask<T> {
+    pub(crate) fn start(worker: &Worker, work: impl FnOnce() -> T + Send + 'static) -> BlockingTask<T> {
         let state = Mutex::new(State { result: None, waker: None });
         let shared = Arc::new(Shared { state, done: Condvar::new() });
-        let errand = Errand { shared: Arc::clone(&shared) };
+        let task = BlockingTask { shared: Arc::clone(&shared) };
         worker.put(move || {
             let result = catch_unwind(AssertUnwindSafe(work));
             let mut state = locked(&shared.state);
@@ -46,13 +46,13 @@ impl<T: Send + 'static> Errand<T> {
                 waker.wake();
             }
         });
-        errand
+        task
     }
 
     /// Returns a task that has already completed.
-    pub(crate) fn done(result: T) -> Errand<T> {
+    pub(crate) fn done(result: T) -> BlockingTask<T> {
         let state = Mutex::new(State { result: Some(Ok(result)), waker: None });
-        Errand { shared: Arc::new(Shared { state, done: Condvar::new() }) }
+        BlockingTask { shared: Arc::new(Shared { state, done: Condvar::new() }) }
     }
 
     /// Blocks until the result is ready. A panic of the task is resumed here.
@@ -67,7 +67,7 @@ impl<T: Send + 'static> Errand<T> {
     }
 }
 
-impl<T> Future for Errand<T> {
+impl<T> Future for BlockingTask<T> {
     type Output = T;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {

@@ -4,19 +4,19 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::beginnings;
 use super::reader::Reader;
+use super::start_ids;
 use crate::consumer_name::ConsumerName;
 use crate::control::{Control, Position};
 use crate::error::Error;
-use crate::group_commit::{Commit, Entry, Queued};
+use crate::group_commit::{Entry, GroupCommit, QueuedEntry};
 use crate::ids::TransId;
 use crate::name_locks::NameLock;
 use crate::positions;
 
 /// The committed position of a consumer, and the state needed to commit a new one.
 #[derive(Clone)]
-pub(super) struct Bookmark {
+pub(super) struct PositionTracker {
     pub(super) name: ConsumerName,
     pub(super) reader: Reader,
     /// The last record that the consumer has returned; 0 for none.
@@ -26,9 +26,9 @@ pub(super) struct Bookmark {
     pub(super) position: Position,
     /// Asynchronous commits whose rounds may not have ended, oldest first. Each has the position to restore if it
     /// fails.
-    pub(super) riding: VecDeque<(Queued, Position)>,
+    pub(super) pending_commits: VecDeque<(QueuedEntry, Position)>,
     /// Whether the consumer has a stored position, so that retention waits for it.
-    pub(super) is_noted: bool,
+    pub(super) is_registered: bool,
     /// The record at which reading has to continue, if a write has changed that.
     pub(super) restart_at: Option<TransId>,
     /// The error of a failed write to the position file. It is permanent, because the position may look written, and
@@ -37,14 +37,14 @@ pub(super) struct Bookmark {
     pub(super) lock: Arc<NameLock>,
 }
 
-impl Bookmark {
+impl PositionTracker {
     pub(super) fn id(&self) -> Option<TransId> {
         TransId::new(self.position.transid)
     }
 
     /// Stores the first position of a new consumer, so that retention waits for it. `next` is the record that it is
     /// about to read.
-    pub(super) fn note(&mut self, next: Option<TransId>) {
+    pub(super) fn register(&mut self, next: Option<TransId>) {
         let has_begun =
             next > Some(self.reader.first_id()) || self.returned_id > 0 || self.position.transid > 0;
         // A failure does not keep the consumer from reading. Its next commit reports the cause.
@@ -54,12 +54,12 @@ impl Bookmark {
     /// Sets the position before the first record that is left, durably.
     pub(super) fn begin(&mut self) -> Result<(), Error> {
         // The start id is written first, so that no crash leaves a position without one.
-        let first = self.note_beginning();
+        let first = self.store_start_id();
         let set = self.set(None);
         // Retention waits for the consumer only from now on, so a trim may have moved the first id meanwhile.
         let is_same = self.reader.refresh().is_err() || self.reader.first_id() == first;
-        let first = if is_same { first } else { self.note_beginning() };
-        if set.is_ok() || !self.is_noted {
+        let first = if is_same { first } else { self.store_start_id() };
+        if set.is_ok() || !self.is_registered {
             self.restart_at = Some(first);
         }
         set
@@ -67,20 +67,20 @@ impl Bookmark {
 
     /// Moves the position forward, durably.
     pub(super) fn advance(&mut self, id: TransId) -> Result<(), Error> {
-        self.expect_forward(id)?;
+        self.ensure_forward(id)?;
         self.set(Some(id))
     }
 
     /// Moves the position forward in the next group commit. Waits for no round, not even for the one that commits
     /// record `id`.
-    pub(super) fn advance_with(&mut self, commit: &Commit, id: TransId) -> Result<Queued, Error> {
-        self.expect_forward(id)?;
+    pub(super) fn advance_with(&mut self, commit: &GroupCommit, id: TransId) -> Result<QueuedEntry, Error> {
+        self.ensure_forward(id)?;
         let position = self.position_at(Some(id));
         let expect_id =
             TransId::new(position.transid).filter(|id| id.get() >= self.reader.segments.bounds().1);
         let controls = [Control::Position { name: self.name.clone(), position }];
         let queued = commit.put(Entry { controls: &controls, expect_id, ..Entry::default() })?;
-        self.riding.push_back((queued.clone(), self.position));
+        self.pending_commits.push_back((queued.clone(), self.position));
         self.position = position;
         Ok(queued)
     }
@@ -92,7 +92,7 @@ impl Bookmark {
             Some(commit) => {
                 let controls = [Control::Position { name: self.name.clone(), position }];
                 let entry = Entry { controls: &controls, ..Entry::default() };
-                if self.is_noted && position.transid >= self.position.transid {
+                if self.is_registered && position.transid >= self.position.transid {
                     commit.put_and_wait(entry)?;
                 } else {
                     commit.hold_back(entry)?;
@@ -101,8 +101,8 @@ impl Bookmark {
             None => self.put(position)?,
         }
         self.position = position;
-        self.riding.clear();
-        self.is_noted = true;
+        self.pending_commits.clear();
+        self.is_registered = true;
         Ok(())
     }
 
@@ -115,12 +115,12 @@ impl Bookmark {
     }
 
     /// Stores the first remaining record as the consumer's start id, and returns it.
-    fn note_beginning(&self) -> TransId {
+    fn store_start_id(&self) -> TransId {
         let first = self.reader.first_id();
         let disk = self.reader.segments.disk();
         // Errors are ignored, because commits must work on a full disk. Without the file, a restart before the first
         // commit may report a spurious trim.
-        drop(self.reader.with_name(&self.lock, || beginnings::write(disk, &self.name, first)));
+        drop(self.reader.with_name_lock(&self.lock, || start_ids::write(disk, &self.name, first)));
         first
     }
 
@@ -131,8 +131,8 @@ impl Bookmark {
         }
         let disk = self.reader.segments.disk();
         let write = || positions::write(disk, &self.name, position);
-        let written = self.reader.with_name(&self.lock, write).map_err(Error::poison);
-        self.failure = written.as_ref().err().filter(|error| !error.is_harmless()).cloned();
+        let written = self.reader.with_name_lock(&self.lock, write).map_err(Error::poison);
+        self.failure = written.as_ref().err().filter(|error| !error.is_retryable()).cloned();
         if let Some(mut synced) = self.reader.synced() {
             synced.remove(&self.name);
             if written.is_ok() {
@@ -143,12 +143,12 @@ impl Bookmark {
     }
 
     /// Returns [`Error::Backwards`] for a record before the position. Records that were rolled back do not count.
-    fn expect_forward(&mut self, id: TransId) -> Result<(), Error> {
-        self.forget_failed();
+    fn ensure_forward(&mut self, id: TransId) -> Result<(), Error> {
+        self.revert_failed_commits();
         if Some(id) >= self.id() {
             return Ok(());
         }
-        self.reader.expect_open()?;
+        self.reader.ensure_open()?;
         if self.reader.commit().is_none() {
             // Another process may have rolled the log back.
             self.reader.refresh()?;
@@ -161,17 +161,19 @@ impl Bookmark {
     }
 
     /// Reverts the latest asynchronous commits if their round has failed, as on a full disk. Also drops completed ones.
-    fn forget_failed(&mut self) {
-        let has_failed = |queued: &Queued| {
-            queued.round.outcome.get().is_some_and(|outcome| outcome.of(queued.needed).is_err())
+    fn revert_failed_commits(&mut self) {
+        let has_failed = |queued: &QueuedEntry| {
+            queued.round.outcome.get().is_some_and(|outcome| outcome.result_for(queued.needed).is_err())
         };
-        while let Some((_, before)) = self.riding.pop_back_if(|(queued, _)| has_failed(queued)) {
+        while let Some((_, before)) = self.pending_commits.pop_back_if(|(queued, _)| has_failed(queued)) {
             self.position = Position { generation: self.position.generation, ..before };
         }
-        while self.riding.pop_front_if(|(queued, _)| queued.round.outcome.get().is_some()).is_some() {}
+        while self.pending_commits.pop_front_if(|(queued, _)| queued.round.outcome.get().is_some()).is_some()
+        {
+        }
     }
 
-    /// Like [`Bookmark::position_at`], but returns [`Error::BeyondEnd`] if the record does not exist.
+    /// Like [`PositionTracker::position_at`], but returns [`Error::BeyondEnd`] if the record does not exist.
     fn checked_position_at(&self, id: Option<TransId>) -> Result<Position, Error> {
         if id > self.reader.last_seen() {
             // The record may still be in memory only, where no reader sees it.

@@ -16,7 +16,7 @@ use host::{Disk, File, Identity, if_there, locked};
 use crate::bytes::{has_crc, on_disk, with_crc};
 use crate::error::Error;
 use crate::rewrite::rewrite;
-use crate::witness::{reopen, replaced};
+use crate::watched_file::{reopen, replaced};
 
 /// The name of the file.
 pub(crate) const TAIL: &str = "tail";
@@ -54,20 +54,20 @@ on_disk! {
 
 /// The contents of the file as a reader sees them, and whether they are current.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Report {
+pub(crate) struct TailStatus {
     /// `None` if the file is missing, incomplete or unreadable.
     pub(crate) tail: Option<Tail>,
     /// A running writer keeps the file up to date.
-    pub(crate) is_attended: bool,
+    pub(crate) has_live_writer: bool,
 }
 
-impl Report {
-    pub(crate) fn read(disk: &Disk) -> Report {
-        let Ok(file) = disk.open_file(Path::new(TAIL)) else { return Report::default() };
+impl TailStatus {
+    pub(crate) fn read(disk: &Disk) -> TailStatus {
+        let Ok(file) = disk.open_file(Path::new(TAIL)) else { return TailStatus::default() };
         // The lock is checked first: if the writer has exited, the contents that are read afterwards are final.
-        let is_attended = file.is_attended();
-        let reads = if is_attended { READS_MAX } else { 1 };
-        Report { tail: (0..reads).find_map(|_| read_from(&file).ok()?), is_attended }
+        let has_live_writer = file.is_attended();
+        let reads = if has_live_writer { READS_MAX } else { 1 };
+        TailStatus { tail: (0..reads).find_map(|_| read_from(&file).ok()?), has_live_writer }
     }
 
     /// Returns the id after the last record that the writer has confirmed.
@@ -76,8 +76,8 @@ impl Report {
     }
 
     /// Returns true if no record after the confirmed ones may be read.
-    pub(crate) fn is_binding(&self) -> bool {
-        self.tail.is_some_and(|tail| self.is_attended || tail.has_failed)
+    pub(crate) fn is_authoritative(&self) -> bool {
+        self.tail.is_some_and(|tail| self.has_live_writer || tail.has_failed)
     }
 }
 
@@ -110,7 +110,7 @@ fn read_from(file: &File) -> io::Result<Option<Tail>> {
 
 /// The writer's handle on the file `tail`.
 #[derive(Debug)]
-pub(crate) struct TailPage {
+pub(crate) struct TailFile {
     disk: Disk,
     /// `None` while the log is suspended, and after it was closed. Only the holder of the store uses it.
     file: Mutex<Option<File>>,
@@ -120,8 +120,8 @@ pub(crate) struct TailPage {
     is_current: AtomicBool,
 }
 
-impl TailPage {
-    pub(crate) fn open(disk: &Disk) -> Result<TailPage, Error> {
+impl TailFile {
+    pub(crate) fn open(disk: &Disk) -> Result<TailFile, Error> {
         let path = Path::new(TAIL);
         let file = if let Some(file) = if_there(disk.edit_file(path))? {
             file
@@ -131,7 +131,7 @@ impl TailPage {
             file
         };
         let identity = file.identify()?;
-        Ok(TailPage {
+        Ok(TailFile {
             disk: disk.clone(),
             file: Mutex::new(Some(file)),
             identity,
@@ -162,14 +162,14 @@ impl TailPage {
     }
 
     /// Closes the file. Its contents stay valid, and [`TailFile::ensure_intact`] still checks them.
-    pub(crate) fn rest(&self) {
+    pub(crate) fn suspend(&self) {
         if let Some(file) = locked(&self.file).take() {
             file.leave();
         }
     }
 
     /// Reopens the file. Returns [`Error::Replaced`] if it was replaced or removed.
-    pub(crate) fn wake(&self) -> Result<(), Error> {
+    pub(crate) fn resume(&self) -> Result<(), Error> {
         let file = reopen(&self.disk, Path::new(TAIL), self.identity)?;
         if self.is_current.load(Ordering::Relaxed) {
             // If the OS has no such locks, readers fsync records themselves.
@@ -181,7 +181,7 @@ impl TailPage {
 
     /// Returns [`Error::Replaced`] if the file was replaced, or no longer contains `written`. Readers would then miss
     /// new records. Restoring a backup over the log always changes this file.
-    pub(crate) fn expect_intact(&self, written: &Tail) -> Result<(), Error> {
+    pub(crate) fn ensure_intact(&self, written: &Tail) -> Result<(), Error> {
         let path = Path::new(TAIL);
         let is_in_place =
             if_there(self.disk.identify(path))?.is_some_and(|there| there.inode == self.identity.inode);

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use host::Clock;
 
-use super::Commit;
+use super::GroupCommit;
 use super::queue::Queue;
 use crate::options::{Level, Threads};
 use crate::sync::{MutexGuard, thread};
 use crate::worker::IDLE_MAX;
 
-impl Commit {
+impl GroupCommit {
     /// Starts the thread once when the log is opened, to check that it can be spawned and to learn its scheduling
     /// policy.
     pub(crate) fn try_thread(&self) -> io::Result<()> {
@@ -33,18 +33,20 @@ impl Commit {
     /// Stops the thread, and joins it.
     pub(super) fn end_thread(&self) {
         let mut queue = self.queue();
-        queue.is_closed = true;
+        queue.must_thread_exit = true;
         let commit_thread = queue.commit_thread.take();
-        let started = queue.started.take();
+        let join_handle = queue.join_handle.take();
         drop(queue);
 
         if let Some(commit_thread) = commit_thread {
             commit_thread.unpark();
         }
         // A future that the commit thread wakes may drop the last `Log` on that thread, which must not join itself.
-        if let Some(started) = started.filter(|started| started.thread().id() != thread::current().id()) {
+        if let Some(join_handle) =
+            join_handle.filter(|join_handle| join_handle.thread().id() != thread::current().id())
+        {
             // A panic is ignored: recovery at the next open finds whatever it has left.
-            drop(started.join());
+            drop(join_handle.join());
         }
     }
 
@@ -65,7 +67,7 @@ impl Commit {
                     self.lead(queue);
                     continue;
                 }
-            } else if queue.is_closed || slept >= idle_max && self.options.threads == Threads::Own {
+            } else if queue.must_thread_exit || slept >= idle_max && self.options.threads == Threads::Own {
                 queue.has_thread = false;
                 queue.commit_thread = None;
                 return;
@@ -86,10 +88,10 @@ impl Commit {
         let this = self.this.upgrade().expect("the caller has a handle of the group commit");
         let builder = thread::Builder::new().name("rtrans-commit".to_owned());
         match builder.spawn(move || this.serve(idle_max)) {
-            Ok(started) => self.queue().started = Some(started),
+            Ok(join_handle) => self.queue().join_handle = Some(join_handle),
             Err(error) => {
                 self.queue().has_thread = false;
-                self.wake_room_waiters();
+                self.wake_admission_waiters();
                 return Err(error);
             }
         }

@@ -13,7 +13,7 @@ use crate::consumer_name::ConsumerName;
 use crate::error::Error;
 use crate::ids::TransId;
 
-const BEGINNINGS: &str = "transid.first";
+const START_IDS_DIR: &str = "transid.first";
 
 const MAGIC: &[u8; 8] = b"LOGHBEG1";
 
@@ -33,7 +33,7 @@ pub(crate) fn write(disk: &Disk, name: &ConsumerName, first: TransId) -> Result<
     if read(disk, name)? == first {
         return Ok(());
     }
-    disk.ensure_dir(Path::new(BEGINNINGS))?;
+    disk.ensure_dir(Path::new(START_IDS_DIR))?;
     disk.sync_dir(Path::new(""))?;
     let bytes: [u8; FILE_BYTES] =
         with_crc(MAGIC, |bytes| put(bytes, MAGIC.len(), &first.get().to_le_bytes()));
@@ -42,7 +42,7 @@ pub(crate) fn write(disk: &Disk, name: &ConsumerName, first: TransId) -> Result<
 
 /// Copies the files of all consumers into a backup.
 pub(crate) fn copy(from: &Disk, to: &Disk) -> Result<(), Error> {
-    let entries = if_there(from.list(Path::new(BEGINNINGS)))?.unwrap_or_default();
+    let entries = if_there(from.list(Path::new(START_IDS_DIR)))?.unwrap_or_default();
     let files = entries.iter().filter(|entry| entry.kind == Kind::File && !host::is_unpublished(&entry.name));
     for name in files.filter_map(|entry| ConsumerName::new(entry.name.to_str()?).ok()) {
         write(to, &name, read(from, &name)?)?;
@@ -51,5 +51,5 @@ pub(crate) fn copy(from: &Disk, to: &Disk) -> Result<(), Error> {
 }
 
 fn path_of(name: &ConsumerName) -> PathBuf {
-    Path::new(BEGINNINGS).join(name.as_str())
+    Path::new(START_IDS_DIR).join(name.as_str())
 }

@@ -11,42 +11,42 @@ use host::{Disk, File, Identity, if_there};
 use crate::error::Error;
 
 /// How many bytes of the last write are remembered. In both formats they contain a checksum.
-const MARK_BYTES: usize = 48;
+const LAST_WRITE_BYTES: usize = 48;
 
 /// How thoroughly the writer checks its files before a commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Scrutiny {
+pub(crate) enum CheckLevel {
     /// The OS has reported no change. Only the length is checked, because truncation is not reported.
     Length,
     /// Anything may have changed. The inode, the length, the header and the last write are checked.
-    Whole,
+    Full,
 }
 
 /// A file that the writer has open.
 #[derive(Debug)]
-pub(crate) struct Witness {
+pub(crate) struct WatchedFile {
     /// `None` while the log is suspended.
     file: Option<File>,
     path: PathBuf,
     /// The file's inode, and its minimum length.
-    known: Identity,
+    expected: Identity,
     /// The first bytes of the last write, and their offset. An older copy that was written over the file has the
     /// same inode and may have the same length, but lacks them.
-    mark: Vec<u8>,
-    mark_at: u64,
+    last_write: Vec<u8>,
+    last_write_at: u64,
     /// The first bytes of the file, if no record in it can be read without them.
-    head: Vec<u8>,
+    header: Vec<u8>,
 }
 
-impl Witness {
-    pub(crate) fn new(path: &Path, file: File) -> Result<Witness, Error> {
-        Ok(Witness {
-            known: file.identify()?,
+impl WatchedFile {
+    pub(crate) fn new(path: &Path, file: File) -> Result<WatchedFile, Error> {
+        Ok(WatchedFile {
+            expected: file.identify()?,
             file: Some(file),
             path: path.to_owned(),
-            mark: Vec::new(),
-            mark_at: 0,
-            head: Vec::new(),
+            last_write: Vec::new(),
+            last_write_at: 0,
+            header: Vec::new(),
         })
     }
 
@@ -56,60 +56,62 @@ impl Witness {
 
     /// Returns the minimum length of the file.
     pub(crate) fn len(&self) -> u64 {
-        self.known.len
+        self.expected.len
     }
 
     /// Closes the file, and keeps its expected state. Earlier writes must be durable or abandoned, because an fsync
     /// on a new descriptor might miss their failure.
-    pub(crate) fn rest(&mut self) {
+    pub(crate) fn suspend(&mut self) {
         self.file = None;
     }
 
     /// Reopens the file. Returns [`Error::Replaced`] if it was replaced or removed.
-    pub(crate) fn wake(&mut self, disk: &Disk) -> Result<(), Error> {
+    pub(crate) fn resume(&mut self, disk: &Disk) -> Result<(), Error> {
         if self.file.is_none() {
-            self.file = Some(reopen(disk, &self.path, self.known)?);
+            self.file = Some(reopen(disk, &self.path, self.expected)?);
         }
         Ok(())
     }
 
     /// Updates the expected state after a successful write.
     pub(crate) fn note_write(&mut self, bytes: &[u8], offset: u64) {
-        self.known.len = self.known.len.max(offset.saturating_add(bytes.len() as u64));
-        self.mark.clear();
-        self.mark.extend_from_slice(bytes.get(..MARK_BYTES).unwrap_or(bytes));
-        self.mark_at = offset;
+        self.expected.len = self.expected.len.max(offset.saturating_add(bytes.len() as u64));
+        self.last_write.clear();
+        self.last_write.extend_from_slice(bytes.get(..LAST_WRITE_BYTES).unwrap_or(bytes));
+        self.last_write_at = offset;
     }
 
     /// Treats the bytes before `end` as the last write, for a file that an earlier writer has written.
     pub(crate) fn note_end(&mut self, end: u64) -> Result<(), Error> {
-        let mut bytes = [0; MARK_BYTES];
-        let offset = end.saturating_sub(MARK_BYTES as u64);
-        if self.file()?.read_up_to_at(&mut bytes, offset)? == MARK_BYTES {
+        let mut bytes = [0; LAST_WRITE_BYTES];
+        let offset = end.saturating_sub(LAST_WRITE_BYTES as u64);
+        if self.file()?.read_up_to_at(&mut bytes, offset)? == LAST_WRITE_BYTES {
             self.note_write(&bytes, offset);
         }
         Ok(())
     }
 
     /// Sets the expected header, which never changes.
-    pub(crate) fn note_head(&mut self, head: &[u8]) {
-        self.head = head.to_vec();
+    pub(crate) fn note_header(&mut self, header: &[u8]) {
+        self.header = header.to_vec();
     }
 
     /// Updates the expected state before the writer itself truncates the file, to `len` or more.
     pub(crate) fn note_cut(&mut self, len: u64) {
-        self.known.len = self.known.len.min(len);
-        if self.mark_at.saturating_add(self.mark.len() as u64) > len {
-            self.mark.clear();
+        self.expected.len = self.expected.len.min(len);
+        if self.last_write_at.saturating_add(self.last_write.len() as u64) > len {
+            self.last_write.clear();
         }
     }
 
     /// Returns [`Error::Replaced`] if another program has changed the file.
-    pub(crate) fn expect_intact(&self, disk: &Disk, scrutiny: Scrutiny) -> Result<(), Error> {
-        let is_intact = match scrutiny {
-            Scrutiny::Length => self.file()?.len()? >= self.known.len,
-            Scrutiny::Whole => {
-                self.is_in_place(disk)? && self.has(&self.head, 0)? && self.has(&self.mark, self.mark_at)?
+    pub(crate) fn ensure_intact(&self, disk: &Disk, check_level: CheckLevel) -> Result<(), Error> {
+        let is_intact = match check_level {
+            CheckLevel::Length => self.file()?.len()? >= self.expected.len,
+            CheckLevel::Full => {
+                self.is_in_place(disk)?
+                    && self.has(&self.header, 0)?
+                    && self.has(&self.last_write, self.last_write_at)?
             }
         };
         if is_intact { Ok(()) } else { Err(replaced(disk, &self.path)) }
@@ -117,7 +119,7 @@ impl Witness {
 
     fn is_in_place(&self, disk: &Disk) -> Result<bool, Error> {
         let there = if_there(disk.identify(&self.path))?;
-        Ok(there.is_some_and(|there| there.inode == self.known.inode && there.len >= self.known.len))
+        Ok(there.is_some_and(|there| there.inode == self.expected.inode && there.len >= self.expected.len))
     }
 
     fn has(&self, expected: &[u8], offset: u64) -> Result<bool, Error> {
