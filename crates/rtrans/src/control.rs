@@ -130,6 +130,7 @@ impl LogState {
                     self.sources.mark_range_doubtful(*first, *last);
                 }
             }
+
             Control::Keyed(append) => self.keys.add(*append),
             Control::Source(span) => self.sources.add(*span),
             Control::SourcesIncomplete => self.sources.mark_incomplete(),
@@ -137,6 +138,7 @@ impl LogState {
             Control::SourceLabel { key, offset, piece, stored_at } => {
                 self.sources.add_to_label(*key, *offset, piece, *stored_at);
             }
+
             Control::Fork(fork) => {
                 if fork.is_rollback && !self.timelines.has(fork.timeline) {
                     self.roll_back(fork.after);
@@ -330,6 +332,7 @@ fn decode_one(kind: u8, name: &[u8], one: u64, two: u64) -> Option<Control> {
         4 => Some(Control::Epoch(one)),
         5 => Some(Control::Lost { first: one, last: two }),
         7 => Some(Control::Fork(Fork { timeline: one, after: two, is_rollback: name != OPENED })),
+
         8 => {
             let key = AppendKey { key: name.try_into().ok()?, digest: low_half(two) };
             Some(Control::Keyed(KeyedAppend { key, first: TransId::new(one)?, count: low_half(two >> 32) }))

@@ -63,7 +63,8 @@ impl NameLocks {
 
         disk.ensure_dir(Path::new(LOCKS))?;
         let path = Path::new(LOCKS).join(name.as_str());
-        // The first lock file decides which spelling is accepted. A backup has none, so existing consumers get theirs first.
+        // The first lock file decides which spelling of a name is accepted. A backup has no lock files, so those of
+        // existing consumers are created first.
         disk.ensure_exact_name(&positions::path_of(name))?;
         for other in similar {
             match disk.create_file(&Path::new(LOCKS).join(other.as_str())) {

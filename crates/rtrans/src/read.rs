@@ -1,4 +1,4 @@
-//! Reading a log: by id, in order, as a follower, and as a consumer that remembers its position.
+//! Reading a log: by id, in order, by tailing it, and as a consumer with a durable position.
 
 pub(crate) mod consumer;
 pub(crate) mod follow;

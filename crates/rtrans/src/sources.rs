@@ -1,7 +1,7 @@
 //! `Sources`: how many records of each source, such as a file, were appended to a log. Pure.
 //!
-//! An [`AppendKey`](crate::AppendKey) deduplicates the retry of one append, and is soon evicted. A source deduplicates a
-//! whole sequence of records, and stays after they are trimmed.
+//! An [`AppendKey`](crate::AppendKey) deduplicates the retry of one append, and is soon evicted. A source deduplicates
+//! a whole sequence of records, and stays after they are trimmed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

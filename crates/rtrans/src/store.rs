@@ -356,7 +356,7 @@ impl Format1 {
     fn roll_back(&mut self, after: u64, now_micros: u64) -> Result<(), Error> {
         // The positions are reset first, so that a crash in between leaves them too low, never too high.
         self.begin_timeline(after, now_micros)?;
-        // Even if a later step fails, the removed records must not be reported as durable, or the next start
+        // Even if a later step fails, the removed records must not be reported as durable, or the next recovery
         // would report them as lost.
         self.durable_next = self.durable_next.min(after.saturating_add(1));
         self.writer.truncate_after(after)?;

@@ -140,7 +140,7 @@ impl TailFile {
     }
 
     /// Writes the file, which wakes readers in other processes. If this fails, they miss a wake-up and sync
-    /// records themselves, and the next start takes longer, but nothing else is lost.
+    /// records themselves, and the next recovery takes longer, but nothing else is lost.
     pub(crate) fn write(&self, tail: &Tail) -> io::Result<()> {
         let file = self.file()?;
         let written = file.write_all_at(&tail.encode(), 0);

@@ -50,7 +50,7 @@ impl Files {
         self.open.rcu(|open| {
             // If there are too many, all are closed, and those that are needed again are opened again.
             let mut files = if open.len() < open_max { Vec::clone(open) } else { Vec::new() };
-            // Another thread may have opened it in the meantime.
+            // Another thread may have opened it meanwhile.
             if let Err(index) = find(&files) {
                 files.insert(index, (key, file.clone()));
             }
@@ -134,7 +134,7 @@ pub(crate) fn remove_trimmed(disk: &Disk, trimmed: &Path) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns the files of one kind in a directory, lowest first. A directory that was removed in the meantime
+/// Returns the files of one kind in a directory, lowest first. A directory that was removed meanwhile
 /// has none.
 pub(crate) fn list_files(files: &Files, dir: u32, kind: FileKind) -> Result<Vec<FileKey>, Error> {
     let numbers = if_there(numbered(&files.disk, &dir_path(dir), Kind::File, kind.prefix()))?;
@@ -174,7 +174,7 @@ pub(crate) fn last_used_slot(file: &File, slots_max: u64, stride: u32) -> Result
 
         let start = end.saturating_sub(per_piece);
         bytes.resize(usize::try_from((end - start).saturating_mul(wide)).unwrap_or(0), 0);
-        // The file may have been cut in the meantime.
+        // The file may have been truncated meanwhile.
         let read = file.read_up_to_at(&mut bytes, start.saturating_mul(wide))?;
         let mut slots = bytes.get(..read).unwrap_or_default().chunks_exact(stride.max(1) as usize);
         if let Some(used) = slots.rposition(|slot| !is_blank(slot)) {

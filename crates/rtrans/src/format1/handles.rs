@@ -245,7 +245,7 @@ pub(crate) struct Padding {
 }
 
 impl Padding {
-    /// Notes a write.
+    /// Records a write of `len` bytes at `offset`.
     pub(crate) fn note(&mut self, offset: u64, len: usize) {
         if self.written == 0 {
             self.synced = offset;

@@ -30,7 +30,7 @@ pub(crate) fn read(disk: &Disk) -> Result<LogState, Error> {
     Ok(state)
 }
 
-/// Like [`read`], but a damaged file counts as missing, because the next writer will report it.
+/// Like [`read`], but a corrupt file counts as missing, because the next writer will report it.
 pub(crate) fn read_or_default(disk: &Disk) -> Result<LogState, Error> {
     match read(disk) {
         Err(Error::Corrupt(_)) => Ok(LogState::default()),

@@ -22,7 +22,7 @@ use crate::parameters::{Parameters, RUBY_ENTRY_BYTES};
 use crate::recovery::Recovery;
 use crate::rewrite::rewrite;
 
-/// How many records are read again at every start although they had been durable. This is enough to find a
+/// How many records are read again by every recovery although they had been durable. This is enough to find a
 /// disk that lost its last writes after it had confirmed them.
 const RECHECKED: u64 = 1024;
 

@@ -56,7 +56,7 @@ pub(crate) struct SegmentSet {
     pub(crate) timelines: PublishedTimelines,
 }
 
-/// Records at the end that the next writer will cut, because they are incomplete or follow an incomplete one.
+/// Records at the end that the next writer will truncate, because they are incomplete or follow an incomplete one.
 #[derive(Clone, Copy, Debug)]
 struct TornEnd {
     /// The first incomplete record.
@@ -78,7 +78,7 @@ impl SegmentSet {
         Ok(segments)
     }
 
-    /// Hides the records from this one on. It is incomplete, and the next writer cuts it off.
+    /// Hides the records from this one on. It is incomplete, and the next writer truncates it.
     pub(super) fn end_before(&mut self, first: u64) {
         self.torn = Some(TornEnd { first, next: self.bounds().1 });
         self.publish_next(first);
@@ -126,11 +126,11 @@ impl SegmentSet {
     /// Reads consecutive records that are stored together from `from` on, at least one.
     ///
     /// The result has about `bytes_max` bytes at most, unless the first record alone has more. It ends before
-    /// a damaged record.
+    /// a corrupt record.
     pub(crate) fn read_run(&self, from: u64, end: u64, bytes_max: usize) -> Result<RecordBatch, Error> {
         match self.run_here(from, end, bytes_max)? {
             Some(batch) => Ok(batch),
-            // The first record is damaged, or the files have changed in the meantime. Reading it alone shows
+            // The first record is corrupt, or the files have changed meanwhile. Reading it alone shows
             // which.
             None => Ok(RecordBatch::of(&self.read(from)?)),
         }
@@ -251,7 +251,7 @@ impl SegmentSet {
         Ok(Record { id, type_no: TypeNo(located.entry.type_no), appended_at: None, bytes })
     }
 
-    /// Finds out whether an unreadable record is damaged, or was trimmed or rolled back in the meantime.
+    /// Finds out whether an unreadable record is corrupt, or was trimmed or rolled back meanwhile.
     fn explain(&self, id: u64, error: Error) -> Error {
         // If the refresh fails too, the caller gets the first error.
         if !matches!(error, Error::Corrupt(_)) || self.refresh().is_err() {

@@ -15,7 +15,7 @@ use crate::format1::geometry::{
 };
 use crate::parameters::{Parameters, RUBY_ENTRY_BYTES, SIZE_PER_INDEX_MAX};
 
-/// The largest size of a record, both as it is stored and as it was appended. A larger length is damage, and
+/// The largest size of a record, both as it is stored and as it was appended. A larger length is corruption, and
 /// so are bytes that would decompress to more.
 const RECORD_BYTES_MAX: usize = 1 << 30;
 
@@ -194,7 +194,7 @@ fn damaged(id: u64, key: FileKey, offset: u64, what: impl Into<String>) -> Error
     Corruption::at(&key.path(), offset, what).with_lost_ids(id, id).into()
 }
 
-/// How many entries are compared. There are more than two, so that one damaged entry does not decide.
+/// How many entries are compared. There are more than two, so that one corrupt entry does not decide.
 const PROBED: u64 = 16;
 
 /// Detects the layout of the index entries and the encoding of the payloads.

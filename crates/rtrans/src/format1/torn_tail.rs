@@ -79,8 +79,8 @@ pub(super) fn first_maybe_torn(format: &RecordFormat, first: u64, last: u64) -> 
     format.geometry.first_of(dir).unwrap_or(1).max(first)
 }
 
-/// Reads the end of the log with the records `first..=last`, including the last `recheck` records that are known to have been
-/// durable. Returns the unreadable records in order. The search ends at the first torn record.
+/// Reads the end of the log with the records `first..=last`, including the last `recheck` records that are known to
+/// have been durable. Returns the unreadable records in order. The search ends at the first torn record.
 ///
 /// The result has no more entries than two directories have records.
 pub(super) fn scan(
@@ -130,7 +130,7 @@ pub(super) fn find_unreadable(
                 }
                 ids.start = id.saturating_add(1);
             }
-            // A writer has trimmed the record or rolled it back in the meantime.
+            // A writer has trimmed the record or rolled it back meanwhile.
             Err(Error::Trimmed { first }) if first.get() > id => ids.start = first.get(),
             Err(Error::RolledBack { .. }) => break,
             Err(other) => return Err(other),
@@ -148,7 +148,7 @@ pub(super) fn first_torn(segments: &SegmentSet, known_durable: Option<u64>) -> O
     let known =
         raise_known_durable(&segments.format, known_durable, first, last).filter(|known| *known < last)?;
     let known_durable = Some(known.max(last.saturating_sub(CHECKED_MAX)));
-    // This copy does not refresh itself, because a writer may change the log in the meantime.
+    // This copy does not refresh itself, because a writer may change the log meanwhile.
     let still = SegmentSet::of(Files::new(&segments.files.disk), segments.format);
     still.publish_first(first);
     still.publish_next(next);

@@ -133,7 +133,7 @@ impl Writer {
         self.handles.sync()
     }
 
-    /// Makes everything durable, and cuts the files to the end of their records, because the log is being
+    /// Makes everything durable, and truncates the files to the end of their records, because the log is being
     /// closed.
     pub(crate) fn finish(&mut self) -> Result<(), Error> {
         self.sync()?;
@@ -143,7 +143,7 @@ impl Writer {
 
     /// Removes all records after `last`, durably. Trimmed records do not come back.
     ///
-    /// The commit points are the cuts of the index files, the highest first. After a crash the log ends at
+    /// The commit points are the truncations of the index files, the highest first. After a crash the log ends at
     /// `last` or later, and never has a gap.
     pub(crate) fn truncate_after(&mut self, last: u64) -> Result<(), Error> {
         let next = last.saturating_add(1).max(self.segments.bounds().0);
@@ -218,7 +218,7 @@ impl Writer {
         if self.cursor.next == outgoing.next() {
             return Ok(());
         }
-        // Each frame is verified when it is taken out of the buffer, because memory can be damaged as well as
+        // Each frame is verified when it is taken out of the buffer, because memory can be corrupted as well as
         // a disk.
         let what = format!("record {} was corrupted in memory before it was written", self.cursor.next);
         Err(io::Error::new(io::ErrorKind::InvalidData, what).into())
@@ -270,7 +270,7 @@ impl Writer {
         self.index.flush(&mut self.handles)
     }
 
-    /// Lowers the durable position in the file `tail` before any record is removed. Otherwise a start after a
+    /// Lowers the durable position in the file `tail` before any record is removed. Otherwise recovery after a
     /// crash would report the removed records as lost.
     fn lower_tail(&self, next: u64) -> Result<(), Error> {
         let tail = tail_file::try_read(self.disk())?;
@@ -281,7 +281,7 @@ impl Writer {
     }
 
     /// Begins a directory. Everything before the previous directory is durable by then, and the previous one
-    /// is durable before another one begins. So only the last two directories can be torn, and a start need
+    /// is durable before another one begins. So only the last two directories can be torn, and recovery need
     /// not check earlier ones.
     fn begin_dir(&mut self, dir: u32) -> Result<(), Error> {
         self.handles.rotate()?;
@@ -298,7 +298,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Cuts the log at the cursor, and continues there.
+    /// Truncates the log at the cursor, and continues there.
     fn cut_to(&mut self, cursor: Cursor) -> Result<(), Error> {
         let found = list_dirs(&self.segments.files)?;
         self.handles.forget_ends();
@@ -312,7 +312,7 @@ impl Writer {
 const SEARCHED_BYTES_MAX: u64 = 1 << 20;
 
 impl SegmentSet {
-    /// Returns the first free block after the record before `next`. If that record is damaged, this is the
+    /// Returns the first free block after the record before `next`. If that record is corrupt, this is the
     /// beginning of a new file, so that nothing is overwritten that could still be repaired by hand.
     pub(super) fn free_block(&self, next: u64) -> Result<BlockAddress, Error> {
         let SegmentSet { files, format, .. } = self;
@@ -364,7 +364,7 @@ impl SegmentSet {
     }
 }
 
-/// Cuts a file if it is longer than `kept`, and syncs it. Returns the part that was cut if it was not all
+/// Truncates a file if it is longer than `kept`, and syncs it. Returns the part that was removed if it was not all
 /// zeros.
 fn shorten(files: &Files, key: FileKey, kept: u64) -> Result<Option<Torn>, Error> {
     let path = key.path();

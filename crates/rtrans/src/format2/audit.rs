@@ -210,7 +210,7 @@ pub(crate) fn snapshot(disk: &Disk, parameters: &Parameters) -> Result<Snapshot,
 }
 
 /// Returns the checksum of the parameters with which the data files were written, or `None` if no file has a
-/// valid head.
+/// valid header.
 pub(crate) fn metadata_crc(disk: &Disk) -> Result<Option<u32>, Error> {
     for path in data_paths(disk)? {
         if let Some(header) = read_header(disk, &path)? {

@@ -29,7 +29,7 @@ const HAS_CONTROLS: u16 = 0x0010;
 pub(crate) const COMPRESSION_HEADER_BYTES: usize = 8;
 
 on_disk! {
-    /// The head of a batch.
+    /// The header of a batch.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub(crate) struct BatchHeader {
         pub(crate) flags: u16 at 2,
@@ -39,7 +39,7 @@ on_disk! {
         pub(crate) first: u64 at 16,
         /// Microseconds since 1970.
         pub(crate) appended_at: u64 at 24,
-        /// Bytes after the head, without the padding to the next block.
+        /// Bytes after the header, without the padding to the next block.
         pub(crate) body_len: u32 at 32,
         pub(crate) count: u32 at 36,
         /// The digest of the records' checksums.
@@ -76,7 +76,7 @@ impl BatchHeader {
         self.first.saturating_add(u64::from(self.count))
     }
 
-    /// Returns the length of the head and the body.
+    /// Returns the length of the header and the body.
     pub(crate) fn batch_bytes(&self) -> u64 {
         BATCH_HEADER_BYTES as u64 + u64::from(self.body_len)
     }
@@ -109,7 +109,7 @@ impl BatchHeader {
         bytes
     }
 
-    /// Decodes a head. Returns `None` if there is no valid head of this generation.
+    /// Decodes a header. Returns `None` if there is no valid header of this generation.
     pub(crate) fn decode(bytes: &[u8], generation: u64) -> Option<BatchHeader> {
         let bytes: &[u8; BATCH_HEADER_BYTES] = bytes.first_chunk()?;
         if !bytes.starts_with(&MAGIC) || u32_at(bytes, 4)? != header_crc(bytes, generation) {
@@ -180,7 +180,7 @@ fn compress_frames(frames: &[u8], stamp: BatchStamp) -> Option<Vec<u8>> {
 pub(crate) struct Body<'a> {
     /// The decompressed frames.
     pub(crate) frames: Cow<'a, [u8]>,
-    /// Where each record begins in the frames. In a damaged batch, a lost record has `HOLE`, and lost records at the
+    /// Where each record begins in the frames. In a corrupt batch, a lost record has `HOLE`, and lost records at the
     /// end have no entry.
     pub(crate) offsets: Vec<u32>,
     /// The type of each of these records; 0 if it is lost.
@@ -188,9 +188,9 @@ pub(crate) struct Body<'a> {
     pub(crate) controls: Vec<Control>,
 }
 
-/// Reads the body of a batch, and verifies all of it. Returns `None` if anything is damaged.
+/// Reads the body of a batch, and verifies all of it. Returns `None` if anything is corrupt.
 ///
-/// `raw_bytes_max` limits the length after the decompression, so that a damaged length cannot cause a large
+/// `raw_bytes_max` limits the length after the decompression, so that a corrupt length cannot cause a large
 /// allocation.
 pub(crate) fn open<'a>(
     header: &BatchHeader,

@@ -38,7 +38,7 @@ pub(crate) struct FoundBatch {
     pub(crate) offset: u64,
     pub(crate) header: BatchHeader,
     /// Where its records begin, counted from the first one. These offsets have no meaning if the batch is
-    /// compressed. In a damaged batch, a lost record has `HOLE`, and lost records at the end have no entry.
+    /// compressed. In a corrupt batch, a lost record has `HOLE`, and lost records at the end have no entry.
     pub(crate) offsets: Vec<u32>,
     pub(crate) types: Vec<u32>,
     pub(crate) controls: Vec<Control>,
@@ -49,7 +49,7 @@ pub(crate) struct FoundBatch {
 pub(crate) struct LostRange {
     /// The position in the data file.
     pub(crate) position: u64,
-    /// The first lost record. It is the same as `upto` if the damage cost no record.
+    /// The first lost record. It is the same as `upto` if the corruption cost no record.
     pub(crate) first: u64,
     /// The first record after it that is not lost.
     pub(crate) upto: u64,
@@ -83,7 +83,7 @@ impl FoundBatch {
 /// A summary of the batch headers at and after the position where a scan has stopped.
 #[derive(Debug, Default)]
 pub(crate) struct LaterHeaders {
-    /// The positions of heads of this generation, whether or not their batches are complete.
+    /// The positions of headers of this generation, whether or not their batches are complete.
     pub(crate) headers: Vec<u64>,
     /// The highest batch that was durable according to one of them.
     pub(crate) durable_upto: u64,
@@ -239,7 +239,7 @@ impl BatchScanner<'_> {
         Ok(None)
     }
 
-    /// Returns the first head from a position on that has this number or a higher one.
+    /// Returns the first header from a position on that has this number or a higher one.
     fn next_header(&mut self, from: u64, seq: u64) -> Result<Option<(u64, BatchHeader)>, Error> {
         let mut position = from;
         while position.saturating_add(BATCH_HEADER_BYTES as u64) <= self.segment.map.len() {
@@ -278,7 +278,7 @@ impl BatchScanner<'_> {
         Ok(FoundBatch { offset: position, header, offsets, types, controls })
     }
 
-    /// Returns the next position at which a head may begin. Every head begins with the same two bytes.
+    /// Returns the next position at which a header may begin. Every header begins with the same two bytes.
     fn skip(&mut self, position: u64) -> Result<u64, Error> {
         let block = self.block;
         let left = self.segment.map.len().saturating_sub(position);
@@ -299,7 +299,7 @@ impl BatchScanner<'_> {
         Ok(BatchHeader::decode(bytes, generation))
     }
 
-    /// Returns the head and the body of the batch at a position, or `None` if the head is damaged or the file
+    /// Returns the header and the body of the batch at a position, or `None` if the header is corrupt or the file
     /// ends too early.
     pub(crate) fn batch_at(&mut self, position: u64) -> Result<Option<(BatchHeader, &[u8])>, Error> {
         let Some(header) = self.header(position)? else { return Ok(None) };

@@ -45,7 +45,7 @@ const TYPES_MAX: usize = 255;
 const WINDOW_BYTES: usize = 4096;
 
 on_disk! {
-    /// The head of an index.
+    /// The header of an index.
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
     pub(crate) struct IndexHeader {
         version: u16 at 8,

@@ -49,7 +49,7 @@ mod tests {
         bytes
     }
 
-    /// A data file with its head, what the log remembers, and a batch of two records.
+    /// A data file with its header, the snapshot of the log's state, and a batch of two records.
     fn example() -> Vec<u8> {
         let header = SegmentHeader {
             codec: 0,

@@ -2,9 +2,9 @@
 //! write or with corruption. This module only reads. The writer applies the repairs.
 //!
 //! Let `r` be the first batch that is not complete, and `D` the highest batch that anything on disk reports
-//! as durable: the head of a later batch, the head of a later file, or the file `tail`. If `r > D`, neither
+//! as durable: the header of a later batch, the header of a later file, or the file `tail`. If `r > D`, neither
 //! `r` nor anything after it was ever acknowledged as durable. It is a torn write, and the log ends before
-//! it. If `r <= D`, it is damage.
+//! it. If `r <= D`, it is corruption.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use crate::parameters::{METADATA, Parameters};
 use crate::recovery::{Recovery, Torn};
 use crate::tail_file::Tail;
 
-/// The message about damaged batches.
+/// The message about corrupt batches.
 pub(crate) const DAMAGED: &str = "synced records do not match their checksums";
 
 /// The message for a range that is blank, although the file `tail` says that it was durable.
@@ -52,7 +52,7 @@ pub(crate) struct ScannedLog {
     /// Data files that were started after the end of the log. They must be deleted, so that no later recovery uses
     /// them.
     pub(crate) discarded: Vec<u64>,
-    /// Data files after the end of the log whose heads are damaged. They are renamed and kept, because they
+    /// Data files after the end of the log whose headers are corrupt. They are renamed and kept, because they
     /// may contain what is missing.
     pub(crate) set_aside: Vec<u64>,
     /// The data file to which the file `tail` refers, and the position up to which it was durable.
@@ -62,7 +62,7 @@ pub(crate) struct ScannedLog {
     pub(crate) recovery: Recovery,
 }
 
-/// Damage to data that had been durable.
+/// Corruption of data that had been durable.
 #[derive(Clone, Debug)]
 pub(crate) struct Gap {
     /// The first lost record. It is the same as `upto` if no record is lost, or if it is not known which.
@@ -101,7 +101,7 @@ pub(crate) fn find(
     let files = &read_headers(disk, parameters)?;
     let headers: Vec<SegmentHeader> = files.iter().filter_map(|(_, header)| header.valid()).collect();
     let is_damaged = files.iter().any(|(_, kind)| matches!(kind, HeaderState::Damaged));
-    // If no file has a valid head any more, the file `tail` says which log this is, provided that the log had
+    // If no file has a valid header any more, the file `tail` says which log this is, provided that the log had
     // anything on disk.
     let id_in_tail = tail.filter(|tail| is_damaged || tail.durable_seq > 0).map_or(0, |tail| tail.log_id);
     let log_id = headers.last().map_or(id_in_tail, |header| header.log_id);
@@ -265,7 +265,7 @@ impl LogScan<'_> {
             }
 
             let Some(batch) = scanner.next_salvaged(self.durable_upto)? else {
-                // The damage reaches the end of the file.
+                // The corruption reaches the end of the file.
                 let what = if is_last && scanner.is_blank()? { CUT_SHORT } else { DAMAGED };
                 scanner.at = self.end_of_damage(segment, expected, later);
                 let at = Corruption::at(&segment.path, expected.position, what);
@@ -328,7 +328,7 @@ impl LogScan<'_> {
         })
     }
 
-    /// Returns where the log continues after damage that no complete batch follows.
+    /// Returns where the log continues after corruption that no complete batch follows.
     fn end_of_damage(&self, segment: &Segment, at: Cursor, later: &[SegmentHeader]) -> Cursor {
         if let Some(later) = later.first() {
             return Cursor { seq: later.first_seq, next: later.first.max(at.next), ..at };
@@ -441,7 +441,7 @@ pub(crate) fn files_in_dirs(disk: &Disk) -> Result<Vec<(u64, u64)>, Error> {
     Ok(files)
 }
 
-/// Reads the heads of all data files, in the order of their numbers.
+/// Reads the headers of all data files, in the order of their numbers.
 fn read_headers(disk: &Disk, parameters: &Parameters) -> Result<Vec<(u64, HeaderState)>, Error> {
     let mut files = Vec::new();
     let mut log_id = None;

@@ -488,7 +488,7 @@ fn is_cut(bytes: &[u8]) -> bool {
 #[derive(Debug)]
 pub(crate) enum HeaderState {
     Valid(SegmentHeader),
-    /// Zeros, or nothing: the head was never completely written.
+    /// Zeros, or nothing: the header was never completely written.
     Blank,
     /// Neither valid nor blank. A header is written in one piece, so a crash cannot cause this.
     Damaged,
@@ -500,12 +500,12 @@ impl HeaderState {
     }
 }
 
-/// Reads the head of a data file. Returns `None` if there is no valid one.
+/// Reads the header of a data file. Returns `None` if there is no valid one.
 pub(crate) fn read_header(disk: &Disk, path: &Path) -> Result<Option<SegmentHeader>, Error> {
     Ok(probe_header(disk, path)?.valid())
 }
 
-/// Reads the head of a data file, and says what is there if it is not valid.
+/// Reads the header of a data file, and says what is there if it is not valid.
 pub(crate) fn probe_header(disk: &Disk, path: &Path) -> Result<HeaderState, Error> {
     let mut bytes = [0; SEGMENT_HEADER_BYTES];
     if disk.open_file(path)?.read_up_to_at(&mut bytes, 0)? < SEGMENT_HEADER_BYTES {

@@ -5,14 +5,14 @@
 
 use crate::bytes::{has_crc, on_disk, with_crc};
 
-/// The length of a head. The first batch begins at the next block after it.
+/// The length of a header. The first batch begins at the next block after it.
 pub(crate) const SEGMENT_HEADER_BYTES: usize = 80;
 
 /// The magic number, followed by the header version 1.
 const MAGIC: &[u8; 10] = b"LOGHOLD2\x01\x00";
 
 on_disk! {
-    /// The head of a data file.
+    /// The header of a data file.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub(crate) struct SegmentHeader {
         /// The number of the codec of its batches.
@@ -29,7 +29,7 @@ on_disk! {
         pub(crate) first: u64 at 40,
         /// The number of its first batch.
         pub(crate) first_seq: u64 at 48,
-        /// All batches up to this one were durable when the file was begun.
+        /// All batches up to this one were durable when the file was started.
         pub(crate) durable_seq: u64 at 56,
         /// Microseconds since 1970.
         pub(crate) created_at: u64 at 64,
@@ -43,7 +43,7 @@ impl SegmentHeader {
         with_crc(MAGIC, |bytes| self.put_into(bytes))
     }
 
-    /// Decodes the head of a data file. Returns `None` for zeros, for another version, and for damaged bytes.
+    /// Decodes the header of a data file. Returns `None` for zeros, for another version, and for corrupt bytes.
     pub(crate) fn decode(bytes: &[u8]) -> Option<SegmentHeader> {
         let bytes = bytes.get(..SEGMENT_HEADER_BYTES)?;
         if bytes.starts_with(MAGIC) && has_crc(bytes) { SegmentHeader::read_from(bytes) } else { None }

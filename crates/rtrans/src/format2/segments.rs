@@ -209,7 +209,7 @@ impl SegmentSet {
         while !ids.is_empty() {
             let slots = self.slots.load();
             let (segment, end) = match self.segment_of(&slots, ids.start) {
-                // The keys of a missing or damaged file are lost with its records.
+                // The keys of a missing or corrupt file are lost with its records.
                 Err(Error::Corrupt(_)) => {
                     let mut firsts = slots.iter().map(|slot| slot.header.first);
                     ids.start = firsts.find(|first| *first > ids.start).unwrap_or(ids.end);

@@ -143,7 +143,7 @@ impl OffsetTable {
         for ordinal in ordinals {
             if !batch_ordinals.contains(&ordinal) {
                 // The table has no batch for this record. The search continues with it, and reports the
-                // damage.
+                // corruption.
                 let Some((number, found)) = self.batch_of(ordinal)? else { return Ok((locations, ordinal)) };
                 let after = self.batch(number.saturating_add(1))?.map_or(u32::MAX, |next| next.ordinal);
                 batch_ordinals = found.ordinal..after;
@@ -211,7 +211,8 @@ impl MemoryTable {
     }
 
     /// Adds a batch that begins at `offset`, and the lost records before it. `frames` says where its records begin,
-    /// counted from the first of them. If some of them are lost, each run of readable ones counts as a batch of its own.
+    /// counted from the first of them. If some of them are lost, each run of readable ones counts as a batch of its
+    /// own.
     pub(crate) fn push(&mut self, header: &BatchHeader, offset: u64, frames: &[u32], types: &[u32]) {
         self.push_hole(header.first);
         let mut end = 0usize;

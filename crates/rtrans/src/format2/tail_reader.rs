@@ -119,7 +119,7 @@ impl TailReader {
         }
     }
 
-    /// Returns the head of the file after this one, if it exists.
+    /// Returns the header of the file after this one, if it exists.
     fn header_after(&self, segment: &Segment) -> Result<Option<SegmentHeader>, Error> {
         let number = segment.header.number.saturating_add(1);
         match read_header(&self.segments.disk, &data_path(&self.segments.parameters, number)) {

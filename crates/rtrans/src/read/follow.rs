@@ -204,7 +204,7 @@ impl Follow {
         if has_no_threads { Visibility::Appended } else { Visibility::Readable }
     }
 
-    /// Returns true if the next call has something to return, or if the follower was stopped.
+    /// Returns true if the next call has something to return, or if the iterator was stopped.
     fn has_update(&self) -> bool {
         has_moved(&self.reader, self.next, self.timeline()) || self.is_stopped.load(Ordering::Acquire)
     }
@@ -213,7 +213,7 @@ impl Follow {
     fn item_of(&mut self, error: Error) -> Option<Result<Record, Error>> {
         let is_closed = matches!(error, Error::Closed);
         self.is_finished = is_closed || error.is_fatal();
-        // A program that stops its follower and then closes the log expects no error.
+        // A program that stops its iterator and then closes the log expects no error.
         (!is_closed || !self.is_stopped.load(Ordering::Acquire)).then_some(Err(error))
     }
 

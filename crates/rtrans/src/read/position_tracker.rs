@@ -180,7 +180,7 @@ impl PositionTracker {
             self.reader.refresh()?;
         }
         let position = self.position_at(id);
-        // The last record counts even if it was trimmed in the meantime.
+        // The last record counts even if it was trimmed meanwhile.
         let last = TransId::new(self.reader.segments.bounds().1.saturating_sub(1));
         match id.filter(|_| TransId::new(position.transid) > last) {
             Some(id) => Err(Error::BeyondEnd { id, last }),

@@ -211,7 +211,7 @@ impl Reader {
     }
 
     /// Refreshes after a failed read, and returns true if another try makes sense. The writer may have
-    /// trimmed, rolled back or reused the file in the meantime.
+    /// trimmed, rolled back or reused the file meanwhile.
     #[cold]
     pub(crate) fn refresh_for_retry(&self, error: &Error) -> bool {
         matches!(error, Error::Corrupt(_) | Error::Io(_)) && self.refresh().is_ok()

@@ -101,12 +101,14 @@ fn an_independent_reader_finds_no_fault_with_what_we_write_in_any_geometry() {
                 need_compress,
                 ..Parameters::format_1()
             };
+
             let place = tempfile::tempdir().unwrap();
             let paths: Vec<PathBuf> = (0..seeds()).map(|seed| place.path().join(seed.to_string())).collect();
             let written: Vec<Vec<Item>> = (0u64..)
                 .zip(&paths)
                 .map(|(seed, path)| write_random(path, &parameters, seed * 31 + number as u64))
                 .collect();
+
             let mut arguments: Vec<&str> = paths.iter().map(|path| path.to_str().unwrap()).collect();
             arguments.push("--verify");
             let said = python("log1_reader.py", &arguments);

@@ -115,6 +115,7 @@ fn a_consumer_waits_and_commits_without_a_thread() {
         assert!(waiting.as_mut().poll(&mut context).is_pending(), "nothing is there");
         log.append(TypeNo(1), b"x").unwrap();
     }
+
     // The cancelled wait has not taken any record.
     thread::scope(|scope| {
         let reading = scope.spawn(|| {
@@ -134,6 +135,7 @@ fn a_consumer_waits_and_commits_without_a_thread() {
         assert_eq!(reading.join().unwrap(), (1..=100).collect::<Vec<_>>());
     });
     assert_eq!(consumer.position().map(TransId::get), Some(100));
+
     thread::scope(|scope| {
         let reading = scope.spawn(|| block_on(consumer.batch(10)));
         log.close().unwrap();

@@ -41,6 +41,7 @@ fn other_parameters_are_refused_with_both_values_and_change_nothing() {
         fill(&log, 3);
         drop(log);
         let files = sim.files().unwrap();
+
         let size_per_index = usual.size_per_index + u32::from(usual.format_version == 1) * 4;
         let others = [
             Parameters { size_per_index, ..usual },
@@ -62,6 +63,7 @@ fn other_parameters_are_refused_with_both_values_and_change_nothing() {
                 ("need_compress", u64::from(parameters.need_compress)),
             ]
         };
+
         for other in others.into_iter().filter(|other| *other != usual) {
             let refused = Log::open_on(&sim.disk(), &Clock::system(), options(other)).unwrap_err();
             let mut pairs = fields(&usual).into_iter().zip(fields(&other));

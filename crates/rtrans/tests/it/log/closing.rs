@@ -29,6 +29,7 @@ fn expect_end(log: &Log, words: &str, end: impl FnOnce()) {
             error.as_ref().is_some_and(|error| error.to_string().contains(words) && !error.is_transient());
         assert!(is_right, "{call} does not say {words:?}: {error:?}");
     };
+
     thread::scope(|scope| {
         let consuming = scope.spawn(|| waiting.wait_batch(9, Duration::MAX));
         let following = scope.spawn(|| log.follow(id(4)).collect::<Vec<_>>());
@@ -38,6 +39,7 @@ fn expect_end(log: &Log, words: &str, end: impl FnOnce()) {
         assert_eq!(items.len(), 1, "{items:?}");
         expect("a waiting follower", items.remove(0).err());
     });
+
     for _ in 0..2 {
         expect("scan", log.scan(..).next().unwrap().err());
         expect("next_batch", waiting.next_batch(9).err());

@@ -136,6 +136,7 @@ fn a_log_that_was_changed_while_it_rested_acknowledges_and_writes_nothing() {
         fill(&other, 1);
         other
     }
+
     let changes: [(&str, Change); 7] = [
         ("another writer is there", |dir| Some(intrude(dir))),
         ("another writer was there", |dir| intrude(dir).close().map(|()| None).unwrap()),
@@ -154,6 +155,7 @@ fn a_log_that_was_changed_while_it_rested_acknowledges_and_writes_nothing() {
         }),
         ("its data file was removed", |dir| fs::remove_file(dir.join("0/data.0")).map(|()| None).unwrap()),
     ];
+
     for options in with_threads() {
         for (what, change) in changes {
             let place = tempfile::tempdir().unwrap();
@@ -161,6 +163,7 @@ fn a_log_that_was_changed_while_it_rested_acknowledges_and_writes_nothing() {
             let log = Log::open(&dir, options.clone()).unwrap();
             fill(&log, 3);
             log.rest().unwrap();
+
             let other = change(&dir);
             let files = || ["tail", "0/data.0"].map(|name| fs::read(dir.join(name)).ok());
             let before = files();

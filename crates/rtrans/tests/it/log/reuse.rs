@@ -179,6 +179,7 @@ fn a_power_cut_at_any_call_while_files_are_used_again_brings_nothing_back_of_wha
     let begun = sim.calls();
     fill(&log, 150);
     let calls = sim.calls() - begun;
+
     let mut cut = 0;
     let mut tried = 0;
     for call in (1..=calls).step_by(repetitions(7, 1)) {
@@ -193,6 +194,7 @@ fn a_power_cut_at_any_call_while_files_are_used_again_brings_nothing_back_of_wha
             let acknowledged = 190 + acknowledged.count() as u64;
             sim.crash();
             drop(log);
+
             let log = open(&sim);
             assert!(log.recovery().damaged.is_empty(), "call {call}, seed {seed}: {}", log.recovery());
             let last = log.last().map_or(0, rtrans::TransId::get);
@@ -201,6 +203,7 @@ fn a_power_cut_at_any_call_while_files_are_used_again_brings_nothing_back_of_wha
                 "call {call}, seed {seed}: {last} of {acknowledged}"
             );
             expect(log.reader(), 186, last);
+
             fill(&log, 2);
             sim.crash();
             drop(log);

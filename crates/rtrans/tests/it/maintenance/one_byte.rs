@@ -177,6 +177,7 @@ fn what_is_given_up_is_the_damaged_record_and_new_damage_beside_it_is_told() {
             let text = bytes_of(number);
             start + bytes[start..].windows(text.len()).position(|window| window == text).unwrap()
         };
+
         let dir = tempfile::tempdir().unwrap();
         let disk = Disk::open(dir.path()).unwrap();
         put(&disk, &files);
@@ -184,12 +185,14 @@ fn what_is_given_up_is_the_damaged_record_and_new_damage_beside_it_is_told() {
             let file = disk.edit_file(&path).unwrap();
             file.write_all_at(b"?", place(number) as u64).unwrap();
         };
+
         damage(30);
         let plan = plan_repair(dir.path(), &check_on(&disk).unwrap()).unwrap();
         let repaired = repair(dir.path(), &plan).unwrap();
         assert!(repaired.findings.is_sound(), "{:?}", repaired.findings);
         let id = |number| TransId::new(number).unwrap();
         assert_eq!(Reader::open_on(&disk).unwrap().gaps().unwrap(), [(id(30), id(30))]);
+
         for number in [31, 33] {
             damage(number);
             let findings = check_on(&disk).unwrap();

@@ -96,6 +96,7 @@ fn kill_in_recoveries(name: &str, options: &Options, cuts: usize) {
         cut.watched(&format!("scene {name:?}, cut at call {call}"), |cut| cut.run_until_off(&scene, call));
         cut.sim.crash();
         cut.end();
+
         for within in 1.. {
             let mut world = cut.fork(call);
             let what = format!("scene {name:?}, cut at call {call}, killed at call {within} of the start");

@@ -77,6 +77,7 @@ fn look(reader: &Reader) -> Seen {
             Err(_) => seen.is_told = true,
         }
     }
+
     // Reading records one by one gives the same result.
     for number in 1..=RECORDS {
         let is_there = match reader.read(id(number)) {
@@ -92,6 +93,7 @@ fn look(reader: &Reader) -> Seen {
         };
         assert_eq!(is_there, seen.ids.contains(&number), "record {number} by id and in order");
     }
+
     for type_no in 0..3 {
         let found = reader.scan(..).types([TypeNo(type_no)]).flatten().map(|record| record.id.get());
         let expected = seen.ids.iter().copied().filter(|number| number % 3 == u64::from(type_no));
@@ -105,6 +107,7 @@ fn judge(sim: &SimDisk, options: &Options) {
     if let Ok(reader) = Reader::open_on(&sim.disk()) {
         drop(look(&reader));
     }
+
     let log = match open(&sim.disk(), Options { parameters: None, ..options.clone() }) {
         Ok(log) => log,
         Err(error) => {
@@ -119,6 +122,7 @@ fn judge(sim: &SimDisk, options: &Options) {
             return;
         }
     };
+
     let seen = look(log.reader());
     let is_told = seen.is_told || !log.recovery().is_clean();
     let is_whole = seen.ids.len() as u64 == RECORDS;
@@ -126,11 +130,13 @@ fn judge(sim: &SimDisk, options: &Options) {
     let position = log.consumers().unwrap().first().and_then(|consumer| consumer.position).map(TransId::get);
     assert!(position == Some(60) || is_told, "the position is {position:?}, and nobody is told");
     assert!(position <= log.last().map(TransId::get), "the consumer is ahead");
+
     // Opening and closing the log without an append loses nothing.
     let end = log.last();
     log.close().unwrap();
     let log = open(&sim.disk(), Options { parameters: None, ..options.clone() }).unwrap();
     assert_eq!(log.last(), end, "the second start ends elsewhere");
+
     // The log accepts new records, and still has the same records after the next start.
     let next = log.append(TypeNo(9), b"behind").unwrap();
     assert!(next.get() > RECORDS || is_told);

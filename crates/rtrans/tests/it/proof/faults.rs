@@ -43,6 +43,7 @@ fn run(world: &mut World, scene: &[Op]) {
             world.oracle.settle();
             continue;
         }
+
         let was_poisoned = world.is_poisoned;
         if let Err(error) = world.apply(op) {
             // A poisoned log keeps answering with the failure that poisoned it, whatever the disk answers
@@ -57,6 +58,7 @@ fn run(world: &mut World, scene: &[Op]) {
             assert!(is_told, "{op:?} fails with {error}");
         }
     }
+
     if let Some(log) = world.log.clone() {
         for record in log.scan(..) {
             match record {
@@ -148,6 +150,7 @@ fn fill_up_when_poisoned(name: &str, scene: &[Op], options: &Options) {
             let mut world = World::new(call, options.clone());
             let what =
                 format!("scene {name:?}, EIO at call {call} of {calls}, full from there on, then {ended:?}");
+
             world.watched(&what, |world| {
                 world.sim.fail_call(call, Fault::Eio, Times::Once);
                 world.sim.full_from(call + 1);
@@ -230,6 +233,7 @@ fn recover_with(
     let begun = world.sim.calls();
     let what =
         format!("cut at call {cut}, then {fault:?} {times:?} at call {within} of the start, {ended:?}");
+
     world.watched(&what, |world| {
         world.sim.fail_call(begun + within, fault, times);
         let opened = world.open();
@@ -240,6 +244,7 @@ fn recover_with(
             Times::Once => call == begun + within,
             Times::Forever => call >= begun + within,
         });
+
         if ended == Ended::Cut {
             world.restart(Ended::Cut);
         } else {
@@ -250,6 +255,7 @@ fn recover_with(
             // The power was cut before this start, so the rules of a power cut apply.
             world.oracle.accept(&log, Ended::Cut);
         }
+
         go_on(world);
         if ended == Ended::Cut || !is_lost {
             world.restart(Ended::Cut);
@@ -334,6 +340,7 @@ fn fill_up(world: &mut World, scene: &[Op]) {
         // as well.
         world.apply(&Op::Sync).unwrap();
     }
+
     world.sim.capacity(0);
     let is_full = (0..100).any(|number| {
         let done = world.apply(&Op::Append { level: Level::Disk, bytes: 10 + number * 37 % 900 });
@@ -342,6 +349,7 @@ fn fill_up(world: &mut World, scene: &[Op]) {
     });
     assert!(is_full, "a full disk takes a hundred records");
     assert!(world.log.as_ref().unwrap().failure().is_none(), "a full disk poisons nothing");
+
     for op in [
         Op::Commit { name: 0, back: 0 },
         Op::Scan,
@@ -351,6 +359,7 @@ fn fill_up(world: &mut World, scene: &[Op]) {
     ] {
         world.apply(&op).unwrap_or_else(|error| panic!("on a full disk, {op:?}: {error}"));
     }
+
     world.sim.capacity(1 << 30);
     go_on(world);
 }

@@ -184,6 +184,7 @@ impl Oracle {
         );
         let broken = self.atomic.iter().find(|(start, end)| *start < found && found < *end);
         assert!(is_cut || broken.is_none(), "{found} records end within the batch {broken:?}");
+
         if is_cut && !is_prefix {
             for position in self.positions.values_mut() {
                 *position = (*position).min(found as u64);
@@ -198,6 +199,7 @@ impl Oracle {
             });
             self.maybe_positions.extend(clamped.collect::<Vec<_>>());
         }
+
         self.maybe_cut.clear();
         self.cut(found);
     }
@@ -232,6 +234,7 @@ impl Oracle {
             assert!(found <= self.rows.len() as u64, "consumer {name} is ahead");
             *position = found;
         }
+
         let finalized = log.finalized().unwrap().map_or(0, rtrans::TransId::get);
         let marks = [Some(self.finalized), self.maybe_finalized.take()];
         assert!(marks.contains(&Some(finalized)), "final up to {finalized}, not one of {marks:?}");
@@ -242,6 +245,7 @@ impl Oracle {
             log.fence(epoch.max(self.epoch)).unwrap();
             self.epoch = epoch.max(self.epoch);
         }
+
         let elsewhere = log.position("elsewhere").unwrap().map_or(0, rtrans::TransId::get);
         let came = |(count, _): &&(usize, u64)| *count <= self.rows.len();
         let expected = self.elsewhere.iter().rfind(came).map_or(0, |(_, position)| *position);

@@ -50,6 +50,7 @@ fn produce(log: &Log, seed: u64, count: u64) -> Vec<Promise> {
         let mut bytes = format!("{seed} {number} ").into_bytes();
         bytes.resize(bytes.len() + usize::try_from(random.below(200)).unwrap(), b'x');
         let level = [Level::Memory, Level::Os, Level::Disk][usize::try_from(random.below(3)).unwrap()];
+
         let done = match random.below(4) {
             0 => log.append_async(TypeNo(1), &bytes).and_then(|ticket| {
                 let appended = ticket.wait()?;
@@ -61,6 +62,7 @@ fn produce(log: &Log, seed: u64, count: u64) -> Vec<Promise> {
                 .map(|appended| (appended.first.unwrap(), appended.reached)),
             _ => log.append_at(level, TypeNo(1), &bytes).map(|ack| (ack.id, ack.reached)),
         };
+
         match done {
             Ok((id, reached)) => {
                 if random.once_in(4) {
@@ -203,6 +205,7 @@ fn visit_among_producers(seed: u64, threads: Threads) {
                         _ => log.finalized().map(drop),
                     };
                     visits.fetch_add(1, Ordering::Relaxed);
+
                     match done {
                         Ok(())
                         | Err(
@@ -219,6 +222,7 @@ fn visit_among_producers(seed: u64, threads: Threads) {
                 }
             });
         }
+
         let producers: Vec<_> =
             (0..4).map(|number| scope.spawn(move || produce(log, seed * 100 + number, 100))).collect();
         let appended: Vec<_> = producers.into_iter().map(thread::ScopedJoinHandle::join).collect();
@@ -226,6 +230,7 @@ fn visit_among_producers(seed: u64, threads: Threads) {
         assert!(appended.into_iter().all(|appended| appended.unwrap().len() == 100));
     });
     assert!(visits.load(Ordering::Relaxed) >= 3);
+
     let first = log.first();
     let last = log.last();
     let before: Vec<Vec<u8>> = log.scan(..).map(|record| record.unwrap().bytes).collect();

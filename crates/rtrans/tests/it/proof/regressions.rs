@@ -168,6 +168,7 @@ fn an_append_that_finds_no_file_handle_leaves_a_log_that_goes_on() {
         let trace = sim.trace();
         let calls: Vec<usize> = (before..trace.len()).filter(|call| needs_a_handle(&trace[*call])).collect();
         assert!(calls.len() > 20, "{trace:#?}");
+
         let mut refused = 0;
         for call in calls {
             let sim = SimDisk::new(call as u64);
@@ -182,6 +183,7 @@ fn an_append_that_finds_no_file_handle_leaves_a_log_that_goes_on() {
                 }
                 assert_eq!(log.last().map_or(0, TransId::get), last, "{}", trace[call]);
             }
+
             log.sync().unwrap();
             sim.crash();
             drop(log);
@@ -329,6 +331,7 @@ fn fail_beside(options: &Options, is_new: bool, fault: Fault, call: u64) -> bool
     if !is_new {
         consumer.commit(id(1)).unwrap();
     }
+
     let failing = sim.calls() + call;
     sim.fail_call(failing, fault, Times::Once);
     let failed = consumer.commit(id(2));
@@ -346,6 +349,7 @@ fn fail_beside(options: &Options, is_new: bool, fault: Fault, call: u64) -> bool
         assert_eq!(durable_position(&sim), Some(id(3)), "{what}: {failed:?}");
         return false;
     }
+
     assert!(matches!(failed, Err(Error::Poisoned(_))), "{what}: {failed:?}");
     assert!(matches!(consumer.commit(id(3)), Err(Error::Poisoned(_))), "{what}");
     assert!(matches!(consumer.reset(None), Err(Error::Poisoned(_))), "{what}");
@@ -468,6 +472,7 @@ fn what_the_tail_said_before_a_sync_of_it_failed_is_not_said_again_after_a_power
             fill(&log, Level::Disk, 6, 100);
             // Closing records durably that the log ends with record 6.
             log.close().unwrap();
+
             let begun = sim.calls();
             sim.fail_call(begun + call, Fault::Eio, Times::Once);
             let opened = open(&sim);
@@ -475,6 +480,7 @@ fn what_the_tail_said_before_a_sync_of_it_failed_is_not_said_again_after_a_power
             failed += u32::from(opened.is_err());
             drop(opened);
             sim.kill();
+
             let log = open(&sim).unwrap();
             log.truncate_after(Some(id(3))).unwrap();
             sim.crash();
@@ -507,6 +513,7 @@ fn a_log_that_is_cut_where_its_readers_are_goes_on_for_them_and_says_nothing_els
         let count = usize::try_from(cut).unwrap();
         assert_eq!(consumer.next_batch(count).unwrap().len(), count);
         assert_eq!(scan.by_ref().take(count).flatten().count(), count);
+
         log.truncate_after(Some(id(cut))).unwrap();
         // So many records that old files are used again.
         for _ in 0..200 {
@@ -514,6 +521,7 @@ fn a_log_that_is_cut_where_its_readers_are_goes_on_for_them_and_says_nothing_els
         }
         // Files that the rollback has left are removed, with those before the position of the readers.
         log.trim_before(id(cut + 1)).unwrap();
+
         let mut seen = BTreeMap::new();
         loop {
             match consumer.next_batch(7) {

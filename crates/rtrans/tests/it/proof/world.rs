@@ -293,6 +293,7 @@ impl World {
         let before = self.last();
         self.oracle.push(rows.clone());
         let position = before * 10 + 1;
+
         let done = if is_batch {
             let mut batch = Batch::new().level(level).expect_last(TransId::new(before));
             if !self.oracle.is_format_1() {
@@ -311,6 +312,7 @@ impl World {
         } else {
             log.append_at(level, TypeNo(rows[0].0), &rows[0].1).map(|ack| (Some(ack.id), ack.reached))
         };
+
         match done {
             Ok((first, reached)) => {
                 assert!(!self.is_poisoned, "a poisoned log acknowledges");
@@ -436,6 +438,7 @@ impl World {
         // Without an id, all records that a trim has left are removed.
         let after = id.map_or(self.oracle.first - 1, TransId::get);
         self.oracle.maybe_cut.push(usize::try_from(after).unwrap());
+
         let done = self.log().truncate_after(id);
         match done {
             Ok(()) => {

@@ -66,6 +66,7 @@ fn try_each(name: &str, scene: &[Op], options: &Options) -> Tried {
             continue;
         }
         before = now;
+
         let all = world.sim.outcomes();
         let outcomes = chosen(all, most, call);
         let mut count = 0;
@@ -82,6 +83,7 @@ fn try_each(name: &str, scene: &[Op], options: &Options) -> Tried {
                 },
             );
         }
+
         if all <= most {
             tried.whole_points += 1;
             tried.whole_outcomes += count;
@@ -90,6 +92,7 @@ fn try_each(name: &str, scene: &[Op], options: &Options) -> Tried {
             tried.part_outcomes += count;
         }
     }
+
     println!("{name}: {tried:?}");
     tried
 }

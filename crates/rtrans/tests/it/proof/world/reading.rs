@@ -15,6 +15,7 @@ impl World {
         if self.is_poisoned || log.last().map_or(0, TransId::get) < self.oracle.first {
             return Ok(());
         }
+
         match op {
             Op::Read { back } => {
                 if let Some(to) = self.back(*back) {
@@ -24,6 +25,7 @@ impl World {
                 }
             }
             Op::Scan => self.oracle.compare(log.reader(), self.oracle.rows.len()),
+
             Op::Reverse { count } => {
                 let mut next = self.last();
                 for record in log.scan_rev(..).take(usize::try_from(*count).unwrap()) {
@@ -35,6 +37,7 @@ impl World {
                 let left = self.last() + 1 - self.oracle.first;
                 assert_eq!(self.last() - next, left.min(*count));
             }
+
             Op::Types { type_no } => {
                 let mut expected = (self.oracle.first..=self.last())
                     .filter(|number| self.oracle.rows[usize::try_from(*number - 1).unwrap()].0 == *type_no);
@@ -45,6 +48,7 @@ impl World {
                 }
                 assert_eq!(expected.next(), None, "a record of type {type_no} was passed over");
             }
+
             Op::SeekTime { back } => {
                 if let Some(to) = self.back(*back) {
                     let time = log.read(to)?.unwrap().appended_at.unwrap();
@@ -67,6 +71,7 @@ impl World {
             let from = self.oracle.first;
             (log.follow(id(from)), from)
         });
+
         for _ in 0..count {
             match follow.next_within(std::time::Duration::ZERO) {
                 Ok(Some(record)) => {
@@ -81,6 +86,7 @@ impl World {
                     }
                     break;
                 }
+
                 Err(Error::RolledBack { after }) => {
                     let after = after.map_or(0, TransId::get);
                     assert!(
