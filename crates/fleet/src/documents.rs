@@ -14,7 +14,7 @@ const VERSION: u32 = 1;
 
 /// A worker's sign of life. Only the worker itself writes it, again and again.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Beat {
+pub struct Heartbeat {
     /// The version of the format: 1.
     #[serde(deserialize_with = "known_version")]
     pub version: u32,
@@ -23,7 +23,8 @@ pub struct Beat {
     /// Identifies the hold that writes this, so that two workers with the same name can be distinguished.
     pub home: String,
     /// A number that changes with each sign, so that nobody has to compare clocks.
-    pub beat: u64,
+    #[serde(rename = "beat")]
+    pub sequence: u64,
     /// When it was written, by the worker's clock. Only people use this.
     pub unix_time: u64,
     /// How many bytes of chunks it may keep.
@@ -58,12 +59,13 @@ pub struct Beat {
 /// What a planner saw when it last looked. If there are several planners, it is from the last one that
 /// looked.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Survey {
+pub struct PlannerStatus {
     /// The version of the format: 1.
     #[serde(deserialize_with = "known_version")]
     pub version: u32,
     /// A number that changes with each look, so that nobody has to compare clocks.
-    pub look: u64,
+    #[serde(rename = "look")]
+    pub poll_id: u64,
     /// The time between two looks, in milliseconds.
     pub every_ms: u64,
     /// After how many milliseconds without a sign a worker counts as silent.
@@ -102,19 +104,20 @@ pub struct Plan {
     /// The number of the plan, from 1 on.
     pub number: u64,
     /// The stores whose chunks are distributed.
-    pub stores: Vec<Planned>,
+    pub stores: Vec<PlannedStore>,
     /// The workers, in the order of their names.
-    pub workers: Vec<Seat>,
+    pub workers: Vec<PlannedWorker>,
     /// How many copies are missing because no worker has room for them.
-    pub short: u64,
-    /// The BLAKE3 of its [`Changes`], if they are in one object.
+    #[serde(rename = "short")]
+    pub copies_short: u64,
+    /// The BLAKE3 of its [`PlanChanges`], if they are in one object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changes: Option<String>,
 }
 
 /// What a plan changes: its new shares and chunks. Workers that need all of them read this one object.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Changes {
+pub struct PlanChanges {
     /// The format version.
     #[serde(deserialize_with = "known_version")]
     pub version: u32,
@@ -135,18 +138,18 @@ pub struct NewChunks {
 
 /// A store whose chunks are distributed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Planned {
+pub struct PlannedStore {
     /// The URL of the store.
     pub url: String,
     /// How many of its manifests the plan covers.
     pub manifests: u64,
     /// How many copies are wanted. If several wishes cover a chunk, the last one counts.
-    pub copies: Vec<Wish>,
+    pub copies: Vec<ReplicaRange>,
 }
 
 /// How many copies are wanted of a range of blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Wish {
+pub struct ReplicaRange {
     /// The first block.
     pub from: u64,
     /// The block after the last one; `None` if the range has no end.
@@ -157,36 +160,36 @@ pub struct Wish {
 
 /// How many copies are wanted, for one dataset or for all.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Rule {
+pub struct ReplicationRule {
     /// The dataset's name; `None` for all.
     pub dataset: Option<String>,
     /// The blocks, and their copies.
     #[serde(flatten)]
-    pub wish: Wish,
+    pub range: ReplicaRange,
 }
 
 /// How many copies a fleet should have. If several rules cover a chunk, the last one counts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Wishes {
+pub struct ReplicationRules {
     /// The version of the format: 1.
     #[serde(deserialize_with = "known_version")]
     pub version: u32,
     /// The rules, in order.
-    pub copies: Vec<Rule>,
+    pub copies: Vec<ReplicationRule>,
 }
 
 /// A worker in a plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seat {
+pub struct PlannedWorker {
     /// The name of the worker.
     pub name: String,
     /// Whether it can be relied on.
-    pub state: State,
+    pub state: WorkerState,
     /// The URL at which engines and other workers read from it.
     #[serde(default)]
     pub address: Option<String>,
     /// Its share; `None` if that is empty.
-    pub share: Option<ShareName>,
+    pub share: Option<ShareId>,
     /// Whether it is in maintenance. Then it gets no chunks, and none are moved because it is away.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_paused: bool,
@@ -195,7 +198,7 @@ pub struct Seat {
 /// The state of a worker in a plan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum State {
+pub enum WorkerState {
     /// It works.
     #[default]
     Here,
@@ -209,7 +212,7 @@ pub enum State {
 
 /// Identifies a stored share. A share that does not change is not written again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ShareName {
+pub struct ShareId {
     /// The plan that it was written for.
     pub plan: u64,
     /// The BLAKE3 of its bytes.
@@ -228,14 +231,14 @@ pub struct Share {
     pub hands_over: Vec<Ranges>,
     /// The chunks in `keeps` that another worker fetches from the store first. This worker gets them from
     /// there, or after a while from the store as well.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub later: Vec<Ranges>,
+    #[serde(rename = "later", default, skip_serializing_if = "Vec::is_empty")]
+    pub deferred: Vec<Ranges>,
 }
 
-impl Wish {
+impl ReplicaRange {
     /// Returns a wish for this many copies of every chunk.
-    pub fn all(copies: u32) -> Wish {
-        Wish { from: 0, before: None, copies }
+    pub fn all(copies: u32) -> ReplicaRange {
+        ReplicaRange { from: 0, before: None, copies }
     }
 
     /// Whether it applies to a chunk with these blocks, `last` included.
@@ -244,19 +247,19 @@ impl Wish {
     }
 }
 
-impl Planned {
+impl PlannedStore {
     /// Returns how many workers should have a chunk with these blocks.
     pub fn copies_of(&self, first: u64, last: u64) -> u32 {
-        let wish = self.copies.iter().rev().find(|wish| wish.covers(first, last));
-        wish.map_or(0, |wish| wish.copies)
+        let range = self.copies.iter().rev().find(|range| range.covers(first, last));
+        range.map_or(0, |range| range.copies)
     }
 }
 
 impl Share {
     /// Returns an empty share for this many stores.
-    pub(crate) fn of_stores(stores: usize) -> Share {
-        let none = vec![Ranges::default(); stores];
-        Share { version: VERSION, keeps: none.clone(), hands_over: none, later: Vec::new() }
+    pub(crate) fn empty(stores: usize) -> Share {
+        let empty_lists = vec![Ranges::default(); stores];
+        Share { version: VERSION, keeps: empty_lists.clone(), hands_over: empty_lists, deferred: Vec::new() }
     }
 
     /// Returns how many chunks the worker should have.
@@ -270,10 +273,10 @@ impl Share {
     }
 
     /// Returns how many of them the worker does not have. `stores` are those of the plan.
-    pub fn missing_at(&self, worker: &Beat, stores: &[Planned]) -> u64 {
+    pub fn missing_at(&self, heartbeat: &Heartbeat, stores: &[PlannedStore]) -> u64 {
         let lists = stores.iter().zip(self.keeps.iter().zip(&self.hands_over));
         let missing = lists.map(|(store, (keeps, hands_over))| {
-            let holds = worker.holds.get(&store.url);
+            let holds = heartbeat.holds.get(&store.url);
             let all = keeps.iter().chain(hands_over.iter());
             all.filter(|number| holds.is_none_or(|holds| !holds.contains(*number))).count() as u64
         });

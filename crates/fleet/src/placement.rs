@@ -8,16 +8,16 @@
 //! | Where | What |
 //! |---|---|
 //! | [`place`] | distributes the chunks of a [`Fleet`], and returns a [`Placement`] |
-//! | [`Chunk`], [`Site`] | a chunk and a worker, as far as placing needs them |
+//! | [`Chunk`], [`WorkerSpec`] | a chunk and a worker, as far as placing needs them |
 //! | [`Replicas`] | which worker has which chunk |
 //!
 //! ```
 //! use std::collections::BTreeMap;
-//! use fleet::placement::{Chunk, Fleet, Replicas, Site, Standing, place};
+//! use fleet::placement::{Availability, Chunk, Fleet, Replicas, WorkerSpec, place};
 //!
 //! let chunks = [Chunk { bytes: 200, copies: 2 }; 10];
-//! let sites = [1, 2, 3].map(|rack| Site { capacity: 10_000, rack, standing: Standing::Here });
-//! let fleet = Fleet { chunks: &chunks, successors: &BTreeMap::new(), sites: &sites, moves_bytes_max: u64::MAX };
+//! let workers = [1, 2, 3].map(|rack| WorkerSpec { capacity: 10_000, rack, availability: Availability::Available });
+//! let fleet = Fleet { chunks: &chunks, successors: &BTreeMap::new(), workers: &workers, moves_bytes_max: u64::MAX };
 //! let placement = place(fleet, Replicas::gather(10, |_| {}));
 //! assert_eq!((placement.bytes_added, placement.short.len()), (4_000, 0));
 //! ```
@@ -42,22 +42,22 @@ pub struct Chunk {
 
 /// A worker, as far as placing needs it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Site {
+pub struct WorkerSpec {
     /// How many bytes it may keep.
     pub capacity: u64,
     /// Its rack. Workers in one rack may fail together, so a chunk has one replica in each, if there are
     /// enough racks.
     pub rack: u32,
     /// What can be expected of it.
-    pub standing: Standing,
+    pub availability: Availability,
 }
 
 /// What can be expected of a worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub enum Standing {
+pub enum Availability {
     /// It keeps its replicas, and takes more.
     #[default]
-    Here,
+    Available,
     /// It keeps its replicas, but cannot take more. Replicas that have not arrived yet go elsewhere.
     Full,
     /// It keeps its replicas, but gets no more. No replica at another worker is dropped because of them.
@@ -65,7 +65,7 @@ pub enum Standing {
     /// It gives all its replicas away.
     Leaving,
     /// It is lost, and so are its replicas.
-    Gone,
+    Lost,
 }
 
 /// The chunks and workers of a fleet.
@@ -77,7 +77,7 @@ pub struct Fleet<'a> {
     /// the new one is there.
     pub successors: &'a BTreeMap<u32, u32>,
     /// The workers.
-    pub sites: &'a [Site],
+    pub workers: &'a [WorkerSpec],
     /// How many bytes may be moving only to balance the workers.
     pub moves_bytes_max: u64,
 }
@@ -92,40 +92,40 @@ pub struct Placement {
     /// Chunks with too few replicas because no worker has room, and how many are missing.
     pub short: Vec<(u32, u32)>,
     /// How many replicas are in the same rack as another one of their chunk, although there are more racks.
-    pub sharing: u64,
+    pub copies_sharing: u64,
 }
 
 /// Distributes the chunks.
 pub fn place(fleet: Fleet<'_>, replicas: Replicas) -> Placement {
-    let mut work = Work {
+    let mut placer = Placer {
         loads: Loads::of(fleet, &replicas),
-        whole: vec![false; fleet.chunks.len()],
+        is_replicated: vec![false; fleet.chunks.len()],
         fleet,
         replicas,
         added: Vec::new(),
         short: Vec::new(),
-        moving: 0,
-        sharing: 0,
+        moving_bytes: 0,
+        copies_sharing: 0,
     };
-    let missing = work.settle();
-    work.repair(missing);
-    work.part();
-    work.balance();
-    work.finish()
+    let missing = placer.reconcile();
+    placer.repair(missing);
+    placer.spread_across_racks();
+    placer.balance();
+    placer.finish()
 }
 
-struct Work<'a> {
+struct Placer<'a> {
     fleet: Fleet<'a>,
     loads: Loads<'a>,
     replicas: Replicas,
     /// For each chunk, whether enough replicas are there, apart from those that are leaving.
-    whole: Vec<bool>,
+    is_replicated: Vec<bool>,
     /// New replicas, with their chunks.
     added: Vec<(u32, Replica)>,
     short: Vec<(u32, u32)>,
     /// The bytes that are moving, although their chunks are still at the old place.
-    moving: u64,
-    sharing: u64,
+    moving_bytes: u64,
+    copies_sharing: u64,
 }
 
 /// The replicas that a chunk lacks. Sorted so that the chunk with the fewest present replicas comes first.
@@ -136,32 +136,36 @@ struct Missing {
     count: u32,
 }
 
-impl Work<'_> {
+impl Placer<'_> {
     fn bytes_of(&self, chunk: usize) -> u64 {
         self.fleet.chunks.get(chunk).map_or(0, |chunk| chunk.bytes)
     }
 
     /// Decides which replicas stay, and returns what is missing.
-    fn settle(&mut self) -> Vec<Missing> {
+    fn reconcile(&mut self) -> Vec<Missing> {
         let mut missing = Vec::new();
-        for (number, (chunk, whole)) in (0_u32..).zip(self.fleet.chunks.iter().zip(&mut self.whole)) {
+        for (number, (chunk, is_replicated)) in
+            (0_u32..).zip(self.fleet.chunks.iter().zip(&mut self.is_replicated))
+        {
             let replicas = self.replicas.of_mut(number as usize);
-            self.loads.leave_lost(replicas, chunk.bytes);
-            let mut stay = count(replicas.iter().filter(|replica| is_staying(**replica)));
-            while stay > chunk.copies && self.loads.release_one(replicas, chunk.bytes) {
-                stay -= 1;
+            self.loads.release_unavailable(replicas, chunk.bytes);
+            let mut staying = count(replicas.iter().filter(|replica| is_staying(**replica)));
+            while staying > chunk.copies && self.loads.release_one(replicas, chunk.bytes) {
+                staying -= 1;
             }
-            while stay < chunk.copies && self.loads.keep_one(replicas, chunk.bytes) {
-                stay += 1;
+            while staying < chunk.copies && self.loads.keep_one(replicas, chunk.bytes) {
+                staying += 1;
             }
-            let held = count(replicas.iter().filter(|replica| self.loads.is_sure(**replica)));
-            let comes = count(replicas.iter().filter(|one| is_staying(**one) && !one.is_held()));
-            let moves = comes.min(count(replicas.iter().filter(|one| self.loads.is_moving(**one))));
-            self.moving = self.moving.saturating_add(chunk.bytes.saturating_mul(u64::from(moves)));
-            self.sharing += u64::from(self.loads.sharing(replicas, chunk.copies));
-            *whole = held >= chunk.copies;
-            if stay < chunk.copies {
-                missing.push(Missing { held, chunk: number, count: chunk.copies - stay });
+            let held = count(replicas.iter().filter(|replica| self.loads.is_reliable(**replica)));
+            let pending =
+                count(replicas.iter().filter(|replica| is_staying(**replica) && !replica.is_held()));
+            let moves = pending.min(count(replicas.iter().filter(|replica| self.loads.is_moving(**replica))));
+            self.moving_bytes =
+                self.moving_bytes.saturating_add(chunk.bytes.saturating_mul(u64::from(moves)));
+            self.copies_sharing += u64::from(self.loads.count_rack_conflicts(replicas, chunk.copies));
+            *is_replicated = held >= chunk.copies;
+            if staying < chunk.copies {
+                missing.push(Missing { held, chunk: number, count: chunk.copies - staying });
             }
         }
         missing.sort_unstable();
@@ -171,11 +175,11 @@ impl Work<'_> {
     fn repair(&mut self, missing: Vec<Missing>) {
         for Missing { chunk, count, .. } in missing {
             let bytes = self.bytes_of(chunk as usize);
-            let mut here = self.replicas.of(chunk as usize).to_vec();
+            let mut existing = self.replicas.of(chunk as usize).to_vec();
             for number in 0..count {
-                let salt = mix(u64::from(chunk) << 8 | here.len() as u64);
-                let Some(worker) = self.loads.choose(salt, bytes, &here) else {
-                    if self.loads.keep_late(self.replicas.of_mut(chunk as usize), bytes) {
+                let salt = mix(u64::from(chunk) << 8 | existing.len() as u64);
+                let Some(worker) = self.loads.choose(salt, bytes, &existing) else {
+                    if self.loads.keep_pending(self.replicas.of_mut(chunk as usize), bytes) {
                         continue;
                     }
                     self.short.push((chunk, count - number));
@@ -183,31 +187,31 @@ impl Work<'_> {
                 };
                 let replica = Replica::planned(worker);
                 self.loads.add(replica, bytes);
-                here.push(replica);
+                existing.push(replica);
                 self.added.push((chunk, replica));
             }
         }
     }
 
     /// Moves a replica to another worker. From here on the chunk waits for the new one.
-    fn move_to(&mut self, chunk: usize, place: usize, worker: u32) {
+    fn move_to(&mut self, chunk: usize, index: usize, worker: u32) {
         let bytes = self.bytes_of(chunk);
         let replica = Replica::planned(worker);
         self.loads.add(replica, bytes);
-        if let Some(old) = self.replicas.of_mut(chunk).get_mut(place) {
+        if let Some(old) = self.replicas.of_mut(chunk).get_mut(index) {
             self.loads.release(old, bytes);
         }
-        if let Some(whole) = self.whole.get_mut(chunk) {
-            *whole = false;
+        if let Some(is_replicated) = self.is_replicated.get_mut(chunk) {
+            *is_replicated = false;
         }
-        self.moving = self.moving.saturating_add(bytes);
+        self.moving_bytes = self.moving_bytes.saturating_add(bytes);
         self.added.push((u32::try_from(chunk).unwrap_or(u32::MAX), replica));
     }
 
     fn finish(mut self) -> Placement {
-        for chunk in 0..self.whole.len() {
+        for chunk in 0..self.is_replicated.len() {
             let successor = u32::try_from(chunk).ok().and_then(|chunk| self.fleet.successors.get(&chunk));
-            let is_safe = self.whole.get(successor.map_or(chunk, |successor| *successor as usize));
+            let is_safe = self.is_replicated.get(successor.map_or(chunk, |successor| *successor as usize));
             if is_safe == Some(&true) {
                 let replicas = self.replicas.of_mut(chunk).iter_mut();
                 replicas.filter(|replica| replica.is_leaving()).for_each(|replica| *replica = Replica::NONE);
@@ -219,7 +223,7 @@ impl Work<'_> {
             bytes_added: self.added.iter().map(|(chunk, _)| self.bytes_of(*chunk as usize)).sum(),
             replicas: self.replicas.with(&self.added),
             short: self.short,
-            sharing: self.sharing,
+            copies_sharing: self.copies_sharing,
         }
     }
 }

@@ -12,11 +12,12 @@ use std::time::{Duration, UNIX_EPOCH};
 use chunk_store::{Error, ManifestChain, Origin, Store};
 use host::Clock;
 
-use crate::board::{Board, Sign, Want};
 use crate::documents::{
-    Beat, Changes, NewChunks, Plan, Planned, Rule, Seat, Share, ShareName, State, Survey, Wish,
+    Heartbeat, NewChunks, Plan, PlanChanges, PlannedStore, PlannedWorker, PlannerStatus, ReplicaRange,
+    ReplicationRule, Share, ShareId, WorkerState,
 };
-use crate::judge::{Judge, Patience, Progress};
+use crate::failure_detector::{FailureDetector, StallDetector, Timeouts};
+use crate::fleet_store::{FleetStore, OperatorRequest, WorkerStatus};
 
 /// The most chunks of a store that a plan names as new.
 const NEW_CHUNKS_MAX: u64 = 4096;
@@ -24,19 +25,19 @@ const NEW_CHUNKS_MAX: u64 = 4096;
 /// Makes plans for the workers of a fleet.
 #[derive(Debug)]
 pub struct Planner {
-    board: Board,
+    fleet_store: FleetStore,
     stores: Vec<ManifestChain>,
     /// The rules that the caller gave. Those in the store take precedence, except in a dry run.
-    given: Vec<Rule>,
-    rules: Vec<Rule>,
-    patience: Patience,
+    initial_rules: Vec<ReplicationRule>,
+    rules: Vec<ReplicationRule>,
+    timeouts: Timeouts,
     clock: Clock,
-    judge: Judge,
-    progress: Progress,
+    failure_detector: FailureDetector,
+    stall_detector: StallDetector,
     /// Workers that have chunks to fetch, but receive nothing.
     stalled: BTreeSet<String>,
     /// How many copies are in the same rack as another copy of their chunk.
-    sharing: u64,
+    copies_sharing: u64,
     /// Workers in maintenance.
     paused: BTreeSet<String>,
     /// The last plan, and the share of each worker. Before the first plan, the number is 0.
@@ -44,12 +45,12 @@ pub struct Planner {
     /// How many bytes may be moving only to balance the workers.
     moves_bytes_max: u64,
     /// Whether it only computes plans, and writes none.
-    is_dry: bool,
+    is_dry_run: bool,
     /// The time between two looks, if it looks repeatedly.
-    every: Option<Duration>,
+    poll_interval: Option<Duration>,
     /// How many manifests each store had at earlier looks, the oldest first. The chunks of the first look are
     /// no longer new.
-    looks: VecDeque<(Duration, Vec<u64>)>,
+    manifest_history: VecDeque<(Duration, Vec<u64>)>,
 }
 
 /// The result of a round.
@@ -60,7 +61,7 @@ pub struct Round {
     /// Whether this round made it.
     pub is_new: bool,
     /// Whether another planner was first. The next round continues with its plan.
-    pub has_lost: bool,
+    pub has_lost_race: bool,
     /// Whether so many workers are silent that nothing is decided.
     pub is_frozen: bool,
     /// How many bytes workers have to fetch that no earlier plan gave them.
@@ -76,47 +77,47 @@ impl Planner {
     /// written to the store if it has none; otherwise those of the store count. Without any rules, the
     /// numbers of the last plan stay in effect, or else there is one copy.
     pub fn new(
-        board: Board,
+        fleet_store: FleetStore,
         stores: &[Store],
-        rules: Vec<Rule>,
-        (patience, clock): (Patience, Clock),
+        rules: Vec<ReplicationRule>,
+        (timeouts, clock): (Timeouts, Clock),
     ) -> Planner {
         Planner {
-            board,
+            fleet_store,
             stores: stores.iter().map(ManifestChain::of).collect(),
-            given: rules,
+            initial_rules: rules,
             rules: Vec::new(),
-            patience,
+            timeouts,
             clock,
-            judge: Judge::default(),
-            progress: Progress::default(),
+            failure_detector: FailureDetector::default(),
+            stall_detector: StallDetector::default(),
             stalled: BTreeSet::new(),
-            sharing: 0,
+            copies_sharing: 0,
             paused: BTreeSet::new(),
             last: Default::default(),
             moves_bytes_max: u64::MAX,
-            is_dry: false,
-            every: None,
-            looks: VecDeque::new(),
+            is_dry_run: false,
+            poll_interval: None,
+            manifest_history: VecDeque::new(),
         }
     }
 
     /// Limits how many bytes may be moving only to balance the workers.
     #[must_use]
-    pub fn with_moves(self, bytes_max: u64) -> Planner {
+    pub fn with_move_limit(self, bytes_max: u64) -> Planner {
         Planner { moves_bytes_max: bytes_max, ..self }
     }
 
     /// Only computes plans, and writes none.
     #[must_use]
-    pub fn dry(self) -> Planner {
-        Planner { is_dry: true, ..self }
+    pub fn dry_run(self) -> Planner {
+        Planner { is_dry_run: true, ..self }
     }
 
     /// Reports each look to the fleet, with the time until the next one.
     #[must_use]
-    pub fn every(self, pause: Duration) -> Planner {
-        Planner { every: Some(pause), ..self }
+    pub fn with_poll_interval(self, interval: Duration) -> Planner {
+        Planner { poll_interval: Some(interval), ..self }
     }
 
     /// Looks once, and writes a plan if it would be a different one. Waits for the store, and blocks the
@@ -125,57 +126,64 @@ impl Planner {
     /// # Errors
     /// Those of the store. The call can be repeated.
     pub fn round(&mut self) -> Result<Round, Error> {
-        self.read_last()?;
+        self.read_last_plan()?;
         self.stores.iter_mut().try_for_each(ManifestChain::refresh)?;
-        if self.looks.is_empty() {
+        if self.manifest_history.is_empty() {
             // A plan would take the chunks of lost manifests from the workers, who may have their last copies.
             self.stores.iter_mut().try_for_each(Origin::expect_all_manifests)?;
         }
-        self.read_wishes()?;
-        let signs = self.signs()?;
-        let leaving = self.board.wanted(Want::Leaving)?;
-        self.paused = self.board.wanted(Want::Paused)?;
+        self.read_rules()?;
+        let statuses = self.worker_statuses()?;
+        let leaving = self.fleet_store.workers_with_request(OperatorRequest::Drain)?;
+        self.paused = self.fleet_store.workers_with_request(OperatorRequest::Pause)?;
         let now = self.clock.monotonic();
-        let before = |name: &str| Some(seat_of(&self.last, name)?.0.state);
-        let verdict = self.judge.judge(&signs, (&leaving, &self.paused), (now, self.patience), before);
+        let previous_state = |name: &str| Some(find_worker(&self.last, name)?.0.state);
+        let liveness = self.failure_detector.evaluate(
+            &statuses,
+            (&leaving, &self.paused),
+            (now, self.timeouts),
+            previous_state,
+        );
         let is_first = self.last.0.number == 0;
         let mut round = Round {
             plan: (!is_first).then(|| self.last.0.clone()),
-            is_frozen: verdict.is_frozen,
+            is_frozen: liveness.is_frozen,
             ..Round::default()
         };
-        if is_first && (verdict.is_frozen || signs.is_empty()) {
+        if is_first && (liveness.is_frozen || statuses.is_empty()) {
             return Ok(round);
         }
-        let (stores, shares) = if verdict.is_frozen {
+        let (stores, shares) = if liveness.is_frozen {
             // No chunk moves, but the plan shows which workers are silent.
-            self.as_before(&signs)
+            self.unchanged_assignment(&statuses)
         } else {
-            let placement = self.place(&signs, &verdict.states);
+            let placement = self.place(&statuses, &liveness.states);
             round.bytes_added = placement.bytes_added;
-            self.sharing = placement.sharing;
+            self.copies_sharing = placement.copies_sharing;
             round.copies_short = placement.short.iter().map(|(_, missing)| u64::from(*missing)).sum();
-            let stores = self.stores.iter().map(|chain| self.planned(chain)).collect();
-            (stores, self.shares(&signs, &placement.replicas))
+            let stores = self.stores.iter().map(|chain| self.planned_store(chain)).collect();
+            (stores, self.shares(&statuses, &placement.replicas))
         };
-        let seats = signs.iter().zip(verdict.states.iter().copied()).zip(&shares);
-        if let Some(plan) = self.next_plan(stores, seats, round.copies_short)? {
-            if self.is_dry || self.board.publish(&plan)? {
+        let entries = statuses.iter().zip(liveness.states.iter().copied()).zip(&shares);
+        if let Some(plan) = self.next_plan(stores, entries, round.copies_short)? {
+            if self.is_dry_run || self.fleet_store.publish(&plan)? {
                 round.plan = Some(plan.clone());
                 round.is_new = true;
                 self.last = (plan, shares);
             } else {
-                round.has_lost = true;
+                round.has_lost_race = true;
                 return Ok(round);
             }
-        } else if !verdict.is_frozen && !self.is_dry {
+        } else if !liveness.is_frozen && !self.is_dry_run {
             // Other workers have the chunks of a lost worker by now. If it was asked to leave as well, it is
             // forgotten.
-            let away = signs.iter().zip(&verdict.states).filter(|(_, state)| **state == State::Lost);
-            let mut given_up = away.map(|(sign, _)| &sign.beat.name).filter(|name| leaving.contains(*name));
-            given_up.try_for_each(|name| self.board.forget_worker(name))?;
+            let lost =
+                statuses.iter().zip(&liveness.states).filter(|(_, state)| **state == WorkerState::Lost);
+            let mut drained =
+                lost.map(|(status, _)| &status.heartbeat.name).filter(|name| leaving.contains(*name));
+            drained.try_for_each(|name| self.fleet_store.remove_worker(name))?;
         }
-        self.report(&signs, &verdict.states, &mut round)?;
+        self.write_status(&statuses, &liveness.states, &mut round)?;
         Ok(round)
     }
 
@@ -194,104 +202,109 @@ impl Planner {
 
     /// Returns the signs of all workers. Some stores cut a listing short, so a worker of the last plan is
     /// requested by its name before it counts as gone.
-    fn signs(&self) -> Result<Vec<Sign>, Error> {
-        let mut signs = self.board.signs(self.clock.wall())?;
-        for seat in &self.last.0.workers {
-            if signs.iter().all(|sign| sign.beat.name != seat.name) {
-                let beat = self.board.beat_of(&seat.name)?;
-                signs.extend(beat.map(|beat| Sign { beat, age: Duration::ZERO }));
+    fn worker_statuses(&self) -> Result<Vec<WorkerStatus>, Error> {
+        let mut statuses = self.fleet_store.worker_statuses(self.clock.wall())?;
+        for worker in &self.last.0.workers {
+            if statuses.iter().all(|status| status.heartbeat.name != worker.name) {
+                let heartbeat = self.fleet_store.heartbeat_of(&worker.name)?;
+                statuses.extend(heartbeat.map(|heartbeat| WorkerStatus { heartbeat, age: Duration::ZERO }));
             }
         }
-        signs.sort_unstable_by(|one, other| one.beat.name.cmp(&other.beat.name));
-        Ok(signs)
+        statuses.sort_unstable_by(|one, other| one.heartbeat.name.cmp(&other.heartbeat.name));
+        Ok(statuses)
     }
 
     /// Reads how many copies are wanted. A dry run can try other numbers.
-    fn read_wishes(&mut self) -> Result<(), Error> {
-        if self.is_dry && !self.given.is_empty() {
-            self.rules.clone_from(&self.given);
+    fn read_rules(&mut self) -> Result<(), Error> {
+        if self.is_dry_run && !self.initial_rules.is_empty() {
+            self.rules.clone_from(&self.initial_rules);
             return Ok(());
         }
-        let mut wishes = self.board.wishes()?;
-        if wishes.is_none() && !self.given.is_empty() {
-            self.board.begin_wishes(&self.given)?;
-            wishes = self.board.wishes()?;
+        let mut stored = self.fleet_store.replication_rules()?;
+        if stored.is_none() && !self.initial_rules.is_empty() {
+            self.fleet_store.init_replication_rules(&self.initial_rules)?;
+            stored = self.fleet_store.replication_rules()?;
         }
-        self.rules = wishes.unwrap_or_default();
+        self.rules = stored.unwrap_or_default();
         Ok(())
     }
 
     /// Reads the newest plan, unless this planner wrote it.
-    fn read_last(&mut self) -> Result<(), Error> {
-        if let Some(plan) = self.board.newer_plan(self.last.0.number)? {
-            let shares = self.board.shares(&plan)?;
+    fn read_last_plan(&mut self) -> Result<(), Error> {
+        if let Some(plan) = self.fleet_store.newer_plan(self.last.0.number)? {
+            let shares = self.fleet_store.shares(&plan)?;
             self.last = (plan, shares);
         }
         Ok(())
     }
 
     /// Returns the stores and shares of the last plan, for the present workers.
-    fn as_before(&self, signs: &[Sign]) -> (Vec<Planned>, Vec<Arc<Share>>) {
+    fn unchanged_assignment(&self, statuses: &[WorkerStatus]) -> (Vec<PlannedStore>, Vec<Arc<Share>>) {
         let stores = self.last.0.stores.clone();
-        let share = |sign: &Sign| match seat_of(&self.last, &sign.beat.name) {
+        let share = |status: &WorkerStatus| match find_worker(&self.last, &status.heartbeat.name) {
             Some((_, share)) => Arc::clone(share),
-            None => Arc::new(Share::of_stores(stores.len())),
+            None => Arc::new(Share::empty(stores.len())),
         };
-        let shares = signs.iter().map(share).collect();
+        let shares = statuses.iter().map(share).collect();
         (stores, shares)
     }
 
-    fn planned(&self, chain: &ManifestChain) -> Planned {
+    fn planned_store(&self, chain: &ManifestChain) -> PlannedStore {
         let dataset = chain.last().map(|manifest| &manifest.dataset);
         let rules = self.rules.iter();
         let rules = rules.filter(|rule| rule.dataset.is_none() || rule.dataset.as_ref() == dataset);
         let before = self.last.0.stores.iter().find(|store| store.url == chain.store().url());
-        let as_before = before.map_or_else(|| vec![Wish::all(1)], |store| store.copies.clone());
-        Planned {
+        let previous_ranges = before.map_or_else(|| vec![ReplicaRange::all(1)], |store| store.copies.clone());
+        PlannedStore {
             url: chain.store().url().to_owned(),
             manifests: chain.next_sequence() - 1,
-            copies: if self.rules.is_empty() { as_before } else { rules.map(|rule| rule.wish).collect() },
+            copies: if self.rules.is_empty() {
+                previous_ranges
+            } else {
+                rules.map(|rule| rule.range).collect()
+            },
         }
     }
 
     /// Writes the new shares, and returns the next plan; `None` if it would be the same as the last one.
     fn next_plan<'a>(
         &self,
-        stores: Vec<Planned>,
-        seats: impl Iterator<Item = ((&'a Sign, State), &'a Arc<Share>)>,
-        short: u64,
+        stores: Vec<PlannedStore>,
+        entries: impl Iterator<Item = ((&'a WorkerStatus, WorkerState), &'a Arc<Share>)>,
+        copies_short: u64,
     ) -> Result<Option<Plan>, Error> {
         let last = &self.last.0;
         let number = last.number + 1;
         let mut workers = Vec::new();
-        let mut changes = Changes { version: 1, ..Changes::default() };
-        for ((Sign { beat, .. }, state), share) in seats {
-            let name = beat.name.clone();
-            let address = beat.address.clone();
-            let known = seat_of(&self.last, &name).filter(|(_, old)| *old == share);
-            let share = match known {
-                Some((seat, _)) => seat.share.clone(),
+        let mut changes = PlanChanges { version: 1, ..PlanChanges::default() };
+        for ((WorkerStatus { heartbeat, .. }, state), share) in entries {
+            let name = heartbeat.name.clone();
+            let address = heartbeat.address.clone();
+            let unchanged = find_worker(&self.last, &name).filter(|(_, old)| *old == share);
+            let share = match unchanged {
+                Some((worker, _)) => worker.share.clone(),
                 None if share.is_empty() => None,
-                None if self.is_dry => Some(ShareName { plan: number, digest: String::new() }),
+                None if self.is_dry_run => Some(ShareId { plan: number, digest: String::new() }),
                 None => {
                     changes.shares.insert(name.clone(), Share::clone(share));
-                    Some(self.board.write_share(number, &name, share)?)
+                    Some(self.fleet_store.write_share(number, &name, share)?)
                 }
             };
             let is_paused = self.paused.contains(&name);
-            workers.push(Seat { name, state, address, share, is_paused });
+            workers.push(PlannedWorker { name, state, address, share, is_paused });
         }
-        if last.stores == stores && last.workers == workers && last.short == short {
+        if last.stores == stores && last.workers == workers && last.copies_short == copies_short {
             return Ok(None);
         }
         changes.chunks = self.new_chunks(&stores);
-        let changes = if self.is_dry { None } else { self.board.write_changes(number, &changes)? };
-        Ok(Some(Plan { version: 1, number, stores, workers, short, changes }))
+        let changes =
+            if self.is_dry_run { None } else { self.fleet_store.write_changes(number, &changes)? };
+        Ok(Some(Plan { version: 1, number, stores, workers, copies_short, changes }))
     }
 
     /// Returns the chunks that the last plan did not name. Those of a store that has very many are left out,
     /// because a checkpoint of its manifests is shorter.
-    fn new_chunks(&self, stores: &[Planned]) -> BTreeMap<String, NewChunks> {
+    fn new_chunks(&self, stores: &[PlannedStore]) -> BTreeMap<String, NewChunks> {
         let last = self.last.0.stores.iter();
         let placed: HashMap<&str, u64> = last.map(|store| (&*store.url, store.manifests)).collect();
         let new = stores.iter().filter_map(|store| {
@@ -310,70 +323,82 @@ impl Planner {
     }
 
     /// Counts the missing copies, and reports this look to the fleet.
-    fn report(&mut self, signs: &[Sign], states: &[State], round: &mut Round) -> Result<(), Error> {
-        let known = self.known_for_long();
+    fn write_status(
+        &mut self,
+        statuses: &[WorkerStatus],
+        states: &[WorkerState],
+        round: &mut Round,
+    ) -> Result<(), Error> {
+        let due_counts = self.due_manifest_counts();
         let (plan, shares) = &self.last;
-        let with = |is_there: &dyn Fn(&Beat, State) -> bool| -> Vec<&Beat> {
-            let workers = signs.iter().map(|sign| &sign.beat).zip(states);
-            workers.filter(|(beat, state)| is_there(beat, **state)).map(|(beat, _)| beat).collect()
+        let with = |is_included: &dyn Fn(&Heartbeat, WorkerState) -> bool| -> Vec<&Heartbeat> {
+            let workers = statuses.iter().map(|status| &status.heartbeat).zip(states);
+            workers
+                .filter(|(heartbeat, state)| is_included(heartbeat, **state))
+                .map(|(heartbeat, _)| heartbeat)
+                .collect()
         };
-        let gives_signs = |state| !matches!(state, State::Silent | State::Lost);
-        let present = with(&|_, state| gives_signs(state));
+        let is_alive = |state| !matches!(state, WorkerState::Silent | WorkerState::Lost);
+        let present = with(&|_, state| is_alive(state));
         // The copies of a worker in maintenance are expected to be away.
-        let expected = with(&|beat, state| gives_signs(state) || self.paused.contains(&beat.name));
-        round.copies_missing = plan.short + copies_missing(&plan.stores, shares, &present);
-        let Some(every) = self.every.filter(|_| !self.is_dry) else { return Ok(()) };
+        let expected = with(&|heartbeat, state| is_alive(state) || self.paused.contains(&heartbeat.name));
+        round.copies_missing = plan.copies_short + copies_missing(&plan.stores, shares, &present);
+        let Some(interval) = self.poll_interval.filter(|_| !self.is_dry_run) else { return Ok(()) };
         let mut old = plan.stores.clone();
-        for (planned, manifests) in old.iter_mut().zip(known) {
+        for (planned, manifests) in old.iter_mut().zip(due_counts) {
             planned.manifests = planned.manifests.min(manifests);
         }
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let count = |wanted| states.iter().filter(|state| **state == wanted).count() as u64;
-        self.board.write_survey(&Survey {
+        self.fleet_store.write_planner_status(&PlannerStatus {
             version: 1,
             // The time gives other numbers to a second planner, and to one that was restarted.
-            look: self.clock.wall().duration_since(UNIX_EPOCH).map_or(0, millis),
-            every_ms: millis(every),
-            silent_after_ms: millis(self.patience.silent),
-            lost_after_ms: millis(self.patience.lost),
+            poll_id: self.clock.wall().duration_since(UNIX_EPOCH).map_or(0, millis),
+            every_ms: millis(interval),
+            silent_after_ms: millis(self.timeouts.silent),
+            lost_after_ms: millis(self.timeouts.lost),
             plan: plan.number,
             is_frozen: round.is_frozen,
-            workers: signs.len() as u64,
-            workers_silent: count(State::Silent),
-            workers_lost: count(State::Lost),
+            workers: statuses.len() as u64,
+            workers_silent: count(WorkerState::Silent),
+            workers_lost: count(WorkerState::Lost),
             copies_missing: round.copies_missing,
-            copies_overdue: plan.short + copies_missing(&old, shares, &expected),
-            copies_sharing: self.sharing,
+            copies_overdue: plan.copies_short + copies_missing(&old, shares, &expected),
+            copies_sharing: self.copies_sharing,
             stalled: self.stalled.iter().cloned().collect(),
         })
     }
 
     /// Returns how many manifests each store had so long ago that their chunks should be in place.
-    fn known_for_long(&mut self) -> Vec<u64> {
+    fn due_manifest_counts(&mut self) -> Vec<u64> {
         let now = self.clock.monotonic();
         let counts = self.stores.iter().map(|chain| chain.next_sequence() - 1).collect();
-        self.looks.push_back((now, counts));
-        while self.looks.get(1).is_some_and(|(at, _)| now.saturating_sub(*at) >= self.patience.lost) {
-            self.looks.pop_front();
+        self.manifest_history.push_back((now, counts));
+        while self
+            .manifest_history
+            .get(1)
+            .is_some_and(|(at, _)| now.saturating_sub(*at) >= self.timeouts.lost)
+        {
+            self.manifest_history.pop_front();
         }
-        self.looks.front().map(|(_, counts)| counts.clone()).unwrap_or_default()
+        self.manifest_history.front().map(|(_, counts)| counts.clone()).unwrap_or_default()
     }
 }
 
 /// Returns the seat of a worker in a plan, and its share.
-fn seat_of<'a>(
+fn find_worker<'a>(
     (plan, shares): &'a (Plan, Vec<Arc<Share>>),
     worker: &str,
-) -> Option<(&'a Seat, &'a Arc<Share>)> {
-    plan.workers.iter().zip(shares).find(|(seat, _)| seat.name == worker)
+) -> Option<(&'a PlannedWorker, &'a Arc<Share>)> {
+    plan.workers.iter().zip(shares).find(|(worker, _)| worker.name == worker)
 }
 
 /// Returns how many copies that workers should have are at none of the present workers. A copy that is being
 /// moved counts at its old place.
-pub fn copies_missing(stores: &[Planned], shares: &[Arc<Share>], present: &[&Beat]) -> u64 {
-    let missing = stores.iter().enumerate().map(|(place, planned)| {
-        let wanted = shares.iter().filter_map(|share| share.keeps.get(place)).zip(repeat(1_i64));
-        let there = present.iter().filter_map(|beat| beat.holds.get(&planned.url)).zip(repeat(-1));
+pub fn copies_missing(stores: &[PlannedStore], shares: &[Arc<Share>], present: &[&Heartbeat]) -> u64 {
+    let missing = stores.iter().enumerate().map(|(store_index, planned)| {
+        let wanted = shares.iter().filter_map(|share| share.keeps.get(store_index)).zip(repeat(1_i64));
+        let there = present.iter().filter_map(|heartbeat| heartbeat.holds.get(&planned.url)).zip(repeat(-1));
         // How many more copies are lacking from each number on than before it.
         let (mut steps, end) = (Vec::new(), planned.manifests + 1);
         for (numbers, copies) in wanted.chain(there) {

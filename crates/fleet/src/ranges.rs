@@ -62,8 +62,8 @@ impl FromIterator<u64> for Ranges {
 
 impl fmt::Display for Ranges {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, (first, last)) in self.0.iter().enumerate() {
-            let comma = if place == 0 { "" } else { "," };
+        for (index, (first, last)) in self.0.iter().enumerate() {
+            let comma = if index == 0 { "" } else { "," };
             if first == last { write!(f, "{comma}{first}") } else { write!(f, "{comma}{first}-{last}") }?;
         }
         Ok(())

@@ -2,7 +2,7 @@
 
 use chunk_store::Halt;
 
-use crate::obstacles::Stuck;
+use crate::pause_tracker::StuckReason;
 
 /// Why a loop has failed.
 #[derive(Debug, thiserror::Error)]
@@ -19,7 +19,7 @@ pub enum Error {
     Log(#[from] rtrans::Error),
     /// The log is not the one that is sealed into the store.
     #[error("the log does not match the store: {0}")]
-    OtherLog(Halt),
+    LogMismatch(Halt),
     /// The name of the store's dataset is not valid for a hold. The text says why.
     #[error("{0}")]
     Dataset(String),
@@ -27,7 +27,7 @@ pub enum Error {
     #[error("{stuck}; {chunks_left} chunks were not downloaded")]
     Stuck {
         /// Why no download can continue.
-        stuck: Stuck,
+        stuck: StuckReason,
         /// How many chunks were not fetched.
         chunks_left: usize,
     },
@@ -39,5 +39,5 @@ pub enum Error {
     Closed,
     /// The listener wants no more reports.
     #[error("the listener has stopped")]
-    Unheard,
+    ListenerStopped,
 }

@@ -22,7 +22,7 @@ pub enum Notice {
 
 /// The progress of all chunks of a loop.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Overall {
+pub struct OverallProgress {
     /// How many are ready.
     pub chunks_ready: usize,
     /// How many were given up.
@@ -43,9 +43,9 @@ pub struct Lag {
     /// How many records there are.
     pub records: u64,
     /// For how long something has been missing.
-    pub lasts: Duration,
+    pub duration: Duration,
     /// How long ago the store last answered.
-    pub answered_ago: Duration,
+    pub since_last_response: Duration,
 }
 
 /// Receives what a loop reports. It is called between two steps, and should return soon.
@@ -54,7 +54,7 @@ pub trait Listener {
     fn notice(&mut self, notice: Notice);
 
     /// The progress of the loop, several times per second, with the time since it began.
-    fn progress(&mut self, _elapsed: Duration, _overall: &Overall, _in_flight: &[ChunkProgress]) {}
+    fn progress(&mut self, _elapsed: Duration, _overall: &OverallProgress, _in_flight: &[ChunkProgress]) {}
 
     /// How far behind a follower is, once per round.
     fn lag(&mut self, _lag: Lag) {}
@@ -62,7 +62,7 @@ pub trait Listener {
     /// A chunk of a store has arrived.
     ///
     /// # Errors
-    /// [`Error::Unheard`] if nobody wants the reports any more. The loop then ends.
+    /// [`Error::ListenerStopped`] if nobody wants the reports any more. The loop then ends.
     fn arrived(&mut self, _chunk: &Manifest, _pin: &ChunkRef) -> Result<(), Error> {
         Ok(())
     }

@@ -12,14 +12,14 @@ use chunk_store::{Created, Dated, FileEntry, FileKind, Manifest, ManifestChain, 
 use data_manager::data_source::{BoxFuture, DataSource, FetchRequest, FetchResponse, SourceError};
 use data_manager::options::Options;
 use data_manager::{Hold, Parts};
-use fleet::{Beat, Board, Holders, Patience, Planner, Ranges, Rule, Wish};
+use fleet::{ChunkLocator, FleetStore, Heartbeat, Planner, Ranges, ReplicaRange, ReplicationRule, Timeouts};
 use host::sim::ManualClock;
 use host::{Clock, locked};
 
-use crate::fleet_worker::{FleetWorker, Membership};
+use crate::fleet_worker::{FleetWorker, WorkerConfig};
 
 const URL: &str = "same://fleet";
-const SIGN_EVERY: Duration = Duration::from_secs(30);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
 const COPIES: u32 = 3;
 
 /// Every file of the store has this content.
@@ -31,15 +31,15 @@ type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
 /// A fleet with one real worker. The others have the chunks of a plan as soon as they read it.
 #[derive(Debug)]
 pub struct SimulatedFleet {
-    memory: Arc<Memory>,
+    memory: Arc<MemoryStore>,
     /// What the real worker needs to know of the others if it serves a bucket, and how it learns that.
-    pub(crate) holders: Holders,
-    holders_board: Board,
+    pub(crate) locator: ChunkLocator,
+    locator_store: FleetStore,
     clock: ManualClock,
     /// The chunks of the store.
     pub chain: ManifestChain,
     planner: Planner,
-    others: Vec<Beat>,
+    others: Vec<Heartbeat>,
     /// The hold of the real worker.
     pub hold: Hold,
     /// The real worker.
@@ -56,31 +56,41 @@ impl SimulatedFleet {
         let manual = ManualClock::new(UNIX_EPOCH);
         let clock = manual.clock();
         let (objects, requests) = Default::default();
-        let memory = Arc::new(Memory { objects, clock: clock.clone(), requests });
+        let memory = Arc::new(MemoryStore { objects, clock: clock.clone(), requests });
         let store = Store::of(URL, Arc::clone(&memory) as Arc<dyn Place>);
         let capacity = 10 * (chunks + 1000);
-        let parts = Parts { sources: vec![("same".to_owned(), Arc::new(Same))], ..Parts::default() };
+        let parts =
+            Parts { sources: vec![("same".to_owned(), Arc::new(ConstantSource))], ..Parts::default() };
         let hold = Hold::open_with(Options::new(hold), parts)?;
-        let beat =
-            |name: String| Beat { version: 1, name, home: "here".to_owned(), capacity, ..Beat::default() };
+        let heartbeat = |name: String| Heartbeat {
+            version: 1,
+            name,
+            home: "here".to_owned(),
+            capacity,
+            ..Heartbeat::default()
+        };
         let other = |number: u64| {
             let name = format!("other-{number:05}");
-            Beat { address: Some(format!("http://{name}")), ..beat(name) }
+            Heartbeat { address: Some(format!("http://{name}")), ..heartbeat(name) }
         };
-        let sign = beat("real".to_owned());
-        let membership = Membership { sign, sign_every: SIGN_EVERY, drain: SIGN_EVERY * 4 };
+        let heartbeat_template = heartbeat("real".to_owned());
+        let config = WorkerConfig {
+            heartbeat_template,
+            heartbeat_interval: HEARTBEAT_INTERVAL,
+            drain_delay: HEARTBEAT_INTERVAL * 4,
+        };
         let open = store.clone();
-        let worker = FleetWorker::new(&hold, Board::of(&store), membership, move |_| Ok(open.clone()));
-        let rules = vec![Rule { dataset: None, wish: Wish::all(COPIES) }];
-        let times = (Patience::default(), clock.clone());
-        let planner = Planner::new(Board::of(&store), std::slice::from_ref(&store), rules, times);
+        let worker = FleetWorker::new(&hold, FleetStore::new(&store), config, move |_| Ok(open.clone()));
+        let rules = vec![ReplicationRule { dataset: None, range: ReplicaRange::all(COPIES) }];
+        let times = (Timeouts::default(), clock.clone());
+        let planner = Planner::new(FleetStore::new(&store), std::slice::from_ref(&store), rules, times);
         let mut fleet = SimulatedFleet {
             memory,
-            holders: Holders::new("real".to_owned()),
-            holders_board: Board::of(&store),
+            locator: ChunkLocator::new("real".to_owned()),
+            locator_store: FleetStore::new(&store),
             clock: manual,
             chain: ManifestChain::of(&store),
-            planner: planner.every(SIGN_EVERY),
+            planner: planner.with_poll_interval(HEARTBEAT_INTERVAL),
             others: (1..workers).map(other).collect(),
             hold,
             worker: worker.with_clock(clock),
@@ -130,25 +140,25 @@ impl SimulatedFleet {
     ///
     /// # Errors
     /// Those of the store and of the hold.
-    pub fn play(&mut self) -> Outcome<u64> {
+    pub fn simulate_interval(&mut self) -> Outcome<u64> {
         let before = self.memory.requests.load(Ordering::Relaxed);
-        let pause = self.worker.pause();
-        for _ in 0..SIGN_EVERY.as_secs() / pause.as_secs() {
-            self.worker.turn(Vec::new())?;
+        let interval = self.worker.step_interval();
+        for _ in 0..HEARTBEAT_INTERVAL.as_secs() / interval.as_secs() {
+            self.worker.step(Vec::new())?;
             for status in self.hold.statuses_unready().into_iter().filter(|status| status.is_wanted) {
                 self.hold.wait_chunk(status.id, Duration::from_mins(1))?;
             }
-            self.clock.advance(pause);
+            self.clock.advance(interval);
         }
-        let asked = self.memory.requests.load(Ordering::Relaxed) - before;
-        self.planner_looks()?;
-        Ok(asked)
+        let requests = self.memory.requests.load(Ordering::Relaxed) - before;
+        self.run_planner()?;
+        Ok(requests)
     }
 
     /// Forgets where the chunks of other workers are.
-    pub fn forget_holders(&mut self) {
-        self.holders = Holders::new("real".to_owned());
-        self.holders_board = Board::of(self.chain.store());
+    pub fn reset_locator(&mut self) {
+        self.locator = ChunkLocator::new("real".to_owned());
+        self.locator_store = FleetStore::new(self.chain.store());
     }
 
     /// Reads where all chunks of the newest plan are, as a worker does that serves a bucket. Returns how many
@@ -156,27 +166,27 @@ impl SimulatedFleet {
     ///
     /// # Errors
     /// Those of the store.
-    pub fn learn_holders(&self) -> Outcome<u64> {
+    pub fn update_locator(&self) -> Outcome<u64> {
         let before = self.memory.requests.load(Ordering::Relaxed);
         if let Some(plan) = self.worker.newest_plan() {
-            self.holders.follow(&self.holders_board, plan, |_| Ok(self.chain.store().clone()))?;
+            self.locator.update(&self.locator_store, plan, |_| Ok(self.chain.store().clone()))?;
         }
         Ok(self.memory.requests.load(Ordering::Relaxed) - before)
     }
 
-    fn planner_looks(&mut self) -> Outcome<()> {
-        let board = self.board();
-        let plan = board.newer_plan(0)?;
-        let shares = plan.as_ref().map_or(Ok(Vec::new()), |plan| board.shares(plan))?;
-        let seats = plan.iter().flat_map(|plan| &plan.workers).zip(&shares);
-        let holds: HashMap<&str, Ranges> = seats
-            .map(|(seat, share)| (&*seat.name, share.keeps.first().cloned().unwrap_or_default()))
+    fn run_planner(&mut self) -> Outcome<()> {
+        let fleet_store = self.fleet_store();
+        let plan = fleet_store.newer_plan(0)?;
+        let shares = plan.as_ref().map_or(Ok(Vec::new()), |plan| fleet_store.shares(plan))?;
+        let workers = plan.iter().flat_map(|plan| &plan.workers).zip(&shares);
+        let holds: HashMap<&str, Ranges> = workers
+            .map(|(worker, share)| (&*worker.name, share.keeps.first().cloned().unwrap_or_default()))
             .collect();
-        for beat in &mut self.others {
-            beat.beat += 1;
-            let here = holds.get(&*beat.name).cloned().unwrap_or_default();
-            beat.holds = BTreeMap::from([(URL.to_owned(), here)]);
-            board.write_beat(beat)?;
+        for heartbeat in &mut self.others {
+            heartbeat.sequence += 1;
+            let held = holds.get(&*heartbeat.name).cloned().unwrap_or_default();
+            heartbeat.holds = BTreeMap::from([(URL.to_owned(), held)]);
+            fleet_store.write_heartbeat(heartbeat)?;
         }
         self.planner.round()?;
         Ok(())
@@ -188,34 +198,34 @@ impl SimulatedFleet {
     }
 
     /// Returns the objects by which the workers meet.
-    pub fn board(&self) -> Board {
-        Board::of(self.chain.store())
+    pub fn fleet_store(&self) -> FleetStore {
+        FleetStore::new(self.chain.store())
     }
 }
 
 /// A store in memory that counts requests.
 #[derive(Debug)]
-struct Memory {
+struct MemoryStore {
     objects: Mutex<BTreeMap<String, (Bytes, SystemTime)>>,
     clock: Clock,
     requests: AtomicU64,
 }
 
-impl Memory {
-    fn ask(&self) -> MutexGuard<'_, BTreeMap<String, (Bytes, SystemTime)>> {
+impl MemoryStore {
+    fn count_request(&self) -> MutexGuard<'_, BTreeMap<String, (Bytes, SystemTime)>> {
         self.requests.fetch_add(1, Ordering::Relaxed);
         locked(&self.objects)
     }
 }
 
-impl Place for Memory {
+impl Place for MemoryStore {
     fn put(&self, name: &str, bytes: Bytes) -> Result<(), chunk_store::Error> {
-        self.ask().insert(name.to_owned(), (bytes, self.clock.wall()));
+        self.count_request().insert(name.to_owned(), (bytes, self.clock.wall()));
         Ok(())
     }
 
     fn put_new(&self, name: &str, bytes: Bytes) -> Result<Created, chunk_store::Error> {
-        let mut objects = self.ask();
+        let mut objects = self.count_request();
         if objects.contains_key(name) {
             return Ok(Created::Before);
         }
@@ -224,7 +234,7 @@ impl Place for Memory {
     }
 
     fn get(&self, name: &str, _: u64) -> Result<Option<Bytes>, chunk_store::Error> {
-        Ok(self.ask().get(name).map(|(bytes, _)| bytes.clone()))
+        Ok(self.count_request().get(name).map(|(bytes, _)| bytes.clone()))
     }
 
     fn list(&self, directory: &str, after: &str) -> Result<Vec<String>, chunk_store::Error> {
@@ -234,7 +244,7 @@ impl Place for Memory {
 
     fn list_dated(&self, directory: &str) -> Result<Vec<Dated>, chunk_store::Error> {
         let prefix = format!("{}/", directory.trim_end_matches('/'));
-        let objects = self.ask();
+        let objects = self.count_request();
         let below = objects.range(prefix.clone()..).map_while(|(name, (_, written))| {
             name.strip_prefix(&prefix).map(|name| (name.to_owned(), Some(*written)))
         });
@@ -242,16 +252,16 @@ impl Place for Memory {
     }
 
     fn remove(&self, name: &str) -> Result<(), chunk_store::Error> {
-        self.ask().remove(name);
+        self.count_request().remove(name);
         Ok(())
     }
 }
 
 /// A source in which every file is the same.
 #[derive(Debug)]
-struct Same;
+struct ConstantSource;
 
-impl DataSource for Same {
+impl DataSource for ConstantSource {
     fn fetch(&self, request: FetchRequest) -> BoxFuture<'_, Result<FetchResponse, SourceError>> {
         Box::pin(async move { Ok(FetchResponse::part_of(&Bytes::from_static(FILE), request.range)) })
     }

@@ -4,7 +4,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-use super::{Replica, Standing, Work, is_staying, mix};
+use super::{Availability, Placer, Replica, is_staying, mix};
 
 /// How full a worker is: its capacity is 2^[`LEVEL_BITS`]. A nearly empty disk still needs a fine measure.
 type Level = u64;
@@ -12,8 +12,8 @@ const LEVEL_BITS: u32 = 52;
 
 /// Workers within 2 % of the average are balanced. Others are brought within 1.5 %, so that small changes do
 /// not cause moves again.
-const EVEN_PER_MILLE: u64 = 20;
-const AIM_PER_MILLE: u64 = 15;
+const TOLERANCE_PER_MILLE: u64 = 20;
+const TARGET_PER_MILLE: u64 = 15;
 
 /// How many workers are examined for a replica that moves.
 const CANDIDATES: u64 = 8;
@@ -36,104 +36,109 @@ struct Quota {
 struct Quotas {
     workers: Vec<Quota>,
     /// The workers of each group that take.
-    emptier: Vec<Group>,
+    receivers: Vec<Group>,
 }
 
-impl Work<'_> {
+impl Placer<'_> {
     /// Moves replicas that share a rack to racks without one, as far as the limit for moves allows. This is
     /// needed when racks are named or added after chunks were placed.
     ///
     /// No other step puts two replicas into one rack while other racks have room. So no replica moves back and
     /// forth between a rack and a full disk.
-    pub(super) fn part(&mut self) {
-        if self.sharing == 0 {
+    pub(super) fn spread_across_racks(&mut self) {
+        if self.copies_sharing == 0 {
             return;
         }
-        for chunk in 0..self.whole.len() {
+        for chunk in 0..self.is_replicated.len() {
             let bytes = self.bytes_of(chunk);
-            if self.moving.saturating_add(bytes) > self.fleet.moves_bytes_max {
+            if self.moving_bytes.saturating_add(bytes) > self.fleet.moves_bytes_max {
                 continue;
             }
             let replicas = self.replicas.of(chunk);
             // A replica that is already moving is waited for.
-            let is_quiet =
-                self.whole.get(chunk) == Some(&true) && !replicas.iter().any(|one| one.is_leaving());
-            let Some(place) = self.loads.one_that_shares(replicas).filter(|_| is_quiet) else { continue };
-            let others = without(replicas, place);
-            let is_apart = |worker| self.loads.takes(worker, bytes, &others, false);
-            if let Some(to) = self.loads.choose_by(mix(chunk as u64), is_apart) {
-                self.move_to(chunk, place, to);
+            let is_settled = self.is_replicated.get(chunk) == Some(&true)
+                && !replicas.iter().any(|replica| replica.is_leaving());
+            let Some(index) = self.loads.find_rack_conflict(replicas).filter(|_| is_settled) else {
+                continue;
+            };
+            let others = with_leaving(replicas, index);
+            let is_apart = |worker| self.loads.can_take(worker, bytes, &others, false);
+            if let Some(to) = self.loads.choose_where(mix(chunk as u64), is_apart) {
+                self.move_to(chunk, index, to);
             }
         }
     }
 
     pub(super) fn balance(&mut self) {
-        let all = (0..).zip(self.loads.sites).map(|(worker, _)| worker).collect();
-        self.even(&[all]);
+        let all = (0..).zip(self.loads.workers).map(|(worker, _)| worker).collect();
+        self.balance_groups(&[all]);
         // If each rack needs a replica of each chunk, workers can only be balanced within their rack.
-        self.even(&self.uneven_racks());
+        self.balance_groups(&self.unbalanced_racks());
     }
 
     /// Returns the racks with several workers in which one differs too much from the average of all.
-    fn uneven_racks(&self) -> Vec<Group> {
+    fn unbalanced_racks(&self) -> Vec<Group> {
         let mut racks: BTreeMap<u32, Group> = BTreeMap::new();
-        for (worker, site) in (0..).zip(self.loads.sites) {
-            racks.entry(site.rack).or_default().push(worker);
+        for (worker, spec) in (0..).zip(self.loads.workers) {
+            racks.entry(spec.rack).or_default().push(worker);
         }
         let all: Group = racks.values().flatten().copied().collect();
         let Some(mean) = self.mean(&all) else { return Vec::new() };
-        let is_uneven = |worker: &u32| self.here(*worker).is_some_and(|load| is_uneven(load, mean));
-        racks.into_values().filter(|rack| rack.len() > 1 && rack.iter().any(is_uneven)).collect()
+        let is_unbalanced =
+            |worker: &u32| self.load_of(*worker).is_some_and(|load| is_unbalanced(load, mean));
+        racks.into_values().filter(|rack| rack.len() > 1 && rack.iter().any(is_unbalanced)).collect()
     }
 
-    fn even(&mut self, groups: &[Group]) {
+    fn balance_groups(&mut self, groups: &[Group]) {
         let Some(mut quotas) = self.quotas(groups) else { return };
         for sweep in 0..SWEEPS {
             // The part of its replicas that a worker gives away, where 2^64 is all of them.
-            let given = quotas.workers.iter().zip(&self.loads.staying);
-            let shares: Vec<u64> = given.map(|(quota, staying)| part_of_all(quota.gives, *staying)).collect();
-            if shares.iter().all(|share| *share == 0) {
+            let pairs = quotas.workers.iter().zip(&self.loads.staying);
+            let fractions: Vec<u64> =
+                pairs.map(|(quota, staying)| to_fraction(quota.gives, *staying)).collect();
+            if fractions.iter().all(|fraction| *fraction == 0) {
                 return;
             }
-            for chunk in 0..self.whole.len() {
-                self.move_one(chunk, &shares, sweep, &mut quotas);
+            for chunk in 0..self.is_replicated.len() {
+                self.move_one(chunk, &fractions, sweep, &mut quotas);
             }
         }
     }
 
     /// Moves one replica of a chunk, if the hash selects one. A chunk that is already moving is left alone.
-    fn move_one(&mut self, chunk: usize, shares: &[u64], sweep: u64, quotas: &mut Quotas) {
+    fn move_one(&mut self, chunk: usize, fractions: &[u64], sweep: u64, quotas: &mut Quotas) {
         let replicas = self.replicas.of(chunk);
         let salt = mix((chunk as u64) << 4 | sweep);
         let is_chosen = |replica: &Replica| {
-            let share = shares.get(replica.worker()).copied().unwrap_or_default();
-            share > 0 && is_staying(*replica) && mix(salt ^ replica.worker() as u64) < share
+            let fraction = fractions.get(replica.worker()).copied().unwrap_or_default();
+            fraction > 0 && is_staying(*replica) && mix(salt ^ replica.worker() as u64) < fraction
         };
-        let Some(place) = replicas.iter().position(is_chosen) else { return };
-        if self.whole.get(chunk) != Some(&true) || replicas.iter().any(|replica| replica.is_leaving()) {
+        let Some(index) = replicas.iter().position(is_chosen) else { return };
+        if self.is_replicated.get(chunk) != Some(&true) || replicas.iter().any(|replica| replica.is_leaving())
+        {
             return;
         }
         let bytes = self.bytes_of(chunk);
-        let Some(from) = replicas.get(place).map(|replica| replica.worker()) else { return };
+        let Some(from) = replicas.get(index).map(|replica| replica.worker()) else { return };
         let Some(quota) = quotas.workers.get(from).filter(|quota| quota.gives >= bytes / 2) else { return };
         // The old replica does not keep the new one out of its rack.
-        let others = without(replicas, place);
-        let Some(emptier) = quotas.emptier.get(quota.group) else { return };
-        let count = emptier.len() as u64;
-        let takers = (1..=CANDIDATES).filter_map(|number| {
-            let chance = u128::from(mix(salt ^ number << 40));
-            emptier.get(usize::try_from((chance * u128::from(count)) >> 64).ok()?).copied()
+        let others = with_leaving(replicas, index);
+        let Some(receivers) = quotas.receivers.get(quota.group) else { return };
+        let count = receivers.len() as u64;
+        let candidates = (1..=CANDIDATES).filter_map(|number| {
+            let hash = u128::from(mix(salt ^ number << 40));
+            receivers.get(usize::try_from((hash * u128::from(count)) >> 64).ok()?).copied()
         });
-        let able = takers.filter(|taker| {
-            let worker = *taker as usize;
+        let eligible = candidates.filter(|candidate| {
+            let worker = *candidate as usize;
             quotas.workers.get(worker).is_some_and(|quota| quota.takes >= bytes / 2)
                 && self.loads.compare_with(worker, bytes, from) == Ordering::Less
-                && self.loads.stays_apart(&others, from, *taker)
-                && self.loads.takes(worker, bytes, &others, true)
+                && self.loads.keeps_rack_spread(&others, from, *candidate)
+                && self.loads.can_take(worker, bytes, &others, true)
         });
-        let found = able.min_by(|one, other| self.loads.compare(*one as usize, *other as usize));
+        let found = eligible.min_by(|one, other| self.loads.compare(*one as usize, *other as usize));
         let Some(to) = found else { return };
-        self.move_to(chunk, place, to);
+        self.move_to(chunk, index, to);
         if let Some(quota) = quotas.workers.get_mut(from) {
             quota.gives = quota.gives.saturating_sub(bytes);
         }
@@ -143,15 +148,16 @@ impl Work<'_> {
     }
 
     /// Returns the capacity of a worker that takes part, and how many bytes it will have.
-    fn here(&self, worker: u32) -> Option<(u64, u64)> {
-        let site = self.loads.sites.get(worker as usize)?;
+    fn load_of(&self, worker: u32) -> Option<(u64, u64)> {
+        let spec = self.loads.workers.get(worker as usize)?;
         let staying = self.loads.staying.get(worker as usize)?;
-        (site.standing == Standing::Here && site.capacity > 0).then_some((site.capacity, *staying))
+        (spec.availability == Availability::Available && spec.capacity > 0)
+            .then_some((spec.capacity, *staying))
     }
 
     /// Returns how full the workers of a group are on average.
     fn mean(&self, group: &Group) -> Option<Level> {
-        let present = || group.iter().filter_map(|worker| self.here(*worker));
+        let present = || group.iter().filter_map(|worker| self.load_of(*worker));
         let capacity: u128 = present().map(|(capacity, _)| u128::from(capacity)).sum();
         let staying: u128 = present().map(|(_, staying)| u128::from(staying)).sum();
         u64::try_from((staying << LEVEL_BITS).checked_div(capacity)?).ok()
@@ -159,55 +165,58 @@ impl Work<'_> {
 
     /// Returns how many bytes each worker gives and takes; `None` if all are balanced.
     fn quotas(&self, groups: &[Group]) -> Option<Quotas> {
-        let mut left = self.fleet.moves_bytes_max.saturating_sub(self.moving);
-        let workers = vec![Quota::default(); self.loads.sites.len()];
-        let mut quotas = Quotas { workers, emptier: Vec::new() };
+        let mut budget = self.fleet.moves_bytes_max.saturating_sub(self.moving_bytes);
+        let workers = vec![Quota::default(); self.loads.workers.len()];
+        let mut quotas = Quotas { workers, receivers: Vec::new() };
         for group in groups {
             let Some(mean) = self.mean(group) else { continue };
             let workers: Vec<(u32, (u64, u64))> =
-                group.iter().filter_map(|worker| Some((*worker, self.here(*worker)?))).collect();
+                group.iter().filter_map(|worker| Some((*worker, self.load_of(*worker)?))).collect();
             let over = |level: Level| workers.iter().map(|(_, worker)| excess(*worker, level)).sum::<u64>();
-            let under = |level: Level| workers.iter().map(|(_, worker)| lack(*worker, level)).sum::<u64>();
-            if left == 0 || !workers.iter().any(|(_, load)| is_uneven(*load, mean)) {
+            let under = |level: Level| workers.iter().map(|(_, worker)| deficit(*worker, level)).sum::<u64>();
+            if budget == 0 || !workers.iter().any(|(_, load)| is_unbalanced(*load, mean)) {
                 continue;
             }
             let amount =
-                over(beside(mean, 1000 + AIM_PER_MILLE)).max(under(beside(mean, 1000 - AIM_PER_MILLE)));
-            let amount = amount.min(left);
-            left -= amount;
+                over(scale(mean, 1000 + TARGET_PER_MILLE)).max(under(scale(mean, 1000 - TARGET_PER_MILLE)));
+            let amount = amount.min(budget);
+            budget -= amount;
             // The fullest workers give until they are equally full, and the emptiest take until they are.
-            let from = level_of(|level| over(level) <= amount);
-            let to = level_of(|level| under(level) >= amount);
-            let mut emptier = Group::new();
+            let from = lowest_level_where(|level| over(level) <= amount);
+            let to = lowest_level_where(|level| under(level) >= amount);
+            let mut receivers = Group::new();
             for (worker, load) in workers {
-                let quota =
-                    Quota { gives: excess(load, from), takes: lack(load, to), group: quotas.emptier.len() };
+                let quota = Quota {
+                    gives: excess(load, from),
+                    takes: deficit(load, to),
+                    group: quotas.receivers.len(),
+                };
                 if quota.takes > 0 {
-                    emptier.push(worker);
+                    receivers.push(worker);
                 }
                 quotas.workers.get_mut(worker as usize).into_iter().for_each(|known| *known = quota);
             }
-            quotas.emptier.push(emptier);
+            quotas.receivers.push(receivers);
         }
-        (!quotas.emptier.is_empty()).then_some(quotas)
+        (!quotas.receivers.is_empty()).then_some(quotas)
     }
 }
 
 /// Returns the replicas of a chunk, with one of them marked as leaving.
-fn without(replicas: &[Replica], place: usize) -> Vec<Replica> {
+fn with_leaving(replicas: &[Replica], index: usize) -> Vec<Replica> {
     let mut others = replicas.to_vec();
-    others.get_mut(place).into_iter().for_each(|replica| *replica = replica.leaving());
+    others.get_mut(index).into_iter().for_each(|replica| *replica = replica.leaving());
     others
 }
 
 /// Whether a worker differs too much from the average.
-fn is_uneven(load: (u64, u64), mean: Level) -> bool {
-    excess(load, beside(mean, 1000 + EVEN_PER_MILLE)) > 0
-        || lack(load, beside(mean, 1000 - EVEN_PER_MILLE)) > 0
+fn is_unbalanced(load: (u64, u64), mean: Level) -> bool {
+    excess(load, scale(mean, 1000 + TOLERANCE_PER_MILLE)) > 0
+        || deficit(load, scale(mean, 1000 - TOLERANCE_PER_MILLE)) > 0
 }
 
 /// Returns a level that is this part of another one.
-fn beside(level: Level, per_mille: u64) -> Level {
+fn scale(level: Level, per_mille: u64) -> Level {
     level / 1000 * per_mille
 }
 
@@ -219,12 +228,12 @@ fn excess((capacity, staying): (u64, u64), level: Level) -> u64 {
     staying.saturating_sub(at_level(capacity, level))
 }
 
-fn lack((capacity, staying): (u64, u64), level: Level) -> u64 {
+fn deficit((capacity, staying): (u64, u64), level: Level) -> u64 {
     at_level(capacity, level).saturating_sub(staying)
 }
 
 /// Returns the lowest level from which on the condition is true.
-fn level_of(is_reached: impl Fn(Level) -> bool) -> Level {
+fn lowest_level_where(is_reached: impl Fn(Level) -> bool) -> Level {
     let mut low = 0;
     let mut high = 2 << LEVEL_BITS;
     while low < high {
@@ -235,7 +244,7 @@ fn level_of(is_reached: impl Fn(Level) -> bool) -> Level {
 }
 
 /// Returns a part, where 2^64 is all.
-fn part_of_all(part: u64, all: u64) -> u64 {
-    let whole = (u128::from(part) << 64).checked_div(u128::from(all)).unwrap_or_default();
-    u64::try_from(whole).unwrap_or(u64::MAX)
+fn to_fraction(part: u64, all: u64) -> u64 {
+    let fraction = (u128::from(part) << 64).checked_div(u128::from(all)).unwrap_or_default();
+    u64::try_from(fraction).unwrap_or(u64::MAX)
 }

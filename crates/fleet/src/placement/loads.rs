@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
-use super::{Fleet, Replica, Replicas, Site, Standing, is_staying, mix};
+use super::{Availability, Fleet, Replica, Replicas, WorkerSpec, is_staying, mix};
 
 /// How full a disk may get, in percent.
 const FULL_PERCENT: u64 = 98;
@@ -13,7 +13,7 @@ const CANDIDATES: u64 = 16;
 
 #[derive(Debug)]
 pub(super) struct Loads<'a> {
-    pub(super) sites: &'a [Site],
+    pub(super) workers: &'a [WorkerSpec],
     /// For each worker, the bytes of its replicas that stay.
     pub(super) staying: Vec<u64>,
     /// For each worker, the bytes of all its replicas, also of those that are leaving.
@@ -24,10 +24,11 @@ pub(super) struct Loads<'a> {
 
 impl<'a> Loads<'a> {
     pub(super) fn of(fleet: Fleet<'a>, replicas: &Replicas) -> Loads<'a> {
-        let none = vec![0; fleet.sites.len()];
-        let there = fleet.sites.iter().filter(|site| site.standing != Standing::Gone);
-        let racks: BTreeSet<u32> = there.map(|site| site.rack).collect();
-        let mut loads = Loads { sites: fleet.sites, staying: none.clone(), stored: none, racks: racks.len() };
+        let zeros = vec![0; fleet.workers.len()];
+        let remaining = fleet.workers.iter().filter(|spec| spec.availability != Availability::Lost);
+        let racks: BTreeSet<u32> = remaining.map(|spec| spec.rack).collect();
+        let mut loads =
+            Loads { workers: fleet.workers, staying: zeros.clone(), stored: zeros, racks: racks.len() };
         for (number, chunk) in fleet.chunks.iter().enumerate() {
             replicas.of(number).iter().for_each(|replica| loads.add(*replica, chunk.bytes));
         }
@@ -35,10 +36,10 @@ impl<'a> Loads<'a> {
     }
 
     pub(super) fn add(&mut self, replica: Replica, bytes: u64) {
-        self.count(replica, |sum| sum.saturating_add(bytes));
+        self.update_totals(replica, |sum| sum.saturating_add(bytes));
     }
 
-    fn count(&mut self, replica: Replica, change: impl Fn(u64) -> u64) {
+    fn update_totals(&mut self, replica: Replica, change: impl Fn(u64) -> u64) {
         let stored = self.stored.get_mut(replica.worker());
         let staying = self.staying.get_mut(replica.worker()).filter(|_| !replica.is_leaving());
         stored.into_iter().chain(staying).for_each(|sum| *sum = change(*sum));
@@ -46,24 +47,24 @@ impl<'a> Loads<'a> {
 
     /// Changes a replica, and counts it as what it is now.
     fn change(&mut self, replica: &mut Replica, bytes: u64, to: impl Fn(Replica) -> Replica) {
-        self.count(*replica, |sum| sum.saturating_sub(bytes));
+        self.update_totals(*replica, |sum| sum.saturating_sub(bytes));
         *replica = to(*replica);
         self.add(*replica, bytes);
     }
 
     /// Whether a replica is there and stays, at a worker that can be relied on.
-    pub(super) fn is_sure(&self, replica: Replica) -> bool {
-        is_staying(replica) && replica.is_held() && self.is_here(replica)
+    pub(super) fn is_reliable(&self, replica: Replica) -> bool {
+        is_staying(replica) && replica.is_held() && self.is_reachable(replica)
     }
 
     /// Whether a replica is leaving although its worker could keep it.
     pub(super) fn is_moving(&self, replica: Replica) -> bool {
-        replica.is_leaving() && replica.is_held() && self.is_here(replica)
+        replica.is_leaving() && replica.is_held() && self.is_reachable(replica)
     }
 
-    fn is_here(&self, replica: Replica) -> bool {
-        let site = self.sites.get(replica.worker());
-        site.is_some_and(|site| matches!(site.standing, Standing::Here | Standing::Full))
+    fn is_reachable(&self, replica: Replica) -> bool {
+        let spec = self.workers.get(replica.worker());
+        spec.is_some_and(|spec| matches!(spec.availability, Availability::Available | Availability::Full))
     }
 
     /// Compares how full two workers will be.
@@ -72,22 +73,22 @@ impl<'a> Loads<'a> {
     }
 
     /// Compares how full a worker will be with more bytes, and how full another one will be without.
-    pub(super) fn compare_with(&self, one: usize, more: u64, other: usize) -> Ordering {
-        let capacity = |worker: usize| u128::from(self.sites.get(worker).map_or(0, |site| site.capacity));
+    pub(super) fn compare_with(&self, one: usize, extra_bytes: u64, other: usize) -> Ordering {
+        let capacity = |worker: usize| u128::from(self.workers.get(worker).map_or(0, |spec| spec.capacity));
         let staying = |worker| u128::from(self.staying.get(worker).copied().unwrap_or_default());
-        let one_part = (staying(one) + u128::from(more)) * capacity(other);
-        one_part.cmp(&(staying(other) * capacity(one)))
+        let scaled = (staying(one) + u128::from(extra_bytes)) * capacity(other);
+        scaled.cmp(&(staying(other) * capacity(one)))
     }
 
     /// Drops the replicas of lost workers, and releases those of workers that are leaving.
-    pub(super) fn leave_lost(&mut self, replicas: &mut [Replica], bytes: u64) {
+    pub(super) fn release_unavailable(&mut self, replicas: &mut [Replica], bytes: u64) {
         for replica in replicas.iter_mut().filter(|replica| **replica != Replica::NONE) {
-            match self.sites.get(replica.worker()).map_or(Standing::Gone, |site| site.standing) {
+            match self.workers.get(replica.worker()).map_or(Availability::Lost, |spec| spec.availability) {
                 // It may still arrive before another worker has the chunk.
-                Standing::Full if !replica.is_held() => self.change(replica, bytes, Replica::leaving),
-                Standing::Here | Standing::Silent | Standing::Full => {}
-                Standing::Leaving => self.release(replica, bytes),
-                Standing::Gone => self.change(replica, bytes, |_| Replica::NONE),
+                Availability::Full if !replica.is_held() => self.change(replica, bytes, Replica::leaving),
+                Availability::Available | Availability::Silent | Availability::Full => {}
+                Availability::Leaving => self.release(replica, bytes),
+                Availability::Lost => self.change(replica, bytes, |_| Replica::NONE),
             }
         }
     }
@@ -100,28 +101,33 @@ impl<'a> Loads<'a> {
     /// Releases one replica too many: one that is not there yet, or else one that shares its rack, or else
     /// the one at the fullest worker.
     pub(super) fn release_one(&mut self, replicas: &mut [Replica], bytes: u64) -> bool {
-        let need = |replica: Replica| (!replica.is_held(), self.shares_rack(replica, replicas));
+        let release_priority = |replica: Replica| (!replica.is_held(), self.shares_rack(replica, replicas));
         let order = |one: Replica, other: Replica| {
-            need(one).cmp(&need(other)).then_with(|| self.compare(one.worker(), other.worker()))
+            release_priority(one)
+                .cmp(&release_priority(other))
+                .then_with(|| self.compare(one.worker(), other.worker()))
         };
         let staying = replicas.iter().enumerate().filter(|(_, replica)| is_staying(**replica));
-        let found = staying.max_by(|(_, one), (_, other)| order(**one, **other)).map(|(place, _)| place);
-        let released = found.and_then(|place| replicas.get_mut(place));
+        let found = staying.max_by(|(_, one), (_, other)| order(**one, **other)).map(|(index, _)| index);
+        let released = found.and_then(|index| replicas.get_mut(index));
         released.map(|replica| self.release(replica, bytes)).is_some()
     }
 
     /// Keeps one replica that was leaving, if it is there and its worker can keep it.
     pub(super) fn keep_one(&mut self, replicas: &mut [Replica], bytes: u64) -> bool {
-        self.keep(replicas, bytes, |loads, replica| replica.is_held() && loads.is_here(replica))
+        self.keep(replicas, bytes, |loads, replica| replica.is_held() && loads.is_reachable(replica))
     }
 
     /// Continues to wait for a replica that did not arrive, because no other worker has room.
-    pub(super) fn keep_late(&mut self, replicas: &mut [Replica], bytes: u64) -> bool {
-        let takes = |loads: &Self, replica: Replica| {
+    pub(super) fn keep_pending(&mut self, replicas: &mut [Replica], bytes: u64) -> bool {
+        let is_pending = |loads: &Self, replica: Replica| {
             !replica.is_held()
-                && loads.sites.get(replica.worker()).is_some_and(|site| site.standing == Standing::Here)
+                && loads
+                    .workers
+                    .get(replica.worker())
+                    .is_some_and(|spec| spec.availability == Availability::Available)
         };
-        self.keep(replicas, bytes, takes)
+        self.keep(replicas, bytes, is_pending)
     }
 
     fn keep(
@@ -136,7 +142,7 @@ impl<'a> Loads<'a> {
     }
 
     fn rack(&self, worker: usize) -> Option<u32> {
-        self.sites.get(worker).map(|site| site.rack)
+        self.workers.get(worker).map(|spec| spec.rack)
     }
 
     /// Whether one of these replicas shares its rack with another one that stays.
@@ -146,49 +152,56 @@ impl<'a> Loads<'a> {
     }
 
     /// Returns how many of the present replicas share a rack although there are more racks.
-    pub(super) fn sharing(&self, replicas: &[Replica], copies: u32) -> u32 {
-        let there = replicas.iter().filter(|replica| **replica != Replica::NONE && replica.is_held());
-        let possible = there.clone().count().min(copies as usize).min(self.racks);
-        u32::try_from(possible.saturating_sub(self.racks_of(there))).unwrap_or(u32::MAX)
+    pub(super) fn count_rack_conflicts(&self, replicas: &[Replica], copies: u32) -> u32 {
+        let held = replicas.iter().filter(|replica| **replica != Replica::NONE && replica.is_held());
+        let possible = held.clone().count().min(copies as usize).min(self.racks);
+        u32::try_from(possible.saturating_sub(self.count_racks(held))).unwrap_or(u32::MAX)
     }
 
     /// Returns the replica at the fullest worker among those that share a rack, if there is a rack without
     /// any.
-    pub(super) fn one_that_shares(&self, replicas: &[Replica]) -> Option<usize> {
+    pub(super) fn find_rack_conflict(&self, replicas: &[Replica]) -> Option<usize> {
         let shares = |one: Replica| is_staying(one) && self.shares_rack(one, replicas);
         let sharing = replicas.iter().enumerate().filter(|(_, replica)| shares(**replica));
         let fullest = sharing.max_by(|(_, one), (_, other)| self.compare(one.worker(), other.worker()));
-        fullest.map(|(place, _)| place).filter(|_| self.has_racks(replicas))
+        fullest.map(|(index, _)| index).filter(|_| self.has_unused_rack(replicas))
     }
 
     /// Returns a worker for another replica of a chunk: the emptiest of some that a hash selects, or else of
     /// all.
-    pub(super) fn choose(&self, salt: u64, bytes: u64, here: &[Replica]) -> Option<u32> {
+    pub(super) fn choose(&self, salt: u64, bytes: u64, existing: &[Replica]) -> Option<u32> {
         // If all racks have a replica, they may have two.
-        let may_share = !self.has_racks(here);
-        let found = self.choose_by(salt, |worker| self.takes(worker, bytes, here, may_share));
-        found.or_else(|| self.emptiest(0..self.sites.len(), |worker| self.takes(worker, bytes, here, true)))
+        let may_share = !self.has_unused_rack(existing);
+        let found = self.choose_where(salt, |worker| self.can_take(worker, bytes, existing, may_share));
+        found.or_else(|| {
+            self.emptiest(0..self.workers.len(), |worker| self.can_take(worker, bytes, existing, true))
+        })
     }
 
     /// Returns the emptiest of some able workers that a hash selects, or else of all.
-    pub(super) fn choose_by(&self, salt: u64, is_able: impl Fn(usize) -> bool) -> Option<u32> {
-        let count = self.sites.len() as u64;
-        let by_chance = (1..=CANDIDATES).filter_map(|number| {
-            let chance = u128::from(mix(salt.wrapping_add(number.wrapping_mul(0x9e37_79b9_7f4a_7c15))));
-            usize::try_from((chance * u128::from(count)) >> 64).ok()
+    pub(super) fn choose_where(&self, salt: u64, is_eligible: impl Fn(usize) -> bool) -> Option<u32> {
+        let count = self.workers.len() as u64;
+        let sampled = (1..=CANDIDATES).filter_map(|number| {
+            let hash = u128::from(mix(salt.wrapping_add(number.wrapping_mul(0x9e37_79b9_7f4a_7c15))));
+            usize::try_from((hash * u128::from(count)) >> 64).ok()
         });
-        self.emptiest(by_chance, &is_able).or_else(|| self.emptiest(0..self.sites.len(), &is_able))
+        self.emptiest(sampled, &is_eligible).or_else(|| self.emptiest(0..self.workers.len(), &is_eligible))
     }
 
-    fn emptiest(&self, workers: impl Iterator<Item = usize>, is_able: impl Fn(usize) -> bool) -> Option<u32> {
-        let able = workers.filter(|worker| is_able(*worker));
-        u32::try_from(able.min_by(|one, other| self.compare(*one, *other))?).ok()
+    fn emptiest(
+        &self,
+        workers: impl Iterator<Item = usize>,
+        is_eligible: impl Fn(usize) -> bool,
+    ) -> Option<u32> {
+        let eligible = workers.filter(|worker| is_eligible(*worker));
+        u32::try_from(eligible.min_by(|one, other| self.compare(*one, *other))?).ok()
     }
 
     /// Whether a worker can take another replica of a chunk: it has room, and neither it nor its rack has
     /// one. With `may_share` the rack may have one.
-    pub(super) fn takes(&self, worker: usize, bytes: u64, here: &[Replica], may_share: bool) -> bool {
-        let Some(site) = self.sites.get(worker).filter(|site| site.standing == Standing::Here) else {
+    pub(super) fn can_take(&self, worker: usize, bytes: u64, existing: &[Replica], may_share: bool) -> bool {
+        let Some(spec) = self.workers.get(worker).filter(|spec| spec.availability == Availability::Available)
+        else {
             return false;
         };
         let stored = self.stored.get(worker).copied().unwrap_or(u64::MAX);
@@ -196,19 +209,19 @@ impl<'a> Loads<'a> {
             if *replica == Replica::NONE {
                 return true;
             }
-            let shares = || self.rack(replica.worker()) == Some(site.rack);
+            let shares = || self.rack(replica.worker()) == Some(spec.rack);
             replica.worker() != worker && (may_share || replica.is_leaving() || !shares())
         };
-        stored.saturating_add(bytes) <= site.capacity / 100 * FULL_PERCENT && here.iter().all(is_free)
+        stored.saturating_add(bytes) <= spec.capacity / 100 * FULL_PERCENT && existing.iter().all(is_free)
     }
 
     /// Whether there is a rack without a replica that stays.
-    pub(super) fn has_racks(&self, here: &[Replica]) -> bool {
-        self.racks_of(here.iter().filter(|replica| is_staying(**replica))) < self.racks
+    pub(super) fn has_unused_rack(&self, existing: &[Replica]) -> bool {
+        self.count_racks(existing.iter().filter(|replica| is_staying(**replica))) < self.racks
     }
 
     /// Returns the number of racks in which these replicas are.
-    fn racks_of<'b>(&self, replicas: impl Iterator<Item = &'b Replica> + Clone) -> usize {
+    fn count_racks<'b>(&self, replicas: impl Iterator<Item = &'b Replica> + Clone) -> usize {
         let racks = replicas.map(|replica| self.rack(replica.worker()));
         racks
             .clone()
@@ -218,7 +231,7 @@ impl<'a> Loads<'a> {
     }
 
     /// Whether a chunk is in as many racks as before if a replica moves from `from` to `to`.
-    pub(super) fn stays_apart(&self, others: &[Replica], from: usize, to: u32) -> bool {
+    pub(super) fn keeps_rack_spread(&self, others: &[Replica], from: usize, to: u32) -> bool {
         let is_in = |rack| others.iter().any(|other| is_staying(*other) && self.rack(other.worker()) == rack);
         !is_in(self.rack(to as usize)) || is_in(self.rack(from))
     }

@@ -60,9 +60,9 @@ pub struct Replicas {
 impl Replicas {
     /// Collects the replicas of this many chunks. `tell` passes each of them with the index of its chunk, in
     /// any order. It is called twice: to count the replicas, and to store them.
-    pub fn gather(chunks: usize, tell: impl Fn(&mut dyn FnMut(usize, Replica))) -> Replicas {
+    pub fn gather(chunks: usize, produce: impl Fn(&mut dyn FnMut(usize, Replica))) -> Replicas {
         let mut starts = vec![0_u32; chunks + 1];
-        tell(&mut |chunk, _| {
+        produce(&mut |chunk, _| {
             if let Some(count) = starts.get_mut(chunk + 1) {
                 *count += 1;
             }
@@ -74,12 +74,12 @@ impl Replicas {
         }
         let mut all = vec![Replica::NONE; sum as usize];
         let mut next = starts.clone();
-        tell(&mut |chunk, replica| {
-            if let Some(place) = next.get_mut(chunk)
-                && let Some(slot) = all.get_mut(*place as usize)
+        produce(&mut |chunk, replica| {
+            if let Some(index) = next.get_mut(chunk)
+                && let Some(slot) = all.get_mut(*index as usize)
             {
                 *slot = replica;
-                *place += 1;
+                *index += 1;
             }
         });
         Replicas { starts, all }
@@ -109,13 +109,13 @@ impl Replicas {
 
     /// Returns the replicas without the empty entries, and with new ones.
     pub(crate) fn with(&self, added: &[(u32, Replica)]) -> Replicas {
-        Replicas::gather(self.chunks(), |tell| {
+        Replicas::gather(self.chunks(), |emit| {
             for chunk in 0..self.chunks() {
                 let old = self.of(chunk).iter().filter(|replica| **replica != Replica::NONE);
-                old.for_each(|replica| tell(chunk, *replica));
+                old.for_each(|replica| emit(chunk, *replica));
             }
             for (chunk, replica) in added {
-                tell(*chunk as usize, *replica);
+                emit(*chunk as usize, *replica);
             }
         })
     }

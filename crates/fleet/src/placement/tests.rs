@@ -17,7 +17,7 @@ impl Dice {
 /// A fleet, and what its workers have done so far.
 struct Story {
     chunks: Vec<Chunk>,
-    sites: Vec<Site>,
+    workers: Vec<WorkerSpec>,
     replicas: Replicas,
 }
 
@@ -27,14 +27,14 @@ impl Story {
             (0..chunks).map(|_| Chunk { bytes: (50 + dice.below(300)) * MIB, copies }).collect();
         let bytes: u64 = chunks.iter().map(|chunk| chunk.bytes).sum::<u64>() * u64::from(copies);
         let mean = bytes * 10 / 8 / workers;
-        let site = |number: u64, dice: &mut Dice| Site {
+        let spec = |number: u64, dice: &mut Dice| WorkerSpec {
             capacity: mean * (50 + dice.below(100)) / 100 + 400 * MIB,
             rack: u32::try_from(number % racks).unwrap(),
-            standing: Standing::Here,
+            availability: Availability::Available,
         };
-        let sites = (0..workers).map(|number| site(number, dice)).collect();
+        let workers = (0..workers).map(|number| spec(number, dice)).collect();
         let replicas = Replicas::gather(chunks.len(), |_| {});
-        Story { chunks, sites, replicas }
+        Story { chunks, workers, replicas }
     }
 
     fn place(&self) -> Placement {
@@ -42,7 +42,7 @@ impl Story {
         let fleet = Fleet {
             chunks: &self.chunks,
             successors: &successors,
-            sites: &self.sites,
+            workers: &self.workers,
             moves_bytes_max: u64::MAX,
         };
         let placement = place(fleet, self.replicas.clone());
@@ -71,7 +71,7 @@ impl Story {
     }
 
     fn stored(&self) -> Vec<u64> {
-        let mut stored = vec![0; self.sites.len()];
+        let mut stored = vec![0; self.workers.len()];
         for (number, chunk) in self.chunks.iter().enumerate() {
             self.replicas.of(number).iter().for_each(|replica| stored[replica.worker()] += chunk.bytes);
         }
@@ -84,13 +84,14 @@ impl Story {
 
     fn held(&self, chunk: usize) -> usize {
         let replicas = self.replicas.of(chunk).iter();
-        let there = replicas.filter(|replica| self.sites[replica.worker()].standing != Standing::Gone);
+        let there =
+            replicas.filter(|replica| self.workers[replica.worker()].availability != Availability::Lost);
         there.filter(|replica| replica.is_held()).count()
     }
 
     fn check(&self, what: &str) {
-        for (stored, site) in self.stored().iter().zip(&self.sites) {
-            assert!(*stored <= site.capacity, "{what}: a disk is over its limit");
+        for (stored, spec) in self.stored().iter().zip(&self.workers) {
+            assert!(*stored <= spec.capacity, "{what}: a disk is over its limit");
         }
         for number in 0..self.chunks.len() {
             let replicas = self.replicas.of(number);
@@ -104,9 +105,9 @@ impl Story {
 
 /// Returns the same replicas with a change, for this many chunks.
 fn again(chunks: usize, replicas: &Replicas, change: impl Fn(Replica) -> Replica) -> Replicas {
-    Replicas::gather(chunks, |tell| {
+    Replicas::gather(chunks, |emit| {
         for chunk in 0..replicas.chunks() {
-            replicas.of(chunk).iter().for_each(|replica| tell(chunk, change(*replica)));
+            replicas.of(chunk).iter().for_each(|replica| emit(chunk, change(*replica)));
         }
     })
 }
@@ -122,18 +123,19 @@ fn whatever_happens_to_workers_no_chunk_falls_below_its_copies_by_a_plan() {
         story.settle();
         story.check("at first");
         for step in 0..12 {
-            let worker = usize::try_from(dice.below(story.sites.len() as u64)).unwrap();
-            let gone = story.sites.iter().filter(|site| site.standing != Standing::Here).count();
-            let standing = match dice.below(4) {
-                2 => Standing::Silent,
-                0 if gone == 0 => Standing::Gone,
-                1 if gone == 0 => Standing::Leaving,
-                _ => Standing::Here,
+            let worker = usize::try_from(dice.below(story.workers.len() as u64)).unwrap();
+            let gone =
+                story.workers.iter().filter(|spec| spec.availability != Availability::Available).count();
+            let availability = match dice.below(4) {
+                2 => Availability::Silent,
+                0 if gone == 0 => Availability::Lost,
+                1 if gone == 0 => Availability::Leaving,
+                _ => Availability::Available,
             };
-            story.sites[worker].standing = standing;
+            story.workers[worker].availability = availability;
             let before: Vec<usize> = (0..story.chunks.len()).map(|chunk| story.held(chunk)).collect();
             let placement = story.follow();
-            let what = format!("seed {seed}, step {step}, {standing:?}");
+            let what = format!("seed {seed}, step {step}, {availability:?}");
             story.check(&what);
             for (chunk, before) in before.into_iter().enumerate() {
                 let floor = before.min(copies as usize);
@@ -141,7 +143,7 @@ fn whatever_happens_to_workers_no_chunk_falls_below_its_copies_by_a_plan() {
             }
             assert!(placement.short.len() < story.chunks.len(), "{what}: nothing fits");
         }
-        story.sites.iter_mut().for_each(|site| site.standing = Standing::Here);
+        story.workers.iter_mut().for_each(|spec| spec.availability = Availability::Available);
         story.settle();
         for chunk in 0..story.chunks.len() {
             assert_eq!(story.held(chunk), copies as usize, "seed {seed}: chunk {chunk} in the end");
@@ -156,7 +158,7 @@ fn what_cannot_come_goes_elsewhere_and_what_is_there_stays() {
         let copies = 1 + u32::try_from(dice.below(3)).unwrap();
         let mut story = Story::new(100 + dice.below(200), 6 + dice.below(8), 4, copies, &mut dice);
         story.settle();
-        let full = usize::try_from(dice.below(story.sites.len() as u64)).unwrap();
+        let full = usize::try_from(dice.below(story.workers.len() as u64)).unwrap();
         let had: Vec<usize> = (0..story.chunks.len()).filter(|chunk| story.is_at(*chunk, full)).collect();
         // New chunks are planned, and then one worker cannot take any more.
         let new = (0..20).map(|_| Chunk { bytes: MIB, copies });
@@ -164,7 +166,7 @@ fn what_cannot_come_goes_elsewhere_and_what_is_there_stays() {
         let old = story.replicas.clone();
         story.replicas = again(story.chunks.len(), &old, |replica| replica);
         let planned = story.place().replicas;
-        story.sites[full].standing = Standing::Full;
+        story.workers[full].availability = Availability::Full;
         let comes = |worker: usize, replica: Replica| worker != full || replica.is_held();
         story.replicas = again(story.chunks.len(), &planned, |replica| {
             if comes(replica.worker(), replica) { replica.held() } else { replica }
@@ -190,8 +192,9 @@ fn no_more_is_on_its_way_than_may_be_however_slow_workers_are() {
     let mut dice = Dice(11);
     let mut story = Story::new(4_000, 20, 5, 2, &mut dice);
     story.settle();
-    let join = Site { capacity: story.sites[0].capacity, rack: 99, standing: Standing::Here };
-    story.sites.extend([join; 4]);
+    let join =
+        WorkerSpec { capacity: story.workers[0].capacity, rack: 99, availability: Availability::Available };
+    story.workers.extend([join; 4]);
     let max = 20_000 * MIB;
     let successors = BTreeMap::new();
     let mut rounds = 0;
@@ -199,7 +202,7 @@ fn no_more_is_on_its_way_than_may_be_however_slow_workers_are() {
         let fleet = Fleet {
             chunks: &story.chunks,
             successors: &successors,
-            sites: &story.sites,
+            workers: &story.workers,
             moves_bytes_max: max,
         };
         let planned = place(fleet, story.replicas.clone()).replicas;
@@ -219,10 +222,10 @@ fn no_more_is_on_its_way_than_may_be_however_slow_workers_are() {
                 *replica = replica.held();
             }
         }
-        story.replicas = Replicas::gather(all.len(), |tell| {
+        story.replicas = Replicas::gather(all.len(), |emit| {
             for (chunk, replicas) in all.iter().enumerate() {
                 for replica in replicas {
-                    tell(chunk, *replica);
+                    emit(chunk, *replica);
                 }
             }
         });
@@ -238,27 +241,28 @@ fn little_more_moves_than_has_to_and_workers_stay_even() {
     let mut story = Story::new(40_000, 60, 12, 3, &mut dice);
     story.settle();
     let even = |story: &Story, what: &str| {
-        let here = |site: &&Site| site.standing == Standing::Here;
-        let capacity: u64 = story.sites.iter().filter(here).map(|site| site.capacity).sum();
+        let here = |spec: &&WorkerSpec| spec.availability == Availability::Available;
+        let capacity: u64 = story.workers.iter().filter(here).map(|spec| spec.capacity).sum();
         let all: u64 = story.stored().iter().sum();
-        for (stored, site) in story.stored().iter().zip(&story.sites).filter(|(_, site)| here(site)) {
+        for (stored, spec) in story.stored().iter().zip(&story.workers).filter(|(_, spec)| here(spec)) {
             let beside = u128::from(*stored) * u128::from(capacity) * 100
-                / (u128::from(site.capacity) * u128::from(all));
+                / (u128::from(spec.capacity) * u128::from(all));
             assert!((97..=102).contains(&beside), "{what}: a worker has {beside} % of the mean");
         }
     };
     even(&story, "at first");
 
     let lost = story.stored()[3];
-    story.sites[3].standing = Standing::Gone;
+    story.workers[3].availability = Availability::Lost;
     let moved = story.settle();
     assert!(moved <= lost + lost / 50, "{moved} bytes moved for {lost}");
     even(&story, "after a loss");
 
-    let capacity: u64 = story.sites.iter().map(|site| site.capacity).sum::<u64>() - story.sites[3].capacity;
+    let capacity: u64 =
+        story.workers.iter().map(|spec| spec.capacity).sum::<u64>() - story.workers[3].capacity;
     let joined = capacity / 60;
     let all: u64 = story.stored().iter().sum();
-    story.sites.push(Site { capacity: joined, rack: 99, standing: Standing::Here });
+    story.workers.push(WorkerSpec { capacity: joined, rack: 99, availability: Availability::Available });
     let share = all / 61;
     let moved = story.settle();
     assert!(moved <= share + share / 50, "{moved} bytes moved to a share of {share}");
@@ -270,11 +274,11 @@ fn little_more_moves_than_has_to_and_workers_stay_even() {
 fn racks_have_one_replica_each_while_there_are_enough_of_them() {
     let mut dice = Dice(3);
     let mut story = Story::new(500, 12, 4, 3, &mut dice);
-    story.sites.iter_mut().for_each(|site| site.capacity *= 2);
+    story.workers.iter_mut().for_each(|spec| spec.capacity *= 2);
     story.settle();
     for chunk in 0..500 {
         let mut racks: Vec<u32> =
-            story.replicas.of(chunk).iter().map(|replica| story.sites[replica.worker()].rack).collect();
+            story.replicas.of(chunk).iter().map(|replica| story.workers[replica.worker()].rack).collect();
         racks.sort_unstable();
         racks.dedup();
         assert_eq!(racks.len(), 3, "chunk {chunk}");
@@ -291,21 +295,21 @@ fn racks_that_are_named_later_get_their_replicas_and_then_nothing_moves() {
         let mut story = Story::new(300 + dice.below(500), workers, 1, copies, &mut dice);
         story.settle();
         // Some racks are much smaller than others, so that disks there get full.
-        for site in &mut story.sites {
-            site.rack = u32::try_from(dice.below(racks) * dice.below(racks) / racks).unwrap();
+        for spec in &mut story.workers {
+            spec.rack = u32::try_from(dice.below(racks) * dice.below(racks) / racks).unwrap();
         }
-        let mut named: Vec<u32> = story.sites.iter().map(|site| site.rack).collect();
+        let mut named: Vec<u32> = story.workers.iter().map(|spec| spec.rack).collect();
         named.sort_unstable();
         named.dedup();
-        let before = story.place().sharing;
+        let before = story.place().copies_sharing;
         story.settle();
         let what = format!("seed {seed}, {} racks, {copies} copies", named.len());
         story.check(&what);
-        let after = story.place().sharing;
+        let after = story.place().copies_sharing;
         let possible = named.len().min(copies as usize);
         let mut shared = 0;
         for chunk in 0..story.chunks.len() {
-            let racks = |replica: &Replica| story.sites[replica.worker()].rack;
+            let racks = |replica: &Replica| story.workers[replica.worker()].rack;
             let mut there: Vec<u32> = story.replicas.of(chunk).iter().map(racks).collect();
             there.sort_unstable();
             there.dedup();
@@ -320,8 +324,8 @@ fn racks_that_are_named_later_get_their_replicas_and_then_nothing_moves() {
         let stored = story.stored();
         let full = stored
             .iter()
-            .zip(&story.sites)
-            .filter(|(stored, site)| **stored + least > site.capacity / 100 * 98);
+            .zip(&story.workers)
+            .filter(|(stored, spec)| **stored + least > spec.capacity / 100 * 98);
         assert!(after == 0 || full.count() > 0, "{what}: {after} share one, and there is room");
     }
 }
@@ -331,18 +335,19 @@ fn those_who_join_a_rack_fill_up_to_its_mean_with_as_many_racks_as_copies() {
     for (racks, seed) in [(2, 1), (3, 2)] {
         let mut dice = Dice(seed);
         let mut story = Story::new(12_000, 30, racks, u32::try_from(racks).unwrap(), &mut dice);
-        story.sites.iter_mut().for_each(|site| site.capacity = 400_000 * MIB);
+        story.workers.iter_mut().for_each(|spec| spec.capacity = 400_000 * MIB);
         story.settle();
-        let site = Site { capacity: 400_000 * MIB, rack: 0, standing: Standing::Here };
-        story.sites.extend([site, site, Site { capacity: 2 * site.capacity, ..site }]);
+        let spec = WorkerSpec { capacity: 400_000 * MIB, rack: 0, availability: Availability::Available };
+        story.workers.extend([spec, spec, WorkerSpec { capacity: 2 * spec.capacity, ..spec }]);
         let moved = story.settle();
         let stored = story.stored();
-        let of_rack: Vec<usize> = (0..stored.len()).filter(|worker| story.sites[*worker].rack == 0).collect();
+        let of_rack: Vec<usize> =
+            (0..stored.len()).filter(|worker| story.workers[*worker].rack == 0).collect();
         let sum = |of: &dyn Fn(usize) -> u64| of_rack.iter().map(|worker| of(*worker)).sum::<u64>();
         let all = sum(&|worker| stored[worker]);
-        let room = sum(&|worker| story.sites[worker].capacity);
+        let room = sum(&|worker| story.workers[worker].capacity);
         for worker in &of_rack {
-            let even = u128::from(all) * u128::from(story.sites[*worker].capacity) / u128::from(room);
+            let even = u128::from(all) * u128::from(story.workers[*worker].capacity) / u128::from(room);
             let percent = u128::from(stored[*worker]) * 100 / even;
             assert!((95..=104).contains(&percent), "{racks} racks: {worker} has {percent} % of the mean");
         }
@@ -353,10 +358,10 @@ fn those_who_join_a_rack_fill_up_to_its_mean_with_as_many_racks_as_copies() {
 
 #[test]
 fn what_does_not_fit_is_said_and_nothing_goes_over_a_disk() {
-    let site = Site { capacity: 250 * MIB, rack: 0, standing: Standing::Here };
+    let spec = WorkerSpec { capacity: 250 * MIB, rack: 0, availability: Availability::Available };
     let mut story = Story {
         chunks: vec![Chunk { bytes: 100 * MIB, copies: 2 }; 4],
-        sites: vec![site, Site { rack: 1, ..site }, Site { rack: 2, ..site }],
+        workers: vec![spec, WorkerSpec { rack: 1, ..spec }, WorkerSpec { rack: 2, ..spec }],
         replicas: Replicas::gather(4, |_| {}),
     };
     let placement = story.follow();
@@ -366,15 +371,15 @@ fn what_does_not_fit_is_said_and_nothing_goes_over_a_disk() {
 
 #[test]
 fn a_chunk_that_was_replaced_stays_until_the_new_one_is_there() {
-    let site = Site { capacity: 1000 * MIB, rack: 0, standing: Standing::Here };
+    let spec = WorkerSpec { capacity: 1000 * MIB, rack: 0, availability: Availability::Available };
     let chunks = [Chunk { bytes: MIB, copies: 0 }, Chunk { bytes: MIB, copies: 1 }];
     let successors = BTreeMap::from([(0, 1)]);
-    let fleet = Fleet { chunks: &chunks, successors: &successors, sites: &[site], moves_bytes_max: 0 };
+    let fleet = Fleet { chunks: &chunks, successors: &successors, workers: &[spec], moves_bytes_max: 0 };
     let held = |new: bool| {
-        Replicas::gather(2, |tell| {
-            tell(0, Replica::planned(0).held());
+        Replicas::gather(2, |emit| {
+            emit(0, Replica::planned(0).held());
             if new {
-                tell(1, Replica::planned(0).held());
+                emit(1, Replica::planned(0).held());
             }
         })
     };
@@ -387,11 +392,11 @@ fn a_drain_moves_little_more_than_its_worker_has_however_empty_the_disks_are() {
     let percents = |capacity: u64| -> Vec<u64> {
         let drained = |worker: usize| {
             let mut story = Story::new(1_500, 12, 3, 2, &mut Dice(worker as u64));
-            story.sites.iter_mut().for_each(|site| site.capacity = capacity);
+            story.workers.iter_mut().for_each(|spec| spec.capacity = capacity);
             story.chunks.iter_mut().for_each(|chunk| chunk.bytes = 1_000 + chunk.bytes % 97);
             story.settle();
             let least = story.stored()[worker];
-            story.sites[worker].standing = Standing::Leaving;
+            story.workers[worker].availability = Availability::Leaving;
             story.settle() * 100 / least
         };
         (0..12).map(drained).collect()

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::placement::{Chunk, Fleet, Placement, Replica, Replicas, Site, Standing, place};
+use crate::placement::{Availability, Chunk, Fleet, Placement, Replica, Replicas, WorkerSpec, place};
 use chunk_store::{Manifest, ManifestChain};
 
-use super::{Planner, seat_of};
-use crate::board::Sign;
-use crate::documents::{Beat, Share, State};
+use super::{Planner, find_worker};
+use crate::documents::{Heartbeat, Share, WorkerState};
+use crate::fleet_store::WorkerStatus;
 use crate::ranges::Ranges;
 
 impl Planner {
@@ -21,49 +21,60 @@ impl Planner {
         })
     }
 
-    pub(super) fn place(&mut self, signs: &[Sign], states: &[State]) -> Placement {
-        self.look_who_is_stalled(signs);
+    pub(super) fn place(&mut self, statuses: &[WorkerStatus], states: &[WorkerState]) -> Placement {
+        self.detect_stalled_workers(statuses);
         let (chunks, successors) = self.chunks();
         let mut racks = BTreeMap::new();
-        let sites: Vec<Site> = signs
+        let workers: Vec<WorkerSpec> = statuses
             .iter()
             .zip(states)
-            .map(|(Sign { beat, .. }, state)| {
+            .map(|(WorkerStatus { heartbeat, .. }, state)| {
                 // A worker that names no rack is alone in one.
-                let rack = (beat.rack.is_none().then_some(&beat.name), &beat.rack);
+                let rack = (heartbeat.rack.is_none().then_some(&heartbeat.name), &heartbeat.rack);
                 let next = u32::try_from(racks.len()).unwrap_or(u32::MAX);
-                let standing = match state {
-                    State::Here if self.paused.contains(&beat.name) => Standing::Silent,
-                    State::Here if beat.halted_by.is_some() || self.stalled.contains(&beat.name) => {
-                        Standing::Full
+                let availability = match state {
+                    WorkerState::Here if self.paused.contains(&heartbeat.name) => Availability::Silent,
+                    WorkerState::Here
+                        if heartbeat.halted_by.is_some() || self.stalled.contains(&heartbeat.name) =>
+                    {
+                        Availability::Full
                     }
-                    State::Here => Standing::Here,
-                    State::Silent => Standing::Silent,
-                    State::Leaving => Standing::Leaving,
-                    State::Lost => Standing::Gone,
+                    WorkerState::Here => Availability::Available,
+                    WorkerState::Silent => Availability::Silent,
+                    WorkerState::Leaving => Availability::Leaving,
+                    WorkerState::Lost => Availability::Lost,
                 };
-                Site { capacity: beat.capacity, rack: *racks.entry(rack).or_insert(next), standing }
+                WorkerSpec {
+                    capacity: heartbeat.capacity,
+                    rack: *racks.entry(rack).or_insert(next),
+                    availability,
+                }
             })
             .collect();
-        let replicas = Replicas::gather(chunks.len(), |tell| {
-            (0..).zip(signs).for_each(|(worker, sign)| self.recall(worker, &sign.beat, tell));
+        let replicas = Replicas::gather(chunks.len(), |emit| {
+            (0..)
+                .zip(statuses)
+                .for_each(|(worker, status)| self.emit_replicas(worker, &status.heartbeat, emit));
         });
         let moves_bytes_max = self.moves_bytes_max;
-        place(Fleet { chunks: &chunks, successors: &successors, sites: &sites, moves_bytes_max }, replicas)
+        place(
+            Fleet { chunks: &chunks, successors: &successors, workers: &workers, moves_bytes_max },
+            replicas,
+        )
     }
 
     /// Finds the workers that do not receive the chunks that they should fetch.
-    fn look_who_is_stalled(&mut self, signs: &[Sign]) {
-        let times = (self.clock.monotonic(), self.patience.lost);
+    fn detect_stalled_workers(&mut self, statuses: &[WorkerStatus]) {
+        let times = (self.clock.monotonic(), self.timeouts.lost);
         let mut stalled = BTreeSet::new();
-        for Sign { beat, .. } in signs {
-            let has_to_fetch = seat_of(&self.last, &beat.name)
-                .is_some_and(|(_, share)| share.missing_at(beat, &self.last.0.stores) > 0);
-            if self.progress.is_stalled(beat, has_to_fetch, times) {
-                stalled.insert(beat.name.clone());
+        for WorkerStatus { heartbeat, .. } in statuses {
+            let has_pending = find_worker(&self.last, &heartbeat.name)
+                .is_some_and(|(_, share)| share.missing_at(heartbeat, &self.last.0.stores) > 0);
+            if self.stall_detector.is_stalled(heartbeat, has_pending, times) {
+                stalled.insert(heartbeat.name.clone());
             }
         }
-        self.progress.retain(|name| signs.iter().any(|sign| sign.beat.name == name));
+        self.stall_detector.retain(|name| statuses.iter().any(|status| status.heartbeat.name == name));
         self.stalled = stalled;
     }
 
@@ -72,8 +83,8 @@ impl Planner {
         let mut chunks = Vec::new();
         let mut successors = BTreeMap::new();
         for (start, chain) in self.chains() {
-            let planned = self.planned(chain);
-            let place = |manifest: &Manifest| start + count_before(chain, manifest.sequence);
+            let planned = self.planned_store(chain);
+            let index_of = |manifest: &Manifest| start + count_before(chain, manifest.sequence);
             let live = chain.live();
             let is_live: BTreeSet<u64> = live.iter().map(|manifest| manifest.sequence).collect();
             for manifest in chain.manifests() {
@@ -85,7 +96,7 @@ impl Planner {
                     if let Some(next) = live.get(next).filter(|next| next.first_block <= manifest.last_block)
                     {
                         let pair = [manifest, next]
-                            .map(|manifest| u32::try_from(place(manifest)).unwrap_or(u32::MAX));
+                            .map(|manifest| u32::try_from(index_of(manifest)).unwrap_or(u32::MAX));
                         successors.insert(pair[0], pair[1]);
                     }
                 }
@@ -96,26 +107,29 @@ impl Planner {
     }
 
     /// Passes the replicas that a worker has or should have to `tell`.
-    fn recall(&self, worker: u32, beat: &Beat, tell: &mut dyn FnMut(usize, Replica)) {
-        let last = seat_of(&self.last, &beat.name);
-        let is_back = last.is_none_or(|(seat, _)| seat.state == State::Lost);
+    fn emit_replicas(&self, worker: u32, heartbeat: &Heartbeat, emit: &mut dyn FnMut(usize, Replica)) {
+        let last = find_worker(&self.last, &heartbeat.name);
+        let is_new_or_returning = last.is_none_or(|(worker, _)| worker.state == WorkerState::Lost);
         for (start, chain) in self.chains() {
             let url = chain.store().url();
             let planned = last.and_then(|(_, share)| {
-                let place = self.last.0.stores.iter().position(|planned| planned.url == url)?;
-                Some((share.keeps.get(place)?, share.hands_over.get(place)?))
+                let store_index = self.last.0.stores.iter().position(|planned| planned.url == url)?;
+                Some((share.keeps.get(store_index)?, share.hands_over.get(store_index)?))
             });
-            let holds = beat.holds.get(url);
-            let failing = beat.failing.get(url);
-            let lists =
-                planned.into_iter().flat_map(|(keeps, hands)| [keeps, hands]).chain(holds).chain(failing);
+            let holds = heartbeat.holds.get(url);
+            let failing = heartbeat.failing.get(url);
+            let lists = planned
+                .into_iter()
+                .flat_map(|(keeps, hands_over)| [keeps, hands_over])
+                .chain(holds)
+                .chain(failing);
             let mut bounds: Vec<u64> = lists.flat_map(Ranges::bounds).collect();
             bounds.sort_unstable();
             bounds.dedup();
             let ends = bounds.iter().skip(1);
             for (from, before) in bounds.iter().zip(ends) {
                 let is_kept = planned.is_some_and(|(keeps, _)| keeps.contains(*from));
-                let is_leaving = planned.is_some_and(|(_, hands)| hands.contains(*from));
+                let is_leaving = planned.is_some_and(|(_, hands_over)| hands_over.contains(*from));
                 let is_held = holds.is_some_and(|holds| holds.contains(*from));
                 // A worker gives up what it has beside its share, unless it is new or was lost: then it keeps
                 // all that it has.
@@ -125,13 +139,13 @@ impl Planner {
                     (true, _) if is_failing => Replica::planned(worker).leaving(),
                     (true, _) => Replica::planned(worker),
                     (_, true) => Replica::planned(worker).leaving(),
-                    _ if is_held && is_back => Replica::planned(worker),
+                    _ if is_held && is_new_or_returning => Replica::planned(worker),
                     _ if is_held => Replica::planned(worker).leaving(),
                     _ => continue,
                 };
                 let replica = if is_held { replica.held() } else { replica };
-                for place in count_before(chain, *from)..count_before(chain, *before) {
-                    tell(start + place, replica);
+                for index in count_before(chain, *from)..count_before(chain, *before) {
+                    emit(start + index, replica);
                 }
             }
         }
@@ -139,27 +153,27 @@ impl Planner {
 
     /// Returns the share of each worker. If no worker has a chunk yet, one of them fetches it from the store,
     /// and the others from that worker.
-    pub(super) fn shares(&self, signs: &[Sign], replicas: &Replicas) -> Vec<Arc<Share>> {
-        let mut shares = vec![Share::of_stores(self.stores.len()); signs.len()];
-        let answers = |replica: &Replica| {
-            signs
-                .get(replica.worker())
-                .is_some_and(|sign| sign.beat.address.is_some() && sign.beat.halted_by.is_none())
+    pub(super) fn shares(&self, statuses: &[WorkerStatus], replicas: &Replicas) -> Vec<Arc<Share>> {
+        let mut shares = vec![Share::empty(self.stores.len()); statuses.len()];
+        let can_serve = |replica: &Replica| {
+            statuses.get(replica.worker()).is_some_and(|status| {
+                status.heartbeat.address.is_some() && status.heartbeat.halted_by.is_none()
+            })
         };
-        for (place, (start, chain)) in self.chains().enumerate() {
+        for (store_index, (start, chain)) in self.chains().enumerate() {
             for (number, manifest) in chain.manifests().iter().enumerate() {
                 let all = replicas.of(start + number);
                 let is_new = !all.iter().any(|replica| replica.is_held() || replica.is_leaving());
-                let first = all.iter().position(answers).filter(|_| is_new && all.len() > 1);
+                let first = all.iter().position(can_serve).filter(|_| is_new && all.len() > 1);
                 for (at, replica) in all.iter().enumerate() {
                     let Some(share) = shares.get_mut(replica.worker()) else { continue };
                     let lists = if replica.is_leaving() { &mut share.hands_over } else { &mut share.keeps };
-                    if let Some(list) = lists.get_mut(place) {
+                    if let Some(list) = lists.get_mut(store_index) {
                         list.push(manifest.sequence);
                     }
                     if first.is_some_and(|first| first != at) {
-                        share.later.resize(self.stores.len(), Ranges::default());
-                        if let Some(list) = share.later.get_mut(place) {
+                        share.deferred.resize(self.stores.len(), Ranges::default());
+                        if let Some(list) = share.deferred.get_mut(store_index) {
                             list.push(manifest.sequence);
                         }
                     }

@@ -7,7 +7,7 @@ use chunk_store::{Created, FileEntry, FileKind, Manifest, Place};
 use host::TimeSource;
 
 use super::*;
-use crate::documents::Beat;
+use crate::documents::Heartbeat;
 use crate::ranges::Ranges;
 
 const CHUNKS: u64 = 60;
@@ -87,7 +87,7 @@ struct World {
     memory: Arc<Memory>,
     store: Store,
     seconds: Arc<Seconds>,
-    workers: BTreeMap<String, Beat>,
+    workers: BTreeMap<String, Heartbeat>,
     /// Workers that fetch nothing.
     stuck: BTreeSet<String>,
 }
@@ -116,40 +116,44 @@ impl World {
         let version = 1;
         let name = name.to_owned();
         let capacity = 40 * CHUNK_BYTES;
-        let beat = Beat { version, name: name.clone(), capacity, ..Beat::default() };
-        self.workers.insert(name, beat);
+        let heartbeat = Heartbeat { version, name: name.clone(), capacity, ..Heartbeat::default() };
+        self.workers.insert(name, heartbeat);
     }
 
     fn planner(&self) -> Planner {
         let clock = Clock::custom(Arc::clone(&self.seconds) as Arc<dyn TimeSource>);
-        let rules = vec![Rule { dataset: None, wish: Wish::all(2) }];
+        let rules = vec![ReplicationRule { dataset: None, range: ReplicaRange::all(2) }];
         Planner::new(
-            Board::of(&self.store),
+            FleetStore::new(&self.store),
             std::slice::from_ref(&self.store),
             rules,
-            (Patience::default(), clock),
+            (Timeouts::default(), clock),
         )
     }
 
     /// Lets each worker read the newest plan, follow it, and give a sign.
     fn work(&mut self) {
-        let board = Board::of(&self.store);
+        let fleet_store = FleetStore::new(&self.store);
         self.seconds.0.fetch_add(30, Ordering::Relaxed);
-        for beat in self.workers.values_mut() {
-            if let Some(plan) = board.newer_plan(beat.plan).unwrap() {
-                beat.plan = plan.number;
-                if let Some(seat) = plan.workers.iter().find(|seat| seat.name == beat.name) {
-                    let share = board.share(&plan, seat).unwrap();
+        for heartbeat in self.workers.values_mut() {
+            if let Some(plan) = fleet_store.newer_plan(heartbeat.plan).unwrap() {
+                heartbeat.plan = plan.number;
+                if let Some(worker) = plan.workers.iter().find(|worker| worker.name == heartbeat.name) {
+                    let share = fleet_store.share(&plan, worker).unwrap();
                     let lists = [&share.keeps[0], &share.hands_over[0]];
-                    let had = beat.holds.remove("memory://data").unwrap_or_default();
-                    let comes = |number: &u64| had.contains(*number) || !self.stuck.contains(&beat.name);
+                    let had = heartbeat.holds.remove("memory://data").unwrap_or_default();
+                    let comes = |number: &u64| had.contains(*number) || !self.stuck.contains(&heartbeat.name);
                     let all: Ranges = lists.into_iter().flat_map(Ranges::iter).filter(comes).collect();
-                    assert!(all.len() * CHUNK_BYTES <= beat.capacity, "{} would be over its disk", beat.name);
-                    beat.holds = BTreeMap::from([(plan.stores[0].url.clone(), all)]);
+                    assert!(
+                        all.len() * CHUNK_BYTES <= heartbeat.capacity,
+                        "{} would be over its disk",
+                        heartbeat.name
+                    );
+                    heartbeat.holds = BTreeMap::from([(plan.stores[0].url.clone(), all)]);
                 }
             }
-            beat.beat += 1;
-            board.write_beat(beat).unwrap();
+            heartbeat.sequence += 1;
+            fleet_store.write_heartbeat(heartbeat).unwrap();
         }
     }
 
@@ -159,9 +163,10 @@ impl World {
     }
 
     fn copies_of(&self, chunks: u64) -> Vec<usize> {
-        let holds =
-            |beat: &Beat, number| beat.holds.get("memory://data").is_some_and(|all| all.contains(number));
-        let count = |number| self.workers.values().filter(|beat| holds(beat, number)).count();
+        let holds = |heartbeat: &Heartbeat, number| {
+            heartbeat.holds.get("memory://data").is_some_and(|all| all.contains(number))
+        };
+        let count = |number| self.workers.values().filter(|heartbeat| holds(heartbeat, number)).count();
         (1..=chunks).map(count).collect()
     }
 }
@@ -219,19 +224,22 @@ fn chunks_come_to_their_copies_again_after_a_worker_is_lost_and_not_before() {
     assert!(lost_after >= 600, "a restart must move nothing, and this moved after {lost_after} s");
 
     // A lost worker that was given up is forgotten.
-    let board = Board::of(&world.store);
-    board.want(Want::Leaving, &lost.name, true).unwrap();
+    let fleet_store = FleetStore::new(&world.store);
+    fleet_store.set_request(OperatorRequest::Drain, &lost.name, true).unwrap();
     for _ in 0..3 {
         planner.round().unwrap();
     }
     assert_eq!(
-        (board.signs(SystemTime::UNIX_EPOCH).unwrap().len(), board.wanted(Want::Leaving).unwrap().len()),
+        (
+            fleet_store.worker_statuses(SystemTime::UNIX_EPOCH).unwrap().len(),
+            fleet_store.workers_with_request(OperatorRequest::Drain).unwrap().len()
+        ),
         (5, 0)
     );
-    assert!(planner.round().unwrap().plan.unwrap().workers.iter().all(|seat| seat.name != lost.name));
+    assert!(planner.round().unwrap().plan.unwrap().workers.iter().all(|worker| worker.name != lost.name));
 
     // The worker comes back with all its chunks.
-    world.workers.insert(lost.name.clone(), Beat { beat: 7_000, ..lost });
+    world.workers.insert(lost.name.clone(), Heartbeat { sequence: 7_000, ..lost });
     for _ in 0..8 {
         world.work();
         planner.round().unwrap();
@@ -248,7 +256,7 @@ fn whoever_leaves_keeps_its_chunks_until_others_have_them() {
         world.work();
         planner.round().unwrap();
     }
-    Board::of(&world.store).want(Want::Leaving, "w1", true).unwrap();
+    FleetStore::new(&world.store).set_request(OperatorRequest::Drain, "w1", true).unwrap();
     for _ in 0..6 {
         planner.round().unwrap();
         world.work();
@@ -297,8 +305,8 @@ fn two_planners_that_race_for_a_number_leave_one_plan() {
     // This planner has not read the plan of the first one.
     other.last = Default::default();
     world.work();
-    let plan = Plan { version: 1, number: 1, short: 9, ..Plan::default() };
-    assert!(!Board::of(&world.store).publish(&plan).unwrap(), "the first one of a number stays");
+    let plan = Plan { version: 1, number: 1, copies_short: 9, ..Plan::default() };
+    assert!(!FleetStore::new(&world.store).publish(&plan).unwrap(), "the first one of a number stays");
     assert!(other.round().unwrap().is_new);
     assert!(!one.round().unwrap().is_new, "it goes on from the other's plan, and has nothing to add");
 }
@@ -306,51 +314,54 @@ fn two_planners_that_race_for_a_number_leave_one_plan() {
 #[test]
 fn new_chunks_are_placed_and_old_plans_go() {
     let mut world = World::new(3);
-    world.workers.values_mut().for_each(|beat| beat.capacity *= 100);
+    world.workers.values_mut().for_each(|heartbeat| heartbeat.capacity *= 100);
     let mut planner = world.planner();
     for _ in 0..300 {
         world.seal(1);
         planner.round().unwrap();
-        world.workers.values_mut().for_each(|beat| beat.beat += 1);
-        let board = Board::of(&world.store);
-        world.workers.values().for_each(|beat| board.write_beat(beat).unwrap());
+        world.workers.values_mut().for_each(|heartbeat| heartbeat.sequence += 1);
+        let fleet_store = FleetStore::new(&world.store);
+        world.workers.values().for_each(|heartbeat| fleet_store.write_heartbeat(heartbeat).unwrap());
     }
-    let plan = Board::of(&world.store).newer_plan(0).unwrap().unwrap();
+    let plan = FleetStore::new(&world.store).newer_plan(0).unwrap().unwrap();
     assert_eq!(plan.stores[0].manifests, CHUNKS + 300);
     assert!(world.memory.list("fleet/plans", "").unwrap().len() <= 257);
     // A reader that was away for very long finds the newest plan.
-    assert_eq!(Board::of(&world.store).newer_plan(3).unwrap().unwrap(), plan);
+    assert_eq!(FleetStore::new(&world.store).newer_plan(3).unwrap().unwrap(), plan);
 }
 
 #[test]
 fn while_nothing_is_decided_everybody_learns_who_is_silent() {
     let mut world = World::new(6);
-    let mut planner = world.planner().every(Duration::from_secs(30));
+    let mut planner = world.planner().with_poll_interval(Duration::from_secs(30));
     for _ in 0..4 {
         world.work();
         planner.round().unwrap();
     }
-    let board = Board::of(&world.store);
-    let told = || board.survey().unwrap().unwrap();
+    let fleet_store = FleetStore::new(&world.store);
+    let told = || fleet_store.planner_status().unwrap().unwrap();
     assert_eq!((told().copies_missing, told().workers_silent, told().is_frozen), (0, 0, false));
-    let held = |world: &World| world.workers.values().map(|beat| beat.holds.clone()).collect::<Vec<_>>();
-    let away: Vec<Beat> = ["w0", "w1", "w2"].iter().filter_map(|name| world.workers.remove(*name)).collect();
+    let held =
+        |world: &World| world.workers.values().map(|heartbeat| heartbeat.holds.clone()).collect::<Vec<_>>();
+    let away: Vec<Heartbeat> =
+        ["w0", "w1", "w2"].iter().filter_map(|name| world.workers.remove(*name)).collect();
     let before = held(&world);
     for _ in 0..30 {
         world.work();
         planner.round().unwrap();
     }
     assert_eq!(held(&world), before, "nothing moves");
-    let plan = board.newer_plan(0).unwrap().unwrap();
-    let silent = plan.workers.iter().filter(|seat| seat.state == State::Silent).map(|seat| &seat.name);
-    assert!(silent.eq(away.iter().map(|beat| &beat.name)));
-    let out_of_reach: u64 = away.iter().map(|beat| beat.holds["memory://data"].len()).sum();
+    let plan = fleet_store.newer_plan(0).unwrap().unwrap();
+    let silent =
+        plan.workers.iter().filter(|worker| worker.state == WorkerState::Silent).map(|worker| &worker.name);
+    assert!(silent.eq(away.iter().map(|heartbeat| &heartbeat.name)));
+    let out_of_reach: u64 = away.iter().map(|heartbeat| heartbeat.holds["memory://data"].len()).sum();
     assert_eq!((told().copies_missing, told().workers_silent, told().is_frozen), (out_of_reach, 3, true));
     // New chunks have to wait, but their copies are counted.
     world.seal(5);
     planner.round().unwrap();
-    for beat in away {
-        world.workers.insert(beat.name.clone(), beat);
+    for heartbeat in away {
+        world.workers.insert(heartbeat.name.clone(), heartbeat);
     }
     for _ in 0..4 {
         world.work();
@@ -364,8 +375,8 @@ fn while_nothing_is_decided_everybody_learns_who_is_silent() {
 fn what_a_worker_cannot_fetch_goes_elsewhere_at_once_when_it_says_so_and_after_a_time_when_not() {
     for halted_by in [Some("disk_full".to_owned()), None] {
         let mut world = World::new(5);
-        world.workers.values_mut().for_each(|beat| beat.capacity *= 3);
-        let mut planner = world.planner().every(Duration::from_secs(30));
+        world.workers.values_mut().for_each(|heartbeat| heartbeat.capacity *= 3);
+        let mut planner = world.planner().with_poll_interval(Duration::from_secs(30));
         let mut work = |world: &mut World| {
             world.work();
             planner.round().unwrap();
@@ -383,8 +394,11 @@ fn what_a_worker_cannot_fetch_goes_elsewhere_at_once_when_it_says_so_and_after_a
             assert!(seconds <= 720, "they stay away");
         }
         assert_eq!(seconds < 200, halted_by.is_some(), "after {seconds} s");
-        let board = Board::of(&world.store);
-        assert_eq!(board.survey().unwrap().unwrap().stalled.len(), usize::from(halted_by.is_none()));
+        let fleet_store = FleetStore::new(&world.store);
+        assert_eq!(
+            fleet_store.planner_status().unwrap().unwrap().stalled.len(),
+            usize::from(halted_by.is_none())
+        );
         assert_eq!(world.workers["w2"].holds, had, "what it has stays");
         // It gets chunks again when it can take them.
         world.stuck.clear();
@@ -400,7 +414,7 @@ fn a_chunk_that_fails_at_one_worker_comes_to_another() {
     let mut planner = world.planner();
     world.work();
     let plan = planner.round().unwrap().plan.unwrap();
-    let shares = Board::of(&world.store).shares(&plan).unwrap();
+    let shares = FleetStore::new(&world.store).shares(&plan).unwrap();
     let first = shares[0].keeps[0].iter().next().unwrap();
     let failing = BTreeMap::from([("memory://data".to_owned(), Ranges::from_iter([first]))]);
     world.workers.get_mut("w0").unwrap().failing = failing;
@@ -408,19 +422,19 @@ fn a_chunk_that_fails_at_one_worker_comes_to_another() {
         world.work();
         let holds = world.workers.get_mut("w0").unwrap().holds.get_mut("memory://data").unwrap();
         *holds = holds.iter().filter(|number| *number != first).collect();
-        Board::of(&world.store).write_beat(&world.workers["w0"]).unwrap();
+        FleetStore::new(&world.store).write_heartbeat(&world.workers["w0"]).unwrap();
         planner.round().unwrap();
     }
     assert!(world.copies().iter().all(|copies| *copies == 2), "{:?}", world.copies());
 }
 
 #[test]
-fn planners_go_by_one_wish_whatever_they_were_told() {
+fn planners_use_the_stored_rules_whatever_they_were_given() {
     let mut world = World::new(5);
-    world.workers.values_mut().for_each(|beat| beat.capacity *= 3);
+    world.workers.values_mut().for_each(|heartbeat| heartbeat.capacity *= 3);
     let mut two = world.planner();
     let mut three = world.planner();
-    three.given = vec![Rule { dataset: None, wish: Wish::all(3) }];
+    three.initial_rules = vec![ReplicationRule { dataset: None, range: ReplicaRange::all(3) }];
     let mut settle = |world: &mut World, copies| {
         for _ in 0..5 {
             world.work();
@@ -431,14 +445,16 @@ fn planners_go_by_one_wish_whatever_they_were_told() {
         assert!(!two.round().unwrap().is_new && !three.round().unwrap().is_new, "they are at odds");
     };
     settle(&mut world, 2);
-    Board::of(&world.store).set_wishes(&[Rule { dataset: None, wish: Wish::all(3) }]).unwrap();
+    FleetStore::new(&world.store)
+        .set_replication_rules(&[ReplicationRule { dataset: None, range: ReplicaRange::all(3) }])
+        .unwrap();
     settle(&mut world, 3);
 }
 
 #[test]
 fn nothing_moves_while_a_worker_is_in_maintenance() {
     let mut world = World::new(5);
-    let mut planner = world.planner().every(Duration::from_secs(30));
+    let mut planner = world.planner().with_poll_interval(Duration::from_secs(30));
     let mut work = |world: &mut World, rounds: usize| {
         for _ in 0..rounds {
             world.work();
@@ -446,16 +462,19 @@ fn nothing_moves_while_a_worker_is_in_maintenance() {
         }
     };
     work(&mut world, 4);
-    let board = Board::of(&world.store);
-    board.want(Want::Paused, "w1", true).unwrap();
+    let fleet_store = FleetStore::new(&world.store);
+    fleet_store.set_request(OperatorRequest::Pause, "w1", true).unwrap();
     let away = world.workers.remove("w1").unwrap();
-    let before: Vec<_> = world.workers.values().map(|beat| beat.holds.clone()).collect();
+    let before: Vec<_> = world.workers.values().map(|heartbeat| heartbeat.holds.clone()).collect();
     work(&mut world, 60);
-    assert!(world.workers.values().map(|beat| &beat.holds).eq(&before), "half an hour, and nothing moves");
-    let told = board.survey().unwrap().unwrap();
+    assert!(
+        world.workers.values().map(|heartbeat| &heartbeat.holds).eq(&before),
+        "half an hour, and nothing moves"
+    );
+    let told = fleet_store.planner_status().unwrap().unwrap();
     assert_eq!((told.copies_missing, told.copies_overdue), (away.holds["memory://data"].len(), 0));
     // When it is no longer expected back, other workers fetch its chunks.
-    board.want(Want::Paused, "w1", false).unwrap();
+    fleet_store.set_request(OperatorRequest::Pause, "w1", false).unwrap();
     work(&mut world, 4);
     assert!(world.copies().iter().all(|copies| *copies == 2));
 }
@@ -463,18 +482,19 @@ fn nothing_moves_while_a_worker_is_in_maintenance() {
 #[test]
 fn copies_in_racks_that_are_named_later_are_counted_until_they_are_apart() {
     let mut world = World::new(6);
-    let mut planner = world.planner().every(Duration::from_secs(30)).with_moves(5 * CHUNK_BYTES);
-    let board = Board::of(&world.store);
+    let mut planner =
+        world.planner().with_poll_interval(Duration::from_secs(30)).with_move_limit(5 * CHUNK_BYTES);
+    let fleet_store = FleetStore::new(&world.store);
     let mut sharing = Vec::new();
     for round in 0..60 {
         if round == 8 {
-            for (number, beat) in world.workers.values_mut().enumerate() {
-                beat.rack = Some(format!("zone {}", number % 2));
+            for (number, heartbeat) in world.workers.values_mut().enumerate() {
+                heartbeat.rack = Some(format!("zone {}", number % 2));
             }
         }
         world.work();
         planner.round().unwrap();
-        sharing.push(board.survey().unwrap().unwrap().copies_sharing);
+        sharing.push(fleet_store.planner_status().unwrap().unwrap().copies_sharing);
         assert!(
             round < 8 || world.copies().iter().all(|copies| *copies >= 2),
             "a copy went before another was there"
@@ -489,13 +509,16 @@ fn copies_in_racks_that_are_named_later_are_counted_until_they_are_apart() {
 #[test]
 fn a_new_chunk_is_fetched_from_the_store_by_one_worker_and_by_the_others_from_there() {
     let mut world = World::new(4);
-    world.workers.values_mut().for_each(|beat| beat.address = Some(format!("http://{}", beat.name)));
+    world
+        .workers
+        .values_mut()
+        .for_each(|heartbeat| heartbeat.address = Some(format!("http://{}", heartbeat.name)));
     let mut planner = world.planner();
-    let board = Board::of(&world.store);
+    let fleet_store = FleetStore::new(&world.store);
     let later = |planner: &mut Planner| -> u64 {
         let plan = planner.round().unwrap().plan.unwrap();
-        let shares = board.shares(&plan).unwrap();
-        shares.iter().flat_map(|share| &share.later).map(Ranges::len).sum()
+        let shares = fleet_store.shares(&plan).unwrap();
+        shares.iter().flat_map(|share| &share.deferred).map(Ranges::len).sum()
     };
     world.work();
     assert_eq!(later(&mut planner), CHUNKS, "one copy of two waits");

@@ -11,7 +11,7 @@ use data_manager::data_source::{
 };
 use data_manager::{Hold, Options, Parts};
 use host::sim::SimDisk;
-use service::{Error, Follower, Following, HotCopy, Listener, Notice};
+use service::{Error, Follower, FollowerConfig, Listener, Notice, RetentionGuard};
 use tokio::runtime::Runtime;
 
 use crate::bucket::{Objects, URL};
@@ -62,7 +62,7 @@ pub(crate) fn follower(world: &World, gate: &Gate, number: usize) {
     let sim = SimDisk::new(world.seed);
     let mut start = gate.begin();
     while start.is_some() {
-        start = follow(world, gate, &sim, world.has_hot_copy && number == 0);
+        start = follow(world, gate, &sim, world.has_retention_guard && number == 0);
         sim.kill();
     }
 }
@@ -73,8 +73,8 @@ fn follow(world: &World, gate: &Gate, sim: &SimDisk, has_log: bool) -> Option<St
         Arc::new(Files { objects: Arc::clone(&world.bucket.objects), is_calm: world.state().is_calm });
     let (runtime, hold) = open_hold(sim, &files);
     let chain = ManifestChain::of(&world.bucket.store_behind(gate));
-    let hot_copy = has_log.then(|| HotCopy::of(world.reader(), CONSUMER).unwrap());
-    let mut follower = Follower::new(&hold, following(), Some(chain), hot_copy);
+    let retention_guard = has_log.then(|| RetentionGuard::with_reader(world.reader(), CONSUMER).unwrap());
+    let mut follower = Follower::new(&hold, following(), Some(chain), retention_guard);
     let starts = world.before().starts;
     loop {
         let before = world.before();
@@ -114,8 +114,13 @@ pub(crate) fn open_hold(sim: &SimDisk, files: &Arc<Files>) -> (Runtime, Hold) {
     (runtime, Hold::open_with(Options::new("/sim"), parts).unwrap())
 }
 
-pub(crate) fn following() -> Following {
-    Following { store: URL.to_owned(), blocks: 0..u64::MAX, patience: Duration::MAX, is_endless: true }
+pub(crate) fn following() -> FollowerConfig {
+    FollowerConfig {
+        store: URL.to_owned(),
+        blocks: 0..u64::MAX,
+        retry_timeout: Duration::MAX,
+        is_continuous: true,
+    }
 }
 
 /// Repeats rounds until only withheld chunks are missing, and returns these.

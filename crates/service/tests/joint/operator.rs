@@ -219,7 +219,7 @@ impl<'a> Operator<'a> {
         assert!(sealed.is_superset(&acknowledged), "never sealed: {:?}", acknowledged.difference(&sealed));
         assert_eq!(audit(&world.bucket.store(), Depth::Digests, &mut |_, _| {}).unwrap().problems, []);
         let log: Reader = world.reader();
-        for name in ["first", "second"].into_iter().chain(world.has_hot_copy.then_some(CONSUMER)) {
+        for name in ["first", "second"].into_iter().chain(world.has_retention_guard.then_some(CONSUMER)) {
             assert_eq!(
                 log.consumer_status(name).unwrap().unwrap().lag,
                 0,

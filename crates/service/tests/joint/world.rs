@@ -25,7 +25,7 @@ pub(crate) struct World {
     /// Whether the log has a relay. Such a log is taken over, and never rolled back or restored.
     pub(crate) has_relay: bool,
     /// Whether the first follower keeps the log from being trimmed.
-    pub(crate) has_hot_copy: bool,
+    pub(crate) has_retention_guard: bool,
     state: Mutex<State>,
 }
 
@@ -94,14 +94,14 @@ impl World {
             counts: BTreeMap::new(),
         };
         let has_relay = dice.below(4) == 0;
-        let has_hot_copy = dice.below(3) == 0;
+        let has_retention_guard = dice.below(3) == 0;
         World {
             seed,
             bucket: Bucket::default(),
             time,
             plans,
             has_relay,
-            has_hot_copy,
+            has_retention_guard,
             state: Mutex::new(state),
         }
     }

@@ -1,4 +1,4 @@
-//! `Board`: the objects of a store by which workers and planners inform each other.
+//! `FleetStore`: the objects of a store by which workers and planners inform each other.
 //!
 //! | Object | Written by |
 //! |---|---|
@@ -22,14 +22,17 @@ use chunk_store::{Created, Dated, Error, Place, Store};
 use host::locked;
 use serde::de::DeserializeOwned;
 
-use crate::documents::{Beat, Changes, Plan, Rule, Seat, Share, ShareName, Survey, Wishes, decode, encode};
+use crate::documents::{
+    Heartbeat, Plan, PlanChanges, PlannedWorker, PlannerStatus, ReplicationRule, ReplicationRules, Share,
+    ShareId, decode, encode,
+};
 
 const WORKERS: &str = "fleet/workers";
 const PLANNERS: &str = "fleet/planners";
-const LAST_SURVEY: &str = "last.json";
+const PLANNER_STATUS: &str = "last.json";
 const LEAVING: &str = "fleet/leaving";
 const PAUSED: &str = "fleet/paused";
-const WISHES: &str = "fleet/wishes.json";
+const REPLICATION_RULES: &str = "fleet/wishes.json";
 const PLANS: &str = "fleet/plans";
 const SHARES: &str = "fleet/shares";
 
@@ -42,24 +45,24 @@ const DOCUMENT_BYTES_MAX: u64 = 64 << 20;
 
 /// How often the next plan is requested by its name before the names are listed once. Only a reader that was
 /// away for very long misses the next plan by its name, and a listing costs ten times as much.
-const LISTED_EVERY: u32 = 512;
+const MISSES_PER_LISTING: u32 = 512;
 
 /// How many plans are kept, so that a reader has hours before the next one is removed.
 const PLANS_KEPT: u64 = 256;
 
 /// Workers write a sign every 30 s by default. If the newest sign is older than this, its time cannot stand
 /// for the present.
-const NEWEST_MAX: Duration = Duration::from_mins(1);
+const NEWEST_AGE_MAX: Duration = Duration::from_mins(1);
 
 /// How many requests run at the same time.
 const REQUESTS_MAX: usize = 32;
 
 /// The objects of a fleet. The methods wait for the store, and block the thread.
 #[derive(Clone, Debug)]
-pub struct Board {
+pub struct FleetStore {
     store: Store,
     /// How often there was no newer plan.
-    quiet: Arc<AtomicU32>,
+    plan_misses: Arc<AtomicU32>,
     /// The shares of the plan that was last read, by their names. Most of them are also part of the next
     /// plan.
     shares: Arc<Mutex<HashMap<String, Arc<Share>>>>,
@@ -67,35 +70,35 @@ pub struct Board {
 
 /// What an operator can ask of a worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Want {
+pub enum OperatorRequest {
     /// To give all its chunks away.
-    Leaving,
+    Drain,
     /// To be off for a while, without any chunk being moved.
-    Paused,
+    Pause,
 }
 
-impl Want {
+impl OperatorRequest {
     fn directory(self) -> &'static str {
         match self {
-            Want::Leaving => LEAVING,
-            Want::Paused => PAUSED,
+            OperatorRequest::Drain => LEAVING,
+            OperatorRequest::Pause => PAUSED,
         }
     }
 }
 
 /// A worker's last sign of life.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sign {
+pub struct WorkerStatus {
     /// Its content.
-    pub beat: Beat,
+    pub heartbeat: Heartbeat,
     /// How long ago it was written, by the clock of the store.
     pub age: Duration,
 }
 
-impl Board {
+impl FleetStore {
     /// Returns the board of a store.
-    pub fn of(store: &Store) -> Board {
-        Board { store: store.clone(), quiet: Arc::default(), shares: Arc::default() }
+    pub fn new(store: &Store) -> FleetStore {
+        FleetStore { store: store.clone(), plan_misses: Arc::default(), shares: Arc::default() }
     }
 
     /// Returns the URL of the store.
@@ -103,12 +106,12 @@ impl Board {
         self.store.url()
     }
 
-    fn place(&self) -> &dyn Place {
+    fn backend(&self) -> &dyn Place {
         self.store.place()
     }
 
     fn read<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, Error> {
-        let bytes = self.place().get(name, DOCUMENT_BYTES_MAX)?;
+        let bytes = self.backend().get(name, DOCUMENT_BYTES_MAX)?;
         bytes.map(|bytes| decode(name, &bytes)).transpose()
     }
 
@@ -117,34 +120,37 @@ impl Board {
     ///
     /// # Errors
     /// [`Error::Store`]; [`Error::Damaged`] when one of them cannot be read.
-    pub fn signs(&self, now: SystemTime) -> Result<Vec<Sign>, Error> {
-        let listed = self.place().list_dated(WORKERS)?;
-        let signs = side_by_side(&listed, |(object, written)| {
+    pub fn worker_statuses(&self, now: SystemTime) -> Result<Vec<WorkerStatus>, Error> {
+        let listed = self.backend().list_dated(WORKERS)?;
+        let statuses = map_concurrently(&listed, |(object, written)| {
             let name = format!("{WORKERS}/{object}");
             // A worker may be removed in the meantime.
-            let Some(beat) = self.read::<Beat>(&name)? else { return Ok(None) };
-            if *object != format!("{}.json", beat.name) {
-                return Err(Error::damaged(name, format!("it belongs to another worker, {:?}", beat.name)));
+            let Some(heartbeat) = self.read::<Heartbeat>(&name)? else { return Ok(None) };
+            if *object != format!("{}.json", heartbeat.name) {
+                return Err(Error::damaged(
+                    name,
+                    format!("it belongs to another worker, {:?}", heartbeat.name),
+                ));
             }
-            Ok(Some(Sign { age: age(&listed, *written, now), beat }))
+            Ok(Some(WorkerStatus { age: age(&listed, *written, now), heartbeat }))
         });
-        Ok(signs?.into_iter().flatten().collect())
+        Ok(statuses?.into_iter().flatten().collect())
     }
 
     /// Returns the age of each worker's sign. A thousand workers need one request.
     ///
     /// # Errors
     /// [`Error::Store`].
-    pub fn ages(&self, now: SystemTime) -> Result<Vec<Duration>, Error> {
-        let listed = self.place().list_dated(WORKERS)?;
+    pub fn heartbeat_ages(&self, now: SystemTime) -> Result<Vec<Duration>, Error> {
+        let listed = self.backend().list_dated(WORKERS)?;
         Ok(listed.iter().map(|(_, written)| age(&listed, *written, now)).collect())
     }
 
     /// Returns the sign of life of one worker.
     ///
     /// # Errors
-    /// Those of [`Board::signs`].
-    pub fn beat_of(&self, worker: &str) -> Result<Option<Beat>, Error> {
+    /// Those of [`FleetStore::worker_statuses`].
+    pub fn heartbeat_of(&self, worker: &str) -> Result<Option<Heartbeat>, Error> {
         self.read(&format!("{WORKERS}/{worker}.json"))
     }
 
@@ -152,91 +158,93 @@ impl Board {
     ///
     /// # Errors
     /// [`Error::Store`]; [`Error::Plan`] when its name is not valid for an object.
-    pub fn write_beat(&self, beat: &Beat) -> Result<(), Error> {
-        check_name(&beat.name)?;
-        self.place().put(&format!("{WORKERS}/{}.json", beat.name), encode(beat).into())
+    pub fn write_heartbeat(&self, heartbeat: &Heartbeat) -> Result<(), Error> {
+        ensure_valid_name(&heartbeat.name)?;
+        self.backend().put(&format!("{WORKERS}/{}.json", heartbeat.name), encode(heartbeat).into())
     }
 
     /// Returns what a planner saw when it last looked; `None` if none has reported yet.
     ///
     /// # Errors
-    /// Those of [`Board::signs`].
-    pub fn survey(&self) -> Result<Option<Survey>, Error> {
-        self.read(&format!("{PLANNERS}/{LAST_SURVEY}"))
+    /// Those of [`FleetStore::worker_statuses`].
+    pub fn planner_status(&self) -> Result<Option<PlannerStatus>, Error> {
+        self.read(&format!("{PLANNERS}/{PLANNER_STATUS}"))
     }
 
-    /// Returns how long ago that was, by the clock of the store. `now` is used as in [`Board::signs`].
+    /// Returns how long ago that was, by the clock of the store. `now` is used as in [`FleetStore::worker_statuses`].
     ///
     /// # Errors
     /// [`Error::Store`].
-    pub fn survey_age(&self, now: SystemTime) -> Result<Duration, Error> {
-        let mut listed = self.place().list_dated(PLANNERS)?;
-        let workers = self.place().list_dated(WORKERS)?;
-        let survey = listed.iter().find(|(name, _)| name == LAST_SURVEY).and_then(|(_, written)| *written);
+    pub fn planner_status_age(&self, now: SystemTime) -> Result<Duration, Error> {
+        let mut listed = self.backend().list_dated(PLANNERS)?;
+        let workers = self.backend().list_dated(WORKERS)?;
+        let planner_status =
+            listed.iter().find(|(name, _)| name == PLANNER_STATUS).and_then(|(_, written)| *written);
         listed.extend(workers);
-        Ok(age(&listed, survey, now))
+        Ok(age(&listed, planner_status, now))
     }
 
-    pub(crate) fn write_survey(&self, survey: &Survey) -> Result<(), Error> {
-        self.place().put(&format!("{PLANNERS}/{LAST_SURVEY}"), encode(survey).into())
+    pub(crate) fn write_planner_status(&self, planner_status: &PlannerStatus) -> Result<(), Error> {
+        self.backend().put(&format!("{PLANNERS}/{PLANNER_STATUS}"), encode(planner_status).into())
     }
 
     /// Returns how many copies are wanted; `None` if that was never set.
     ///
     /// # Errors
-    /// Those of [`Board::signs`].
-    pub fn wishes(&self) -> Result<Option<Vec<Rule>>, Error> {
-        Ok(self.read::<Wishes>(WISHES)?.map(|wishes| wishes.copies))
+    /// Those of [`FleetStore::worker_statuses`].
+    pub fn replication_rules(&self) -> Result<Option<Vec<ReplicationRule>>, Error> {
+        Ok(self.read::<ReplicationRules>(REPLICATION_RULES)?.map(|rules| rules.copies))
     }
 
     /// Sets how many copies are wanted, for all planners.
     ///
     /// # Errors
     /// [`Error::Store`].
-    pub fn set_wishes(&self, copies: &[Rule]) -> Result<(), Error> {
-        self.place().put(WISHES, encode(&Wishes { version: 1, copies: copies.to_vec() }).into())
+    pub fn set_replication_rules(&self, copies: &[ReplicationRule]) -> Result<(), Error> {
+        self.backend()
+            .put(REPLICATION_RULES, encode(&ReplicationRules { version: 1, copies: copies.to_vec() }).into())
     }
 
     /// Sets how many copies are wanted, unless that was set before.
-    pub(crate) fn begin_wishes(&self, copies: &[Rule]) -> Result<(), Error> {
-        let wishes = Wishes { version: 1, copies: copies.to_vec() };
-        self.place().put_new(WISHES, encode(&wishes).into()).map(drop)
+    pub(crate) fn init_replication_rules(&self, copies: &[ReplicationRule]) -> Result<(), Error> {
+        let rules = ReplicationRules { version: 1, copies: copies.to_vec() };
+        self.backend().put_new(REPLICATION_RULES, encode(&rules).into()).map(drop)
     }
 
     /// Returns the workers that were asked for this.
     ///
     /// # Errors
     /// [`Error::Store`].
-    pub fn wanted(&self, what: Want) -> Result<BTreeSet<String>, Error> {
-        Ok(self.place().list(what.directory(), "")?.into_iter().collect())
+    pub fn workers_with_request(&self, request: OperatorRequest) -> Result<BTreeSet<String>, Error> {
+        Ok(self.backend().list(request.directory(), "")?.into_iter().collect())
     }
 
     /// Asks a worker for this, or withdraws the request.
     ///
     /// # Errors
     /// [`Error::Store`]; [`Error::Plan`] when the name is not valid for a worker.
-    pub fn want(&self, what: Want, worker: &str, is_wanted: bool) -> Result<(), Error> {
-        check_name(worker)?;
-        let name = format!("{}/{worker}", what.directory());
-        if is_wanted { self.place().put(&name, "\n".into()) } else { self.place().remove(&name) }
+    pub fn set_request(&self, request: OperatorRequest, worker: &str, is_set: bool) -> Result<(), Error> {
+        ensure_valid_name(worker)?;
+        let name = format!("{}/{worker}", request.directory());
+        if is_set { self.backend().put(&name, "\n".into()) } else { self.backend().remove(&name) }
     }
 
     /// Forgets a worker that will not come back.
     ///
     /// # Errors
     /// [`Error::Store`].
-    pub(crate) fn forget_worker(&self, worker: &str) -> Result<(), Error> {
-        self.place().remove(&format!("{WORKERS}/{worker}.json"))?;
-        self.place().remove(&format!("{PAUSED}/{worker}"))?;
-        self.place().remove(&format!("{LEAVING}/{worker}"))
+    pub(crate) fn remove_worker(&self, worker: &str) -> Result<(), Error> {
+        self.backend().remove(&format!("{WORKERS}/{worker}.json"))?;
+        self.backend().remove(&format!("{PAUSED}/{worker}"))?;
+        self.backend().remove(&format!("{LEAVING}/{worker}"))
     }
 
     /// Returns the newest plan if its number is higher than `known`. With 0 it returns any plan.
     ///
     /// # Errors
     /// [`Error::Store`]; [`Error::Damaged`].
-    pub fn newer_plan(&self, known: u64) -> Result<Option<Plan>, Error> {
-        let mut newest = self.next_plan(known)?;
+    pub fn newer_plan(&self, after: u64) -> Result<Option<Plan>, Error> {
+        let mut newest = self.next_plan(after)?;
         while let Some(plan) = &newest {
             let Some(next) = self.next_plan(plan.number)? else { break };
             newest = Some(next);
@@ -248,12 +256,12 @@ impl Board {
     /// one.
     ///
     /// # Errors
-    /// Those of [`Board::newer_plan`].
-    pub fn next_plan(&self, known: u64) -> Result<Option<Plan>, Error> {
-        let mut next = known + 1;
-        if known == 0 {
+    /// Those of [`FleetStore::newer_plan`].
+    pub fn next_plan(&self, after: u64) -> Result<Option<Plan>, Error> {
+        let mut next = after + 1;
+        if after == 0 {
             // Old plans are removed, so the first numbers may be missing.
-            let Some(last) = self.place().list(PLANS, "")?.iter().filter_map(|name| number_of(name)).max()
+            let Some(last) = self.backend().list(PLANS, "")?.iter().filter_map(|name| number_of(name)).max()
             else {
                 return Ok(None);
             };
@@ -266,9 +274,12 @@ impl Board {
                 format!("it identifies itself as plan {}", plan.number),
             ));
         }
-        let is_listed =
-            || known > 0 && self.quiet.fetch_add(1, Ordering::Relaxed).is_multiple_of(LISTED_EVERY);
-        if found.is_none() && is_listed() && self.place().list(PLANS, &format!("{known:020}.json"))?.len() > 1
+        let is_listing_due = || {
+            after > 0 && self.plan_misses.fetch_add(1, Ordering::Relaxed).is_multiple_of(MISSES_PER_LISTING)
+        };
+        if found.is_none()
+            && is_listing_due()
+            && self.backend().list(PLANS, &format!("{after:020}.json"))?.len() > 1
         {
             // The next plan was removed already, so this continues with the newest one.
             return self.next_plan(0);
@@ -280,7 +291,7 @@ impl Board {
     /// the last call are not read again.
     ///
     /// # Errors
-    /// Those of [`Board::share`].
+    /// Those of [`FleetStore::share`].
     pub fn shares(&self, plan: &Plan) -> Result<Vec<Arc<Share>>, Error> {
         self.shares_of(plan, &plan.workers.iter().collect::<Vec<_>>(), &BTreeMap::new())
     }
@@ -290,16 +301,16 @@ impl Board {
     pub(crate) fn shares_of(
         &self,
         plan: &Plan,
-        seats: &[&Seat],
+        workers: &[&PlannedWorker],
         new: &BTreeMap<String, Share>,
     ) -> Result<Vec<Arc<Share>>, Error> {
-        let known = locked(&self.shares).clone();
-        let shares = side_by_side(seats, |seat| {
-            let name = seat.share.as_ref().map(|share| share_name(&seat.name, share)).unwrap_or_default();
-            let share = match (known.get(&name), new.get(&seat.name)) {
+        let cached = locked(&self.shares).clone();
+        let shares = map_concurrently(workers, |worker| {
+            let name = worker.share.as_ref().map(|share| share_name(&worker.name, share)).unwrap_or_default();
+            let share = match (cached.get(&name), new.get(&worker.name)) {
                 (Some(share), _) => Arc::clone(share),
                 (None, Some(share)) => Arc::new(share.clone()),
-                (None, None) => Arc::new(self.share(plan, seat)?),
+                (None, None) => Arc::new(self.share(plan, worker)?),
             };
             Ok((name, share))
         })?;
@@ -312,38 +323,39 @@ impl Board {
     ///
     /// # Errors
     /// [`Error::Store`]; [`Error::Damaged`] when it is missing, or is not the one that the plan names.
-    pub fn share(&self, plan: &Plan, seat: &Seat) -> Result<Share, Error> {
-        let Some(name) = &seat.share else { return Ok(Share::of_stores(plan.stores.len())) };
-        let object = share_name(&seat.name, name);
-        let bytes = self.place().get(&object, DOCUMENT_BYTES_MAX)?;
+    pub fn share(&self, plan: &Plan, worker: &PlannedWorker) -> Result<Share, Error> {
+        let Some(name) = &worker.share else { return Ok(Share::empty(plan.stores.len())) };
+        let object = share_name(&worker.name, name);
+        let bytes = self.backend().get(&object, DOCUMENT_BYTES_MAX)?;
         let bytes =
             bytes.ok_or_else(|| Error::damaged(&object, "it is missing, although a plan refers to it"))?;
         let share: Share = decode(&object, &bytes)?;
-        let is_whole = digest(&bytes) == name.digest;
-        if !is_whole || share.keeps.len() > plan.stores.len() || share.hands_over.len() != share.keeps.len() {
+        let is_intact = digest(&bytes) == name.digest;
+        if !is_intact || share.keeps.len() > plan.stores.len() || share.hands_over.len() != share.keeps.len()
+        {
             return Err(Error::damaged(object, "it differs from the object that the plan refers to"));
         }
         Ok(share)
     }
 
     /// Writes a share. The plan that names it is written later.
-    pub(crate) fn write_share(&self, plan: u64, worker: &str, share: &Share) -> Result<ShareName, Error> {
+    pub(crate) fn write_share(&self, plan: u64, worker: &str, share: &Share) -> Result<ShareId, Error> {
         let bytes = encode(share);
-        let name = ShareName { plan, digest: digest(&bytes) };
-        self.place().put(&share_name(worker, &name), bytes.into())?;
+        let name = ShareId { plan, digest: digest(&bytes) };
+        self.backend().put(&share_name(worker, &name), bytes.into())?;
         Ok(name)
     }
 
     /// Writes what a plan changes, and returns its digest. The plan that names it is written later. Returns
     /// `None` if nothing has changed, or too much for one object.
-    pub(crate) fn write_changes(&self, plan: u64, changes: &Changes) -> Result<Option<String>, Error> {
+    pub(crate) fn write_changes(&self, plan: u64, changes: &PlanChanges) -> Result<Option<String>, Error> {
         let bytes = encode(changes);
         let is_empty = changes.shares.is_empty() && changes.chunks.is_empty();
         if is_empty || bytes.len() as u64 > DOCUMENT_BYTES_MAX {
             return Ok(None);
         }
-        let name = ShareName { plan, digest: digest(&bytes) };
-        self.place().put(&share_name(CHANGES, &name), bytes.into())?;
+        let name = ShareId { plan, digest: digest(&bytes) };
+        self.backend().put(&share_name(CHANGES, &name), bytes.into())?;
         Ok(Some(name.digest))
     }
 
@@ -351,11 +363,11 @@ impl Board {
     ///
     /// # Errors
     /// [`Error::Store`]; [`Error::Damaged`] when the object is not the one that the plan names.
-    pub fn changes(&self, plan: &Plan) -> Result<Option<Changes>, Error> {
-        let Some(named) = &plan.changes else { return Ok(None) };
-        let object = share_name(CHANGES, &ShareName { plan: plan.number, digest: named.clone() });
-        let Some(bytes) = self.place().get(&object, DOCUMENT_BYTES_MAX)? else { return Ok(None) };
-        if digest(&bytes) != *named {
+    pub fn changes(&self, plan: &Plan) -> Result<Option<PlanChanges>, Error> {
+        let Some(expected_digest) = &plan.changes else { return Ok(None) };
+        let object = share_name(CHANGES, &ShareId { plan: plan.number, digest: expected_digest.clone() });
+        let Some(bytes) = self.backend().get(&object, DOCUMENT_BYTES_MAX)? else { return Ok(None) };
+        if digest(&bytes) != *expected_digest {
             return Err(Error::damaged(object, "it differs from the object that the plan refers to"));
         }
         decode(&object, &bytes).map(Some)
@@ -365,14 +377,14 @@ impl Board {
     /// now.
     pub(crate) fn publish(&self, plan: &Plan) -> Result<bool, Error> {
         let name = plan_name(plan.number);
-        let put = self.place().put_new(&name, encode(plan).into());
+        let put = self.backend().put_new(&name, encode(plan).into());
         if let Ok(Created::Now) = put {
-            self.forget(plan.number);
+            self.remove_old_plan(plan.number);
             return Ok(true);
         }
         // A response may have been lost, or another planner was first: the stored plan decides.
         match (self.read::<Plan>(&name)?, put) {
-            (Some(there), _) => Ok(there == *plan),
+            (Some(stored), _) => Ok(stored == *plan),
             (None, Err(error)) => Err(error),
             (None, Ok(_)) => Ok(false),
         }
@@ -380,26 +392,26 @@ impl Board {
 
     /// Removes an old plan, and the shares that no later plan names. What cannot be removed stays, and nobody
     /// reads it.
-    fn forget(&self, newest: u64) {
+    fn remove_old_plan(&self, newest: u64) {
         let Some(old) = newest.checked_sub(PLANS_KEPT).filter(|old| *old > 0) else { return };
         let plans = [old, old + 1].map(|number| self.read::<Plan>(&plan_name(number)));
         let [Ok(Some(old)), Ok(Some(next))] = plans else { return };
         let names = |plan: &Plan| -> BTreeSet<String> {
-            let seats = plan.workers.iter();
-            seats.filter_map(|seat| Some(share_name(&seat.name, seat.share.as_ref()?))).collect()
+            let workers = plan.workers.iter();
+            workers.filter_map(|worker| Some(share_name(&worker.name, worker.share.as_ref()?))).collect()
         };
         let kept = names(&next);
         let directory = format!("{SHARES}/{:020}", old.number);
         // The shares of planners that lost the race are there as well.
-        let beside = self.place().list(&directory, "").unwrap_or_default();
-        let all = beside
+        let listed = self.backend().list(&directory, "").unwrap_or_default();
+        let all = listed
             .iter()
             .filter(|name| host::OwnNames(&["*-%.json"]).has_file(name))
             .map(|name| format!("{directory}/{name}"))
             .chain(names(&old));
-        let gone = all.filter(|name| !kept.contains(name));
-        if gone.map(|name| self.place().remove(&name)).all(|removed| removed.is_ok()) {
-            drop(self.place().remove(&plan_name(old.number)));
+        let unreferenced = all.filter(|name| !kept.contains(name));
+        if unreferenced.map(|name| self.backend().remove(&name)).all(|removed| removed.is_ok()) {
+            drop(self.backend().remove(&plan_name(old.number)));
         }
     }
 }
@@ -409,22 +421,22 @@ impl Board {
 ///
 /// # Errors
 /// The first error among the answers.
-pub fn side_by_side<T: Sync, R: Send>(
+pub fn map_concurrently<T: Sync, R: Send>(
     all: &[T],
-    ask: impl Fn(&T) -> Result<R, Error> + Sync,
+    request: impl Fn(&T) -> Result<R, Error> + Sync,
 ) -> Result<Vec<R>, Error> {
     let part = all.len().div_ceil(REQUESTS_MAX).max(1);
-    let ask = &ask;
+    let request = &request;
     thread::scope(|scope| {
         let parts: Vec<_> = all
             .chunks(part)
-            .map(|part| scope.spawn(move || part.iter().map(ask).collect::<Result<Vec<R>, Error>>()))
+            .map(|part| scope.spawn(move || part.iter().map(request).collect::<Result<Vec<R>, Error>>()))
             .collect();
-        let mut answers = Vec::with_capacity(all.len());
+        let mut responses = Vec::with_capacity(all.len());
         for part in parts {
-            answers.extend(part.join().unwrap_or_else(|panic| resume_unwind(panic))?);
+            responses.extend(part.join().unwrap_or_else(|panic| resume_unwind(panic))?);
         }
-        Ok(answers)
+        Ok(responses)
     })
 }
 
@@ -433,12 +445,12 @@ pub fn side_by_side<T: Sync, R: Send>(
 fn age(listed: &[Dated], written: Option<SystemTime>, now: SystemTime) -> Duration {
     let newest = listed.iter().filter_map(|(_, written)| *written).max();
     let Some((newest, written)) = newest.zip(written) else { return Duration::ZERO };
-    let is_old = now.duration_since(newest).is_ok_and(|age| age > NEWEST_MAX);
+    let is_old = now.duration_since(newest).is_ok_and(|age| age > NEWEST_AGE_MAX);
     if is_old { now } else { newest }.duration_since(written).unwrap_or_default()
 }
 
 /// Checks that a worker's name can be part of an object's name.
-fn check_name(name: &str) -> Result<(), Error> {
+fn ensure_valid_name(name: &str) -> Result<(), Error> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
     let is_name = (1..=100).contains(&name.len()) && !name.starts_with('.') && name.bytes().all(is_plain);
     if is_name {
@@ -458,7 +470,7 @@ fn number_of(name: &str) -> Option<u64> {
     (digits.len() == 20).then(|| digits.parse().ok())?
 }
 
-fn share_name(worker: &str, share: &ShareName) -> String {
+fn share_name(worker: &str, share: &ShareId) -> String {
     // A plan can come from anywhere. Only the hexadecimal digits of its digest become part of the name.
     let short: String = share.digest.chars().filter(char::is_ascii_hexdigit).take(16).collect();
     format!("{SHARES}/{:020}/{worker}-{short}.json", share.plan)

@@ -1,4 +1,4 @@
-//! `HotCopy`: makes a log keep records until a hold has fetched their chunks. It does so as a consumer of the
+//! `RetentionGuard`: makes a log keep records until a hold has fetched their chunks. It does so as a consumer of the
 //! log.
 
 use std::path::Path;
@@ -10,7 +10,7 @@ use crate::error::Error;
 
 /// A consumer of the log. All wanted records up to its position are here in chunks.
 #[derive(Debug)]
-pub struct HotCopy {
+pub struct RetentionGuard {
     log: Reader,
     consumer: Consumer,
     /// Says whether this log is the one that is sealed into the store.
@@ -19,36 +19,36 @@ pub struct HotCopy {
     released: u64,
 }
 
-impl HotCopy {
+impl RetentionGuard {
     /// Becomes the log's consumer with this name. From now on, the log keeps all records after its position.
     ///
     /// # Errors
     /// Those of [`Reader::open`] and [`Reader::consumer`].
-    pub fn open(log: &Path, name: &str) -> Result<HotCopy, rtrans::Error> {
-        HotCopy::of(Reader::open(log)?, name)
+    pub fn open(log: &Path, name: &str) -> Result<RetentionGuard, rtrans::Error> {
+        RetentionGuard::with_reader(Reader::open(log)?, name)
     }
 
-    /// Like [`HotCopy::open`], for a log that is open already.
+    /// Like [`RetentionGuard::open`], for a log that is open already.
     ///
     /// # Errors
     /// Those of [`Reader::consumer`].
-    pub fn of(log: Reader, name: &str) -> Result<HotCopy, rtrans::Error> {
+    pub fn with_reader(log: Reader, name: &str) -> Result<RetentionGuard, rtrans::Error> {
         let consumer = open_consumer(&log, name, Role::Follower)?;
-        Ok(HotCopy { log, consumer, origin: Origin::default(), released: 0 })
+        Ok(RetentionGuard { log, consumer, origin: Origin::default(), released: 0 })
     }
 
-    /// Returns true if [`HotCopy::let_go`] has something to do.
+    /// Returns true if [`RetentionGuard::release`] has something to do.
     pub(crate) fn is_behind(&self, held: u64) -> bool {
         held > self.released
     }
 
     /// Lets the log remove the records up to the one with the number `held` in the store. Each time the log is
     /// compared with the store, because a rollback may have given its ids to other records. Waits for the store.
-    pub(crate) fn let_go(&mut self, chain: &mut ManifestChain, held: u64) -> Result<(), Error> {
+    pub(crate) fn release(&mut self, chain: &mut ManifestChain, held: u64) -> Result<(), Error> {
         self.log.refresh()?;
         let began = self.log.moment();
         let joined = self.origin.join(chain, &self.log).map_err(|error| match error {
-            chunk_store::Error::Halted(halt) => Error::OtherLog(halt),
+            chunk_store::Error::Halted(halt) => Error::LogMismatch(halt),
             other => other.into(),
         })?;
         // A log that is behind the store is asked again in the next round.

@@ -13,12 +13,12 @@ pub(crate) fn overlaps(chunk: &Manifest, blocks: &BlockRange) -> bool {
     chunk.first_block < blocks.end && blocks.start <= chunk.last_block
 }
 
-pub(crate) fn is_here(hold: &Hold, chunk: &Manifest) -> bool {
+pub(crate) fn is_local(hold: &Hold, chunk: &Manifest) -> bool {
     id_of(&chunk.chunk).is_some_and(|id| hold.get_chunk(id).is_some())
 }
 
 /// Returns the live chunks that have some of these blocks.
-pub(crate) fn covers<'a>(
+pub(crate) fn live_chunks_in<'a>(
     chain: &'a ManifestChain,
     blocks: &'a BlockRange,
 ) -> impl Iterator<Item = &'a Manifest> {

@@ -13,21 +13,21 @@ use host::Clock;
 use crate::error::Error;
 
 /// The pause between two checks, unless a check takes long.
-const PAUSE: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The pause after a check is at least this many times as long as the check.
-const PAUSE_SHARE: u32 = 100;
+const CHECK_PAUSE_FACTOR: u32 = 100;
 
 /// Returns the chunk that contains a block, if there is one whose files are sound.
 ///
 /// # Errors
 /// [`Error::Closed`].
-pub fn sound_chunk(hold: &Hold, dataset: DatasetId, block: u64) -> Result<Option<ChunkRef>, Error> {
+pub fn find_verified_chunk(hold: &Hold, dataset: DatasetId, block: u64) -> Result<Option<ChunkRef>, Error> {
     // Each round hides a damaged chunk, or is the last one.
     while let Some(chunk) = hold.find_chunk(dataset, block) {
-        look(hold, vec![chunk.id()])?;
-        if let Some(sound) = hold.get_chunk(chunk.id()) {
-            return Ok(Some(sound));
+        verify_chunks(hold, vec![chunk.id()])?;
+        if let Some(verified) = hold.get_chunk(chunk.id()) {
+            return Ok(Some(verified));
         }
     }
     Ok(None)
@@ -38,17 +38,17 @@ pub fn sound_chunk(hold: &Hold, dataset: DatasetId, block: u64) -> Result<Option
 ///
 /// # Errors
 /// [`Error::Closed`].
-pub fn look(hold: &Hold, chunks: Vec<ChunkId>) -> Result<(), Error> {
-    match begin(hold, chunks)? {
-        Some(looking) => looking.wait().map(drop).ok_or(Error::Closed),
+pub fn verify_chunks(hold: &Hold, chunks: Vec<ChunkId>) -> Result<(), Error> {
+    match start_verification(hold, chunks)? {
+        Some(verification) => verification.wait().map(drop).ok_or(Error::Closed),
         None => Ok(()),
     }
 }
 
-/// Like [`look`], for an async task.
-pub(crate) async fn look_in_task(hold: &Hold, chunks: Vec<ChunkId>) -> Result<(), Error> {
-    match begin(hold, chunks)? {
-        Some(mut looking) => looking.finished().await.map(drop).ok_or(Error::Closed),
+/// Like [`verify_chunks`], for an async task.
+pub(crate) async fn verify_chunks_async(hold: &Hold, chunks: Vec<ChunkId>) -> Result<(), Error> {
+    match start_verification(hold, chunks)? {
+        Some(mut verification) => verification.finished().await.map(drop).ok_or(Error::Closed),
         None => Ok(()),
     }
 }
@@ -59,8 +59,8 @@ pub fn chunks_of(hold: &Hold, dataset: DatasetId, blocks: Option<&BlockRange>) -
     view.chunks.iter().map(ChunkRef::id).collect()
 }
 
-/// Begins what [`look`] does, without waiting. Returns `None` if there is nothing to check.
-fn begin(hold: &Hold, chunks: Vec<ChunkId>) -> Result<Option<Verification>, Error> {
+/// Begins what [`verify_chunks`] does, without waiting. Returns `None` if there is nothing to check.
+fn start_verification(hold: &Hold, chunks: Vec<ChunkId>) -> Result<Option<Verification>, Error> {
     if chunks.is_empty() {
         // For the hold, an empty list would stand for all chunks.
         return Ok(None);
@@ -71,52 +71,58 @@ fn begin(hold: &Hold, chunks: Vec<ChunkId>) -> Result<Option<Verification>, Erro
 /// Regularly checks whether the chunks of a hold are still there, for a loop that can fetch them again. There is
 /// one check at a time.
 #[derive(Debug)]
-pub(crate) struct Lookout {
-    looking: Option<Verification>,
+pub(crate) struct PresenceChecker {
+    verification: Option<Verification>,
     clock: Clock,
     began: Duration,
-    next: Duration,
+    next_check: Duration,
     /// Chunks that were away at the last check. Each is reported only once, because the loop may know nothing
     /// of it.
-    away: HashSet<ChunkId>,
+    missing: HashSet<ChunkId>,
 }
 
-impl Default for Lookout {
-    fn default() -> Lookout {
+impl Default for PresenceChecker {
+    fn default() -> PresenceChecker {
         let clock = Clock::system();
         // Chunks that were here before are checked when the store is read.
-        let next = clock.monotonic().saturating_add(PAUSE);
-        Lookout { looking: None, clock, began: Duration::ZERO, next, away: HashSet::new() }
+        let next_check = clock.monotonic().saturating_add(CHECK_INTERVAL);
+        PresenceChecker {
+            verification: None,
+            clock,
+            began: Duration::ZERO,
+            next_check,
+            missing: HashSet::new(),
+        }
     }
 }
 
-impl Lookout {
+impl PresenceChecker {
     /// Begins a check if it is time for one.
-    pub(crate) fn begin(&mut self, hold: &Hold) -> Result<(), Error> {
+    pub(crate) fn start_if_due(&mut self, hold: &Hold) -> Result<(), Error> {
         let now = self.clock.monotonic();
-        if self.looking.is_none() && self.next <= now {
-            self.looking = begin(hold, hold.list_chunks())?;
+        if self.verification.is_none() && self.next_check <= now {
+            self.verification = start_verification(hold, hold.list_chunks())?;
             self.began = now;
-            self.next = now.saturating_add(PAUSE);
+            self.next_check = now.saturating_add(CHECK_INTERVAL);
         }
         Ok(())
     }
 
     /// Waits for the end of a check. Returns the chunks that are newly away, and that the hold does not fetch
     /// again by itself, because it no longer knows where they came from.
-    pub(crate) async fn lost(&mut self, hold: &Hold) -> Vec<ChunkId> {
-        match &mut self.looking {
+    pub(crate) async fn wait_for_lost(&mut self, hold: &Hold) -> Vec<ChunkId> {
+        match &mut self.verification {
             // This also ends when the hold is closed. Then there is nothing more to do.
-            Some(looking) => drop(looking.finished().await),
+            Some(verification) => drop(verification.finished().await),
             None => std::future::pending().await,
         }
-        self.looking = None;
+        self.verification = None;
         let now = self.clock.monotonic();
         let took = now.saturating_sub(self.began);
-        self.next = self.next.max(now.saturating_add(took.saturating_mul(PAUSE_SHARE)));
+        self.next_check = self.next_check.max(now.saturating_add(took.saturating_mul(CHECK_PAUSE_FACTOR)));
         let unready = hold.statuses_unready().into_iter();
-        let away = unready.filter(|status| status.state == ChunkState::Away && !status.is_wanted);
-        let before = std::mem::replace(&mut self.away, away.map(|status| status.id).collect());
-        self.away.difference(&before).copied().collect()
+        let missing = unready.filter(|status| status.state == ChunkState::Away && !status.is_wanted);
+        let before = std::mem::replace(&mut self.missing, missing.map(|status| status.id).collect());
+        self.missing.difference(&before).copied().collect()
     }
 }

@@ -1,11 +1,11 @@
-//! `KnownChunks`: the manifests that a worker of a fleet needs, which are those of its share and of the other
+//! `ManifestCache`: the manifests that a worker of a fleet needs, which are those of its share and of the other
 //! chunks that it has. The store may have a thousand times as many.
 
 use std::collections::{BTreeMap, HashSet};
 
 use chunk_store::{Error, Manifest, ManifestChain, Store};
 use data_manager::data_chunk::{ChunkId, DatasetId};
-use fleet::side_by_side;
+use fleet::map_concurrently;
 
 use crate::sealed_chunk::{dataset, id_of};
 
@@ -14,19 +14,19 @@ const PARTS: usize = 32;
 
 /// Some chunks of a store, by the numbers of their manifests.
 #[derive(Debug)]
-pub(crate) struct KnownChunks {
+pub(crate) struct ManifestCache {
     store: Store,
     /// Only for a store with epochs, in which a manifest cannot be read by its number alone, or whose table shapes itself.
     chain: Option<ManifestChain>,
     chunks: BTreeMap<u64, (ChunkId, Manifest)>,
     /// Whether the store has lost the manifests that were read from it.
-    pub(crate) is_gone: bool,
+    pub(crate) is_store_lost: bool,
 }
 
-impl KnownChunks {
+impl ManifestCache {
     /// Returns the list before any chunk is known.
-    pub(crate) fn of(store: Store) -> KnownChunks {
-        KnownChunks { store, chain: None, chunks: BTreeMap::new(), is_gone: false }
+    pub(crate) fn new(store: Store) -> ManifestCache {
+        ManifestCache { store, chain: None, chunks: BTreeMap::new(), is_store_lost: false }
     }
 
     pub(crate) fn url(&self) -> &str {
@@ -43,7 +43,7 @@ impl KnownChunks {
 
     /// Reads the manifests with these numbers, unless they are known already. Chunks that an epoch has dropped since the
     /// plan was made stay unknown.
-    pub(crate) fn learn(&mut self, numbers: impl Iterator<Item = u64>) -> Result<(), Error> {
+    pub(crate) fn load(&mut self, numbers: impl Iterator<Item = u64>) -> Result<(), Error> {
         let mut new: Vec<u64> = numbers.filter(|number| !self.chunks.contains_key(number)).collect();
         new.sort_unstable();
         new.dedup();
@@ -54,14 +54,14 @@ impl KnownChunks {
             let found: Vec<Manifest> = new
                 .iter()
                 .filter_map(|number| chain.numbered(*number))
-                .filter(|one| chain.is_live(one))
+                .filter(|manifest| chain.is_live(manifest))
                 .cloned()
                 .collect();
-            self.take(found);
+            self.insert(found);
             return Ok(());
         }
         let parts: Vec<&[u64]> = new.chunks(new.len().div_ceil(PARTS).max(1)).collect();
-        let read = side_by_side(&parts, |numbers| {
+        let read = map_concurrently(&parts, |numbers| {
             let mut manifests = Vec::with_capacity(numbers.len());
             match self.store.some_manifests(numbers, &mut |manifest| manifests.push(manifest))? {
                 None => Ok(manifests),
@@ -71,24 +71,23 @@ impl KnownChunks {
                 }
             }
         })?;
-        self.take(read.into_iter().flatten());
+        self.insert(read.into_iter().flatten());
         Ok(())
     }
 
     /// Searches the whole store for these chunks.
-    pub(crate) fn find(&mut self, strangers: &HashSet<ChunkId>) -> Result<(), Error> {
-        let is_stranger =
-            |manifest: &Manifest| id_of(&manifest.chunk).is_some_and(|id| strangers.contains(&id));
+    pub(crate) fn find(&mut self, ids: &HashSet<ChunkId>) -> Result<(), Error> {
+        let is_searched = |manifest: &Manifest| id_of(&manifest.chunk).is_some_and(|id| ids.contains(&id));
         let mut found = Vec::new();
         match self.chain()? {
             Some(chain) => {
-                found.extend(chain.manifests().iter().filter(|manifest| is_stranger(manifest)).cloned());
+                found.extend(chain.manifests().iter().filter(|manifest| is_searched(manifest)).cloned());
             }
             None => {
-                self.store.each_manifest(&mut |manifest| found.extend(Some(manifest).filter(is_stranger)))?;
+                self.store.each_manifest(&mut |manifest| found.extend(Some(manifest).filter(is_searched)))?;
             }
         }
-        self.take(found);
+        self.insert(found);
         Ok(())
     }
 
@@ -99,9 +98,9 @@ impl KnownChunks {
             self.chain = Some(ManifestChain::of(&self.store));
         }
         let Some(chain) = &mut self.chain else { return Ok(Vec::new()) };
-        self.is_gone = !chain.is_intact()?;
+        self.is_store_lost = !chain.is_intact()?;
         // These may be the last copies of a store that was lost, so they stay.
-        if self.is_gone {
+        if self.is_store_lost {
             return Ok(Vec::new());
         }
         chain.refresh()?;
@@ -112,8 +111,8 @@ impl KnownChunks {
     }
 
     /// Returns the dataset of a store with epochs. Such a store forgets its dead chunks, so a chunk of the dataset that
-    /// [`KnownChunks::find`] did not find is dead.
-    pub(crate) fn forgetful_dataset(&self) -> Option<DatasetId> {
+    /// [`ManifestCache::find`] did not find is dead.
+    pub(crate) fn tracked_dataset(&self) -> Option<DatasetId> {
         dataset(&self.chain.as_ref()?.last()?.dataset).ok()
     }
 
@@ -127,7 +126,7 @@ impl KnownChunks {
     }
 
     /// Returns the other chunks that share a block with one of these. Two live chunks never do.
-    pub(crate) fn replaced_by_some(&self, wanted: &HashSet<ChunkId>) -> Vec<ChunkId> {
+    pub(crate) fn replaced_by_any(&self, wanted: &HashSet<ChunkId>) -> Vec<ChunkId> {
         let (live, others): (Vec<_>, Vec<_>) = self.chunks.values().partition(|(id, _)| wanted.contains(id));
         let ends: BTreeMap<u64, u64> =
             live.iter().map(|(_, chunk)| (chunk.first_block, chunk.last_block)).collect();
@@ -142,8 +141,11 @@ impl KnownChunks {
         self.chunks.retain(|_, (id, _)| is_needed(*id));
     }
 
-    fn take(&mut self, manifests: impl IntoIterator<Item = Manifest>) {
-        self.chunks
-            .extend(manifests.into_iter().filter_map(|one| Some((one.sequence, (id_of(&one.chunk)?, one)))));
+    fn insert(&mut self, manifests: impl IntoIterator<Item = Manifest>) {
+        self.chunks.extend(
+            manifests
+                .into_iter()
+                .filter_map(|manifest| Some((manifest.sequence, (id_of(&manifest.chunk)?, manifest)))),
+        );
     }
 }

@@ -1,0 +1,297 @@
+//! `FailureDetector`: decides which workers are silent or lost. It compares no clocks: the age of a sign of life
+//! counts from the moment when it was seen. Only at the first look it comes from the store's clock.
+//! `StallDetector`: finds workers that give signs, but receive nothing.
+
+use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
+
+use crate::documents::{Heartbeat, WorkerState};
+use crate::fleet_store::WorkerStatus;
+use crate::ranges::Ranges;
+
+/// How long workers may be silent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Timeouts {
+    /// After this time readers use other workers.
+    pub silent: Duration,
+    /// After this time other workers fetch its chunks. Long enough for a restart or an upgrade.
+    pub lost: Duration,
+}
+
+impl Default for Timeouts {
+    fn default() -> Timeouts {
+        Timeouts { silent: Duration::from_secs(90), lost: Duration::from_mins(10) }
+    }
+}
+
+/// If more than one worker and more than a fifth of them are silent, the network or the store is the more
+/// likely cause.
+const FREEZE_DIVISOR: usize = 5;
+
+/// The signs of life that a planner has seen.
+#[derive(Debug, Default)]
+pub struct FailureDetector {
+    observations: HashMap<String, Observation>,
+    /// The last time at which too many workers were silent.
+    frozen_at: Option<Duration>,
+}
+
+#[derive(Debug)]
+struct Observation {
+    id: (String, u64),
+    since: Duration,
+    /// How old the sign was at that time.
+    age: Duration,
+    /// Whether a new sign came after the first look, or the last plan did not know the worker.
+    is_fresh: bool,
+}
+
+/// The judgement of all workers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Liveness {
+    /// The state of each worker, in the order in which they were given.
+    pub states: Vec<WorkerState>,
+    /// Whether so many workers are silent that none is declared lost, and no chunk moves.
+    pub is_frozen: bool,
+}
+
+impl FailureDetector {
+    /// Judges all workers of a fleet. `now` is the time of the caller's clock, and `before` returns the state
+    /// of a worker in the last plan, if it was there.
+    pub fn evaluate(
+        &mut self,
+        statuses: &[WorkerStatus],
+        (leaving, paused): (&BTreeSet<String>, &BTreeSet<String>),
+        (now, timeouts): (Duration, Timeouts),
+        previous_state: impl Fn(&str) -> Option<WorkerState>,
+    ) -> Liveness {
+        self.observations.retain(|name, _| statuses.iter().any(|status| status.heartbeat.name == *name));
+        let silence = |WorkerStatus { heartbeat, age }: &WorkerStatus| {
+            let id = (heartbeat.home.clone(), heartbeat.sequence);
+            let previous = previous_state(&heartbeat.name);
+            // No worker counts as lost at the first look, because the whole fleet may be starting.
+            let age = (*age).min(timeouts.silent);
+            let first = Observation { id: id.clone(), since: now, age, is_fresh: previous.is_none() };
+            let seen = self.observations.entry(heartbeat.name.clone()).or_insert(first);
+            if seen.id != id {
+                *seen = Observation { id, since: now, age: Duration::ZERO, is_fresh: true };
+            }
+            let silent_for = now.saturating_sub(seen.since).saturating_add(seen.age);
+            // Until a new sign comes, a worker that was silent in the last plan still counts as silent.
+            let is_silent = silent_for >= timeouts.silent
+                || (!seen.is_fresh && matches!(previous, Some(WorkerState::Silent | WorkerState::Lost)));
+            match previous {
+                Some(WorkerState::Lost) if is_silent => Silence::Lost,
+                _ if silent_for >= timeouts.lost => Silence::Long,
+                _ if is_silent => Silence::Short,
+                _ => Silence::None,
+            }
+        };
+        let silences: Vec<Silence> = statuses.iter().map(silence).collect();
+        // For workers that are leaving or in maintenance, an operator has already decided.
+        let is_exempt = |name: &String| leaving.contains(name) || paused.contains(name);
+        let staying = statuses.iter().zip(&silences).filter(|(status, _)| !is_exempt(&status.heartbeat.name));
+        let counted: Vec<&Silence> =
+            staying.map(|(_, silence)| silence).filter(|silence| **silence != Silence::Lost).collect();
+        let silent = counted.iter().filter(|silence| ***silence != Silence::None).count();
+        let is_frozen = silent > 1 && silent * FREEZE_DIVISOR > counted.len();
+        if is_frozen {
+            self.frozen_at = Some(now);
+        }
+        // After an outage of the store, the workers return one by one. The last ones are late, and not lost.
+        let may_declare_lost =
+            !is_frozen && self.frozen_at.is_none_or(|at| now.saturating_sub(at) >= timeouts.silent);
+        let state = |(status, silence): (&WorkerStatus, &Silence)| match silence {
+            Silence::Lost => WorkerState::Lost,
+            Silence::Long if may_declare_lost && !paused.contains(&status.heartbeat.name) => {
+                WorkerState::Lost
+            }
+            _ if leaving.contains(&status.heartbeat.name) => WorkerState::Leaving,
+            Silence::Long | Silence::Short => WorkerState::Silent,
+            Silence::None => WorkerState::Here,
+        };
+        Liveness { states: statuses.iter().zip(&silences).map(state).collect(), is_frozen }
+    }
+}
+
+/// For how long a worker has been silent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Silence {
+    None,
+    Short,
+    /// Long enough to be declared lost.
+    Long,
+    /// It was declared lost before.
+    Lost,
+}
+
+/// A stalled worker gets no chunks for this many times the time that it was waited for. Then it is tried
+/// again.
+const STALL_BACKOFF_FACTOR: u32 = 6;
+
+/// Finds workers that do not receive the chunks that they should fetch. Such a worker may not know the
+/// reason, or may be unable to report it.
+#[derive(Debug, Default)]
+pub(crate) struct StallDetector {
+    observations: HashMap<String, DownloadProgress>,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct DownloadProgress {
+    bytes: u64,
+    chunks: u64,
+    /// Since when nothing has arrived that should have.
+    since: Duration,
+    /// When the worker was declared stalled.
+    stalled_at: Option<Duration>,
+}
+
+impl StallDetector {
+    /// Returns true if a worker has chunks to fetch, but has received nothing for too long.
+    pub(crate) fn is_stalled(
+        &mut self,
+        heartbeat: &Heartbeat,
+        has_pending: bool,
+        (now, timeout): (Duration, Duration),
+    ) -> bool {
+        let chunks = heartbeat.holds.values().map(Ranges::len).sum();
+        let first = DownloadProgress { since: now, ..DownloadProgress::default() };
+        let seen = self.observations.entry(heartbeat.name.clone()).or_insert(first);
+        let has_progressed = heartbeat.stored > seen.bytes || chunks > seen.chunks;
+        seen.bytes = heartbeat.stored;
+        seen.chunks = chunks;
+        let is_backoff_over = seen
+            .stalled_at
+            .is_some_and(|at| now.saturating_sub(at) >= timeout.saturating_mul(STALL_BACKOFF_FACTOR));
+        if has_progressed || is_backoff_over || (!has_pending && seen.stalled_at.is_none()) {
+            seen.since = now;
+            seen.stalled_at = None;
+        } else if now.saturating_sub(seen.since) >= timeout {
+            seen.stalled_at.get_or_insert(now);
+        }
+        seen.stalled_at.is_some()
+    }
+
+    /// Forgets all other workers.
+    pub(crate) fn retain(&mut self, is_known: impl Fn(&str) -> bool) {
+        self.observations.retain(|name, _| is_known(name));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn status(name: &str, sequence: u64) -> WorkerStatus {
+        WorkerStatus {
+            heartbeat: Heartbeat { name: name.to_owned(), sequence, ..Heartbeat::default() },
+            age: Duration::ZERO,
+        }
+    }
+
+    /// Returns the states of workers that gave these signs at these seconds.
+    fn states(rounds: &[(u64, &[u64])], previous_state: Option<WorkerState>) -> (Vec<WorkerState>, bool) {
+        let mut detector = FailureDetector::default();
+        let mut liveness = Liveness::default();
+        for (seconds, statuses) in rounds {
+            let statuses: Vec<WorkerStatus> = (b'a'..)
+                .zip(*statuses)
+                .map(|(name, number)| status(&char::from(name).to_string(), *number))
+                .collect();
+            let now = (Duration::from_secs(*seconds), Timeouts::default());
+            liveness =
+                detector.evaluate(&statuses, (&BTreeSet::new(), &BTreeSet::new()), now, |_| previous_state);
+        }
+        (liveness.states, liveness.is_frozen)
+    }
+
+    #[test]
+    fn silence_counts_from_the_last_new_heartbeat() {
+        use WorkerState::{Here, Lost, Silent};
+        let six = [1; 6];
+        for (seconds, state) in [(89, Here), (90, Silent), (599, Silent), (600, Lost)] {
+            let (states, is_frozen) = states(&[(0, &six), (seconds, &[1, 2, 2, 2, 2, 2])], Some(Here));
+            assert_eq!((states[0], states[1], is_frozen), (state, Here, false), "after {seconds} s");
+        }
+    }
+
+    #[test]
+    fn many_that_are_silent_at_once_are_not_lost() {
+        let (states, is_frozen) =
+            states(&[(0, &[1, 1, 1, 1]), (9_999, &[1, 1, 2, 2])], Some(WorkerState::Here));
+        assert_eq!((states[0], is_frozen), (WorkerState::Silent, true));
+    }
+
+    #[test]
+    fn the_last_one_to_return_after_an_outage_gets_time_for_it() {
+        for (seconds, state) in [(9_089, WorkerState::Silent), (9_090, WorkerState::Lost)] {
+            let rounds: [(u64, &[u64]); 3] = [(0, &[1, 1, 1]), (9_000, &[1, 1, 1]), (seconds, &[1, 2, 2])];
+            assert_eq!(
+                states(&rounds, Some(WorkerState::Here)),
+                (vec![state, WorkerState::Here, WorkerState::Here], false)
+            );
+        }
+    }
+
+    #[test]
+    fn a_lost_worker_is_back_with_its_next_heartbeat_and_not_when_another_planner_begins() {
+        assert_eq!(states(&[(0, &[7])], Some(WorkerState::Lost)).0, [WorkerState::Lost]);
+        assert_eq!(states(&[(0, &[7]), (5, &[7])], Some(WorkerState::Lost)).0, [WorkerState::Lost]);
+        assert_eq!(states(&[(0, &[7]), (5, &[8])], Some(WorkerState::Lost)).0, [WorkerState::Here]);
+    }
+    #[test]
+    fn the_first_poll_finds_silent_workers_and_declares_none_lost() {
+        let mut statuses: Vec<WorkerStatus> =
+            ["a", "b", "c", "d", "e", "f"].map(|name| status(name, 1)).into();
+        statuses[2].age = Duration::from_hours(1);
+        let evaluate = |statuses: &[WorkerStatus]| {
+            let now = (Duration::from_secs(5), Timeouts::default());
+            FailureDetector::default()
+                .evaluate(statuses, (&BTreeSet::new(), &BTreeSet::new()), now, |_| Some(WorkerState::Here))
+        };
+        let liveness = evaluate(&statuses);
+        assert_eq!(
+            (liveness.states[2], liveness.states[0], liveness.is_frozen),
+            (WorkerState::Silent, WorkerState::Here, false)
+        );
+        statuses[3].age = Duration::from_hours(1);
+        assert!(evaluate(&statuses).is_frozen);
+    }
+    #[test]
+    fn one_in_maintenance_is_not_lost_and_does_not_freeze_the_others() {
+        let statuses: Vec<WorkerStatus> = ["a", "b", "c", "d"].map(|name| status(name, 1)).into();
+        let paused = BTreeSet::from(["a".to_owned(), "b".to_owned()]);
+        let mut detector = FailureDetector::default();
+        let mut evaluate = |seconds, statuses: &[WorkerStatus]| {
+            let now = (Duration::from_secs(seconds), Timeouts::default());
+            detector.evaluate(statuses, (&BTreeSet::new(), &paused), now, |_| Some(WorkerState::Here))
+        };
+        evaluate(0, &statuses);
+        let later = [status("a", 1), status("b", 1), status("c", 2), status("d", 2)];
+        let liveness = evaluate(9_999, &later);
+        assert_eq!(
+            (liveness.states[0], liveness.states[2], liveness.is_frozen),
+            (WorkerState::Silent, WorkerState::Here, false)
+        );
+    }
+
+    #[test]
+    fn a_worker_to_which_nothing_comes_rests_and_is_tried_again() {
+        let mut detector = StallDetector::default();
+        let mut stalled = |minutes: u64, stored: u64, has_pending: bool| {
+            let heartbeat = Heartbeat { name: "w".to_owned(), stored, ..Heartbeat::default() };
+            detector.is_stalled(
+                &heartbeat,
+                has_pending,
+                (Duration::from_mins(minutes), Duration::from_mins(10)),
+            )
+        };
+        assert!(!stalled(0, 5, true) && !stalled(9, 5, true));
+        assert!(!stalled(10, 6, true), "something came");
+        assert!(!stalled(19, 6, true) && stalled(20, 6, true));
+        assert!(stalled(70, 6, false), "others have its chunks, and it gets no new ones");
+        assert!(!stalled(80, 6, false), "it is tried again");
+        assert!(!stalled(100, 6, false) && !stalled(109, 6, true) && stalled(110, 6, true));
+        assert!(!stalled(111, 7, true));
+    }
+}
