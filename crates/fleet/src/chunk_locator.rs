@@ -1,4 +1,5 @@
-//! `ChunkLocator`: which workers of a fleet have a chunk. A worker that serves a bucket needs this for all chunks.
+//! `ChunkLocator`: finds the workers of a fleet that have a chunk. A worker that serves a bucket uses it to read any
+//! chunk from a peer instead of the store.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -10,10 +11,10 @@ use crate::documents::{Plan, PlanChanges, PlannedStore, PlannedWorker, Share, Wo
 use crate::fleet_store::FleetStore;
 use crate::ranges::Ranges;
 
-/// The chunks that other workers have, as the newest plan says.
+/// An index of the chunks at the other workers (peers), according to the newest plan.
 #[derive(Debug)]
 pub struct ChunkLocator {
-    /// This worker's own name.
+    /// The name of the local worker, which is never returned as a holder.
     own_name: String,
     locations: RwLock<Locations>,
 }
@@ -21,26 +22,26 @@ pub struct ChunkLocator {
 #[derive(Debug, Default)]
 struct Locations {
     plan: Option<Arc<Plan>>,
-    /// Maps the hash of a chunk directory's URL to the chunk's store and number. If two directories have the
-    /// same hash, requests for one of them ask the wrong workers, and then the store.
+    /// The chunks, by the hash of their directory's URL. After a hash collision, a read tries the wrong peers, and
+    /// then falls back to the store.
     chunks: HashMap<u64, (usize, u64)>,
-    /// The address and the share of each worker that can be asked.
+    /// The peers that can serve reads.
     workers: Vec<(Arc<str>, Arc<Share>)>,
 }
 
 impl ChunkLocator {
-    /// Knows no workers until it follows a plan.
+    /// Returns a locator that has no peers until the first [`ChunkLocator::update`].
     pub fn new(own_name: String) -> ChunkLocator {
         ChunkLocator { own_name, locations: RwLock::default() }
     }
 
-    /// Follows a plan. `open` opens the stores that it names. Blocks the thread while it waits for the store.
+    /// Updates the index to a newer plan. `open` opens the plan's stores by URL. Blocks the thread.
     ///
-    /// Usually this takes one request, for what the plan changes. After other plans were missed, the shares
-    /// that changed with these are read one by one.
+    /// This usually takes one request, for the plan's changes. If plans were skipped, the shares that changed in
+    /// those plans are read one by one.
     ///
     /// # Errors
-    /// Those of [`FleetStore::share`], and those of the stores. Nothing has changed then.
+    /// Those of [`FleetStore::share`], and those of the stores. After an error, the index is unchanged.
     pub fn update(
         &self,
         fleet_store: &FleetStore,
@@ -51,15 +52,18 @@ impl ChunkLocator {
         if last.as_ref().is_some_and(|last| last.number >= plan.number) {
             return Ok(());
         }
+
         let urls = |plan: &Plan| plan.stores.iter().map(|store| store.url.clone()).collect::<Vec<_>>();
-        // The chunks are known by the position of their store in the plan.
+        // Chunks are indexed by the position of their store in the plan, so a changed store list needs a rebuild.
         let last = last.filter(|last| urls(last) == urls(plan));
+
         let is_peer = |worker: &&PlannedWorker| {
             worker.name != self.own_name && matches!(worker.state, WorkerState::Here | WorkerState::Leaving)
         };
         let peers: Vec<&PlannedWorker> = plan.workers.iter().filter(is_peer).collect();
         let mut changes = fleet_store.changes(plan)?.unwrap_or_default();
         let shares = fleet_store.shares_of(plan, &peers, &changes.shares)?;
+
         let mut chunks = Vec::new();
         for (store, planned) in plan.stores.iter().enumerate() {
             let before = last.as_ref().and_then(|last| last.stores.get(store));
@@ -70,6 +74,7 @@ impl ChunkLocator {
         let workers = peers.iter().zip(shares);
         let workers = workers.filter_map(|(worker, share)| Some((worker.address.as_deref()?.into(), share)));
         let workers = workers.collect();
+
         let mut locations = self.locations.write().unwrap_or_else(PoisonError::into_inner);
         if last.is_none() {
             locations.chunks.clear();
@@ -80,8 +85,8 @@ impl ChunkLocator {
         Ok(())
     }
 
-    /// Returns the addresses of workers that have an object or will have it, without those for which `rests`
-    /// is true. Workers that are about to hand it over come first, because they certainly have it.
+    /// Returns the addresses of the peers that have or will have the object with this URL, except suspended ones.
+    /// Peers that are handing the chunk over come first, because the others may still be downloading it.
     pub fn holders_of(&self, object: &str, is_suspended: impl Fn(&str) -> bool) -> Vec<Arc<str>> {
         let key = hash_of(object.rsplit_once('/').map_or("", |(directory, _)| directory));
         let locations = self.locations();
@@ -99,7 +104,7 @@ impl ChunkLocator {
         [holders(|share| &share.hands_over), holders(|share| &share.keeps)].concat()
     }
 
-    /// Returns the addresses of all other workers.
+    /// Returns the addresses of all peers.
     pub fn addresses(&self) -> Vec<Arc<str>> {
         self.locations().workers.iter().map(|(address, _)| Arc::clone(address)).collect()
     }
@@ -109,7 +114,8 @@ impl ChunkLocator {
     }
 }
 
-/// Returns the hashed directories and the numbers of a store's chunks after the first `placed`.
+/// Returns the directory hash and the manifest number of each chunk in a store after manifest number `placed`. Reads
+/// the store only if `changes` does not list these chunks.
 fn new_chunks(
     planned: &PlannedStore,
     placed: u64,

@@ -1,5 +1,5 @@
-//! The JSON documents below `fleet/`. Other programs read them too, so their fields are an interface. Unknown
-//! fields are ignored, so that the machines of a fleet can be upgraded one after the other.
+//! The JSON documents under `fleet/`. Other programs read them too, so their keys are a stable interface. Unknown keys
+//! are ignored, which allows rolling upgrades of a fleet.
 
 use std::collections::BTreeMap;
 
@@ -9,130 +9,128 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::ranges::Ranges;
 
-/// The version that this program writes, and the highest that it reads.
+/// The format version that this program writes, and the highest that it reads.
 const VERSION: u32 = 1;
 
-/// A worker's sign of life. Only the worker itself writes it, again and again.
+/// A worker's heartbeat. Only the worker itself writes it, and overwrites it periodically.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Heartbeat {
     /// The version of the format: 1.
     #[serde(deserialize_with = "known_version")]
     pub version: u32,
-    /// The worker's name, which is also that of the object.
+    /// The worker's name, which is also the name of the heartbeat object.
     pub name: String,
-    /// Identifies the hold that writes this, so that two workers with the same name can be distinguished.
+    /// Identifies the worker's local chunk store, so that two workers with the same name can be told apart.
     pub home: String,
-    /// A number that changes with each sign, so that nobody has to compare clocks.
+    /// Changes with every heartbeat. Liveness is detected from this change, so no clocks are compared.
     #[serde(rename = "beat")]
     pub sequence: u64,
-    /// When it was written, by the worker's clock. Only people use this.
+    /// When the heartbeat was written, by the worker's clock. For display only.
     pub unix_time: u64,
-    /// How many bytes of chunks it may keep.
+    /// How many bytes of chunks the worker may store.
     pub capacity: u64,
-    /// Its rack. Workers in the same rack may fail together.
+    /// The worker's failure domain. Workers in the same rack may fail together.
     pub rack: Option<String>,
-    /// The URL at which engines read from it.
+    /// The URL at which the worker serves its chunks to query engines.
     pub address: Option<String>,
-    /// The number of the plan that it follows; 0 before the first.
+    /// The number of the plan that the worker follows, or 0 before its first plan.
     pub plan: u64,
-    /// The manifests of the chunks that it has, by the URL of their store.
+    /// The manifest numbers of the worker's local chunks, by store URL.
     pub holds: BTreeMap<String, Ranges>,
-    /// How many bytes its chunks take, including those that are being fetched. Earlier versions write neither
-    /// this field nor the following ones.
+    /// The total size of the local chunks in bytes, including partial downloads. Earlier versions write neither this
+    /// field nor the following ones.
     #[serde(default)]
     pub stored: u64,
-    /// How many more bytes fit on its disks now.
+    /// The disk space that is still available for chunks, in bytes.
     #[serde(default)]
     pub free: Option<u64>,
-    /// The codes of the conditions in its status that need care.
+    /// The codes of the worker's active health conditions.
     #[serde(default)]
     pub conditions: Vec<String>,
-    /// The code of the condition that prevents it from taking more chunks.
+    /// The code of the condition that stops all of the worker's downloads, such as a full disk.
     #[serde(default)]
     pub halted_by: Option<String>,
-    /// Manifests of its share whose chunks it could not fetch after several attempts, by the URL of their
-    /// store.
+    /// The manifest numbers of assigned chunks whose downloads have failed repeatedly, by store URL.
     #[serde(default)]
     pub failing: BTreeMap<String, Ranges>,
 }
 
-/// What a planner saw when it last looked. If there are several planners, it is from the last one that
-/// looked.
+/// A summary of the fleet, which a planner publishes after each poll. With several planners, the last writer wins.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannerStatus {
     /// The version of the format: 1.
     #[serde(deserialize_with = "known_version")]
     pub version: u32,
-    /// A number that changes with each look, so that nobody has to compare clocks.
+    /// Changes with every poll. A running planner is detected from this change, so no clocks are compared.
     #[serde(rename = "look")]
     pub poll_id: u64,
-    /// The time between two looks, in milliseconds.
+    /// The planner's poll interval, in milliseconds.
     pub every_ms: u64,
-    /// After how many milliseconds without a sign a worker counts as silent.
+    /// The heartbeat timeout after which a worker counts as silent, in milliseconds.
     pub silent_after_ms: u64,
-    /// After how many milliseconds without a sign other workers fetch its chunks.
+    /// The heartbeat timeout after which a worker's chunks are reassigned, in milliseconds.
     pub lost_after_ms: u64,
     /// The number of the plan that was in effect.
     pub plan: u64,
-    /// Whether so many workers were silent that nothing was decided.
+    /// Whether placement is suspended because too many workers are silent.
     pub is_frozen: bool,
     /// The number of workers.
     pub workers: u64,
-    /// How many of them were silent, without those that were lost.
+    /// The number of silent workers, not including lost ones.
     pub workers_silent: u64,
-    /// How many of them were lost.
+    /// The number of lost workers.
     pub workers_lost: u64,
-    /// How many copies were out of reach, because no worker that gives signs had them.
+    /// The number of chunk copies that no reachable worker has.
     pub copies_missing: u64,
-    /// How many of these belong to chunks that are no longer new, and should have arrived.
+    /// The missing copies that should have arrived by now. Copies of new chunks and of paused workers do not count.
     pub copies_overdue: u64,
-    /// How many copies were in the same rack as another copy of their chunk, although there are more racks.
+    /// The number of copies that share a rack with another copy of their chunk, although other racks exist.
     #[serde(default)]
     pub copies_sharing: u64,
-    /// Workers that have chunks to fetch, but have received nothing for long. Other workers fetch these
-    /// chunks.
+    /// The workers whose pending downloads have made no progress for a long time. Those downloads are reassigned.
     #[serde(default)]
     pub stalled: Vec<String>,
 }
 
-/// Which worker should have which chunks. A plan is written once, and the next one has the next number.
+/// A placement: which worker should have which chunks. Plans are immutable, and numbered consecutively.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
     /// The version of the format: 1.
     #[serde(deserialize_with = "known_version")]
     pub version: u32,
-    /// The number of the plan, from 1 on.
+    /// The number of the plan, starting at 1.
     pub number: u64,
     /// The stores whose chunks are distributed.
     pub stores: Vec<PlannedStore>,
-    /// The workers, in the order of their names.
+    /// The workers, sorted by name.
     pub workers: Vec<PlannedWorker>,
-    /// How many copies are missing because no worker has room for them.
+    /// The number of copies that could not be assigned, because no worker has the capacity.
     #[serde(rename = "short")]
     pub copies_short: u64,
-    /// The BLAKE3 of its [`PlanChanges`], if they are in one object.
+    /// The BLAKE3 digest of the plan's [`PlanChanges`] object, if one was written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changes: Option<String>,
 }
 
-/// What a plan changes: its new shares and chunks. Workers that need all of them read this one object.
+/// The new shares and chunks of a plan, in a single object. A worker that tracks all chunk locations then needs only
+/// one request per plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlanChanges {
     /// The format version.
     #[serde(deserialize_with = "known_version")]
     pub version: u32,
-    /// The shares that were written for this plan, by the names of their workers.
+    /// The shares that were written for this plan, by worker name.
     pub shares: BTreeMap<String, Share>,
-    /// The chunks that no plan has named before, by the URL of their store.
+    /// The chunks that no earlier plan covered, by store URL.
     pub chunks: BTreeMap<String, NewChunks>,
 }
 
-/// The new chunks of a store.
+/// The chunks that were added to a store since the previous plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewChunks {
-    /// The number of the last manifest before them.
+    /// The number of the last manifest before these chunks.
     pub after: u64,
-    /// Their directories, in the order of their manifests.
+    /// The chunk directories, in manifest order. A manifest without a chunk has an empty path.
     pub paths: Vec<String>,
 }
 
@@ -141,13 +139,13 @@ pub struct NewChunks {
 pub struct PlannedStore {
     /// The URL of the store.
     pub url: String,
-    /// How many of its manifests the plan covers.
+    /// The number of the last manifest that the plan covers.
     pub manifests: u64,
-    /// How many copies are wanted. If several wishes cover a chunk, the last one counts.
+    /// The replication factors by block range. If several ranges overlap a chunk, the last one applies.
     pub copies: Vec<ReplicaRange>,
 }
 
-/// How many copies are wanted of a range of blocks.
+/// The replication factor for a range of blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaRange {
     /// The first block.
@@ -158,17 +156,18 @@ pub struct ReplicaRange {
     pub copies: u32,
 }
 
-/// How many copies are wanted, for one dataset or for all.
+/// The replication factor for a block range of one dataset, or of all datasets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicationRule {
     /// The dataset's name; `None` for all.
     pub dataset: Option<String>,
-    /// The blocks, and their copies.
+    /// The block range and its replication factor.
     #[serde(flatten)]
     pub range: ReplicaRange,
 }
 
-/// How many copies a fleet should have. If several rules cover a chunk, the last one counts.
+/// The replication settings of a fleet, as stored in `wishes.json`. If several rules match a chunk, the last one
+/// applies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicationRules {
     /// The version of the format: 1.
@@ -178,19 +177,20 @@ pub struct ReplicationRules {
     pub copies: Vec<ReplicationRule>,
 }
 
-/// A worker in a plan.
+/// A worker's entry in a plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedWorker {
     /// The name of the worker.
     pub name: String,
-    /// Whether it can be relied on.
+    /// The worker's state when the plan was computed.
     pub state: WorkerState,
-    /// The URL at which engines and other workers read from it.
+    /// The URL at which the worker serves its chunks to query engines and to other workers.
     #[serde(default)]
     pub address: Option<String>,
-    /// Its share; `None` if that is empty.
+    /// The worker's share, or `None` if the share is empty.
     pub share: Option<ShareId>,
-    /// Whether it is in maintenance. Then it gets no chunks, and none are moved because it is away.
+    /// Whether the worker is paused for maintenance. It then gets no new chunks, and its chunks are not reassigned
+    /// while it is down.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_paused: bool,
 }
@@ -199,56 +199,57 @@ pub struct PlannedWorker {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum WorkerState {
-    /// It works.
+    /// The worker sends heartbeats.
     #[default]
     Here,
-    /// It has given no sign for a while. Readers use other workers, and it keeps its share.
+    /// The worker's heartbeat is overdue. Readers use other workers, but the worker keeps its share.
     Silent,
-    /// It was asked to give all its chunks away.
+    /// An operator is draining the worker, so its chunks move to other workers.
     Leaving,
-    /// It was silent for so long that other workers took over its chunks.
+    /// The worker was silent for so long that its chunks were reassigned.
     Lost,
 }
 
-/// Identifies a stored share. A share that does not change is not written again.
+/// Identifies a stored share. Later plans refer to an unchanged share by the same id, and do not rewrite it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShareId {
-    /// The plan that it was written for.
+    /// The number of the plan that the share was written for.
     pub plan: u64,
-    /// The BLAKE3 of its bytes.
+    /// The BLAKE3 digest of the stored share.
     pub digest: String,
 }
 
-/// The chunks that a worker should have: the numbers of their manifests, for each store of the plan in order.
+/// The chunks that a plan assigns to one worker. Each field has one set of manifest numbers per store, in the order
+/// of [`Plan::stores`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Share {
     /// The version of the format: 1.
     #[serde(deserialize_with = "known_version")]
     pub version: u32,
-    /// The chunks that it fetches and keeps.
+    /// The chunks that the worker downloads and keeps.
     pub keeps: Vec<Ranges>,
-    /// The chunks that it keeps until other workers have them.
+    /// The chunks that the worker keeps only until other workers have them.
     pub hands_over: Vec<Ranges>,
-    /// The chunks in `keeps` that another worker fetches from the store first. This worker gets them from
-    /// there, or after a while from the store as well.
+    /// The chunks in `keeps` that another worker downloads from the store first. This worker then copies them from
+    /// that peer, or falls back to the store after a timeout.
     #[serde(rename = "later", default, skip_serializing_if = "Vec::is_empty")]
     pub deferred: Vec<Ranges>,
 }
 
 impl ReplicaRange {
-    /// Returns a wish for this many copies of every chunk.
+    /// Returns the range of all blocks, with this replication factor.
     pub fn all(copies: u32) -> ReplicaRange {
         ReplicaRange { from: 0, before: None, copies }
     }
 
-    /// Whether it applies to a chunk with these blocks, `last` included.
+    /// Returns whether the range overlaps the blocks `first..=last`.
     pub(crate) fn covers(&self, first: u64, last: u64) -> bool {
         self.from <= last && self.before.is_none_or(|before| first < before)
     }
 }
 
 impl PlannedStore {
-    /// Returns how many workers should have a chunk with these blocks.
+    /// Returns the replication factor of a chunk with the blocks `first..=last`.
     pub fn copies_of(&self, first: u64, last: u64) -> u32 {
         let range = self.copies.iter().rev().find(|range| range.covers(first, last));
         range.map_or(0, |range| range.copies)
@@ -267,12 +268,12 @@ impl Share {
         self.keeps.iter().chain(&self.hands_over).map(Ranges::len).sum()
     }
 
-    /// Returns true if there are none.
+    /// Returns whether the share has no chunks.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Returns how many of them the worker does not have. `stores` are those of the plan.
+    /// Returns how many of the share's chunks are missing from a worker's heartbeat. `stores` are the plan's stores.
     pub fn missing_at(&self, heartbeat: &Heartbeat, stores: &[PlannedStore]) -> u64 {
         let lists = stores.iter().zip(self.keeps.iter().zip(&self.hands_over));
         let missing = lists.map(|(store, (keeps, hands_over))| {
@@ -284,7 +285,7 @@ impl Share {
     }
 }
 
-/// Returns the bytes of a document.
+/// Serializes a document as JSON.
 pub(crate) fn encode(document: &impl Serialize) -> Vec<u8> {
     let mut bytes = serde_json::to_vec_pretty(document).expect("numbers, texts and lists become JSON");
     bytes.push(b'\n');
@@ -295,7 +296,7 @@ pub(crate) fn decode<T: DeserializeOwned>(name: &str, bytes: &[u8]) -> Result<T,
     serde_json::from_slice(bytes).map_err(|error| Error::damaged(name, format!("it cannot be read: {error}")))
 }
 
-/// Reads the version of a document, and refuses one that this program does not know.
+/// Deserializes the version of a document, and rejects a version that this program does not support.
 fn known_version<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u32, D::Error> {
     match u32::deserialize(deserializer)? {
         version @ 1..=VERSION => Ok(version),

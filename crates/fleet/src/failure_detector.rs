@@ -1,6 +1,8 @@
-//! `FailureDetector`: decides which workers are silent or lost. It compares no clocks: the age of a sign of life
-//! counts from the moment when it was seen. Only at the first look it comes from the store's clock.
-//! `StallDetector`: finds workers that give signs, but receive nothing.
+//! `FailureDetector` decides from heartbeats which workers are silent or lost. `StallDetector` finds workers that send
+//! heartbeats, but whose downloads make no progress.
+//!
+//! Clocks of different machines are never compared. A heartbeat's age counts from the moment when this planner first
+//! saw it. Only the first heartbeat seen from a worker gets its initial age from the store's clock.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
@@ -9,12 +11,13 @@ use crate::documents::{Heartbeat, WorkerState};
 use crate::fleet_store::WorkerStatus;
 use crate::ranges::Ranges;
 
-/// How long workers may be silent.
+/// The heartbeat timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timeouts {
-    /// After this time readers use other workers.
+    /// After this time without a heartbeat, a worker is silent: readers use other workers.
     pub silent: Duration,
-    /// After this time other workers fetch its chunks. Long enough for a restart or an upgrade.
+    /// After this time without a heartbeat, a worker is lost: its chunks are reassigned. This should be long enough
+    /// for a restart or an upgrade.
     pub lost: Duration,
 }
 
@@ -24,40 +27,42 @@ impl Default for Timeouts {
     }
 }
 
-/// If more than one worker and more than a fifth of them are silent, the network or the store is the more
-/// likely cause.
+/// Placement is frozen if more than one worker, and more than a fifth of all workers, are silent. An outage of the
+/// network or the store is then more likely than that many failures.
 const FREEZE_DIVISOR: usize = 5;
 
-/// The signs of life that a planner has seen.
+/// Tracks the heartbeats of all workers across a planner's polls.
 #[derive(Debug, Default)]
 pub struct FailureDetector {
     observations: HashMap<String, Observation>,
-    /// The last time at which too many workers were silent.
+    /// The last time at which placement was frozen.
     frozen_at: Option<Duration>,
 }
 
+/// The last heartbeat seen from one worker.
 #[derive(Debug)]
 struct Observation {
     id: (String, u64),
+    /// When the heartbeat was first seen.
     since: Duration,
-    /// How old the sign was at that time.
+    /// The age of the heartbeat at `since`.
     age: Duration,
-    /// Whether a new sign came after the first look, or the last plan did not know the worker.
+    /// Whether the worker has sent a new heartbeat since this planner first saw it, or was not in the last plan.
     is_fresh: bool,
 }
 
-/// The judgement of all workers.
+/// The failure detector's result for the whole fleet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Liveness {
-    /// The state of each worker, in the order in which they were given.
+    /// The state of each worker, in the order of the input.
     pub states: Vec<WorkerState>,
-    /// Whether so many workers are silent that none is declared lost, and no chunk moves.
+    /// Whether so many workers are silent that no worker is declared lost, and no chunk moves.
     pub is_frozen: bool,
 }
 
 impl FailureDetector {
-    /// Judges all workers of a fleet. `now` is the time of the caller's clock, and `before` returns the state
-    /// of a worker in the last plan, if it was there.
+    /// Decides the state of every worker. `leaving` and `paused` name the workers that an operator has drained or
+    /// paused. `now` is the caller's monotonic time, and `previous_state` returns a worker's state in the last plan.
     pub fn evaluate(
         &mut self,
         statuses: &[WorkerStatus],
@@ -66,18 +71,20 @@ impl FailureDetector {
         previous_state: impl Fn(&str) -> Option<WorkerState>,
     ) -> Liveness {
         self.observations.retain(|name, _| statuses.iter().any(|status| status.heartbeat.name == *name));
+
         let silence = |WorkerStatus { heartbeat, age }: &WorkerStatus| {
             let id = (heartbeat.home.clone(), heartbeat.sequence);
             let previous = previous_state(&heartbeat.name);
-            // No worker counts as lost at the first look, because the whole fleet may be starting.
+            // No worker becomes lost when it is first seen, because the whole fleet may be starting.
             let age = (*age).min(timeouts.silent);
             let first = Observation { id: id.clone(), since: now, age, is_fresh: previous.is_none() };
             let seen = self.observations.entry(heartbeat.name.clone()).or_insert(first);
             if seen.id != id {
                 *seen = Observation { id, since: now, age: Duration::ZERO, is_fresh: true };
             }
+
             let silent_for = now.saturating_sub(seen.since).saturating_add(seen.age);
-            // Until a new sign comes, a worker that was silent in the last plan still counts as silent.
+            // A worker that was silent in the last plan stays silent until it sends a new heartbeat.
             let is_silent = silent_for >= timeouts.silent
                 || (!seen.is_fresh && matches!(previous, Some(WorkerState::Silent | WorkerState::Lost)));
             match previous {
@@ -88,7 +95,8 @@ impl FailureDetector {
             }
         };
         let silences: Vec<Silence> = statuses.iter().map(silence).collect();
-        // For workers that are leaving or in maintenance, an operator has already decided.
+
+        // Drained and paused workers are expected to go down, so they do not count towards a freeze.
         let is_exempt = |name: &String| leaving.contains(name) || paused.contains(name);
         let staying = statuses.iter().zip(&silences).filter(|(status, _)| !is_exempt(&status.heartbeat.name));
         let counted: Vec<&Silence> =
@@ -98,7 +106,8 @@ impl FailureDetector {
         if is_frozen {
             self.frozen_at = Some(now);
         }
-        // After an outage of the store, the workers return one by one. The last ones are late, and not lost.
+
+        // After a store outage, the workers return one by one. The last ones get a grace period.
         let may_declare_lost =
             !is_frozen && self.frozen_at.is_none_or(|at| now.saturating_sub(at) >= timeouts.silent);
         let state = |(status, silence): (&WorkerStatus, &Silence)| match silence {
@@ -114,40 +123,43 @@ impl FailureDetector {
     }
 }
 
-/// For how long a worker has been silent.
+/// How long a worker has gone without a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Silence {
+    /// Less than the `silent` timeout.
     None,
+    /// Long enough to count as silent.
     Short,
     /// Long enough to be declared lost.
     Long,
-    /// It was declared lost before.
+    /// The worker was already lost in the last plan, and has not returned.
     Lost,
 }
 
-/// A stalled worker gets no chunks for this many times the time that it was waited for. Then it is tried
-/// again.
+/// A stalled worker gets no new chunks for this multiple of the stall timeout. Then it is tried again.
 const STALL_BACKOFF_FACTOR: u32 = 6;
 
-/// Finds workers that do not receive the chunks that they should fetch. Such a worker may not know the
-/// reason, or may be unable to report it.
+/// Finds workers whose downloads make no progress. The planner checks this itself, because such a worker may be
+/// unable to detect or report the cause.
 #[derive(Debug, Default)]
 pub(crate) struct StallDetector {
     observations: HashMap<String, DownloadProgress>,
 }
 
+/// A worker's stored bytes and chunks at the last poll.
 #[derive(Debug, Clone, Copy, Default)]
 struct DownloadProgress {
     bytes: u64,
     chunks: u64,
-    /// Since when nothing has arrived that should have.
+    /// The last time at which the worker made progress, or had nothing to download.
     since: Duration,
     /// When the worker was declared stalled.
     stalled_at: Option<Duration>,
 }
 
 impl StallDetector {
-    /// Returns true if a worker has chunks to fetch, but has received nothing for too long.
+    /// Records a heartbeat, and returns whether the worker is stalled: it had pending downloads for `timeout` without
+    /// progress. A stall ends with the next progress, or after the backoff.
     pub(crate) fn is_stalled(
         &mut self,
         heartbeat: &Heartbeat,
@@ -160,6 +172,7 @@ impl StallDetector {
         let has_progressed = heartbeat.stored > seen.bytes || chunks > seen.chunks;
         seen.bytes = heartbeat.stored;
         seen.chunks = chunks;
+
         let is_backoff_over = seen
             .stalled_at
             .is_some_and(|at| now.saturating_sub(at) >= timeout.saturating_mul(STALL_BACKOFF_FACTOR));
@@ -172,7 +185,7 @@ impl StallDetector {
         seen.stalled_at.is_some()
     }
 
-    /// Forgets all other workers.
+    /// Forgets the workers for which `is_known` returns false.
     pub(crate) fn retain(&mut self, is_known: impl Fn(&str) -> bool) {
         self.observations.retain(|name, _| is_known(name));
     }
@@ -189,7 +202,8 @@ mod tests {
         }
     }
 
-    /// Returns the states of workers that gave these signs at these seconds.
+    /// Returns the workers' states after some polls. Each poll has its time in seconds, and the workers' sequence
+    /// numbers.
     fn states(rounds: &[(u64, &[u64])], previous_state: Option<WorkerState>) -> (Vec<WorkerState>, bool) {
         let mut detector = FailureDetector::default();
         let mut liveness = Liveness::default();

@@ -1,32 +1,32 @@
-//! `FleetHealth`: what a worker knows of its fleet: what a planner saw last, and whether a planner still looks.
+//! `FleetHealth`: the last status that a planner published, and whether any planner is still running.
 
 use std::time::Duration;
 
 use crate::documents::PlannerStatus;
 
-/// After this many missed looks a planner has stopped, or cannot reach the store.
+/// After this many missed polls, the planner is assumed to have stopped or to have lost access to the store.
 const MISSED_POLLS_MAX: u32 = 4;
 
-/// The fleet, as a worker knows it.
+/// The health of a fleet, as seen from one of its workers or from a status command.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FleetHealth {
-    /// What a planner saw last. If no planner looks any more, the numbers of workers are updated, but those
-    /// of copies are not.
+    /// The last published planner status. If the planner has stopped, [`FleetHealth::recount_workers`] keeps the
+    /// worker counts current, but the copy counts become stale.
     pub planner_status: PlannerStatus,
-    /// How long no planner has looked.
+    /// The time since a planner last polled.
     pub planner_idle_for: Duration,
-    /// When a new look of a planner was noticed, by a clock that never goes back.
+    /// The monotonic time at which the current planner status was first seen.
     seen_at: Duration,
 }
 
 impl FleetHealth {
-    /// Creates an outlook from a survey of this age.
+    /// Returns the fleet's health from a planner status and its age.
     pub fn new(planner_status: PlannerStatus, planner_idle_for: Duration) -> FleetHealth {
         FleetHealth { planner_status, planner_idle_for, seen_at: Duration::ZERO }
     }
 
-    /// Updates the outlook with the present survey. Clocks are not compared: a planner has looked if the
-    /// survey changed.
+    /// Returns the fleet's health after reading the planner status again. A changed `poll_id` shows that a planner
+    /// has polled, so clocks of different machines are never compared.
     pub fn observe(
         previous: Option<FleetHealth>,
         planner_status: PlannerStatus,
@@ -37,13 +37,13 @@ impl FleetHealth {
         FleetHealth { planner_status, planner_idle_for: now.saturating_sub(seen_at), seen_at }
     }
 
-    /// Returns true if no planner looks any more.
+    /// Returns whether the planner status is so old that no planner seems to be running.
     pub fn is_planner_stopped(&self) -> bool {
         let missed = Duration::from_millis(self.planner_status.every_ms).saturating_mul(MISSED_POLLS_MAX);
         self.planner_idle_for > missed.max(Duration::from_millis(self.planner_status.silent_after_ms))
     }
 
-    /// Counts the workers by the ages of their signs of life.
+    /// Recomputes the worker counts from the ages of all heartbeats.
     pub fn recount_workers(&mut self, ages: &[Duration]) {
         let count_older =
             |millis| ages.iter().filter(|age| **age >= Duration::from_millis(millis)).count() as u64;

@@ -1,15 +1,15 @@
-//! `FleetStore`: the objects of a store by which workers and planners inform each other.
+//! `FleetStore`: reads and writes the objects through which workers and planners coordinate.
 //!
-//! | Object | Written by |
-//! |---|---|
-//! | `fleet/workers/NAME.json` | the worker of that name, again and again |
-//! | `fleet/planners/last.json` | a planner, after each look |
-//! | `fleet/leaving/NAME` | an operator who wants a worker to give all its chunks away |
-//! | `fleet/paused/NAME` | an operator who takes a worker into maintenance |
-//! | `fleet/wishes.json` | an operator, or the first planner: how many copies are wanted |
-//! | `fleet/shares/PLAN/NAME-DIGEST.json` | a planner, before the plan |
-//! | `fleet/shares/PLAN/changes-DIGEST.json` | a planner, before the plan: all that the plan changes |
-//! | `fleet/plans/PLAN.json` | a planner, once: the first plan with a number stays |
+//! | Object | Content | Written by |
+//! |---|---|---|
+//! | `fleet/workers/NAME.json` | a heartbeat | that worker, periodically |
+//! | `fleet/planners/last.json` | the planner status | a planner, after each poll |
+//! | `fleet/leaving/NAME` | a drain request | an operator |
+//! | `fleet/paused/NAME` | a pause request | an operator |
+//! | `fleet/wishes.json` | the replication rules | an operator, or the first planner |
+//! | `fleet/shares/PLAN/NAME-DIGEST.json` | one worker's share | a planner, before the plan |
+//! | `fleet/shares/PLAN/changes-DIGEST.json` | all changes of a plan | a planner, before the plan |
+//! | `fleet/plans/PLAN.json` | a plan | a planner, with a conditional put: the first writer wins |
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::panic::resume_unwind;
@@ -36,44 +36,43 @@ const REPLICATION_RULES: &str = "fleet/wishes.json";
 const PLANS: &str = "fleet/plans";
 const SHARES: &str = "fleet/shares";
 
-/// Stands in place of a worker in the name of an object. A worker may have this name too, because the digests
-/// differ.
+/// Replaces the worker name in the object name of a plan's changes. A worker with this name causes no conflict,
+/// because the digests differ.
 const CHANGES: &str = "changes";
 
-/// The largest size of a document. A share of a million chunks takes 8 MB.
+/// The maximum size of a document. A share of a million chunks takes 8 MB.
 const DOCUMENT_BYTES_MAX: u64 = 64 << 20;
 
-/// How often the next plan is requested by its name before the names are listed once. Only a reader that was
-/// away for very long misses the next plan by its name, and a listing costs ten times as much.
+/// The plans are listed once per this many GETs that find no next plan. A GET misses newer plans only if the reader
+/// is so far behind that its next plan was deleted, and a LIST costs ten times as much.
 const MISSES_PER_LISTING: u32 = 512;
 
-/// How many plans are kept, so that a reader has hours before the next one is removed.
+/// How many plans are retained. This gives a reader hours to read the next plan before it is deleted.
 const PLANS_KEPT: u64 = 256;
 
-/// Workers write a sign every 30 s by default. If the newest sign is older than this, its time cannot stand
-/// for the present.
+/// The newest object's modification time serves as the store's current time, unless it is older than this. Workers
+/// write a heartbeat every 30 s by default.
 const NEWEST_AGE_MAX: Duration = Duration::from_mins(1);
 
-/// How many requests run at the same time.
+/// The maximum number of concurrent requests.
 const REQUESTS_MAX: usize = 32;
 
-/// The objects of a fleet. The methods wait for the store, and block the thread.
+/// The coordination objects of a fleet. Methods that access the store block the thread.
 #[derive(Clone, Debug)]
 pub struct FleetStore {
     store: Store,
-    /// How often there was no newer plan.
+    /// Counts the GETs that found no next plan.
     plan_misses: Arc<AtomicU32>,
-    /// The shares of the plan that was last read, by their names. Most of them are also part of the next
-    /// plan.
+    /// A cache of the shares of the last plan read, by object name. The next plan reuses most of them.
     shares: Arc<Mutex<HashMap<String, Arc<Share>>>>,
 }
 
-/// What an operator can ask of a worker.
+/// An operator's request concerning one worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OperatorRequest {
-    /// To give all its chunks away.
+    /// Move all of the worker's chunks to other workers.
     Drain,
-    /// To be off for a while, without any chunk being moved.
+    /// Let the worker go down for maintenance without moving its chunks.
     Pause,
 }
 
@@ -86,17 +85,17 @@ impl OperatorRequest {
     }
 }
 
-/// A worker's last sign of life.
+/// A worker's last heartbeat, and its age.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorkerStatus {
-    /// Its content.
+    /// The last heartbeat.
     pub heartbeat: Heartbeat,
-    /// How long ago it was written, by the clock of the store.
+    /// The time since the heartbeat was written, by the store's clock.
     pub age: Duration,
 }
 
 impl FleetStore {
-    /// Returns the board of a store.
+    /// Returns a handle to the fleet objects in a store.
     pub fn new(store: &Store) -> FleetStore {
         FleetStore { store: store.clone(), plan_misses: Arc::default(), shares: Arc::default() }
     }
@@ -115,16 +114,16 @@ impl FleetStore {
         bytes.map(|bytes| decode(name, &bytes)).transpose()
     }
 
-    /// Returns the signs of life of all workers, in the order of their names. Ages are measured from the
-    /// newest sign; `now` is only used if all signs are old.
+    /// Returns the last heartbeat of every worker, sorted by name. Ages are relative to the newest heartbeat, or to
+    /// `now` if all heartbeats are old.
     ///
     /// # Errors
-    /// [`Error::Store`]; [`Error::Damaged`] when one of them cannot be read.
+    /// [`Error::Store`]; [`Error::Damaged`] if a heartbeat is invalid.
     pub fn worker_statuses(&self, now: SystemTime) -> Result<Vec<WorkerStatus>, Error> {
         let listed = self.backend().list_dated(WORKERS)?;
         let statuses = map_concurrently(&listed, |(object, written)| {
             let name = format!("{WORKERS}/{object}");
-            // A worker may be removed in the meantime.
+            // The worker may have been removed since the listing.
             let Some(heartbeat) = self.read::<Heartbeat>(&name)? else { return Ok(None) };
             if *object != format!("{}.json", heartbeat.name) {
                 return Err(Error::damaged(
@@ -137,7 +136,7 @@ impl FleetStore {
         Ok(statuses?.into_iter().flatten().collect())
     }
 
-    /// Returns the age of each worker's sign. A thousand workers need one request.
+    /// Returns the age of every worker's heartbeat. This needs only a listing: one request per thousand workers.
     ///
     /// # Errors
     /// [`Error::Store`].
@@ -146,7 +145,7 @@ impl FleetStore {
         Ok(listed.iter().map(|(_, written)| age(&listed, *written, now)).collect())
     }
 
-    /// Returns the sign of life of one worker.
+    /// Returns the last heartbeat of one worker.
     ///
     /// # Errors
     /// Those of [`FleetStore::worker_statuses`].
@@ -154,16 +153,16 @@ impl FleetStore {
         self.read(&format!("{WORKERS}/{worker}.json"))
     }
 
-    /// Writes a worker's sign of life.
+    /// Writes a worker's heartbeat.
     ///
     /// # Errors
-    /// [`Error::Store`]; [`Error::Plan`] when its name is not valid for an object.
+    /// [`Error::Store`]; [`Error::Plan`] if the worker's name is invalid.
     pub fn write_heartbeat(&self, heartbeat: &Heartbeat) -> Result<(), Error> {
         ensure_valid_name(&heartbeat.name)?;
         self.backend().put(&format!("{WORKERS}/{}.json", heartbeat.name), encode(heartbeat).into())
     }
 
-    /// Returns what a planner saw when it last looked; `None` if none has reported yet.
+    /// Returns the last published planner status, or `None` if no planner has published one yet.
     ///
     /// # Errors
     /// Those of [`FleetStore::worker_statuses`].
@@ -171,7 +170,8 @@ impl FleetStore {
         self.read(&format!("{PLANNERS}/{PLANNER_STATUS}"))
     }
 
-    /// Returns how long ago that was, by the clock of the store. `now` is used as in [`FleetStore::worker_statuses`].
+    /// Returns the age of the planner status, by the store's clock. `now` is used as in
+    /// [`FleetStore::worker_statuses`].
     ///
     /// # Errors
     /// [`Error::Store`].
@@ -188,7 +188,7 @@ impl FleetStore {
         self.backend().put(&format!("{PLANNERS}/{PLANNER_STATUS}"), encode(planner_status).into())
     }
 
-    /// Returns how many copies are wanted; `None` if that was never set.
+    /// Returns the replication rules, or `None` if they were never set.
     ///
     /// # Errors
     /// Those of [`FleetStore::worker_statuses`].
@@ -196,7 +196,7 @@ impl FleetStore {
         Ok(self.read::<ReplicationRules>(REPLICATION_RULES)?.map(|rules| rules.copies))
     }
 
-    /// Sets how many copies are wanted, for all planners.
+    /// Sets the replication rules for all planners.
     ///
     /// # Errors
     /// [`Error::Store`].
@@ -205,13 +205,13 @@ impl FleetStore {
             .put(REPLICATION_RULES, encode(&ReplicationRules { version: 1, copies: copies.to_vec() }).into())
     }
 
-    /// Sets how many copies are wanted, unless that was set before.
+    /// Sets the replication rules, unless the store already has some.
     pub(crate) fn init_replication_rules(&self, copies: &[ReplicationRule]) -> Result<(), Error> {
         let rules = ReplicationRules { version: 1, copies: copies.to_vec() };
         self.backend().put_new(REPLICATION_RULES, encode(&rules).into()).map(drop)
     }
 
-    /// Returns the workers that were asked for this.
+    /// Returns the names of the workers for which an operator has set this request.
     ///
     /// # Errors
     /// [`Error::Store`].
@@ -219,17 +219,17 @@ impl FleetStore {
         Ok(self.backend().list(request.directory(), "")?.into_iter().collect())
     }
 
-    /// Asks a worker for this, or withdraws the request.
+    /// Sets or clears an operator's request for a worker.
     ///
     /// # Errors
-    /// [`Error::Store`]; [`Error::Plan`] when the name is not valid for a worker.
+    /// [`Error::Store`]; [`Error::Plan`] if the worker's name is invalid.
     pub fn set_request(&self, request: OperatorRequest, worker: &str, is_set: bool) -> Result<(), Error> {
         ensure_valid_name(worker)?;
         let name = format!("{}/{worker}", request.directory());
         if is_set { self.backend().put(&name, "\n".into()) } else { self.backend().remove(&name) }
     }
 
-    /// Forgets a worker that will not come back.
+    /// Deletes the heartbeat and the operator requests of a worker that will not return.
     ///
     /// # Errors
     /// [`Error::Store`].
@@ -239,7 +239,7 @@ impl FleetStore {
         self.backend().remove(&format!("{LEAVING}/{worker}"))
     }
 
-    /// Returns the newest plan if its number is higher than `known`. With 0 it returns any plan.
+    /// Returns the newest plan if its number is higher than `after`. Pass 0 to get the newest plan in any case.
     ///
     /// # Errors
     /// [`Error::Store`]; [`Error::Damaged`].
@@ -252,21 +252,22 @@ impl FleetStore {
         Ok(newest)
     }
 
-    /// Returns the plan after `known`, without asking whether there are more. With 0 it returns the newest
-    /// one.
+    /// Returns the plan that follows number `after`, without checking for later ones. Returns the newest plan instead
+    /// if `after` is 0, or if a listing shows that the following plan was deleted.
     ///
     /// # Errors
     /// Those of [`FleetStore::newer_plan`].
     pub fn next_plan(&self, after: u64) -> Result<Option<Plan>, Error> {
         let mut next = after + 1;
         if after == 0 {
-            // Old plans are removed, so the first numbers may be missing.
+            // Old plans are deleted, so the first numbers may be missing.
             let Some(last) = self.backend().list(PLANS, "")?.iter().filter_map(|name| number_of(name)).max()
             else {
                 return Ok(None);
             };
             next = last;
         }
+
         let found = self.read::<Plan>(&plan_name(next))?;
         if let Some(plan) = found.as_ref().filter(|plan| plan.number != next) {
             return Err(Error::damaged(
@@ -274,6 +275,7 @@ impl FleetStore {
                 format!("it identifies itself as plan {}", plan.number),
             ));
         }
+
         let is_listing_due = || {
             after > 0 && self.plan_misses.fetch_add(1, Ordering::Relaxed).is_multiple_of(MISSES_PER_LISTING)
         };
@@ -281,14 +283,14 @@ impl FleetStore {
             && is_listing_due()
             && self.backend().list(PLANS, &format!("{after:020}.json"))?.len() > 1
         {
-            // The next plan was removed already, so this continues with the newest one.
+            // The next plan was already deleted, so skip to the newest one.
             return self.next_plan(0);
         }
         Ok(found)
     }
 
-    /// Returns the share of each worker in a plan, in the plan's order. Shares that have not changed since
-    /// the last call are not read again.
+    /// Returns the share of each worker in a plan, in the plan's order. Shares that are unchanged since the last call
+    /// come from the cache.
     ///
     /// # Errors
     /// Those of [`FleetStore::share`].
@@ -296,8 +298,8 @@ impl FleetStore {
         self.shares_of(plan, &plan.workers.iter().collect::<Vec<_>>(), &BTreeMap::new())
     }
 
-    /// Returns the shares of some workers in a plan. `new` has shares that the plan has changed, by the names of
-    /// their workers.
+    /// Returns the shares of some of a plan's workers. `new` has shares that the caller has already read, by worker
+    /// name.
     pub(crate) fn shares_of(
         &self,
         plan: &Plan,
@@ -314,6 +316,7 @@ impl FleetStore {
             };
             Ok((name, share))
         })?;
+
         let named = shares.iter().filter(|(name, _)| !name.is_empty()).cloned();
         *locked(&self.shares) = named.collect();
         Ok(shares.into_iter().map(|(_, share)| share).collect())
@@ -322,13 +325,14 @@ impl FleetStore {
     /// Returns the share of a worker in a plan.
     ///
     /// # Errors
-    /// [`Error::Store`]; [`Error::Damaged`] when it is missing, or is not the one that the plan names.
+    /// [`Error::Store`]; [`Error::Damaged`] if the share is missing, or does not match the plan.
     pub fn share(&self, plan: &Plan, worker: &PlannedWorker) -> Result<Share, Error> {
         let Some(name) = &worker.share else { return Ok(Share::empty(plan.stores.len())) };
         let object = share_name(&worker.name, name);
         let bytes = self.backend().get(&object, DOCUMENT_BYTES_MAX)?;
         let bytes =
             bytes.ok_or_else(|| Error::damaged(&object, "it is missing, although a plan refers to it"))?;
+
         let share: Share = decode(&object, &bytes)?;
         let is_intact = digest(&bytes) == name.digest;
         if !is_intact || share.keeps.len() > plan.stores.len() || share.hands_over.len() != share.keeps.len()
@@ -338,7 +342,7 @@ impl FleetStore {
         Ok(share)
     }
 
-    /// Writes a share. The plan that names it is written later.
+    /// Writes a share. It has no effect until a plan that refers to it is published.
     pub(crate) fn write_share(&self, plan: u64, worker: &str, share: &Share) -> Result<ShareId, Error> {
         let bytes = encode(share);
         let name = ShareId { plan, digest: digest(&bytes) };
@@ -346,8 +350,8 @@ impl FleetStore {
         Ok(name)
     }
 
-    /// Writes what a plan changes, and returns its digest. The plan that names it is written later. Returns
-    /// `None` if nothing has changed, or too much for one object.
+    /// Writes the changes of a plan that is not published yet, and returns their digest. Writes nothing and returns
+    /// `None` if the changes are empty, or too large for one object.
     pub(crate) fn write_changes(&self, plan: u64, changes: &PlanChanges) -> Result<Option<String>, Error> {
         let bytes = encode(changes);
         let is_empty = changes.shares.is_empty() && changes.chunks.is_empty();
@@ -359,10 +363,10 @@ impl FleetStore {
         Ok(Some(name.digest))
     }
 
-    /// Returns what a plan changes, if that is in one object.
+    /// Returns the changes of a plan, or `None` if they are not stored as one object.
     ///
     /// # Errors
-    /// [`Error::Store`]; [`Error::Damaged`] when the object is not the one that the plan names.
+    /// [`Error::Store`]; [`Error::Damaged`] if the object does not match the plan's digest.
     pub fn changes(&self, plan: &Plan) -> Result<Option<PlanChanges>, Error> {
         let Some(expected_digest) = &plan.changes else { return Ok(None) };
         let object = share_name(CHANGES, &ShareId { plan: plan.number, digest: expected_digest.clone() });
@@ -373,8 +377,8 @@ impl FleetStore {
         decode(&object, &bytes).map(Some)
     }
 
-    /// Writes a plan, unless its number is taken: the commit point. Returns true if the store has this plan
-    /// now.
+    /// Writes a plan unless its number is taken. This conditional put is the commit point. Returns whether the store
+    /// now has this plan.
     pub(crate) fn publish(&self, plan: &Plan) -> Result<bool, Error> {
         let name = plan_name(plan.number);
         let put = self.backend().put_new(&name, encode(plan).into());
@@ -382,7 +386,8 @@ impl FleetStore {
             self.remove_old_plan(plan.number);
             return Ok(true);
         }
-        // A response may have been lost, or another planner was first: the stored plan decides.
+
+        // Either another planner won, or the put succeeded and its response was lost. The stored plan tells which.
         match (self.read::<Plan>(&name)?, put) {
             (Some(stored), _) => Ok(stored == *plan),
             (None, Err(error)) => Err(error),
@@ -390,19 +395,20 @@ impl FleetStore {
         }
     }
 
-    /// Removes an old plan, and the shares that no later plan names. What cannot be removed stays, and nobody
-    /// reads it.
+    /// Deletes the plan that has just left the retention window, and the shares that no later plan refers to. Errors
+    /// are ignored, because leftover objects are never read.
     fn remove_old_plan(&self, newest: u64) {
         let Some(old) = newest.checked_sub(PLANS_KEPT).filter(|old| *old > 0) else { return };
         let plans = [old, old + 1].map(|number| self.read::<Plan>(&plan_name(number)));
         let [Ok(Some(old)), Ok(Some(next))] = plans else { return };
+
         let names = |plan: &Plan| -> BTreeSet<String> {
             let workers = plan.workers.iter();
             workers.filter_map(|worker| Some(share_name(&worker.name, worker.share.as_ref()?))).collect()
         };
         let kept = names(&next);
         let directory = format!("{SHARES}/{:020}", old.number);
-        // The shares of planners that lost the race are there as well.
+        // The directory also has the shares of planners that lost the race for this plan number.
         let listed = self.backend().list(&directory, "").unwrap_or_default();
         let all = listed
             .iter()
@@ -410,17 +416,18 @@ impl FleetStore {
             .map(|name| format!("{directory}/{name}"))
             .chain(names(&old));
         let unreferenced = all.filter(|name| !kept.contains(name));
+
         if unreferenced.map(|name| self.backend().remove(&name)).all(|removed| removed.is_ok()) {
             drop(self.backend().remove(&plan_name(old.number)));
         }
     }
 }
 
-/// Calls `ask` for each item, up to 32 at the same time, because a thousand requests one after the other
-/// would take a minute. Returns the answers in order.
+/// Calls `request` for each item, on up to 32 threads, and returns the responses in order. A thousand sequential
+/// requests would take a minute.
 ///
 /// # Errors
-/// The first error among the answers.
+/// The first error, in the order of the items.
 pub fn map_concurrently<T: Sync, R: Send>(
     all: &[T],
     request: impl Fn(&T) -> Result<R, Error> + Sync,
@@ -432,6 +439,7 @@ pub fn map_concurrently<T: Sync, R: Send>(
             .chunks(part)
             .map(|part| scope.spawn(move || part.iter().map(request).collect::<Result<Vec<R>, Error>>()))
             .collect();
+
         let mut responses = Vec::with_capacity(all.len());
         for part in parts {
             responses.extend(part.join().unwrap_or_else(|panic| resume_unwind(panic))?);
@@ -440,8 +448,8 @@ pub fn map_concurrently<T: Sync, R: Send>(
     })
 }
 
-/// Returns the age of an object. The store's clock says when each object was written, and the newest one
-/// shows the present time of that clock. Only if that is old, `now` is used.
+/// Returns the age of an object by the store's clock. The newest modification time in `listed` serves as the current
+/// time. The caller's `now` is used only if that time is older than `NEWEST_AGE_MAX`.
 fn age(listed: &[Dated], written: Option<SystemTime>, now: SystemTime) -> Duration {
     let newest = listed.iter().filter_map(|(_, written)| *written).max();
     let Some((newest, written)) = newest.zip(written) else { return Duration::ZERO };
@@ -471,7 +479,7 @@ fn number_of(name: &str) -> Option<u64> {
 }
 
 fn share_name(worker: &str, share: &ShareId) -> String {
-    // A plan can come from anywhere. Only the hexadecimal digits of its digest become part of the name.
+    // A plan is untrusted input, so only the hexadecimal digits of the digest become part of the object name.
     let short: String = share.digest.chars().filter(char::is_ascii_hexdigit).take(16).collect();
     format!("{SHARES}/{:020}/{worker}-{short}.json", share.plan)
 }

@@ -1,19 +1,23 @@
-//! Distributes the chunks of a store among many workers. Workers and planners elect no leader, and do not
-//! talk to each other: plans and signs of life are objects next to the chunks, below `fleet/`.
+//! Assigns the chunks of a store to a fleet of workers.
+//!
+//! Workers and planners elect no leader, and have no control protocol. They coordinate through objects next to the
+//! chunks, under `fleet/`: each worker writes heartbeats, and a planner writes numbered plans. A *plan* (the manual's
+//! *placement*) says which worker should have which chunks, and a worker's part of a plan is its *share*. A chunk is
+//! identified by its store and the number of its manifest.
 //!
 //! | Where | What |
 //! |---|---|
-//! | [`FleetStore`] | the objects of a fleet |
-//! | [`Heartbeat`] | a worker's sign of life: its state, and the chunks that it has |
-//! | [`PlannerStatus`] | what a planner saw when it last looked |
-//! | [`FleetHealth`] | whether a planner still looks |
-//! | [`Plan`], [`Share`] | which worker should have which chunks; a plan has a number, and is written once |
-//! | [`ChunkLocator`] | which workers have a chunk |
-//! | [`Planner`] | writes the next plan when one is needed; there may be several planners, or none |
+//! | [`FleetStore`] | reads and writes the objects under `fleet/` |
+//! | [`Heartbeat`] | a worker's state, and the chunks that it has |
+//! | [`Plan`], [`Share`] | which worker should have which chunks; a plan is numbered and immutable |
+//! | [`Planner`] | writes the next plan when one is needed; a fleet may have several planners, or none |
+//! | [`PlannerStatus`] | the summary that a planner publishes after each poll |
+//! | [`FleetHealth`] | that summary, and whether a planner is still running |
 //! | [`FailureDetector`] | decides which workers are silent or lost |
-//! | [`copies_missing`] | how many copies are out of reach |
-//! | [`Ranges`] | numbers of manifests |
-//! | [`placement`] | decides which worker should have which chunk, without IO |
+//! | [`ChunkLocator`] | finds the workers that have a chunk |
+//! | [`copies_missing`] | counts the chunk copies that no reachable worker has |
+//! | [`Ranges`] | a compact set of manifest numbers |
+//! | [`placement`] | the placement algorithm, which does no IO |
 //!
 //! ```
 //! use fleet::{FleetStore, Planner, ReplicaRange, ReplicationRule, Timeouts};

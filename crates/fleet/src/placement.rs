@@ -1,14 +1,16 @@
-//! Decides which worker should have which chunk. The result depends on the arguments alone: there is no
-//! clock, disk or random number. When a placement is carried out, the next one changes nothing.
+//! The placement algorithm, which decides which worker should have which chunk.
 //!
-//! Replicas stay where they are as far as possible. A missing replica goes to the emptiest of some workers
-//! that are picked by a hash, in a rack that has no replica yet. Replicas only move to balance the workers,
-//! or to leave a rack that they share. An old replica is dropped when enough others are there.
+//! The algorithm is deterministic: it uses no clock, disk or random numbers. It also converges: once the workers have
+//! carried out a placement, the next placement changes nothing.
+//!
+//! Replicas stay where they are as far as possible. A missing replica goes to the least loaded of a few workers that
+//! a hash selects, in a rack that has no replica of the chunk yet. Existing replicas move only to balance the load,
+//! or to leave a rack that they share. An old replica is dropped only when enough other replicas are present.
 //!
 //! | Where | What |
 //! |---|---|
 //! | [`place`] | distributes the chunks of a [`Fleet`], and returns a [`Placement`] |
-//! | [`Chunk`], [`WorkerSpec`] | a chunk and a worker, as far as placing needs them |
+//! | [`Chunk`], [`WorkerSpec`] | what the algorithm needs to know about a chunk and a worker |
 //! | [`Replicas`] | which worker has which chunk |
 //!
 //! ```
@@ -31,40 +33,40 @@ use std::collections::BTreeMap;
 use self::loads::Loads;
 pub use self::replicas::{Replica, Replicas};
 
-/// A chunk, as far as placing needs it.
+/// A chunk to place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Chunk {
-    /// Its size in bytes.
+    /// The chunk's size.
     pub bytes: u64,
-    /// How many workers should have it; 0 if another chunk replaces it.
+    /// The replication factor, or 0 if the chunk was replaced or has expired.
     pub copies: u32,
 }
 
-/// A worker, as far as placing needs it.
+/// A worker that chunks can be placed on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WorkerSpec {
-    /// How many bytes it may keep.
+    /// How many bytes of chunks the worker may store.
     pub capacity: u64,
-    /// Its rack. Workers in one rack may fail together, so a chunk has one replica in each, if there are
-    /// enough racks.
+    /// The worker's failure domain. Each replica of a chunk goes to a different rack, if there are enough racks.
     pub rack: u32,
-    /// What can be expected of it.
+    /// Whether the worker keeps and accepts replicas.
     pub availability: Availability,
 }
 
-/// What can be expected of a worker.
+/// Whether a worker keeps its replicas, and accepts new ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Availability {
-    /// It keeps its replicas, and takes more.
+    /// The worker keeps its replicas, and accepts new ones.
     #[default]
     Available,
-    /// It keeps its replicas, but cannot take more. Replicas that have not arrived yet go elsewhere.
+    /// The worker keeps its replicas, but cannot download more. Its pending replicas are reassigned.
     Full,
-    /// It keeps its replicas, but gets no more. No replica at another worker is dropped because of them.
+    /// The worker keeps its replicas, but gets no new ones. They do not count when deciding whether a leaving replica
+    /// can be dropped.
     Silent,
-    /// It gives all its replicas away.
+    /// The worker is being drained, so all its replicas move to other workers.
     Leaving,
-    /// It is lost, and so are its replicas.
+    /// The worker and its replicas are lost.
     Lost,
 }
 
@@ -73,29 +75,29 @@ pub enum Availability {
 pub struct Fleet<'a> {
     /// The chunks.
     pub chunks: &'a [Chunk],
-    /// For each replaced chunk, the chunk that has its blocks now, as indices. The old one is dropped when
-    /// the new one is there.
+    /// Maps the index of each replaced chunk to the index of the chunk that replaces it. The old chunk is dropped
+    /// when the new one is fully replicated.
     pub successors: &'a BTreeMap<u32, u32>,
     /// The workers.
     pub workers: &'a [WorkerSpec],
-    /// How many bytes may be moving only to balance the workers.
+    /// The limit on bytes in transit for rebalancing.
     pub moves_bytes_max: u64,
 }
 
 /// Which worker should have which chunk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Placement {
-    /// All replicas. Those that are leaving stay until others are there.
+    /// All replicas, including the leaving ones that cannot be dropped yet.
     pub replicas: Replicas,
-    /// How many bytes workers have to fetch that they did not have to fetch before.
+    /// The total size of the newly assigned replicas.
     pub bytes_added: u64,
-    /// Chunks with too few replicas because no worker has room, and how many are missing.
+    /// The chunks that have too few replicas, because no worker has the capacity.
     pub short: Vec<(u32, u32)>,
-    /// How many replicas are in the same rack as another one of their chunk, although there are more racks.
+    /// The number of replicas that share a rack with another replica of their chunk, although other racks exist.
     pub copies_sharing: u64,
 }
 
-/// Distributes the chunks.
+/// Computes a new placement from the current replicas.
 pub fn place(fleet: Fleet<'_>, replicas: Replicas) -> Placement {
     let mut placer = Placer {
         loads: Loads::of(fleet, &replicas),
@@ -107,6 +109,7 @@ pub fn place(fleet: Fleet<'_>, replicas: Replicas) -> Placement {
         moving_bytes: 0,
         copies_sharing: 0,
     };
+
     let missing = placer.reconcile();
     placer.repair(missing);
     placer.spread_across_racks();
@@ -114,25 +117,28 @@ pub fn place(fleet: Fleet<'_>, replicas: Replicas) -> Placement {
     placer.finish()
 }
 
+/// The state of one run of [`place`].
 struct Placer<'a> {
     fleet: Fleet<'a>,
     loads: Loads<'a>,
     replicas: Replicas,
-    /// For each chunk, whether enough replicas are there, apart from those that are leaving.
+    /// For each chunk, whether enough replicas are present on reachable workers, not counting leaving ones.
     is_replicated: Vec<bool>,
-    /// New replicas, with their chunks.
+    /// The newly assigned replicas, each with its chunk index.
     added: Vec<(u32, Replica)>,
     short: Vec<(u32, u32)>,
-    /// The bytes that are moving, although their chunks are still at the old place.
+    /// The bytes in transit between workers, which count towards `moves_bytes_max`.
     moving_bytes: u64,
     copies_sharing: u64,
 }
 
-/// The replicas that a chunk lacks. Sorted so that the chunk with the fewest present replicas comes first.
+/// An under-replicated chunk. The order puts the chunk with the fewest present replicas first.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Missing {
+    /// The number of replicas that are present on reachable workers.
     held: u32,
     chunk: u32,
+    /// The number of replicas to add.
     count: u32,
 }
 
@@ -141,7 +147,8 @@ impl Placer<'_> {
         self.fleet.chunks.get(chunk).map_or(0, |chunk| chunk.bytes)
     }
 
-    /// Decides which replicas stay, and returns what is missing.
+    /// Releases surplus replicas and those on unavailable workers, and keeps leaving replicas that are needed again.
+    /// Returns the chunks that are still under-replicated, the most urgent first.
     fn reconcile(&mut self) -> Vec<Missing> {
         let mut missing = Vec::new();
         for (number, (chunk, is_replicated)) in
@@ -156,6 +163,7 @@ impl Placer<'_> {
             while staying < chunk.copies && self.loads.keep_one(replicas, chunk.bytes) {
                 staying += 1;
             }
+
             let held = count(replicas.iter().filter(|replica| self.loads.is_reliable(**replica)));
             let pending =
                 count(replicas.iter().filter(|replica| is_staying(**replica) && !replica.is_held()));
@@ -172,6 +180,7 @@ impl Placer<'_> {
         missing
     }
 
+    /// Assigns the missing replicas to workers, and records those for which no worker has the capacity.
     fn repair(&mut self, missing: Vec<Missing>) {
         for Missing { chunk, count, .. } in missing {
             let bytes = self.bytes_of(chunk as usize);
@@ -193,7 +202,7 @@ impl Placer<'_> {
         }
     }
 
-    /// Moves a replica to another worker. From here on the chunk waits for the new one.
+    /// Moves the chunk's replica at `index` to another worker. The old replica stays until the new one is present.
     fn move_to(&mut self, chunk: usize, index: usize, worker: u32) {
         let bytes = self.bytes_of(chunk);
         let replica = Replica::planned(worker);
@@ -208,6 +217,7 @@ impl Placer<'_> {
         self.added.push((u32::try_from(chunk).unwrap_or(u32::MAX), replica));
     }
 
+    /// Drops the leaving replicas of chunks that are fully replicated, or whose successor is, and returns the result.
     fn finish(mut self) -> Placement {
         for chunk in 0..self.is_replicated.len() {
             let successor = u32::try_from(chunk).ok().and_then(|chunk| self.fleet.successors.get(&chunk));
@@ -217,6 +227,7 @@ impl Placer<'_> {
                 replicas.filter(|replica| replica.is_leaving()).for_each(|replica| *replica = Replica::NONE);
             }
         }
+
         self.added.sort_unstable_by_key(|(chunk, _)| *chunk);
         self.short.sort_unstable();
         Placement {
@@ -236,7 +247,7 @@ fn count<'a>(replicas: impl Iterator<Item = &'a Replica>) -> u32 {
     u32::try_from(replicas.count()).unwrap_or(u32::MAX)
 }
 
-/// Spreads numbers over all 64 bits.
+/// Hashes a number with the finalizer of `SplitMix64`.
 fn mix(number: u64) -> u64 {
     let number = (number ^ number >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let number = (number ^ number >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);

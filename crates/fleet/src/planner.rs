@@ -1,6 +1,7 @@
-//! `Planner`: reads the stores, the signs of the workers and the last plan, and writes the next plan if it
-//! would be a different one. Several planners may run: one of them wins each number, and the others continue
-//! with its plan.
+//! `Planner`: reads the manifests, the heartbeats and the last plan, and publishes a new plan if the placement changes.
+//!
+//! Several planners may run at once. A conditional put decides which of them writes each plan number, and the others
+//! continue from that plan.
 
 mod placing;
 
@@ -19,63 +20,65 @@ use crate::documents::{
 use crate::failure_detector::{FailureDetector, StallDetector, Timeouts};
 use crate::fleet_store::{FleetStore, OperatorRequest, WorkerStatus};
 
-/// The most chunks of a store that a plan names as new.
+/// The maximum number of new chunks per store that a plan's changes list.
 const NEW_CHUNKS_MAX: u64 = 4096;
 
-/// Makes plans for the workers of a fleet.
+/// Computes and publishes the plans of a fleet.
 #[derive(Debug)]
 pub struct Planner {
     fleet_store: FleetStore,
     stores: Vec<ManifestChain>,
-    /// The rules that the caller gave. Those in the store take precedence, except in a dry run.
+    /// The rules passed to [`Planner::new`]. Rules in the store take precedence, except in a dry run.
     initial_rules: Vec<ReplicationRule>,
+    /// The rules in effect for the current round.
     rules: Vec<ReplicationRule>,
     timeouts: Timeouts,
     clock: Clock,
     failure_detector: FailureDetector,
     stall_detector: StallDetector,
-    /// Workers that have chunks to fetch, but receive nothing.
+    /// The workers whose pending downloads make no progress.
     stalled: BTreeSet<String>,
-    /// How many copies are in the same rack as another copy of their chunk.
+    /// The number of copies that share a rack with another copy of their chunk.
     copies_sharing: u64,
-    /// Workers in maintenance.
+    /// The workers that are paused for maintenance.
     paused: BTreeSet<String>,
-    /// The last plan, and the share of each worker. Before the first plan, the number is 0.
+    /// The last plan. Before the first plan, its number is 0.
     last: (Plan, Vec<Arc<Share>>),
-    /// How many bytes may be moving only to balance the workers.
+    /// The limit on bytes in transit for rebalancing.
     moves_bytes_max: u64,
-    /// Whether it only computes plans, and writes none.
+    /// Whether plans are only computed, and never written.
     is_dry_run: bool,
-    /// The time between two looks, if it looks repeatedly.
+    /// The time between two rounds. `None` for a one-off run, which publishes no planner status.
     poll_interval: Option<Duration>,
-    /// How many manifests each store had at earlier looks, the oldest first. The chunks of the first look are
-    /// no longer new.
+    /// The time of each recent round and the manifest count of each store then, oldest first. Chunks that the first
+    /// entry covers are no longer new, so their missing copies are overdue.
     manifest_history: VecDeque<(Duration, Vec<u64>)>,
 }
 
-/// The result of a round.
+/// The result of one planning round.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Round {
     /// The plan that is in effect now.
     pub plan: Option<Plan>,
-    /// Whether this round made it.
+    /// Whether this round created the plan.
     pub is_new: bool,
-    /// Whether another planner was first. The next round continues with its plan.
+    /// Whether another planner published this plan number first. The next round continues from that plan.
     pub has_lost_race: bool,
-    /// Whether so many workers are silent that nothing is decided.
+    /// Whether placement is suspended because too many workers are silent.
     pub is_frozen: bool,
-    /// How many bytes workers have to fetch that no earlier plan gave them.
+    /// The bytes that workers have to download in addition to what earlier plans assigned.
     pub bytes_added: u64,
-    /// How many copies no worker has room for.
+    /// The number of copies that could not be assigned, because no worker has the capacity.
     pub copies_short: u64,
-    /// How many copies are out of reach, because no worker that gives signs has them.
+    /// The number of copies that no reachable worker has, including `copies_short`.
     pub copies_missing: u64,
 }
 
 impl Planner {
-    /// Creates a planner for the chunks of some stores. `rules` say how many copies are wanted. They are
-    /// written to the store if it has none; otherwise those of the store count. Without any rules, the
-    /// numbers of the last plan stay in effect, or else there is one copy.
+    /// Creates a planner for the chunks of some stores.
+    ///
+    /// `rules` are written to the fleet store if it has no replication rules yet. Otherwise the stored rules apply.
+    /// Without any rules, the replication factors of the last plan stay in effect, and the default is one copy.
     pub fn new(
         fleet_store: FleetStore,
         stores: &[Store],
@@ -102,37 +105,37 @@ impl Planner {
         }
     }
 
-    /// Limits how many bytes may be moving only to balance the workers.
+    /// Limits the bytes in transit for rebalancing. Replacing lost copies is not limited.
     #[must_use]
     pub fn with_move_limit(self, bytes_max: u64) -> Planner {
         Planner { moves_bytes_max: bytes_max, ..self }
     }
 
-    /// Only computes plans, and writes none.
+    /// Makes the planner compute plans without writing them.
     #[must_use]
     pub fn dry_run(self) -> Planner {
         Planner { is_dry_run: true, ..self }
     }
 
-    /// Reports each look to the fleet, with the time until the next one.
+    /// Makes each round publish a [`PlannerStatus`], which announces the next round within `interval`.
     #[must_use]
     pub fn with_poll_interval(self, interval: Duration) -> Planner {
         Planner { poll_interval: Some(interval), ..self }
     }
 
-    /// Looks once, and writes a plan if it would be a different one. Waits for the store, and blocks the
-    /// thread.
+    /// Polls the fleet once, and publishes a new plan if it differs from the last one. Blocks the thread.
     ///
     /// # Errors
-    /// Those of the store. The call can be repeated.
+    /// Those of the store. The call can be retried.
     pub fn round(&mut self) -> Result<Round, Error> {
         self.read_last_plan()?;
         self.stores.iter_mut().try_for_each(ManifestChain::refresh)?;
         if self.manifest_history.is_empty() {
-            // A plan would take the chunks of lost manifests from the workers, who may have their last copies.
+            // If the store has lost manifests, a plan would evict their chunks, and workers may have the last copies.
             self.stores.iter_mut().try_for_each(Origin::expect_all_manifests)?;
         }
         self.read_rules()?;
+
         let statuses = self.worker_statuses()?;
         let leaving = self.fleet_store.workers_with_request(OperatorRequest::Drain)?;
         self.paused = self.fleet_store.workers_with_request(OperatorRequest::Pause)?;
@@ -144,6 +147,7 @@ impl Planner {
             (now, self.timeouts),
             previous_state,
         );
+
         let is_first = self.last.0.number == 0;
         let mut round = Round {
             plan: (!is_first).then(|| self.last.0.clone()),
@@ -153,8 +157,9 @@ impl Planner {
         if is_first && (liveness.is_frozen || statuses.is_empty()) {
             return Ok(round);
         }
+
         let (stores, shares) = if liveness.is_frozen {
-            // No chunk moves, but the plan shows which workers are silent.
+            // No chunk moves, but the plan still records which workers are silent.
             self.unchanged_assignment(&statuses)
         } else {
             let placement = self.place(&statuses, &liveness.states);
@@ -164,6 +169,7 @@ impl Planner {
             let stores = self.stores.iter().map(|chain| self.planned_store(chain)).collect();
             (stores, self.shares(&statuses, &placement.replicas))
         };
+
         let entries = statuses.iter().zip(liveness.states.iter().copied()).zip(&shares);
         if let Some(plan) = self.next_plan(stores, entries, round.copies_short)? {
             if self.is_dry_run || self.fleet_store.publish(&plan)? {
@@ -175,19 +181,20 @@ impl Planner {
                 return Ok(round);
             }
         } else if !liveness.is_frozen && !self.is_dry_run {
-            // Other workers have the chunks of a lost worker by now. If it was asked to leave as well, it is
-            // forgotten.
+            // The placement is stable, so the chunks of lost workers have been reassigned. Remove those lost workers
+            // that an operator has drained.
             let lost =
                 statuses.iter().zip(&liveness.states).filter(|(_, state)| **state == WorkerState::Lost);
             let mut drained =
                 lost.map(|(status, _)| &status.heartbeat.name).filter(|name| leaving.contains(*name));
             drained.try_for_each(|name| self.fleet_store.remove_worker(name))?;
         }
+
         self.write_status(&statuses, &liveness.states, &mut round)?;
         Ok(round)
     }
 
-    /// Returns a store that has lost the manifests which this planner has read from it, as that of a removed stream has.
+    /// Returns the URL of a store that has lost manifests which this planner has read, as after its stream's removal.
     ///
     /// # Errors
     /// Those of the store.
@@ -200,8 +207,8 @@ impl Planner {
         Ok(None)
     }
 
-    /// Returns the signs of all workers. Some stores cut a listing short, so a worker of the last plan is
-    /// requested by its name before it counts as gone.
+    /// Returns the heartbeats of all workers, sorted by name. Some stores truncate listings, so a worker of the last
+    /// plan counts as removed only after a GET of its heartbeat finds nothing.
     fn worker_statuses(&self) -> Result<Vec<WorkerStatus>, Error> {
         let mut statuses = self.fleet_store.worker_statuses(self.clock.wall())?;
         for worker in &self.last.0.workers {
@@ -214,7 +221,7 @@ impl Planner {
         Ok(statuses)
     }
 
-    /// Reads how many copies are wanted. A dry run can try other numbers.
+    /// Loads the replication rules. A dry run uses the caller's rules, if there are any.
     fn read_rules(&mut self) -> Result<(), Error> {
         if self.is_dry_run && !self.initial_rules.is_empty() {
             self.rules.clone_from(&self.initial_rules);
@@ -229,7 +236,7 @@ impl Planner {
         Ok(())
     }
 
-    /// Reads the newest plan, unless this planner wrote it.
+    /// Loads the newest plan and its shares, unless this planner already has them.
     fn read_last_plan(&mut self) -> Result<(), Error> {
         if let Some(plan) = self.fleet_store.newer_plan(self.last.0.number)? {
             let shares = self.fleet_store.shares(&plan)?;
@@ -238,7 +245,7 @@ impl Planner {
         Ok(())
     }
 
-    /// Returns the stores and shares of the last plan, for the present workers.
+    /// Returns the stores of the last plan, and each current worker's share in that plan.
     fn unchanged_assignment(&self, statuses: &[WorkerStatus]) -> (Vec<PlannedStore>, Vec<Arc<Share>>) {
         let stores = self.last.0.stores.clone();
         let share = |status: &WorkerStatus| match find_worker(&self.last, &status.heartbeat.name) {
@@ -249,6 +256,7 @@ impl Planner {
         (stores, shares)
     }
 
+    /// Returns a store's entry in the next plan.
     fn planned_store(&self, chain: &ManifestChain) -> PlannedStore {
         let dataset = chain.last().map(|manifest| &manifest.dataset);
         let rules = self.rules.iter();
@@ -266,7 +274,7 @@ impl Planner {
         }
     }
 
-    /// Writes the new shares, and returns the next plan; `None` if it would be the same as the last one.
+    /// Writes the changed shares, and returns the next plan. Returns `None` if the plan would equal the last one.
     fn next_plan<'a>(
         &self,
         stores: Vec<PlannedStore>,
@@ -277,6 +285,7 @@ impl Planner {
         let number = last.number + 1;
         let mut workers = Vec::new();
         let mut changes = PlanChanges { version: 1, ..PlanChanges::default() };
+
         for ((WorkerStatus { heartbeat, .. }, state), share) in entries {
             let name = heartbeat.name.clone();
             let address = heartbeat.address.clone();
@@ -293,6 +302,7 @@ impl Planner {
             let is_paused = self.paused.contains(&name);
             workers.push(PlannedWorker { name, state, address, share, is_paused });
         }
+
         if last.stores == stores && last.workers == workers && last.copies_short == copies_short {
             return Ok(None);
         }
@@ -302,8 +312,8 @@ impl Planner {
         Ok(Some(Plan { version: 1, number, stores, workers, copies_short, changes }))
     }
 
-    /// Returns the chunks that the last plan did not name. Those of a store that has very many are left out,
-    /// because a checkpoint of its manifests is shorter.
+    /// Returns the chunks that the last plan did not cover. A store with more than `NEW_CHUNKS_MAX` of them is
+    /// omitted, because reading a checkpoint of its manifests is cheaper.
     fn new_chunks(&self, stores: &[PlannedStore]) -> BTreeMap<String, NewChunks> {
         let last = self.last.0.stores.iter();
         let placed: HashMap<&str, u64> = last.map(|store| (&*store.url, store.manifests)).collect();
@@ -311,7 +321,7 @@ impl Planner {
             let after = placed.get(&*store.url).copied().unwrap_or_default();
             let chain = self.stores.iter().find(|chain| chain.store().url() == store.url)?;
             let numbers = after..store.manifests;
-            // The beginning of an epoch has no chunk, and neither has a manifest that the chain has forgotten.
+            // The path is empty for a manifest that starts an epoch, or that the chain no longer has.
             let path = |before: u64| {
                 chain.numbered(before + 1).map(|manifest| manifest.path.clone()).unwrap_or_default()
             };
@@ -322,7 +332,7 @@ impl Planner {
         new.collect()
     }
 
-    /// Counts the missing copies, and reports this look to the fleet.
+    /// Sets `round.copies_missing`, and publishes the planner status if this planner runs periodically.
     fn write_status(
         &mut self,
         statuses: &[WorkerStatus],
@@ -340,19 +350,21 @@ impl Planner {
         };
         let is_alive = |state| !matches!(state, WorkerState::Silent | WorkerState::Lost);
         let present = with(&|_, state| is_alive(state));
-        // The copies of a worker in maintenance are expected to be away.
+        // The copies of a paused worker are expected to be unreachable, so they are never overdue.
         let expected = with(&|heartbeat, state| is_alive(state) || self.paused.contains(&heartbeat.name));
         round.copies_missing = plan.copies_short + copies_missing(&plan.stores, shares, &present);
+
         let Some(interval) = self.poll_interval.filter(|_| !self.is_dry_run) else { return Ok(()) };
         let mut old = plan.stores.clone();
         for (planned, manifests) in old.iter_mut().zip(due_counts) {
             planned.manifests = planned.manifests.min(manifests);
         }
+
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let count = |wanted| states.iter().filter(|state| **state == wanted).count() as u64;
         self.fleet_store.write_planner_status(&PlannerStatus {
             version: 1,
-            // The time gives other numbers to a second planner, and to one that was restarted.
+            // A timestamp, unlike a counter, also differs between planners and across restarts.
             poll_id: self.clock.wall().duration_since(UNIX_EPOCH).map_or(0, millis),
             every_ms: millis(interval),
             silent_after_ms: millis(self.timeouts.silent),
@@ -369,7 +381,8 @@ impl Planner {
         })
     }
 
-    /// Returns how many manifests each store had so long ago that their chunks should be in place.
+    /// Records each store's current manifest count, and returns the counts as of one `lost` timeout ago, or of the
+    /// first round if that is later. The chunks of those manifests should have all their copies by now.
     fn due_manifest_counts(&mut self) -> Vec<u64> {
         let now = self.clock.monotonic();
         let counts = self.stores.iter().map(|chain| chain.next_sequence() - 1).collect();
@@ -393,8 +406,8 @@ fn find_worker<'a>(
     plan.workers.iter().zip(shares).find(|(worker, _)| worker.name == worker)
 }
 
-/// Returns how many copies that workers should have are at none of the present workers. A copy that is being
-/// moved counts at its old place.
+/// Returns how many assigned copies the `present` workers lack. A copy that is being moved counts as present while
+/// its old worker has it.
 pub fn copies_missing(stores: &[PlannedStore], shares: &[Arc<Share>], present: &[&Heartbeat]) -> u64 {
     let missing = stores.iter().enumerate().map(|(store_index, planned)| {
         let wanted = shares.iter().filter_map(|share| share.keeps.get(store_index)).zip(repeat(1_i64));

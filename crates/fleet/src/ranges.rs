@@ -1,18 +1,18 @@
-//! `Ranges`: the numbers of manifests, written as a text such as `1-5,9`. So a share of some thousand chunks
-//! takes a few kilobytes.
+//! `Ranges`: a set of manifest numbers, serialized as a string such as `1-5,9`. A share of several thousand chunks
+//! then takes only a few kilobytes.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// A set of numbers, in order.
+/// A sorted set of numbers, stored as runs. Each run is a pair of its first and its last number.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct Ranges(Vec<(u64, u64)>);
 
 impl Ranges {
-    /// Adds a number that is higher than all others. Any other number is ignored.
+    /// Appends a number. The number is ignored unless it is higher than all numbers in the set.
     pub fn push(&mut self, number: u64) {
         match self.0.last_mut() {
             Some((_, last)) if *last >= number => {}
@@ -21,7 +21,7 @@ impl Ranges {
         }
     }
 
-    /// Returns true if it contains the number.
+    /// Returns whether the set contains the number.
     pub fn contains(&self, number: u64) -> bool {
         let next = self.0.partition_point(|(first, _)| *first <= number);
         next.checked_sub(1).and_then(|at| self.0.get(at)).is_some_and(|(_, last)| number <= *last)
@@ -37,12 +37,12 @@ impl Ranges {
         self.0.iter().map(|(first, last)| last - first + 1).sum()
     }
 
-    /// Returns true if there are none.
+    /// Returns whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Returns the first number of each run, and the number after its last one.
+    /// Returns the start and the exclusive end of each run, in order.
     pub(crate) fn bounds(&self) -> impl Iterator<Item = u64> + '_ {
         self.0.iter().flat_map(|(first, last)| [*first, last + 1])
     }

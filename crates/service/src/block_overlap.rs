@@ -1,4 +1,4 @@
-//! Compares the chunks of a hold with the live chunks of a store, by their blocks.
+//! Compares local chunks with the live chunks of a store, by their block ranges.
 
 use std::cmp::Reverse;
 use std::collections::HashSet;
@@ -13,11 +13,12 @@ pub(crate) fn overlaps(chunk: &Manifest, blocks: &BlockRange) -> bool {
     chunk.first_block < blocks.end && blocks.start <= chunk.last_block
 }
 
+/// Returns whether the data manager has a manifest's chunk ready.
 pub(crate) fn is_local(hold: &Hold, chunk: &Manifest) -> bool {
     id_of(&chunk.chunk).is_some_and(|id| hold.get_chunk(id).is_some())
 }
 
-/// Returns the live chunks that have some of these blocks.
+/// Returns the live chunks that overlap these blocks.
 pub(crate) fn live_chunks_in<'a>(
     chain: &'a ManifestChain,
     blocks: &'a BlockRange,
@@ -26,7 +27,7 @@ pub(crate) fn live_chunks_in<'a>(
     std::iter::successors(from(blocks.start), move |live| from(live.last_block + 1))
 }
 
-/// Returns the chunks that lie in no other one. Two chunks of a store are apart, or one contains the other.
+/// Returns the chunks that no other chunk contains. Any two chunks of a store are either disjoint or nested.
 pub(crate) fn outermost(mut chunks: Vec<(BlockRange, ChunkId)>) -> HashSet<ChunkId> {
     chunks.sort_unstable_by_key(|(blocks, _)| (blocks.start, Reverse(blocks.end)));
     chunks.dedup_by(|(inner, _), (outer, _)| inner.end <= outer.end);

@@ -1,4 +1,4 @@
-//! `DownloadWaiter`: waits until each chunk of a set is ready or given up.
+//! `DownloadWaiter`: waits until each chunk of a set is downloaded (ready) or given up, and reports the progress.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
@@ -16,21 +16,21 @@ use crate::pause_tracker::{PauseTracker, StuckReason};
 /// How often the progress is reported.
 const TICK: Duration = Duration::from_millis(200);
 
-/// The pause after a check of all chunks is at least this many times as long as the check.
+/// The pause after a check of all chunks is at least this multiple of the check's duration.
 const SCAN_PAUSE_FACTOR: u32 = 10;
 
-/// Shorter silences are ignored.
+/// Shorter periods without received data are ignored.
 const IDLE_MIN: Duration = Duration::from_secs(1);
 
-/// How long a loop waits for a failing source by default.
+/// The default for [`RetryLimit::Timeout`].
 pub const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// When a chunk is given up.
+/// When to give up on a failing download. A chunk that the data manager does not retry is always given up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RetryLimit {
-    /// If its next try is at least this far away. The hold then expects nothing of its source soon.
+    /// When the delay before the next attempt reaches this time, or no download has received data for this long.
     Timeout(Duration),
-    /// After this many failed tries in a row, or if the hold does not try again.
+    /// After this many consecutive failed attempts.
     Attempts(u32),
 }
 
@@ -39,41 +39,41 @@ pub enum RetryLimit {
 pub struct WantedChunks {
     /// The chunks, and their sizes if they are known.
     pub chunks: HashMap<ChunkId, Option<u64>>,
-    /// When a chunk is given up.
+    /// When to give up on a chunk.
     pub retry_limit: RetryLimit,
 }
 
-/// Why the waiting ended.
+/// Why the wait ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WaitOutcome {
     /// Every chunk is ready or given up.
     Settled,
     /// No download can continue, for this reason.
     Stuck(StuckReason),
-    /// The hold was closed.
+    /// The data manager was closed.
     Closed,
 }
 
-/// Waits for a set of chunks. Create it before you ask the hold for them, so that no event is missed.
+/// Waits for the downloads of a set of chunks. Create it before requesting the chunks, so that no event is missed.
 #[derive(Debug)]
 pub struct DownloadWaiter<'a> {
     hold: &'a Hold,
     watch: Watch,
     sizes: HashMap<ChunkId, Option<u64>>,
-    /// The state of the chunks.
+    /// Which chunks are pending, ready or given up.
     pub tracker: DownloadTracker,
     pauses: PauseTracker,
     /// Whether events were missed, so that all chunks have to be checked.
     has_missed_events: bool,
-    /// The next check of all chunks is not before this time.
+    /// The earliest time for the next check of all chunks.
     next_scan: Instant,
     began: Instant,
-    /// The number of fetched bytes when it last grew, and when that was.
+    /// The data manager's count of downloaded bytes at the last tick.
     came: (u64, Instant),
 }
 
 impl<'a> DownloadWaiter<'a> {
-    /// Follows the events of the hold from now on.
+    /// Creates a waiter, which receives the data manager's events from now on.
     pub fn new(hold: &'a Hold, wanted: WantedChunks) -> DownloadWaiter<'a> {
         let now = Instant::now();
         DownloadWaiter {
@@ -89,12 +89,13 @@ impl<'a> DownloadWaiter<'a> {
         }
     }
 
-    /// Waits until all chunks are ready or given up, or until no download can continue. Needs a tokio runtime
-    /// with time.
+    /// Waits until all chunks are ready or given up, or until no download can continue. Needs a Tokio runtime with
+    /// timers.
     pub async fn run(&mut self, listener: &mut impl Listener) -> WaitOutcome {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         self.check_all(listener);
+
         while !self.tracker.pending.is_empty() {
             tokio::select! {
                 event = self.watch.next() => match event {
@@ -144,7 +145,7 @@ impl<'a> DownloadWaiter<'a> {
         }
     }
 
-    /// Handles a damaged chunk, which may have counted as ready.
+    /// Handles a chunk that was quarantined as corrupt. It may already have counted as ready.
     fn handle_corruption(&mut self, id: ChunkId, reason: &str, listener: &mut impl Listener) {
         self.tracker.record_corruption(id);
         let is_fetched_again = self.hold.status(id).is_some_and(|status| status.is_wanted);
@@ -156,7 +157,7 @@ impl<'a> DownloadWaiter<'a> {
         listener.notice(Notice::Note(format!("chunk {}: corrupt, {then}: {reason}", hex_id(&id))));
     }
 
-    /// Asks the hold for the state of each chunk: at the start, and after events were missed.
+    /// Reads the state of every pending chunk from the data manager. Runs at the start, and after events were missed.
     fn check_all(&mut self, listener: &mut impl Listener) {
         self.has_missed_events = false;
         let began = Instant::now();
@@ -197,6 +198,7 @@ impl<'a> DownloadWaiter<'a> {
         }
     }
 
+    /// Gives up the failed chunks whose retry limit is exceeded after no download has received data for `idle_for`.
     fn give_up_idle_chunks(&mut self, idle_for: Duration, listener: &mut impl Listener) {
         if idle_for < IDLE_MIN {
             return;
@@ -232,40 +234,40 @@ impl<'a> DownloadWaiter<'a> {
     }
 }
 
-/// The state of a set of wanted chunks.
+/// Tracks whether each wanted chunk is pending, ready or given up. Does no IO.
 #[derive(Debug)]
 pub struct DownloadTracker {
     retry_limit: RetryLimit,
     pending: HashSet<ChunkId>,
-    /// Bytes of each chunk that is ready.
+    /// The size of each ready chunk.
     ready: HashMap<ChunkId, u64>,
     /// Why each chunk was given up.
     given_up: BTreeMap<ChunkId, String>,
 }
 
 impl DownloadTracker {
-    /// Returns the state of these chunks, none of which is known to be ready.
+    /// Returns a tracker in which all these chunks are pending.
     fn new(wanted: impl IntoIterator<Item = ChunkId>, retry_limit: RetryLimit) -> DownloadTracker {
         let pending = wanted.into_iter().collect();
         DownloadTracker { retry_limit, pending, ready: HashMap::new(), given_up: BTreeMap::new() }
     }
 
-    /// Notes that a chunk is ready. It may have been given up before, because the hold continues to try while
-    /// others are waited for.
+    /// Records that a chunk is ready. The chunk may have been given up before, because the data manager keeps
+    /// retrying it while other chunks are pending.
     fn record_ready(&mut self, id: ChunkId, bytes: u64) {
         if self.pending.remove(&id) || self.given_up.remove(&id).is_some() {
             self.ready.insert(id, bytes);
         }
     }
 
-    /// Notes that a chunk is damaged. If it was ready, it is waited for again.
+    /// Records that a chunk is corrupt. A ready chunk becomes pending again.
     fn record_corruption(&mut self, id: ChunkId) {
         if self.ready.remove(&id).is_some() {
             self.pending.insert(id);
         }
     }
 
-    /// Notes a failed try. Returns whether the chunk is now given up.
+    /// Records a failed download attempt. Returns whether the chunk is given up because of it.
     fn record_failure(
         &mut self,
         id: ChunkId,
@@ -281,13 +283,13 @@ impl DownloadTracker {
         is_exhausted && self.give_up(id, reason)
     }
 
-    /// Notes that nothing has arrived for `silence`, while this chunk waits after a failure. Returns whether
-    /// the chunk is now given up.
+    /// Records that no download has received data for `idle_for` while this chunk awaits a retry. Returns whether the
+    /// chunk is given up because of it.
     fn record_idle(&mut self, id: ChunkId, attempts: u32, reason: &str, idle_for: Duration) -> bool {
         let is_exhausted = match self.retry_limit {
             RetryLimit::Timeout(time) => idle_for >= time,
-            // While the hold leaves a source alone, no further tries fail. So a number of tries alone would
-            // never end the wait.
+            // While the data manager backs off from a source, chunks that it never attempted get no failures, so a
+            // limit on attempts alone would never end the wait.
             RetryLimit::Attempts(_) => idle_for >= RETRY_TIMEOUT && attempts == 0,
         };
         is_exhausted && self.give_up(id, reason)
@@ -297,7 +299,7 @@ impl DownloadTracker {
         self.ready.values().sum()
     }
 
-    /// Gives up a chunk, and returns whether it was waited for.
+    /// Gives up a chunk, and returns whether it was pending.
     fn give_up(&mut self, id: ChunkId, reason: &str) -> bool {
         let is_new = self.pending.remove(&id);
         if is_new {

@@ -1,17 +1,17 @@
-//! Why a loop around a hold has failed.
+//! The error type of the chunk worker.
 
 use chunk_store::Halt;
 
 use crate::pause_tracker::StuckReason;
 
-/// Why a loop has failed.
+/// Why a task has failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// The store failed, or its contents are damaged.
     #[error(transparent)]
     Store(#[from] chunk_store::Error),
-    /// The hold refused something.
+    /// The data manager rejected a request.
     #[error(transparent)]
     Hold(#[from] data_manager::Error),
     /// The log failed.
@@ -20,7 +20,7 @@ pub enum Error {
     /// The log is not the one that is sealed into the store.
     #[error("the log does not match the store: {0}")]
     LogMismatch(Halt),
-    /// The name of the store's dataset is not valid for a hold. The text says why.
+    /// The store has a dataset name or a chunk id that the data manager cannot use. Contains the message.
     #[error("{0}")]
     Dataset(String),
     /// No download can continue, and some chunks are missing.
@@ -28,16 +28,16 @@ pub enum Error {
     Stuck {
         /// Why no download can continue.
         stuck: StuckReason,
-        /// How many chunks were not fetched.
+        /// The number of chunks that were not downloaded.
         chunks_left: usize,
     },
-    /// Another hold has joined the fleet under this name.
+    /// Another worker in the fleet has the same name.
     #[error("another worker in the fleet is named {0:?}: give each worker a unique name")]
     NameTaken(String),
-    /// The hold was closed.
+    /// The data manager was closed.
     #[error("the data manager was closed")]
     Closed,
-    /// The listener wants no more reports.
+    /// The [`Listener`](crate::Listener) has stopped accepting reports.
     #[error("the listener has stopped")]
     ListenerStopped,
 }

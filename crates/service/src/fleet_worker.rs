@@ -1,4 +1,5 @@
-//! `FleetWorker`: keeps the chunks that a fleet gives to a hold, and tells the fleet which chunks are there.
+//! `FleetWorker`: downloads the chunks that a fleet's plan assigns to this worker (its *share*), evicts the others,
+//! and reports its local chunks in heartbeats.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -15,81 +16,79 @@ use crate::error::Error;
 use crate::manifest_cache::ManifestCache;
 use crate::sealed_chunk::descriptor;
 
-/// How often a worker looks at its own disks between two signs of life. It reports new chunks at once.
-/// Looking sends no request to the store.
+/// How many steps run per heartbeat interval. Each step checks the local disks, which needs no request to the store,
+/// and reports new chunks at once.
 const STEPS_PER_HEARTBEAT: u32 = 3;
 
-/// How often a worker looks for a new plan between two signs, at most.
+/// The maximum number of polls for a new plan per heartbeat interval.
 const POLLS_PER_HEARTBEAT: u32 = 2;
 
-/// A worker checks whether another one has its name: before its first sign, and then before one in this many
-/// signs.
+/// A worker checks for a name conflict before its first heartbeat, and then once per this many heartbeats.
 const HEARTBEATS_PER_NAME_CHECK: u64 = 4;
 
-/// For how many signs a worker waits, so that another one can fetch a new chunk first.
+/// For how many heartbeat intervals a download is deferred, so that a peer can download the chunk first.
 const DEFERRAL_HEARTBEATS: u32 = 4;
 
-/// A chunk that has failed this often in a row is offered to other workers.
+/// After this many consecutive failures, a chunk is reported as failing, so that the planner reassigns it.
 const ATTEMPTS_MAX: u32 = 4;
 
-/// How a worker takes part in its fleet.
+/// The configuration of a [`FleetWorker`].
 #[derive(Clone, Debug)]
 pub struct WorkerConfig {
-    /// What all of its signs of life have in common: its name, which no other worker may have; `home`, which
-    /// identifies this hold in case another one was given the same name; its rack, address and capacity.
+    /// The heartbeat fields that never change: `version`, `name`, `home`, `rack`, `address` and `capacity`. The name
+    /// must be unique in the fleet, and `home` serves to detect a duplicate.
     pub heartbeat_template: Heartbeat,
-    /// How often it gives a sign of life.
+    /// The time between two heartbeats, unless the worker's state changes sooner.
     pub heartbeat_interval: Duration,
-    /// How long it keeps chunks that other workers have taken over. In the meantime, readers learn of the
-    /// change.
+    /// How long the worker keeps a chunk that has left its share, so that readers have time to learn of the move.
     pub drain_delay: Duration,
 }
 
 /// Opens a store by its URL.
 type OpenStore = Box<dyn Fn(&str) -> Result<Store, chunk_store::Error> + Send>;
 
-/// A hold that follows the plans of a fleet.
+/// Keeps a data manager in sync with the plans of a fleet.
 pub struct FleetWorker {
     hold: Hold,
     fleet_store: FleetStore,
     config: WorkerConfig,
     open: OpenStore,
-    /// The newest plan. It may not name this worker yet.
+    /// The newest plan read. It may not include this worker yet.
     newest_plan: Option<Arc<Plan>>,
-    /// The plan that the worker follows, and its share. Before the first plan, the number is 0.
+    /// The plan that the worker follows. Before the first plan, its number is 0.
     plan: Arc<Plan>,
+    /// This worker's share in `plan`.
     share: Share,
-    /// Chunks that other workers should fetch first, and since when this worker waits for them. The key has
-    /// the position of the store in the plan, and the number of the manifest.
+    /// The chunks that a peer should download first, each with the time at which this worker began to wait.
     deferred: HashMap<(usize, u64), Duration>,
-    /// The stores of the plan and of the fleet, by URL.
+    /// The manifests that this worker needs, by store URL. Covers the plan's stores and the fleet's own store.
     stores: BTreeMap<String, ManifestCache>,
-    /// Chunks that are here, but in none of the stores.
+    /// Local chunks that were not found in any store.
     orphans: HashSet<ChunkId>,
-    /// When it last looked for a new plan.
+    /// When the worker last polled for a new plan.
     plan_polled_at: Option<Duration>,
-    /// When it last asked the stores which chunks are dead.
+    /// When the worker last checked the stores for dead chunks.
     dead_checked_at: Option<Duration>,
-    /// Whether its share has changed since the last sign.
+    /// Whether the share has changed since the last heartbeat.
     has_new_share: bool,
-    /// When the chunks that are no longer part of its share will be removed.
+    /// The local chunks that are to be deleted, each with its deadline.
     evictions: HashMap<ChunkId, Duration>,
     clock: Clock,
-    /// The last sign, and when it was given.
+    /// The last heartbeat that this worker wrote.
     last_heartbeat: Option<(Heartbeat, Duration)>,
-    /// The sign of another hold under our name, and since when it has not changed.
+    /// Another worker's heartbeat under this worker's name, as it was first seen.
     name_conflict: Option<(Heartbeat, Duration)>,
     fleet_health: Option<FleetHealth>,
 }
 
-/// How far a worker has followed its plan. Its fields are an interface.
+/// A worker's progress in downloading its share. The JSON field names are a stable interface.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShareProgress {
-    /// The plan that it follows, or 0 before the first.
+    /// The number of the plan that the worker follows, or 0 before the first plan.
     pub plan: u64,
-    /// How many chunks it should hold.
+    /// The number of chunks in the share.
     pub chunks: u64,
-    /// How many of them are not here yet.
+    /// The number of those chunks that are not downloaded yet.
     pub chunks_missing: u64,
 }
 
@@ -100,7 +99,7 @@ impl std::fmt::Debug for FleetWorker {
 }
 
 impl FleetWorker {
-    /// Returns a worker that has not looked at its fleet yet. `open` opens the stores that plans name.
+    /// Creates a worker, without sending any request. `open` opens the stores of a plan by URL.
     pub fn new(
         hold: &Hold,
         fleet_store: FleetStore,
@@ -129,18 +128,18 @@ impl FleetWorker {
         }
     }
 
-    /// Returns the worker with another clock.
+    /// Replaces the worker's clock, for simulations.
     #[cfg(any(test, feature = "sim"))]
     pub(crate) fn with_clock(self, clock: Clock) -> FleetWorker {
         FleetWorker { clock, ..self }
     }
 
-    /// Returns how long to wait between two turns.
+    /// Returns how long the caller should wait between two calls of [`FleetWorker::step`].
     pub fn step_interval(&self) -> Duration {
         self.config.heartbeat_interval / STEPS_PER_HEARTBEAT
     }
 
-    /// Returns what the worker knows of its fleet, or `None` if no planner reports on it.
+    /// Returns the fleet's health, or `None` if no planner status has been read.
     pub fn fleet_health(&self) -> Option<&FleetHealth> {
         self.fleet_health.as_ref()
     }
@@ -150,35 +149,36 @@ impl FleetWorker {
         self.newest_plan.as_ref()
     }
 
-    /// Looks for a new plan and follows it, and gives a sign of life when it is time. `conditions` has the
-    /// codes of what needs care here.
+    /// Runs one iteration: applies a new plan if there is one, evicts and requests chunks, and writes a heartbeat if
+    /// one is due. `conditions` has the codes of this worker's health conditions, for the heartbeat.
     ///
-    /// This blocks the thread while it waits for the store. After an error everything stays as it is, and the
-    /// next turn continues.
+    /// Blocks the thread. After an error, the worker stays usable, and the next call retries.
     ///
     /// # Errors
-    /// Those of the store and of the hold, and [`Error::NameTaken`] if another hold gives signs under the
-    /// same name.
+    /// Those of the store and of the data manager, and [`Error::NameTaken`] if another worker writes heartbeats under
+    /// the same name.
     pub fn step(&mut self, conditions: Vec<String>) -> Result<ShareProgress, Error> {
         if self.is_poll_due() {
             let now = self.clock.monotonic();
             self.poll_plan()?;
             self.plan_polled_at = Some(now);
         }
+
         let dead_check = self.expire_dead_chunks();
-        // A replaced chunk goes before its successor comes, so that no reader gets a block twice.
+        // A replaced chunk is evicted before its successor is requested, so that no reader gets a block twice.
         self.evict_due_chunks();
         let (progress, failing) = self.request_downloads()?;
         self.heartbeat_if_due(conditions, failing)?;
         dead_check.map(|()| progress)
     }
 
-    /// Returns a store that has lost the manifests which this worker has read from it, as that of a removed stream has.
+    /// Returns the URL of a store that has lost manifests which this worker has read, as after its stream's removal.
     pub fn lost_store(&self) -> Option<&str> {
         self.stores.values().find(|store| store.is_store_lost).map(ManifestCache::url)
     }
 
-    /// Removes the chunks that their store calls dead, once for each sign. An erasure must not depend on a planner.
+    /// Marks the chunks that their store has replaced or dropped for immediate eviction, once per heartbeat interval.
+    /// The worker checks this itself, so that erased rows disappear even if no planner is running.
     fn expire_dead_chunks(&mut self) -> Result<(), Error> {
         let now = self.clock.monotonic();
         if self.dead_checked_at.is_none_or(|at| now.saturating_sub(at) >= self.config.heartbeat_interval) {
@@ -190,30 +190,32 @@ impl FleetWorker {
         Ok(())
     }
 
-    /// Returns whether it is time to look for a new plan. A worker without a plan looks each time.
+    /// Returns whether it is time to poll for a new plan. A worker without a plan polls in every step.
     fn is_poll_due(&self) -> bool {
         let since = self.plan_polled_at.map(|at| self.clock.monotonic().saturating_sub(at));
         self.plan.number == 0
             || since.is_none_or(|since| since >= self.config.heartbeat_interval / POLLS_PER_HEARTBEAT)
     }
 
-    /// Looks for a new plan, and follows it.
+    /// Polls for a new plan, and switches to it.
     fn poll_plan(&mut self) -> Result<(), Error> {
         if self.plan_polled_at.is_none() {
-            // Most fleets share the chunks of the store that they are in. So its chunks are already part of
-            // the first sign.
+            // Most fleets distribute the chunks of the store that they coordinate through. Identify the local chunks
+            // of that store now, so that the first heartbeat already reports them.
             let url = self.fleet_store.url().to_owned();
             self.open_store(&url)?;
             self.identify_local_chunks()?;
         }
+
         self.read_newest_plan()?;
         let is_new = |plan: &Arc<Plan>| plan.number > self.plan.number;
         let Some(plan) = self.newest_plan.clone().filter(is_new) else { return Ok(()) };
-        // If the plan does not name this worker, or calls it lost, then the plan is older than its return.
-        // The worker waits for a plan that knows it, and keeps its chunks in the meantime.
+        // A plan that omits this worker or marks it as lost predates its return. The worker keeps its chunks, and
+        // waits for a later plan.
         let Some(entry) = self.own_entry(&plan).filter(|entry| entry.state != WorkerState::Lost) else {
             return Ok(());
         };
+
         let urls = |plan: &Plan| plan.stores.iter().map(|store| store.url.clone()).collect::<Vec<_>>();
         let is_same = self.own_entry(&self.plan).is_some_and(|before| before.share == entry.share)
             && urls(&self.plan) == urls(&plan);
@@ -225,6 +227,7 @@ impl FleetWorker {
             self.stores.get_mut(&planned.url).map_or(Ok(()), |store| store.load(numbers))?;
         }
         self.identify_local_chunks()?;
+
         let now = self.clock.monotonic();
         let deferred = share.deferred.iter().enumerate();
         let deferred = deferred.flat_map(|(store, list)| list.iter().map(move |number| (store, number)));
@@ -236,8 +239,8 @@ impl FleetWorker {
         Ok(())
     }
 
-    /// Reads the plans after the last one. The planner's last report says which plan is the newest. Without a
-    /// report, the store is asked until it has no further one.
+    /// Reads the plans that follow the newest one read, up to the number in the planner status. Without a planner
+    /// status, reads until the store has no further plan.
     fn read_newest_plan(&mut self) -> Result<(), Error> {
         loop {
             let known = self.newest_plan.as_ref().map_or(0, |plan| plan.number);
@@ -266,8 +269,8 @@ impl FleetWorker {
         Ok(())
     }
 
-    /// Searches the stores for chunks that are here although no share has named them. Without such chunks, it
-    /// sends no request.
+    /// Searches the stores for the manifests of local chunks that are not in any manifest cache, and records the rest
+    /// as orphans. Sends no request if all such chunks are already known to be orphans.
     fn identify_local_chunks(&mut self) -> Result<(), Error> {
         let mut orphans: HashSet<ChunkId> =
             self.hold.statuses().into_iter().map(|status| status.id).collect();
@@ -286,8 +289,8 @@ impl FleetWorker {
         }
     }
 
-    /// Has the hold fetch the missing chunks of the share. Also returns the manifests of chunks that fail
-    /// again and again.
+    /// Requests the share's missing chunks from the data manager. Returns the progress, and the manifest numbers of
+    /// the chunks that fail repeatedly, by store URL.
     fn request_downloads(&self) -> Result<(ShareProgress, BTreeMap<String, Ranges>), Error> {
         let mut failing: BTreeMap<String, Vec<u64>> = BTreeMap::new();
         let mut progress = ShareProgress { plan: self.plan.number, ..Default::default() };
@@ -301,7 +304,7 @@ impl FleetWorker {
                 if status.as_ref().is_some_and(|status| status.attempts >= ATTEMPTS_MAX) {
                     failing.entry(store.url().to_owned()).or_default().push(number);
                 }
-                // A chunk that is about to be removed comes back when it is requested.
+                // This also cancels a pending deletion of the chunk.
                 if status.is_none_or(|status| !status.is_wanted) && !self.is_deferred(store_index, number) {
                     self.hold.download_chunk(descriptor(store.url(), manifest)?)?;
                 }
@@ -313,16 +316,14 @@ impl FleetWorker {
         ))
     }
 
-    /// Returns whether another worker should still fetch the chunk first. This worker then gets it from
-    /// there. `place` is the position of the store in the plan.
+    /// Returns whether a download should still wait for a peer to get the chunk first.
     fn is_deferred(&self, store_index: usize, number: u64) -> bool {
         let wait = self.config.heartbeat_interval.saturating_mul(DEFERRAL_HEARTBEATS);
         let since = self.deferred.get(&(store_index, number));
         since.is_some_and(|since| self.clock.monotonic().saturating_sub(*since) < wait)
     }
 
-    /// Returns the chunks in the share: the position of the store in the plan, the store, and the number of the
-    /// manifest.
+    /// Returns the chunks in the share, including those that are being handed over.
     fn assigned_chunks(&self) -> impl Iterator<Item = (usize, &ManifestCache, u64)> {
         let lists = self.share.keeps.iter().zip(&self.share.hands_over);
         self.plan.stores.iter().zip(lists).enumerate().flat_map(
@@ -334,14 +335,15 @@ impl FleetWorker {
         )
     }
 
-    /// Decides when chunks go that are here, but not part of the share. Forgets the manifests of chunks that
-    /// are neither.
+    /// Schedules the eviction of local chunks outside the share, and drops the cached manifests of chunks that are
+    /// neither assigned nor local.
     fn schedule_evictions(&mut self) {
         let wanted: HashSet<ChunkId> =
             self.assigned_chunks().filter_map(|(_, store, number)| Some(store.get(number)?.0)).collect();
         let now = self.clock.monotonic();
         let replaced: HashSet<ChunkId> =
             self.stores.values().flat_map(|store| store.replaced_by_any(&wanted)).collect();
+
         let evict_at = now.saturating_add(self.config.drain_delay);
         let mut evictions = HashMap::new();
         for store in self.stores.values_mut() {
@@ -355,6 +357,8 @@ impl FleetWorker {
                 is_wanted || is_evicted
             });
         }
+
+        // Dead and replaced chunks are evicted without the drain delay.
         let tracked_datasets: Vec<_> =
             self.stores.values().filter_map(ManifestCache::tracked_dataset).collect();
         let is_dead = |id: &&ChunkId| {
@@ -375,7 +379,7 @@ impl FleetWorker {
         });
     }
 
-    /// Gives a sign if it is time for one, or if the last one is no longer true.
+    /// Writes a heartbeat if the interval has passed, or the worker's state has changed since the last one.
     fn heartbeat_if_due(
         &mut self,
         conditions: Vec<String>,
@@ -394,6 +398,7 @@ impl FleetWorker {
                 return Ok(());
             }
         }
+
         let is_checked = self
             .last_heartbeat
             .as_ref()
@@ -401,10 +406,11 @@ impl FleetWorker {
         if !is_checked && !self.owns_name(now)? {
             return Ok(());
         }
+
         let since_epoch = self.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
         let time = u64::try_from(since_epoch.as_millis()).unwrap_or_default();
         let heartbeat = Heartbeat {
-            // After a restart, the number must not be the last one again, so it begins with the time.
+            // The sequence starts at the current time, so that a restart does not repeat the last number.
             sequence: self.last_heartbeat.as_ref().map_or(time, |(last, _)| last.sequence + 1),
             unix_time: since_epoch.as_secs(),
             plan: self.plan.number,
@@ -416,13 +422,14 @@ impl FleetWorker {
             failing,
             ..self.config.heartbeat_template.clone()
         };
+
         self.fleet_store.write_heartbeat(&heartbeat)?;
         self.last_heartbeat = Some((heartbeat, now));
         self.has_new_share = false;
         self.refresh_fleet_health(now)
     }
 
-    /// Returns the code of the condition that stops all downloads, if every disk waits.
+    /// Returns the code of the condition that stops all downloads, if every data directory is paused.
     fn halted_by(&self) -> Option<&'static str> {
         let dirs = self.hold.data_dirs();
         let is_halted = !dirs.is_empty() && dirs.iter().all(|dir| dir.paused.is_some());
@@ -430,14 +437,13 @@ impl FleetWorker {
         is_halted.then_some(if has_failed { "disk_failed" } else { "disk_full" })
     }
 
-    /// Returns how many more bytes the disks can take now.
+    /// Returns the disk space that is still available for chunks.
     fn free_bytes(&self) -> u64 {
         let dirs = self.hold.data_dirs().into_iter().filter(|dir| dir.paused.is_none());
         dirs.fold(0, |sum, dir| sum.saturating_add(dir.free_bytes.saturating_sub(dir.kept_free_bytes)))
     }
 
-    /// Reads the state of the fleet. If no planner reports it any more, it is counted from the signs of the
-    /// other workers.
+    /// Reads the planner status. If no planner is running, recounts the workers from the ages of their heartbeats.
     fn refresh_fleet_health(&mut self, now: Duration) -> Result<(), Error> {
         let planner_status = self.fleet_store.planner_status()?;
         self.fleet_health = planner_status
@@ -450,8 +456,11 @@ impl FleetWorker {
         Ok(())
     }
 
-    /// Returns whether no other hold gives signs under our name. If there is such a sign, the worker waits
-    /// until the other hold should have given the next one.
+    /// Returns whether this worker may write heartbeats under its name.
+    ///
+    /// If a starting worker finds a heartbeat from another `home`, it waits for 1.5 heartbeat intervals. If that
+    /// heartbeat stays unchanged, its writer is gone, and the name is free. If it changes, or appears after this
+    /// worker's first heartbeat, the result is [`Error::NameTaken`].
     fn owns_name(&mut self, now: Duration) -> Result<bool, Error> {
         let name = &self.config.heartbeat_template.name;
         let Some(stored) = self
@@ -472,7 +481,7 @@ impl FleetWorker {
         }
     }
 
-    /// Returns which chunks of each store are here.
+    /// Returns the manifest numbers of the local chunks, by store URL.
     fn local_chunks(&self) -> BTreeMap<String, Ranges> {
         let local = |store: &ManifestCache| {
             store

@@ -1,5 +1,5 @@
-//! `Follower`: keeps a hold equal to what is sealed into a store. New chunks are fetched as they are sealed,
-//! and those that they replace are removed.
+//! `Follower`: mirrors a store into a data manager. It downloads new chunks as they are sealed, and deletes the
+//! chunks that they replace.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -18,86 +18,87 @@ use crate::retention_guard::{RetentionGuard, held_upto};
 use crate::sealed_chunk::{dataset, descriptor, id_of, replaced_by};
 use crate::verification::{PresenceChecker, verify_chunks_async};
 
-/// How often a store is asked for new manifests. A chunk should be here a second after it was sealed.
+/// How often the store is polled for new manifests. A chunk should be local within a second of being sealed.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The longest pause between two requests, while nothing new is sealed into a store whose requests cost
-/// money.
+/// The limit of the exponential backoff while a bucket has no new chunks. Polling a directory is free, and does not
+/// back off.
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
-/// After this many requests, the follower checks that the store of a stream is still the same.
+/// Once per this many polls, the follower checks whether the store's stream was removed and recreated.
 const POLLS_PER_IDENTITY_CHECK: u64 = 16;
 
-/// How long the end waits for a replaced chunk that is still in use.
+/// How long a finishing follower waits for the deletion of replaced chunks that are still in use.
 const DELETION_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How many rounds may pass in which no download can continue. These are two seconds, because the hold needs
-/// a moment to notice new room.
+/// After this many consecutive rounds in which no download can continue, a one-off run fails. The rounds take two
+/// seconds, which gives the data manager time to notice freed disk space.
 const ROUNDS_STUCK_MAX: u32 = 8;
 
-/// What to follow, and how.
+/// The configuration of a [`Follower`].
 #[derive(Clone, Debug)]
 pub struct FollowerConfig {
-    /// The URL that chunks are sealed to.
+    /// The URL of the store to follow.
     pub store: String,
-    /// The blocks that are wanted.
+    /// Only chunks that overlap these blocks are downloaded.
     pub blocks: BlockRange,
-    /// How long to wait for a failing source before its chunk is given up.
+    /// A chunk is given up when the delay before its next download attempt reaches this time.
     pub retry_timeout: Duration,
-    /// Whether to continue with what is sealed later. If so, nothing is given up, and the follower waits for
-    /// room, for the store and for its directory.
+    /// Whether to keep following the store, instead of ending when caught up. A continuous follower never gives a
+    /// chunk up, and waits out a full disk or a store outage.
     pub is_continuous: bool,
 }
 
-/// A hold that follows a store.
+/// Keeps a data manager in sync with the live chunks of a store.
 #[derive(Debug)]
 pub struct Follower<'a> {
     hold: &'a Hold,
     config: FollowerConfig,
-    /// The store. `None` before it is opened.
+    /// The store's manifests. `None` before the store is opened, and while a blocking task uses them.
     chain: Option<ManifestChain>,
     watch: Watch,
     pauses: PauseTracker,
-    /// For how many rounds no download could continue.
+    /// The number of consecutive rounds in which no download could continue.
     rounds_stuck: u32,
-    /// The progress since it began.
+    /// The progress since the follower was created.
     overall: OverallProgress,
-    /// The current pause between two requests to the store.
+    /// The current time between two polls of the store.
     poll_interval: Duration,
     /// The number of the last manifest that was read.
     sequence: u64,
-    /// The epoch in which the hold was last compared with the live chunks.
+    /// The store's epoch at the last [`Follower::reconcile`].
     reconciled_epoch: Option<u64>,
-    /// How often the store was asked.
+    /// The number of polls so far.
     polls: u64,
-    /// Chunks that have not arrived yet.
+    /// The chunks that are requested, but not downloaded yet.
     pending: HashMap<ChunkId, Manifest>,
-    /// The chunks that were given up. For this hold, their records are only in the log.
+    /// The chunks that were given up. The retention guard keeps their records in the log.
     given_up: HashMap<ChunkId, Manifest>,
-    /// Chunks of the hold that the store has replaced, or has dropped. Each is removed when a live chunk with some of its
-    /// blocks is here, or at once if none is wanted.
+    /// Local chunks that the store has replaced or dropped. Each is deleted once a live chunk that overlaps it is
+    /// local, or at once if no such chunk is wanted.
     replaced: HashMap<ChunkId, BlockRange>,
-    /// Chunks of the dataset that the hold had at the start, and that no manifest names: the store may have been
-    /// restored from a backup. Each is removed when a live chunk with some of its blocks is here.
+    /// Chunks of the dataset that were local at the start, but are in no manifest, as after the store was restored
+    /// from a backup. Each is deleted once a live chunk that overlaps it is local.
     orphans: HashMap<ChunkId, BlockRange>,
-    /// The last record of the manifests that were read.
+    /// The id of the last record in the manifests that were read.
     sealed: u64,
-    /// The chunks that were removed because others replaced them.
+    /// The deleted chunks whose removal a one-off run waits for at its end.
     deleted: Vec<ChunkId>,
-    /// Makes the log keep records until their chunks are here.
+    /// Keeps records in the log until their chunks are local.
     retention_guard: Option<RetentionGuard>,
     presence_checker: PresenceChecker,
-    /// Chunks that somebody has removed by hand after they had arrived.
+    /// Downloaded chunks whose files have since been deleted from outside. The next poll requests them again.
     lost: HashSet<ChunkId>,
-    /// When nothing was missing last, and when the store last answered.
+    /// When no download was last pending.
     caught_up_at: Instant,
+    /// When the store last responded to a poll.
     last_response_at: Instant,
     has_responded: bool,
 }
 
 impl<'a> Follower<'a> {
-    /// Returns a follower for a store, which may be open already. With a `RetentionGuard`, the log keeps its records
-    /// until their chunks are here.
+    /// Creates a follower. Pass `chain` if the store is already open. With a [`RetentionGuard`], the log keeps its
+    /// records until their chunks are local.
     pub fn new(
         hold: &'a Hold,
         config: FollowerConfig,
@@ -133,23 +134,25 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// Fetches what is sealed, and returns how many chunks were given up. Never ends if
-    /// [`FollowerConfig::is_continuous`] is set. Needs a tokio runtime with time.
+    /// Downloads the sealed chunks, and returns how many were given up. If [`FollowerConfig::is_continuous`] is set,
+    /// returns only on an error. Needs a Tokio runtime with timers.
     ///
     /// # Errors
-    /// Those of the store, the hold and the log, [`Error::ListenerStopped`], and [`Error::Stuck`] if there is no room
-    /// and the follower is not endless.
+    /// Those of the store, the data manager and the log, and [`Error::ListenerStopped`]. A follower that is not
+    /// continuous also returns [`Error::Stuck`] if all disks are full or have failed.
     pub async fn run(&mut self, listener: &mut impl Listener) -> Result<usize, Error> {
         let began = Instant::now();
         if self.chain.is_none() {
             self.wait_for_dir(listener).await;
         }
+
         let mut is_first = true;
         loop {
             self.round(listener).await?;
             if self.config.is_continuous {
                 self.presence_checker.start_if_due(self.hold)?;
             }
+
             let is_done = !self.config.is_continuous && self.pending.is_empty();
             if self.sequence == 0 && (is_first || is_done) {
                 let store = &self.config.store;
@@ -161,8 +164,11 @@ impl<'a> Follower<'a> {
                 self.wait_for_deletions().await;
                 return Ok(self.overall.chunks_given_up);
             }
+
             self.ensure_not_stuck()?;
             self.report_progress(began.elapsed(), listener);
+
+            // Handle events until the next poll is due.
             let mut next_poll = std::pin::pin!(sleep(self.poll_interval));
             loop {
                 tokio::select! {
@@ -177,8 +183,8 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// Reads the store once, requests the chunks that are missing, and removes the replaced ones that are no longer
-    /// needed. Returns the chunks that have not arrived yet. [`Follower::run`] repeats this.
+    /// Polls the store once, requests the missing chunks, and deletes the replaced ones that are no longer needed.
+    /// Returns the chunks that are not downloaded yet. [`Follower::run`] calls this in a loop.
     ///
     /// # Errors
     /// Those of [`Follower::run`].
@@ -192,8 +198,8 @@ impl<'a> Follower<'a> {
         Ok(self.pending.keys().copied().collect())
     }
 
-    /// Waits until nobody reads the replaced chunks any more, but not for long. If a lease or a pin keeps
-    /// one, it stays hidden, and engines skip it.
+    /// Waits up to `DELETION_TIMEOUT` until the files of the deleted chunks are removed. A chunk that a lease or a
+    /// reference keeps on disk stays hidden, and query engines skip it.
     async fn wait_for_deletions(&mut self) {
         let deleted = async {
             for id in self.deleted.drain(..) {
@@ -217,6 +223,7 @@ impl<'a> Follower<'a> {
         }
     }
 
+    /// If the store is a directory, waits until it exists.
     async fn wait_for_dir(&self, listener: &mut impl Listener) {
         let Some(dir) = missing_dir(&self.config.store) else { return };
         let dir = dir.display();
@@ -226,7 +233,7 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// Fails if no download can continue. An endless follower continues, because somebody may make room.
+    /// Fails if no download could continue for several rounds. A continuous follower waits for disk space instead.
     fn ensure_not_stuck(&mut self) -> Result<(), Error> {
         let stuck = self.pauses.stuck(self.hold);
         self.rounds_stuck = if stuck.is_some() { self.rounds_stuck.saturating_add(1) } else { 0 };
@@ -254,16 +261,17 @@ impl<'a> Follower<'a> {
         listener.progress(elapsed, &overall, &in_flight);
     }
 
-    /// Requests the chunks that were sealed since the last time. The store is read in a thread of its own,
-    /// because it may be slow.
+    /// Reads the new manifests, and requests their chunks. The store is read on a blocking thread, because it may be
+    /// slow.
     async fn poll_store(&mut self, listener: &mut impl Listener) -> Result<(), Error> {
         let chain = self.chain.take();
         let store = self.config.store.clone();
-        // The manifests of lost chunks were read before, so all manifests are read again.
+        // The manifests of lost chunks were already read, so finding them again needs a read from the start.
         let sequence = if self.lost.is_empty() { self.sequence } else { 0 };
         let is_first = !self.has_responded;
         self.polls += 1;
         let checks_identity = self.polls.is_multiple_of(POLLS_PER_IDENTITY_CHECK);
+
         let task = chunk_store::spawn_store_work(move || {
             let mut chain = chain.map_or_else(|| ManifestChain::open(&store), Ok)?;
             if checks_identity && let Some(newer) = reopen_if_recreated(&mut chain) {
@@ -280,11 +288,13 @@ impl<'a> Follower<'a> {
         });
         let (chain, read, is_recreated) = task.await.map_err(|error| store_task_error(&error))??;
         self.chain = Some(chain);
+
         if is_recreated {
             self.sequence = 0;
             self.sealed = 0;
             self.reconciled_epoch = None;
         }
+
         match read {
             Ok(manifests) => {
                 self.last_response_at = Instant::now();
@@ -295,11 +305,13 @@ impl<'a> Follower<'a> {
                         || id_of(&manifest.chunk).is_some_and(|id| lost.contains(&id))
                 };
                 let manifests: Vec<Manifest> = manifests.into_iter().filter(is_needed).collect();
+
                 let is_directory = self.config.store.starts_with("file:");
                 let backs_off = manifests.is_empty() && !is_directory;
                 self.poll_interval =
                     if backs_off { (self.poll_interval * 2).min(POLL_INTERVAL_MAX) } else { POLL_INTERVAL };
-                // The log may remove records only if their chunks are really here, so these are checked.
+
+                // Verify the chunks that are already local, because the log may drop records that these chunks have.
                 let ids = manifests.iter().filter_map(|manifest| id_of(&manifest.chunk)).collect();
                 verify_chunks_async(self.hold, ids).await?;
                 self.request_chunks(manifests).and_then(|()| self.reconcile())
@@ -308,7 +320,7 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// An endless follower asks a store again that did not answer. Every other error ends the follower.
+    /// Reports and ignores a transient store error if the follower is continuous. Returns every other error.
     fn tolerate_transient(&self, error: Error, listener: &mut impl Listener) -> Result<(), Error> {
         match error {
             Error::Store(chunk_store::Error::Store { what, is_transient: true })
@@ -322,21 +334,23 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// Has the hold fetch those of these chunks that are live, and notes the chunks that they replace.
+    /// Requests the live chunks among these manifests from the data manager, and records the chunks that they replace.
     fn request_chunks(&mut self, manifests: Vec<Manifest>) -> Result<(), Error> {
         if let Some(first) = manifests.first().filter(|_| self.sequence == 0) {
             let dataset = dataset(&first.dataset)?;
             let local = self.hold.statuses().into_iter().filter(|status| status.dataset_id == dataset);
             self.orphans = local.map(|status| (status.id, status.block_range)).collect();
         }
+
         for manifest in manifests {
             self.sequence = self.sequence.max(manifest.sequence);
             self.sealed = self.sealed.max(manifest.last_transid);
             self.hold.note_dataset(&manifest.dataset);
-            // Also if this chunk is replaced itself: the hold may have missed several compactions.
+            // This applies even if the new chunk is itself replaced: the follower may have missed several compactions.
             for old in replaced_by(&manifest) {
                 self.note_replaced(old);
             }
+
             let Some(id) = id_of(&manifest.chunk) else { continue };
             self.orphans.remove(&id);
             let is_live = self.chain.as_ref().is_some_and(|chain| chain.is_live(&manifest));
@@ -353,9 +367,11 @@ impl<'a> Follower<'a> {
         Ok(())
     }
 
-    /// Compares the hold with the live chunks, once in each epoch. Manifests say nothing of expired chunks, and some may
-    /// have come and gone. A store without epochs is compared only if its table shapes itself, because other datasets
-    /// may have chunks from elsewhere too.
+    /// Compares the local chunks with the store's live chunks, once per epoch. New manifests alone are not enough:
+    /// they do not name expired chunks, and a chunk may have been created and deleted between two polls.
+    ///
+    /// A store without epochs is compared only if its table uses schema inference (manifest version above 1), because
+    /// other datasets may also have local chunks from other sources.
     fn reconcile(&mut self) -> Result<(), Error> {
         let Some((chain, last)) = self.chain.as_ref().and_then(|chain| Some((chain, chain.last()?))) else {
             return Ok(());
@@ -363,9 +379,10 @@ impl<'a> Follower<'a> {
         if self.reconciled_epoch == Some(chain.epoch()) || (chain.epoch() == 0 && last.version == 1) {
             return Ok(());
         }
+
         let dataset = dataset(&last.dataset)?;
         let live = chain.live();
-        // When a pin is abandoned, the chunks that it has replaced are live again.
+        // If a pin (a type override) is rolled back, the chunks that its rewrite replaced become live again.
         let is_revived = |id: ChunkId| {
             self.replaced.contains_key(&id)
                 || (self.hold.status(id).is_none() && !self.given_up.contains_key(&id))
@@ -374,6 +391,7 @@ impl<'a> Follower<'a> {
             id_of(&chunk.chunk).is_some_and(|id| !self.pending.contains_key(&id) && is_revived(id))
         });
         let revived: Vec<Manifest> = revived.map(|chunk| Manifest::clone(chunk)).collect();
+
         let live: HashSet<ChunkId> = live.into_iter().filter_map(|chunk| id_of(&chunk.chunk)).collect();
         self.reconciled_epoch = Some(chain.epoch());
         self.orphans.clear();
@@ -385,7 +403,7 @@ impl<'a> Follower<'a> {
         self.request_chunks(revived)
     }
 
-    /// Stops waiting for a chunk that was replaced. If it is here, it stays until its records are here again.
+    /// Stops waiting for a replaced chunk, and leaves the deletion of its local copy to [`Follower::remove_replaced`].
     fn note_replaced(&mut self, id: ChunkId) {
         if let Some(manifest) = self.pending.remove(&id).or_else(|| self.given_up.remove(&id)) {
             self.overall.chunks_all -= 1;
@@ -398,7 +416,8 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// Removes the replaced chunks that are not ready, and those whose records are here in another chunk.
+    /// Deletes the replaced chunks that are no longer needed. A replaced chunk stays only if it is ready, no other
+    /// replaced chunk contains it, and it has wanted successors of which none is local yet.
     fn remove_replaced(&mut self) {
         let (hold, Some(chain)) = (self.hold, &self.chain) else { return };
         let ready = self.replaced.keys().filter_map(|id| Some((hold.get_chunk(*id)?.block_range(), *id)));
@@ -418,7 +437,7 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// Removes the chunks that no manifest names, where they would show blocks a second time.
+    /// Deletes the orphans that overlap a local live chunk, because readers would get those blocks twice.
     fn remove_orphans(&mut self, listener: &mut impl Listener) {
         let (hold, Some(chain)) = (self.hold, &self.chain) else { return };
         let is_superseded = |_: &ChunkId, blocks: &mut BlockRange| {
@@ -434,8 +453,8 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// Tells the log which records it need not keep for this hold. This happens once per round, not for each
-    /// chunk, because it goes through all waiting chunks, and syncs.
+    /// Lets the log drop the records whose chunks are local. This runs once per round and not per chunk, because it
+    /// scans all pending chunks, and calls fsync.
     async fn release_log_records(&mut self, listener: &mut impl Listener) -> Result<(), Error> {
         let missing = self.pending.values().chain(self.given_up.values());
         let held = held_upto(self.sealed, missing.map(|manifest| manifest.first_transid));
@@ -444,6 +463,7 @@ impl<'a> Follower<'a> {
         else {
             return Ok(());
         };
+
         let mut chain = self.chain.take();
         let released = chunk_store::spawn_store_work(move || {
             let released = chain.as_mut().map_or(Ok(()), |chain| retention_guard.release(chain, held));
@@ -481,7 +501,7 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// Finds the chunks that have arrived without an event that was heard, in the order of their manifests.
+    /// Handles the pending chunks that have become ready without a received event, in manifest order.
     fn collect_arrivals(&mut self, listener: &mut impl Listener) -> Result<(), Error> {
         let local = self.pending.iter().filter(|(id, _)| self.hold.get_chunk(**id).is_some());
         let mut local: Vec<(u64, ChunkId)> = local.map(|(id, manifest)| (manifest.sequence, *id)).collect();
@@ -489,7 +509,7 @@ impl<'a> Follower<'a> {
         local.into_iter().try_for_each(|(_, id)| self.handle_arrival(id, listener))
     }
 
-    /// Reports a chunk that has arrived, and removes those that it replaces.
+    /// Reports a downloaded chunk, and deletes the chunks that it replaces.
     fn handle_arrival(&mut self, id: ChunkId, listener: &mut impl Listener) -> Result<(), Error> {
         let Some(pin): Option<ChunkRef> = self.hold.get_chunk(id) else { return Ok(()) };
         let Some(manifest) = self.pending.remove(&id) else { return Ok(()) };
@@ -502,8 +522,8 @@ impl<'a> Follower<'a> {
     }
 }
 
-/// Returns the chain of a stream that was removed and made again under its name. An empty store does not count, because
-/// it may only be unmounted. A failure is left to the next read.
+/// Returns the new manifest chain if the store's stream was removed and recreated under the same name. An empty store
+/// does not count, because it may only be unmounted. Errors are left to the next read.
 fn reopen_if_recreated(chain: &mut ManifestChain) -> Option<ManifestChain> {
     let is_recreated = chain.last()?.version > 1 && !chain.is_intact().ok()?;
     let mut newer = is_recreated.then(|| ManifestChain::of(chain.store()))?;
@@ -511,7 +531,7 @@ fn reopen_if_recreated(chain: &mut ManifestChain) -> Option<ManifestChain> {
     newer.last().is_some().then_some(newer)
 }
 
-/// Returns the error for a thread that read the store, and panicked.
+/// Converts the panic of a blocking store task into an error.
 fn store_task_error(error: &tokio::task::JoinError) -> chunk_store::Error {
     chunk_store::Error::Store { what: format!("reading the store: {error}"), is_transient: false }
 }

@@ -1,17 +1,19 @@
-//! Long-running work around a hold, for programs that print what happens, and for daemons that log it.
+//! The chunk worker: long-running tasks that keep a data manager (`Hold`) supplied with chunks. The tasks print
+//! nothing themselves, so that both commands and the server can run them.
 //!
 //! | Where | What |
 //! |---|---|
-//! | [`DownloadWaiter`] | waits until each chunk of a set is ready or given up |
-//! | [`Follower`] | fetches what is sealed into a store, and lets the log remove it |
-//! | [`FleetWorker`] | keeps the chunks that a fleet gives to a hold |
-//! | [`LocalCopies`] | gives readers of a store the chunks that a hold has |
-//! | [`Listener`], [`Notice`] | receives what they report |
-//! | [`verify_chunks`], [`find_verified_chunk`] | check that chunks are sound before they are used |
-//! | [`Error`] | why a loop has failed |
+//! | [`DownloadWaiter`] | waits until each chunk of a set is downloaded or given up |
+//! | [`Follower`] | downloads the chunks that are sealed into a store |
+//! | [`RetentionGuard`] | keeps records in the log until a follower has their chunks |
+//! | [`FleetWorker`] | downloads and keeps the chunks that a fleet's plan assigns to this worker |
+//! | [`LocalCopies`] | lets readers of a store use the data manager's local chunks |
+//! | [`Listener`], [`Notice`] | progress and messages from a task |
+//! | [`verify_chunks`], [`find_verified_chunk`] | check the files of local chunks before they are used |
+//! | [`Error`] | why a task has failed |
 //!
-//! A loop is a future, and stops when it is dropped. What was fetched stays, and the next loop continues with
-//! it.
+//! An asynchronous task is cancelled by dropping its future. Downloaded data stays on disk, and the next task resumes
+//! from it.
 
 mod block_overlap;
 mod download_waiter;
@@ -42,7 +44,7 @@ pub use retention_guard::RetentionGuard;
 pub use simulated_fleet::SimulatedFleet;
 pub use verification::{chunks_of, find_verified_chunk, verify_chunks};
 
-/// The programs of the README, compiled with the examples of these pages.
+/// Compiles the examples in the repository's README as doc tests.
 #[cfg(doctest)]
 #[doc = include_str!("../../../README.md")]
 struct Readme;

@@ -1,4 +1,4 @@
-//! `LocalCopies`: gives readers of a store the chunks that a hold already has.
+//! `LocalCopies`: lets readers of a store use the chunks that a data manager already has on local disk.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use host::Disk;
 
 use crate::sealed_chunk::id_of;
 
-/// Makes a [`chunk_store::Store`] read files from a hold if they are there: see
+/// Makes a [`chunk_store::Store`] read chunk files from a data manager that has them. See
 /// [`Store::with_copies`](chunk_store::Store::with_copies).
 #[derive(Clone, Debug)]
 pub struct LocalCopies(pub Hold);

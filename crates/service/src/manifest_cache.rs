@@ -1,5 +1,5 @@
-//! `ManifestCache`: the manifests that a worker of a fleet needs, which are those of its share and of the other
-//! chunks that it has. The store may have a thousand times as many.
+//! `ManifestCache`: the manifests that a fleet worker needs from one store: those of its assigned chunks, and of its
+//! other local chunks. The store may have a thousand times as many.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -9,22 +9,24 @@ use fleet::map_concurrently;
 
 use crate::sealed_chunk::{dataset, id_of};
 
-/// How many parts of a share are read at the same time.
+/// Manifests are read in up to this many concurrent batches.
 const PARTS: usize = 32;
 
-/// Some chunks of a store, by the numbers of their manifests.
+/// A subset of one store's manifests.
 #[derive(Debug)]
 pub(crate) struct ManifestCache {
     store: Store,
-    /// Only for a store with epochs, in which a manifest cannot be read by its number alone, or whose table shapes itself.
+    /// The full manifest chain, for stores in which chunks can die: those with epochs, where a manifest cannot be
+    /// read by its number alone, and those whose table uses schema inference (manifest version above 1).
     chain: Option<ManifestChain>,
+    /// The cached manifests with their chunk ids, by manifest number.
     chunks: BTreeMap<u64, (ChunkId, Manifest)>,
-    /// Whether the store has lost the manifests that were read from it.
+    /// Whether the store has lost manifests that were read from it.
     pub(crate) is_store_lost: bool,
 }
 
 impl ManifestCache {
-    /// Returns the list before any chunk is known.
+    /// Returns an empty cache.
     pub(crate) fn new(store: Store) -> ManifestCache {
         ManifestCache { store, chain: None, chunks: BTreeMap::new(), is_store_lost: false }
     }
@@ -37,12 +39,13 @@ impl ManifestCache {
         self.chunks.get(&number)
     }
 
+    /// Returns the manifest number and the id of each cached chunk.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, ChunkId)> + '_ {
         self.chunks.iter().map(|(number, (id, _))| (*number, *id))
     }
 
-    /// Reads the manifests with these numbers, unless they are known already. Chunks that an epoch has dropped since the
-    /// plan was made stay unknown.
+    /// Loads the manifests with these numbers, unless they are cached. Skips chunks that the chain shows to have died
+    /// since the plan was computed.
     pub(crate) fn load(&mut self, numbers: impl Iterator<Item = u64>) -> Result<(), Error> {
         let mut new: Vec<u64> = numbers.filter(|number| !self.chunks.contains_key(number)).collect();
         new.sort_unstable();
@@ -50,6 +53,7 @@ impl ManifestCache {
         if new.is_empty() {
             return Ok(());
         }
+
         if let Some(chain) = self.chain()? {
             let found: Vec<Manifest> = new
                 .iter()
@@ -60,6 +64,7 @@ impl ManifestCache {
             self.insert(found);
             return Ok(());
         }
+
         let parts: Vec<&[u64]> = new.chunks(new.len().div_ceil(PARTS).max(1)).collect();
         let read = map_concurrently(&parts, |numbers| {
             let mut manifests = Vec::with_capacity(numbers.len());
@@ -75,7 +80,7 @@ impl ManifestCache {
         Ok(())
     }
 
-    /// Searches the whole store for these chunks.
+    /// Searches all manifests of the store for these chunks, and caches the matches.
     pub(crate) fn find(&mut self, ids: &HashSet<ChunkId>) -> Result<(), Error> {
         let is_searched = |manifest: &Manifest| id_of(&manifest.chunk).is_some_and(|id| ids.contains(&id));
         let mut found = Vec::new();
@@ -91,18 +96,20 @@ impl ManifestCache {
         Ok(())
     }
 
-    /// Forgets the chunks that the store has replaced or dropped, and returns them. Other stores than those of streams, and those
-    /// with epochs, are not asked, because no row leaves them.
+    /// Removes the chunks that the store has replaced or dropped from the cache, and returns them. Only stores with
+    /// epochs or schema inference are checked, because no other store ever deletes rows.
     pub(crate) fn take_dead(&mut self) -> Result<Vec<ChunkId>, Error> {
         if self.chain.is_none() && self.chunks.values().any(|(_, manifest)| manifest.version > 1) {
             self.chain = Some(ManifestChain::of(&self.store));
         }
         let Some(chain) = &mut self.chain else { return Ok(Vec::new()) };
+
         self.is_store_lost = !chain.is_intact()?;
-        // These may be the last copies of a store that was lost, so they stay.
+        // If the store has lost its manifests, the local chunks may be the last copies, so none counts as dead.
         if self.is_store_lost {
             return Ok(Vec::new());
         }
+
         chain.refresh()?;
         let is_dead = |number: &u64, (_, manifest): &mut (ChunkId, Manifest)| {
             *number < chain.next_sequence() && !chain.is_live(manifest)
@@ -110,13 +117,13 @@ impl ManifestCache {
         Ok(self.chunks.extract_if(.., is_dead).map(|(_, (id, _))| id).collect())
     }
 
-    /// Returns the dataset of a store with epochs. Such a store forgets its dead chunks, so a chunk of the dataset that
-    /// [`ManifestCache::find`] did not find is dead.
+    /// Returns the store's dataset, if the cache tracks the full chain. Such a store may forget its dead chunks, so a
+    /// chunk of this dataset that [`ManifestCache::find`] did not find is dead.
     pub(crate) fn tracked_dataset(&self) -> Option<DatasetId> {
         dataset(&self.chain.as_ref()?.last()?.dataset).ok()
     }
 
-    /// Returns the chain, read to its end, if the store has epochs.
+    /// Returns the refreshed manifest chain if the cache tracks it. Starts tracking it if the store has epochs.
     fn chain(&mut self) -> Result<Option<&ManifestChain>, Error> {
         if self.chain.is_none() && self.store.has_epochs()? {
             self.chain = Some(ManifestChain::of(&self.store));
@@ -125,7 +132,8 @@ impl ManifestCache {
         Ok(self.chain.as_ref())
     }
 
-    /// Returns the other chunks that share a block with one of these. Two live chunks never do.
+    /// Returns the cached chunks outside `wanted` that overlap a wanted chunk. They have been replaced, because live
+    /// chunks never overlap.
     pub(crate) fn replaced_by_any(&self, wanted: &HashSet<ChunkId>) -> Vec<ChunkId> {
         let (live, others): (Vec<_>, Vec<_>) = self.chunks.values().partition(|(id, _)| wanted.contains(id));
         let ends: BTreeMap<u64, u64> =
@@ -136,7 +144,7 @@ impl ManifestCache {
         others.into_iter().filter(|(_, chunk)| is_replaced(chunk)).map(|(id, _)| *id).collect()
     }
 
-    /// Forgets the chunks for which `is_needed` is false.
+    /// Drops the manifests of the chunks for which `is_needed` returns false.
     pub(crate) fn retain(&mut self, mut is_needed: impl FnMut(ChunkId) -> bool) {
         self.chunks.retain(|_, (id, _)| is_needed(*id));
     }

@@ -1,4 +1,4 @@
-//! What a loop reports, and the trait that receives it.
+//! The messages and progress that a task reports, and the `Listener` trait that receives them.
 
 use std::time::Duration;
 
@@ -9,60 +9,60 @@ use data_manager::status::ChunkProgress;
 
 use crate::error::Error;
 
-/// Something that happened, worth a line.
+/// A message for the user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
-    /// A chunk was begun, or is ready.
+    /// A chunk's download has reached the named step: `started` or `ready`.
     Step(ChunkId, &'static str),
-    /// A try to fetch a chunk has failed, or the chunk is given up. There may be many of these.
+    /// A download attempt has failed, or the chunk was given up. These messages can be frequent.
     Failure(ChunkId, String),
-    /// Anything else that people should know.
+    /// Any other message.
     Note(String),
 }
 
-/// The progress of all chunks of a loop.
+/// The combined progress of all downloads of a task.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OverallProgress {
-    /// How many are ready.
+    /// The number of chunks that are ready.
     pub chunks_ready: usize,
-    /// How many were given up.
+    /// The number of chunks that were given up.
     pub chunks_given_up: usize,
-    /// How many there are.
+    /// The total number of chunks.
     pub chunks_all: usize,
-    /// Bytes that are here.
+    /// The bytes on the local disk, including partial downloads.
     pub bytes_done: u64,
-    /// Bytes of all chunks, or `None` while a size is unknown.
+    /// The total size of all chunks, or `None` while any size is unknown.
     pub bytes_all: Option<u64>,
-    /// Bytes received by this run.
+    /// The bytes received since the data manager was opened.
     pub bytes_fetched: u64,
 }
 
-/// What is sealed and not here yet.
+/// How far a follower is behind its store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lag {
-    /// How many records there are.
+    /// The number of records in the chunks that are sealed, but still to be downloaded.
     pub records: u64,
-    /// For how long something has been missing.
+    /// The time since the follower was last caught up.
     pub duration: Duration,
-    /// How long ago the store last answered.
+    /// The time since the store last responded.
     pub since_last_response: Duration,
 }
 
-/// Receives what a loop reports. It is called between two steps, and should return soon.
+/// Receives the reports of a task. The task calls these methods inline, so they should return quickly.
 pub trait Listener {
-    /// Something happened.
+    /// Receives a message for the user.
     fn notice(&mut self, notice: Notice);
 
-    /// The progress of the loop, several times per second, with the time since it began.
+    /// Receives the task's progress and its elapsed time, up to several times per second.
     fn progress(&mut self, _elapsed: Duration, _overall: &OverallProgress, _in_flight: &[ChunkProgress]) {}
 
-    /// How far behind a follower is, once per round.
+    /// Receives a follower's lag, once per round.
     fn lag(&mut self, _lag: Lag) {}
 
-    /// A chunk of a store has arrived.
+    /// Receives each chunk that a follower has downloaded.
     ///
     /// # Errors
-    /// [`Error::ListenerStopped`] if nobody wants the reports any more. The loop then ends.
+    /// [`Error::ListenerStopped`] to end the task, because nobody reads the reports any more.
     fn arrived(&mut self, _chunk: &Manifest, _pin: &ChunkRef) -> Result<(), Error> {
         Ok(())
     }

@@ -1,4 +1,5 @@
-//! What can stop all downloads: sources that are not asked for a while, and data directories without room.
+//! `PauseTracker`: tracks and reports the two ways in which the data manager pauses downloads. It backs off from a
+//! failing source, and it pauses a data directory whose disk is full or has failed.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -10,17 +11,17 @@ use quantity::show_duration;
 
 use crate::notice::{Listener, Notice};
 
-/// A shorter rest counts as this long when it is compared with the next one.
+/// A shorter backoff is rounded up to this when it is compared with the next one.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 
-/// Why no download can continue, with the reason of a data directory. A disk that has failed counts more than
-/// one that is full.
+/// Why no download can continue, with the message from a data directory. A failed disk sorts after a full one, and is
+/// reported in preference to it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub enum StuckReason {
-    /// There is no room.
+    /// The disk is full.
     #[error("no disk space: {0}")]
     DiskFull(String),
-    /// A sync failed, so nothing is written until the next start.
+    /// An fsync failed, so nothing is written until a restart.
     #[error("{0}")]
     DiskFailed(String),
 }
@@ -31,17 +32,17 @@ impl StuckReason {
     }
 }
 
-/// The obstacles that are known, and what was reported of them.
+/// The paused data directories, and the source backoffs that were already reported.
 #[derive(Debug, Default)]
 pub(crate) struct PauseTracker {
-    /// The data directories that wait, and why.
+    /// The paused data directories, each with its reason.
     paused: HashMap<PathBuf, StuckReason>,
-    /// The longest rest of each source that was reported.
+    /// The longest reported backoff of each source.
     reported_backoffs: HashMap<String, Duration>,
 }
 
 impl PauseTracker {
-    /// Notes and reports that a data directory begins or ends to wait.
+    /// Records and reports that a data directory was paused or resumed. Ignores all other events.
     pub(crate) fn handle_event(&mut self, event: Event, listener: &mut impl Listener) {
         match event {
             Event::Paused { data_dir, reason, until_restart } => {
@@ -57,7 +58,7 @@ impl PauseTracker {
         }
     }
 
-    /// Asks the hold for the state of each data directory, because events were missed.
+    /// Reads the state of every data directory from the data manager, after events were missed.
     pub(crate) fn refresh(&mut self, hold: &Hold) {
         let dirs = hold.data_dirs().into_iter();
         self.paused = dirs
@@ -65,18 +66,18 @@ impl PauseTracker {
             .collect();
     }
 
-    /// Returns why no download can continue, if every data directory waits.
+    /// Returns why no download can continue, if every data directory is paused and no download is in progress.
     pub(crate) fn stuck(&self, hold: &Hold) -> Option<StuckReason> {
         let is_stuck = hold.totals().staging == 0 && self.paused.len() >= hold.data_dirs().len();
         self.paused.values().max().filter(|_| is_stuck).cloned()
     }
 
-    /// Reports the sources that the hold leaves alone because they fail again and again. No chunk fails in
-    /// the meantime, so there is no other report.
+    /// Reports the sources that the data manager backs off from after repeated failures. No download fails during a
+    /// backoff, so the user would otherwise get no message.
     pub(crate) fn report_source_backoffs(&mut self, hold: &Hold, listener: &mut impl Listener) {
         for status in hold.sources() {
             let (Some(backoff), Some(reason)) = (status.closed_for, status.last_error) else { continue };
-            // A rest is reported again only if it is twice as long. Further objects that fail are not.
+            // Report a source again only when its backoff has doubled, and not for each further failure.
             if self
                 .reported_backoffs
                 .get(&status.source)

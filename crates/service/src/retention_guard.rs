@@ -1,5 +1,5 @@
-//! `RetentionGuard`: makes a log keep records until a hold has fetched their chunks. It does so as a consumer of the
-//! log.
+//! `RetentionGuard`: keeps records in a log until a follower has downloaded their chunks. It registers as a consumer
+//! of the log, so that trims stop at its position.
 
 use std::path::Path;
 
@@ -8,19 +8,19 @@ use rtrans::{Consumer, Reader, TransId};
 
 use crate::error::Error;
 
-/// A consumer of the log. All wanted records up to its position are here in chunks.
+/// A consumer of the log that advances only past records whose chunks are local, or are not wanted.
 #[derive(Debug)]
 pub struct RetentionGuard {
     log: Reader,
     consumer: Consumer,
-    /// Says whether this log is the one that is sealed into the store.
+    /// Checks that this log is the one that is sealed into the store.
     origin: Origin,
-    /// The number in the store of the last record that the log was allowed to remove.
+    /// The last record that was released for trimming, by its id in the store.
     released: u64,
 }
 
 impl RetentionGuard {
-    /// Becomes the log's consumer with this name. From now on, the log keeps all records after its position.
+    /// Opens the log's consumer with this name. From now on, the log keeps all records after the consumer's position.
     ///
     /// # Errors
     /// Those of [`Reader::open`] and [`Reader::consumer`].
@@ -28,7 +28,7 @@ impl RetentionGuard {
         RetentionGuard::with_reader(Reader::open(log)?, name)
     }
 
-    /// Like [`RetentionGuard::open`], for a log that is open already.
+    /// Like [`RetentionGuard::open`], for a log that is already open.
     ///
     /// # Errors
     /// Those of [`Reader::consumer`].
@@ -37,13 +37,14 @@ impl RetentionGuard {
         Ok(RetentionGuard { log, consumer, origin: Origin::default(), released: 0 })
     }
 
-    /// Returns true if [`RetentionGuard::release`] has something to do.
+    /// Returns whether [`RetentionGuard::release`] has not yet released the records up to `held`.
     pub(crate) fn is_behind(&self, held: u64) -> bool {
         held > self.released
     }
 
-    /// Lets the log remove the records up to the one with the number `held` in the store. Each time the log is
-    /// compared with the store, because a rollback may have given its ids to other records. Waits for the store.
+    /// Lets the log trim the records up to the one with the id `held` in the store. Blocks the thread.
+    ///
+    /// Every call matches the log against the store again, because a rollback may have reused ids for other records.
     pub(crate) fn release(&mut self, chain: &mut ManifestChain, held: u64) -> Result<(), Error> {
         self.log.refresh()?;
         let began = self.log.moment();
@@ -51,9 +52,10 @@ impl RetentionGuard {
             chunk_store::Error::Halted(halt) => Error::LogMismatch(halt),
             other => other.into(),
         })?;
-        // A log that is behind the store is asked again in the next round.
+        // If the log is behind the store, the next round retries.
         let (Join::At(next), Some(last_chunk)) = (joined, chain.head()) else { return Ok(()) };
-        // A rollback sets the position back, which an open consumer only learns when it reads.
+
+        // Read the stored position: a rollback moves it back, and an open consumer notices only when it reads.
         let position = self.log.consumer_status(self.consumer.name())?.and_then(|status| status.position);
         let not_held = last_chunk.last_transid.saturating_sub(held);
         let upto = TransId::new(next.get().saturating_sub(not_held).saturating_sub(1));
@@ -63,12 +65,14 @@ impl RetentionGuard {
                 kept => kept.and_then(|()| self.consumer.reset(Some(upto)))?,
             }
         }
+
         self.released = held;
         Ok(())
     }
 }
 
-/// Returns the last record before the first one that is still needed.
+/// Returns the last record that the log may trim. `needed` has the first record of each missing chunk, and `sealed`
+/// is the last sealed record.
 pub(crate) fn held_upto(sealed: u64, needed: impl Iterator<Item = u64>) -> u64 {
     needed.map(|first| first.saturating_sub(1)).min().map_or(sealed, |before| before.min(sealed))
 }

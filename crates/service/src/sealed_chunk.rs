@@ -1,11 +1,11 @@
-//! Converts a manifest to what a hold needs to fetch the sealed chunk.
+//! Converts the manifest of a sealed chunk into the data manager's descriptor and ids.
 
 use chunk_store::Manifest;
 use data_manager::data_chunk::{ChunkId, DataChunk, DatasetId, dataset_id, parse_hex_id};
 
 use crate::error::Error;
 
-/// Returns the chunk of a manifest, with the URLs of its files in the store.
+/// Returns the descriptor for downloading a manifest's chunk from the store with the URL `store`.
 pub(crate) fn descriptor(store: &str, manifest: &Manifest) -> Result<DataChunk, Error> {
     let url = |name: &str, bytes: u64, sha256: &str| {
         format!("{store}/{}#sha256={sha256}&size={bytes}", manifest.object_name(name))
@@ -18,8 +18,7 @@ pub(crate) fn descriptor(store: &str, manifest: &Manifest) -> Result<DataChunk, 
     Ok(DataChunk { id, dataset_id: dataset(&manifest.dataset)?, block_range, files })
 }
 
-/// Returns the id of a store's dataset. The sealed name is taken literally, unlike a typed one, which may
-/// have spaces around it.
+/// Returns the dataset id for the dataset name in a manifest. Unlike a name that a user types, it is not trimmed.
 pub(crate) fn dataset(name: &str) -> Result<DatasetId, Error> {
     match parse_hex_id(name) {
         Some(id) => Ok(id),
@@ -30,11 +29,12 @@ pub(crate) fn dataset(name: &str) -> Result<DatasetId, Error> {
     }
 }
 
+/// Parses a chunk id as manifests store it: hexadecimal, without `0x`.
 pub(crate) fn id_of(hex: &str) -> Option<ChunkId> {
     parse_hex_id(&format!("0x{hex}"))
 }
 
-/// Returns the chunks that this one replaces.
+/// Returns the ids of the chunks that a manifest's chunk replaces.
 pub(crate) fn replaced_by(manifest: &Manifest) -> impl Iterator<Item = ChunkId> {
     manifest.replaces.iter().filter_map(|hex| id_of(hex))
 }

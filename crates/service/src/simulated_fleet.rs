@@ -1,5 +1,5 @@
-//! `SimulatedFleet`: a fleet of one real worker and many simulated ones, in simulated time, with a store in
-//! memory that counts requests.
+//! `SimulatedFleet`: one real worker among many simulated ones, for tests and benchmarks. Time is simulated, and the
+//! store is in memory and counts requests.
 
 use std::collections::{BTreeMap, HashMap};
 use std::error::Error;
@@ -28,11 +28,11 @@ const SHA256: &str = "84d89877f0d4041efb6bf91a16f0248f2fd573e6af05c19f96bedb9f88
 
 type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
-/// A fleet with one real worker. The others have the chunks of a plan as soon as they read it.
+/// A fleet with one real worker. The simulated workers report the chunks of a new plan as downloaded at once.
 #[derive(Debug)]
 pub struct SimulatedFleet {
     memory: Arc<MemoryStore>,
-    /// What the real worker needs to know of the others if it serves a bucket, and how it learns that.
+    /// The chunk locations that the real worker would track if it served a bucket.
     pub(crate) locator: ChunkLocator,
     locator_store: FleetStore,
     clock: ManualClock,
@@ -40,24 +40,25 @@ pub struct SimulatedFleet {
     pub chain: ManifestChain,
     planner: Planner,
     others: Vec<Heartbeat>,
-    /// The hold of the real worker.
+    /// The data manager of the real worker.
     pub hold: Hold,
     /// The real worker.
     pub worker: FleetWorker,
 }
 
 impl SimulatedFleet {
-    /// Returns a fleet of so many workers, which has no plan yet, with so many chunks in its store. The real
-    /// worker keeps its chunks in the directory `hold`.
+    /// Returns a fleet without a plan, with the given numbers of workers and chunks. The real worker keeps its chunks
+    /// in the directory `hold`.
     ///
     /// # Errors
-    /// Those of the store and of the hold.
+    /// Those of the store and of the data manager.
     pub fn new(hold: &std::path::Path, workers: u64, chunks: u64) -> Outcome<SimulatedFleet> {
         let manual = ManualClock::new(UNIX_EPOCH);
         let clock = manual.clock();
         let (objects, requests) = Default::default();
         let memory = Arc::new(MemoryStore { objects, clock: clock.clone(), requests });
         let store = Store::of(URL, Arc::clone(&memory) as Arc<dyn Place>);
+
         let capacity = 10 * (chunks + 1000);
         let parts =
             Parts { sources: vec![("same".to_owned(), Arc::new(ConstantSource))], ..Parts::default() };
@@ -81,9 +82,11 @@ impl SimulatedFleet {
         };
         let open = store.clone();
         let worker = FleetWorker::new(&hold, FleetStore::new(&store), config, move |_| Ok(open.clone()));
+
         let rules = vec![ReplicationRule { dataset: None, range: ReplicaRange::all(COPIES) }];
         let times = (Timeouts::default(), clock.clone());
         let planner = Planner::new(FleetStore::new(&store), std::slice::from_ref(&store), rules, times);
+
         let mut fleet = SimulatedFleet {
             memory,
             locator: ChunkLocator::new("real".to_owned()),
@@ -113,6 +116,7 @@ impl SimulatedFleet {
             rows: 1,
             sha256: SHA256.to_owned(),
         };
+
         let mut manifest = Manifest {
             chunk: String::new(),
             dataset: "d".to_owned(),
@@ -131,15 +135,16 @@ impl SimulatedFleet {
             version: 1,
         };
         manifest.chunk = manifest.computed_id().ok_or("the manifest has no id")?.to_hex();
+
         let is_published = self.chain.publish(&manifest)?;
         if is_published { Ok(()) } else { Err("nobody else writes this store".into()) }
     }
 
-    /// Simulates the time between two signs, with one look of the planner. Returns how many requests the real
-    /// worker has sent.
+    /// Simulates one heartbeat interval, which ends with one planning round. Returns how many requests the real
+    /// worker sent.
     ///
     /// # Errors
-    /// Those of the store and of the hold.
+    /// Those of the store and of the data manager.
     pub fn simulate_interval(&mut self) -> Outcome<u64> {
         let before = self.memory.requests.load(Ordering::Relaxed);
         let interval = self.worker.step_interval();
@@ -155,13 +160,13 @@ impl SimulatedFleet {
         Ok(requests)
     }
 
-    /// Forgets where the chunks of other workers are.
+    /// Discards the chunk locations, so that a benchmark can measure their memory.
     pub fn reset_locator(&mut self) {
         self.locator = ChunkLocator::new("real".to_owned());
         self.locator_store = FleetStore::new(self.chain.store());
     }
 
-    /// Reads where all chunks of the newest plan are, as a worker does that serves a bucket. Returns how many
+    /// Updates the chunk locations to the newest plan, as a worker that serves a bucket does. Returns how many
     /// requests that took.
     ///
     /// # Errors
@@ -174,6 +179,7 @@ impl SimulatedFleet {
         Ok(self.memory.requests.load(Ordering::Relaxed) - before)
     }
 
+    /// Writes the heartbeats of the simulated workers, and runs one planning round.
     fn run_planner(&mut self) -> Outcome<()> {
         let fleet_store = self.fleet_store();
         let plan = fleet_store.newer_plan(0)?;
@@ -182,6 +188,7 @@ impl SimulatedFleet {
         let holds: HashMap<&str, Ranges> = workers
             .map(|(worker, share)| (&*worker.name, share.keeps.first().cloned().unwrap_or_default()))
             .collect();
+
         for heartbeat in &mut self.others {
             heartbeat.sequence += 1;
             let held = holds.get(&*heartbeat.name).cloned().unwrap_or_default();
@@ -192,12 +199,12 @@ impl SimulatedFleet {
         Ok(())
     }
 
-    /// Ends the real worker, and returns everything else. Benchmarks see from this how much memory it took.
+    /// Drops the real worker, and returns the rest of the fleet, so that a benchmark can measure the worker's memory.
     pub fn without_worker(self) -> impl Sized {
         (self.chain, self.planner, self.others)
     }
 
-    /// Returns the objects by which the workers meet.
+    /// Returns a new handle to the fleet's coordination objects.
     pub fn fleet_store(&self) -> FleetStore {
         FleetStore::new(self.chain.store())
     }
@@ -257,7 +264,7 @@ impl Place for MemoryStore {
     }
 }
 
-/// A source in which every file is the same.
+/// A data source that returns the same content for every file.
 #[derive(Debug)]
 struct ConstantSource;
 

@@ -1,61 +1,63 @@
-//! Moves replicas out of racks that they share, and from workers that are fuller than the average to emptier
-//! ones. No more than needed are moved.
+//! Rebalancing: moves replicas out of racks that they share, and from workers above the mean load to workers below it.
+//! It moves no more replicas than necessary.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use super::{Availability, Placer, Replica, is_staying, mix};
 
-/// How full a worker is: its capacity is 2^[`LEVEL_BITS`]. A nearly empty disk still needs a fine measure.
+/// A worker's fill level as a fixed-point fraction, where 2^[`LEVEL_BITS`] is its full capacity. The precision is
+/// needed to balance nearly empty disks.
 type Level = u64;
 const LEVEL_BITS: u32 = 52;
 
-/// Workers within 2 % of the average are balanced. Others are brought within 1.5 %, so that small changes do
-/// not cause moves again.
+/// Workers within 2 % of the mean level count as balanced. Rebalancing aims for 1.5 %, and this hysteresis keeps
+/// small changes from causing new moves.
 const TOLERANCE_PER_MILLE: u64 = 20;
 const TARGET_PER_MILLE: u64 = 15;
 
-/// How many workers are examined for a replica that moves.
+/// How many receiving workers are sampled for a replica that moves.
 const CANDIDATES: u64 = 8;
 
-/// How often all chunks are examined. A hash decides which replicas move, so that one pass may not be enough.
+/// The maximum number of passes over all chunks. Replicas are selected by a hash, so one pass may move too few.
 const SWEEPS: u64 = 6;
 
-/// Workers that are balanced with each other, as indices: all of them, or those of a rack.
+/// The indices of workers that are balanced against each other: all workers, or those of one rack.
 type Group = Vec<u32>;
 
-/// How many bytes a worker gives and takes.
+/// How many more bytes a worker should give away or receive.
 #[derive(Clone, Copy, Default)]
 struct Quota {
     gives: u64,
     takes: u64,
-    /// The index in `emptier` of the group to which it may give.
+    /// The worker's group, as an index into `Quotas::receivers`.
     group: usize,
 }
 
 struct Quotas {
     workers: Vec<Quota>,
-    /// The workers of each group that take.
+    /// For each group, the workers that should receive replicas.
     receivers: Vec<Group>,
 }
 
 impl Placer<'_> {
-    /// Moves replicas that share a rack to racks without one, as far as the limit for moves allows. This is
-    /// needed when racks are named or added after chunks were placed.
+    /// Moves replicas that share a rack to racks without a replica, within the limit on bytes in transit. This is
+    /// needed when racks are configured or added after chunks were placed.
     ///
-    /// No other step puts two replicas into one rack while other racks have room. So no replica moves back and
-    /// forth between a rack and a full disk.
+    /// No other step puts two replicas into one rack while another rack has capacity, so replicas do not oscillate
+    /// between this step and load balancing.
     pub(super) fn spread_across_racks(&mut self) {
         if self.copies_sharing == 0 {
             return;
         }
+
         for chunk in 0..self.is_replicated.len() {
             let bytes = self.bytes_of(chunk);
             if self.moving_bytes.saturating_add(bytes) > self.fleet.moves_bytes_max {
                 continue;
             }
             let replicas = self.replicas.of(chunk);
-            // A replica that is already moving is waited for.
+            // Skip a chunk that is under-replicated, or already has a move in progress.
             let is_settled = self.is_replicated.get(chunk) == Some(&true)
                 && !replicas.iter().any(|replica| replica.is_leaving());
             let Some(index) = self.loads.find_rack_conflict(replicas).filter(|_| is_settled) else {
@@ -69,6 +71,7 @@ impl Placer<'_> {
         }
     }
 
+    /// Balances the load across all workers, and then within each rack that is still unbalanced.
     pub(super) fn balance(&mut self) {
         let all = (0..).zip(self.loads.workers).map(|(worker, _)| worker).collect();
         self.balance_groups(&[all]);
@@ -76,7 +79,7 @@ impl Placer<'_> {
         self.balance_groups(&self.unbalanced_racks());
     }
 
-    /// Returns the racks with several workers in which one differs too much from the average of all.
+    /// Returns the racks that have several workers, at least one of which is too far from the fleet's mean level.
     fn unbalanced_racks(&self) -> Vec<Group> {
         let mut racks: BTreeMap<u32, Group> = BTreeMap::new();
         for (worker, spec) in (0..).zip(self.loads.workers) {
@@ -89,10 +92,11 @@ impl Placer<'_> {
         racks.into_values().filter(|rack| rack.len() > 1 && rack.iter().any(is_unbalanced)).collect()
     }
 
+    /// Balances the load within each group.
     fn balance_groups(&mut self, groups: &[Group]) {
         let Some(mut quotas) = self.quotas(groups) else { return };
         for sweep in 0..SWEEPS {
-            // The part of its replicas that a worker gives away, where 2^64 is all of them.
+            // Each worker's probability of giving a replica away, where 2^64 means 1.
             let pairs = quotas.workers.iter().zip(&self.loads.staying);
             let fractions: Vec<u64> =
                 pairs.map(|(quota, staying)| to_fraction(quota.gives, *staying)).collect();
@@ -105,7 +109,7 @@ impl Placer<'_> {
         }
     }
 
-    /// Moves one replica of a chunk, if the hash selects one. A chunk that is already moving is left alone.
+    /// Moves one replica of a chunk, if the hash selects one. Skips a chunk that is under-replicated or already moving.
     fn move_one(&mut self, chunk: usize, fractions: &[u64], sweep: u64, quotas: &mut Quotas) {
         let replicas = self.replicas.of(chunk);
         let salt = mix((chunk as u64) << 4 | sweep);
@@ -118,10 +122,12 @@ impl Placer<'_> {
         {
             return;
         }
+
         let bytes = self.bytes_of(chunk);
         let Some(from) = replicas.get(index).map(|replica| replica.worker()) else { return };
         let Some(quota) = quotas.workers.get(from).filter(|quota| quota.gives >= bytes / 2) else { return };
-        // The old replica does not keep the new one out of its rack.
+
+        // The old replica is marked as leaving, so that the new one may be in the same rack.
         let others = with_leaving(replicas, index);
         let Some(receivers) = quotas.receivers.get(quota.group) else { return };
         let count = receivers.len() as u64;
@@ -138,6 +144,7 @@ impl Placer<'_> {
         });
         let found = eligible.min_by(|one, other| self.loads.compare(*one as usize, *other as usize));
         let Some(to) = found else { return };
+
         self.move_to(chunk, index, to);
         if let Some(quota) = quotas.workers.get_mut(from) {
             quota.gives = quota.gives.saturating_sub(bytes);
@@ -147,7 +154,7 @@ impl Placer<'_> {
         }
     }
 
-    /// Returns the capacity of a worker that takes part, and how many bytes it will have.
+    /// Returns a worker's load, or `None` if the worker takes no part in balancing.
     fn load_of(&self, worker: u32) -> Option<(u64, u64)> {
         let spec = self.loads.workers.get(worker as usize)?;
         let staying = self.loads.staying.get(worker as usize)?;
@@ -155,7 +162,7 @@ impl Placer<'_> {
             .then_some((spec.capacity, *staying))
     }
 
-    /// Returns how full the workers of a group are on average.
+    /// Returns the mean fill level of a group, weighted by capacity.
     fn mean(&self, group: &Group) -> Option<Level> {
         let present = || group.iter().filter_map(|worker| self.load_of(*worker));
         let capacity: u128 = present().map(|(capacity, _)| u128::from(capacity)).sum();
@@ -163,7 +170,8 @@ impl Placer<'_> {
         u64::try_from((staying << LEVEL_BITS).checked_div(capacity)?).ok()
     }
 
-    /// Returns how many bytes each worker gives and takes; `None` if all are balanced.
+    /// Returns how many bytes each worker should give away or receive. Returns `None` if all groups are balanced, or
+    /// the limit on bytes in transit is reached.
     fn quotas(&self, groups: &[Group]) -> Option<Quotas> {
         let mut budget = self.fleet.moves_bytes_max.saturating_sub(self.moving_bytes);
         let workers = vec![Quota::default(); self.loads.workers.len()];
@@ -177,11 +185,13 @@ impl Placer<'_> {
             if budget == 0 || !workers.iter().any(|(_, load)| is_unbalanced(*load, mean)) {
                 continue;
             }
+
             let amount =
                 over(scale(mean, 1000 + TARGET_PER_MILLE)).max(under(scale(mean, 1000 - TARGET_PER_MILLE)));
             let amount = amount.min(budget);
             budget -= amount;
-            // The fullest workers give until they are equally full, and the emptiest take until they are.
+
+            // Water-filling: the fullest workers drop to the common level `from`, and the emptiest rise to `to`.
             let from = lowest_level_where(|level| over(level) <= amount);
             let to = lowest_level_where(|level| under(level) >= amount);
             let mut receivers = Group::new();
@@ -202,24 +212,25 @@ impl Placer<'_> {
     }
 }
 
-/// Returns the replicas of a chunk, with one of them marked as leaving.
+/// Returns a copy of a chunk's replicas in which the one at `index` is marked as leaving.
 fn with_leaving(replicas: &[Replica], index: usize) -> Vec<Replica> {
     let mut others = replicas.to_vec();
     others.get_mut(index).into_iter().for_each(|replica| *replica = replica.leaving());
     others
 }
 
-/// Whether a worker differs too much from the average.
+/// Returns whether a worker's load is outside the tolerance around the mean level.
 fn is_unbalanced(load: (u64, u64), mean: Level) -> bool {
     excess(load, scale(mean, 1000 + TOLERANCE_PER_MILLE)) > 0
         || deficit(load, scale(mean, 1000 - TOLERANCE_PER_MILLE)) > 0
 }
 
-/// Returns a level that is this part of another one.
+/// Returns `per_mille` thousandths of a level.
 fn scale(level: Level, per_mille: u64) -> Level {
     level / 1000 * per_mille
 }
 
+/// Returns the bytes that fill `capacity` to `level`.
 fn at_level(capacity: u64, level: Level) -> u64 {
     u64::try_from((u128::from(capacity) * u128::from(level)) >> LEVEL_BITS).unwrap_or(u64::MAX)
 }
@@ -232,7 +243,7 @@ fn deficit((capacity, staying): (u64, u64), level: Level) -> u64 {
     at_level(capacity, level).saturating_sub(staying)
 }
 
-/// Returns the lowest level from which on the condition is true.
+/// Returns the lowest level at which a monotonic condition holds, by binary search.
 fn lowest_level_where(is_reached: impl Fn(Level) -> bool) -> Level {
     let mut low = 0;
     let mut high = 2 << LEVEL_BITS;
@@ -243,7 +254,7 @@ fn lowest_level_where(is_reached: impl Fn(Level) -> bool) -> Level {
     low
 }
 
-/// Returns a part, where 2^64 is all.
+/// Returns `part / all` as a fixed-point fraction, where 2^64 means 1.
 fn to_fraction(part: u64, all: u64) -> u64 {
     let fraction = (u128::from(part) << 64).checked_div(u128::from(all)).unwrap_or_default();
     u64::try_from(fraction).unwrap_or(u64::MAX)

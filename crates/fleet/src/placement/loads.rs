@@ -1,24 +1,27 @@
-//! `Loads`: how full the workers are and will be, and which of them takes or gives a replica.
+//! `Loads`: tracks the disk usage of each worker during placement, and selects the workers that gain or lose a replica.
+//!
+//! A worker's *load* is the size of its staying (not leaving) replicas, relative to its capacity. Workers are
+//! identified by their index.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use super::{Availability, Fleet, Replica, Replicas, WorkerSpec, is_staying, mix};
 
-/// How full a disk may get, in percent.
+/// The percentage of a worker's capacity that replicas may fill.
 const FULL_PERCENT: u64 = 98;
 
-/// How many workers are examined for a replica before all of them are.
+/// How many workers are sampled for a new replica. All workers are searched only if none of these is eligible.
 const CANDIDATES: u64 = 16;
 
 #[derive(Debug)]
 pub(super) struct Loads<'a> {
     pub(super) workers: &'a [WorkerSpec],
-    /// For each worker, the bytes of its replicas that stay.
+    /// For each worker, the total size of its staying replicas.
     pub(super) staying: Vec<u64>,
-    /// For each worker, the bytes of all its replicas, also of those that are leaving.
+    /// For each worker, the total size of all its replicas, including the leaving ones.
     stored: Vec<u64>,
-    /// The number of racks.
+    /// The number of racks that have a worker which is not lost.
     racks: usize,
 }
 
@@ -45,19 +48,19 @@ impl<'a> Loads<'a> {
         stored.into_iter().chain(staying).for_each(|sum| *sum = change(*sum));
     }
 
-    /// Changes a replica, and counts it as what it is now.
+    /// Changes a replica's state, and updates its worker's totals.
     fn change(&mut self, replica: &mut Replica, bytes: u64, to: impl Fn(Replica) -> Replica) {
         self.update_totals(*replica, |sum| sum.saturating_sub(bytes));
         *replica = to(*replica);
         self.add(*replica, bytes);
     }
 
-    /// Whether a replica is there and stays, at a worker that can be relied on.
+    /// Returns whether a replica is present and staying, on a reachable worker.
     pub(super) fn is_reliable(&self, replica: Replica) -> bool {
         is_staying(replica) && replica.is_held() && self.is_reachable(replica)
     }
 
-    /// Whether a replica is leaving although its worker could keep it.
+    /// Returns whether a replica is present and leaving, although its worker could keep it.
     pub(super) fn is_moving(&self, replica: Replica) -> bool {
         replica.is_leaving() && replica.is_held() && self.is_reachable(replica)
     }
@@ -67,12 +70,12 @@ impl<'a> Loads<'a> {
         spec.is_some_and(|spec| matches!(spec.availability, Availability::Available | Availability::Full))
     }
 
-    /// Compares how full two workers will be.
+    /// Compares the loads of two workers.
     pub(super) fn compare(&self, one: usize, other: usize) -> Ordering {
         self.compare_with(one, 0, other)
     }
 
-    /// Compares how full a worker will be with more bytes, and how full another one will be without.
+    /// Compares the load of worker `one` after adding `extra_bytes` with the current load of worker `other`.
     pub(super) fn compare_with(&self, one: usize, extra_bytes: u64, other: usize) -> Ordering {
         let capacity = |worker: usize| u128::from(self.workers.get(worker).map_or(0, |spec| spec.capacity));
         let staying = |worker| u128::from(self.staying.get(worker).copied().unwrap_or_default());
@@ -80,11 +83,12 @@ impl<'a> Loads<'a> {
         scaled.cmp(&(staying(other) * capacity(one)))
     }
 
-    /// Drops the replicas of lost workers, and releases those of workers that are leaving.
+    /// Drops a chunk's replicas on lost workers, and releases those on draining workers. Marks those that a full
+    /// worker has yet to download as leaving.
     pub(super) fn release_unavailable(&mut self, replicas: &mut [Replica], bytes: u64) {
         for replica in replicas.iter_mut().filter(|replica| **replica != Replica::NONE) {
             match self.workers.get(replica.worker()).map_or(Availability::Lost, |spec| spec.availability) {
-                // It may still arrive before another worker has the chunk.
+                // The assignment is kept, because the download may still finish before another worker's.
                 Availability::Full if !replica.is_held() => self.change(replica, bytes, Replica::leaving),
                 Availability::Available | Availability::Silent | Availability::Full => {}
                 Availability::Leaving => self.release(replica, bytes),
@@ -93,13 +97,13 @@ impl<'a> Loads<'a> {
         }
     }
 
-    /// Releases a replica. If it is there it stays until others are, and otherwise it need not come.
+    /// Releases a replica: a present one is marked as leaving, and a pending one is cancelled.
     pub(super) fn release(&mut self, replica: &mut Replica, bytes: u64) {
         self.change(replica, bytes, |old| if old.is_held() { old.leaving() } else { Replica::NONE });
     }
 
-    /// Releases one replica too many: one that is not there yet, or else one that shares its rack, or else
-    /// the one at the fullest worker.
+    /// Releases one surplus replica of a chunk, and returns whether it found one. Prefers a replica that is not
+    /// downloaded yet, then one that shares its rack, then the one on the most loaded worker.
     pub(super) fn release_one(&mut self, replicas: &mut [Replica], bytes: u64) -> bool {
         let release_priority = |replica: Replica| (!replica.is_held(), self.shares_rack(replica, replicas));
         let order = |one: Replica, other: Replica| {
@@ -113,12 +117,13 @@ impl<'a> Loads<'a> {
         released.map(|replica| self.release(replica, bytes)).is_some()
     }
 
-    /// Keeps one replica that was leaving, if it is there and its worker can keep it.
+    /// Keeps one leaving replica that is present on a reachable worker, and returns whether it found one.
     pub(super) fn keep_one(&mut self, replicas: &mut [Replica], bytes: u64) -> bool {
         self.keep(replicas, bytes, |loads, replica| replica.is_held() && loads.is_reachable(replica))
     }
 
-    /// Continues to wait for a replica that did not arrive, because no other worker has room.
+    /// Keeps one leaving replica that an available worker has yet to download, and returns whether it found one. This
+    /// is the fallback if no other worker has the capacity.
     pub(super) fn keep_pending(&mut self, replicas: &mut [Replica], bytes: u64) -> bool {
         let is_pending = |loads: &Self, replica: Replica| {
             !replica.is_held()
@@ -130,6 +135,7 @@ impl<'a> Loads<'a> {
         self.keep(replicas, bytes, is_pending)
     }
 
+    /// Marks one leaving replica as staying: the one on the least loaded worker among those that `can_stay` accepts.
     fn keep(
         &mut self,
         replicas: &mut [Replica],
@@ -145,21 +151,21 @@ impl<'a> Loads<'a> {
         self.workers.get(worker).map(|spec| spec.rack)
     }
 
-    /// Whether one of these replicas shares its rack with another one that stays.
+    /// Returns whether a staying replica shares its rack with another staying replica in `all`.
     fn shares_rack(&self, replica: Replica, all: &[Replica]) -> bool {
         let rack = self.rack(replica.worker());
         all.iter().filter(|other| is_staying(**other) && self.rack(other.worker()) == rack).count() > 1
     }
 
-    /// Returns how many of the present replicas share a rack although there are more racks.
+    /// Returns how many more racks a chunk's present replicas could be spread over.
     pub(super) fn count_rack_conflicts(&self, replicas: &[Replica], copies: u32) -> u32 {
         let held = replicas.iter().filter(|replica| **replica != Replica::NONE && replica.is_held());
         let possible = held.clone().count().min(copies as usize).min(self.racks);
         u32::try_from(possible.saturating_sub(self.count_racks(held))).unwrap_or(u32::MAX)
     }
 
-    /// Returns the replica at the fullest worker among those that share a rack, if there is a rack without
-    /// any.
+    /// Returns the index of the replica that should move to another rack: the one on the most loaded worker among
+    /// those that share a rack. Returns `None` if every rack already has a replica.
     pub(super) fn find_rack_conflict(&self, replicas: &[Replica]) -> Option<usize> {
         let shares = |one: Replica| is_staying(one) && self.shares_rack(one, replicas);
         let sharing = replicas.iter().enumerate().filter(|(_, replica)| shares(**replica));
@@ -167,10 +173,9 @@ impl<'a> Loads<'a> {
         fullest.map(|(index, _)| index).filter(|_| self.has_unused_rack(replicas))
     }
 
-    /// Returns a worker for another replica of a chunk: the emptiest of some that a hash selects, or else of
-    /// all.
+    /// Chooses a worker for a new replica of a chunk with the `existing` replicas. Prefers a rack without a replica.
     pub(super) fn choose(&self, salt: u64, bytes: u64, existing: &[Replica]) -> Option<u32> {
-        // If all racks have a replica, they may have two.
+        // Once every rack has a replica, racks may be shared.
         let may_share = !self.has_unused_rack(existing);
         let found = self.choose_where(salt, |worker| self.can_take(worker, bytes, existing, may_share));
         found.or_else(|| {
@@ -178,7 +183,8 @@ impl<'a> Loads<'a> {
         })
     }
 
-    /// Returns the emptiest of some able workers that a hash selects, or else of all.
+    /// Returns the least loaded eligible worker among `CANDIDATES` that are sampled by hashing `salt`. If none of
+    /// those is eligible, searches all workers.
     pub(super) fn choose_where(&self, salt: u64, is_eligible: impl Fn(usize) -> bool) -> Option<u32> {
         let count = self.workers.len() as u64;
         let sampled = (1..=CANDIDATES).filter_map(|number| {
@@ -197,13 +203,14 @@ impl<'a> Loads<'a> {
         u32::try_from(eligible.min_by(|one, other| self.compare(*one, *other))?).ok()
     }
 
-    /// Whether a worker can take another replica of a chunk: it has room, and neither it nor its rack has
-    /// one. With `may_share` the rack may have one.
+    /// Returns whether a worker can take a new replica of a chunk: it is available, has the capacity, and has no
+    /// replica of the chunk yet. Unless `may_share` is set, its rack must have no staying replica either.
     pub(super) fn can_take(&self, worker: usize, bytes: u64, existing: &[Replica], may_share: bool) -> bool {
         let Some(spec) = self.workers.get(worker).filter(|spec| spec.availability == Availability::Available)
         else {
             return false;
         };
+
         let stored = self.stored.get(worker).copied().unwrap_or(u64::MAX);
         let is_free = |replica: &Replica| {
             if *replica == Replica::NONE {
@@ -215,12 +222,12 @@ impl<'a> Loads<'a> {
         stored.saturating_add(bytes) <= spec.capacity / 100 * FULL_PERCENT && existing.iter().all(is_free)
     }
 
-    /// Whether there is a rack without a replica that stays.
+    /// Returns whether some rack has no staying replica of the chunk.
     pub(super) fn has_unused_rack(&self, existing: &[Replica]) -> bool {
         self.count_racks(existing.iter().filter(|replica| is_staying(**replica))) < self.racks
     }
 
-    /// Returns the number of racks in which these replicas are.
+    /// Returns the number of distinct racks that these replicas are in.
     fn count_racks<'b>(&self, replicas: impl Iterator<Item = &'b Replica> + Clone) -> usize {
         let racks = replicas.map(|replica| self.rack(replica.worker()));
         racks
@@ -230,7 +237,7 @@ impl<'a> Loads<'a> {
             .count()
     }
 
-    /// Whether a chunk is in as many racks as before if a replica moves from `from` to `to`.
+    /// Returns whether a chunk spans at least as many racks after its replica moves from worker `from` to worker `to`.
     pub(super) fn keeps_rack_spread(&self, others: &[Replica], from: usize, to: u32) -> bool {
         let is_in = |rack| others.iter().any(|other| is_staying(*other) && self.rack(other.worker()) == rack);
         !is_in(self.rack(to as usize)) || is_in(self.rack(from))

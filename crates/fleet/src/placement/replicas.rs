@@ -1,7 +1,6 @@
-//! `Replicas`: which worker has which chunk. There may be ten million replicas, so each takes only four
-//! bytes.
+//! `Replicas`: which worker has which chunk. A fleet may have ten million replicas, so each takes only four bytes.
 
-/// A copy of a chunk at a worker.
+/// A copy of a chunk on a worker: the worker's index in the low 30 bits, and the flags `HELD` and `LEAVING`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Replica(u32);
 
@@ -9,21 +8,21 @@ const HELD: u32 = 1 << 31;
 const LEAVING: u32 = 1 << 30;
 
 impl Replica {
-    /// No replica.
+    /// Marks an empty slot in [`Replicas`].
     pub(crate) const NONE: Replica = Replica(LEAVING - 1);
 
-    /// Returns a replica that a worker should have. `worker` is its index.
+    /// Returns a replica that is assigned to the worker with this index, but not downloaded yet.
     pub fn planned(worker: u32) -> Replica {
         Replica(worker & (LEAVING - 1))
     }
 
-    /// Returns the same replica, marked as present.
+    /// Returns the same replica, marked as present on its worker.
     #[must_use]
     pub fn held(self) -> Replica {
         Replica(self.0 | HELD)
     }
 
-    /// Returns the same replica, marked as leaving: it is dropped when others have the chunk.
+    /// Returns the same replica, marked as leaving: it is dropped once other workers have the chunk.
     #[must_use]
     pub fn leaving(self) -> Replica {
         Replica(self.0 | LEAVING)
@@ -38,28 +37,28 @@ impl Replica {
         (self.0 & (LEAVING - 1)) as usize
     }
 
-    /// Returns true if the replica is present.
+    /// Returns whether the replica is present on its worker.
     pub fn is_held(self) -> bool {
         self.0 & HELD != 0
     }
 
-    /// Returns true if the replica is dropped when others have the chunk.
+    /// Returns whether the replica will be dropped once other workers have the chunk.
     pub fn is_leaving(self) -> bool {
         self.0 & LEAVING != 0
     }
 }
 
-/// The replicas of all chunks.
+/// The replicas of all chunks, in one flat array that is grouped by chunk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Replicas {
-    /// The index of each chunk's first replica, and the end of the last ones.
+    /// The offset in `all` of each chunk's first replica, followed by the length of `all`.
     starts: Vec<u32>,
     all: Vec<Replica>,
 }
 
 impl Replicas {
-    /// Collects the replicas of this many chunks. `tell` passes each of them with the index of its chunk, in
-    /// any order. It is called twice: to count the replicas, and to store them.
+    /// Collects the replicas of `chunks` chunks. `produce` must emit each replica with its chunk index, in any order.
+    /// It is called twice: first to count the replicas, and then to store them.
     pub fn gather(chunks: usize, produce: impl Fn(&mut dyn FnMut(usize, Replica))) -> Replicas {
         let mut starts = vec![0_u32; chunks + 1];
         produce(&mut |chunk, _| {
@@ -67,11 +66,13 @@ impl Replicas {
                 *count += 1;
             }
         });
+
         let mut sum = 0;
         for start in &mut starts {
             sum += *start;
             *start = sum;
         }
+
         let mut all = vec![Replica::NONE; sum as usize];
         let mut next = starts.clone();
         produce(&mut |chunk, replica| {
@@ -107,7 +108,7 @@ impl Replicas {
         }
     }
 
-    /// Returns the replicas without the empty entries, and with new ones.
+    /// Returns a copy without the empty slots, and with the `added` replicas, each given with its chunk index.
     pub(crate) fn with(&self, added: &[(u32, Replica)]) -> Replicas {
         Replicas::gather(self.chunks(), |emit| {
             for chunk in 0..self.chunks() {

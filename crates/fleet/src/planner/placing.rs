@@ -1,4 +1,7 @@
-//! Translates plans and signs of life into the input of `placement`, and its result into shares.
+//! Converts the last plan and the heartbeats into the input of the placement algorithm, and its result into shares.
+//!
+//! The algorithm identifies a worker by its index in the heartbeats, and a chunk by its index in the concatenated
+//! manifests of all stores.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,7 +15,7 @@ use crate::fleet_store::WorkerStatus;
 use crate::ranges::Ranges;
 
 impl Planner {
-    /// Returns each store, with the index of its first manifest among all chunks.
+    /// Returns each store's manifest chain, with the chunk index of its first manifest.
     fn chains(&self) -> impl Iterator<Item = (usize, &ManifestChain)> {
         self.stores.iter().scan(0, |next, chain| {
             let start = *next;
@@ -21,15 +24,17 @@ impl Planner {
         })
     }
 
+    /// Runs the placement algorithm. `states` has the state of each worker in `statuses`.
     pub(super) fn place(&mut self, statuses: &[WorkerStatus], states: &[WorkerState]) -> Placement {
         self.detect_stalled_workers(statuses);
         let (chunks, successors) = self.chunks();
+
         let mut racks = BTreeMap::new();
         let workers: Vec<WorkerSpec> = statuses
             .iter()
             .zip(states)
             .map(|(WorkerStatus { heartbeat, .. }, state)| {
-                // A worker that names no rack is alone in one.
+                // A worker without a rack is its own failure domain.
                 let rack = (heartbeat.rack.is_none().then_some(&heartbeat.name), &heartbeat.rack);
                 let next = u32::try_from(racks.len()).unwrap_or(u32::MAX);
                 let availability = match state {
@@ -51,6 +56,7 @@ impl Planner {
                 }
             })
             .collect();
+
         let replicas = Replicas::gather(chunks.len(), |emit| {
             (0..)
                 .zip(statuses)
@@ -63,7 +69,7 @@ impl Planner {
         )
     }
 
-    /// Finds the workers that do not receive the chunks that they should fetch.
+    /// Updates the set of workers whose pending downloads make no progress.
     fn detect_stalled_workers(&mut self, statuses: &[WorkerStatus]) {
         let times = (self.clock.monotonic(), self.timeouts.lost);
         let mut stalled = BTreeSet::new();
@@ -78,7 +84,7 @@ impl Planner {
         self.stalled = stalled;
     }
 
-    /// Returns all chunks, and for each replaced chunk the one that has its blocks now.
+    /// Returns all chunks, and a map from the index of each replaced chunk to the index of the chunk that replaces it.
     fn chunks(&self) -> (Vec<Chunk>, BTreeMap<u32, u32>) {
         let mut chunks = Vec::new();
         let mut successors = BTreeMap::new();
@@ -87,6 +93,7 @@ impl Planner {
             let index_of = |manifest: &Manifest| start + count_before(chain, manifest.sequence);
             let live = chain.live();
             let is_live: BTreeSet<u64> = live.iter().map(|manifest| manifest.sequence).collect();
+
             for manifest in chain.manifests() {
                 let mut copies = planned.copies_of(manifest.first_block, manifest.last_block);
                 if !is_live.contains(&manifest.sequence) {
@@ -106,7 +113,7 @@ impl Planner {
         (chunks, successors)
     }
 
-    /// Passes the replicas that a worker has or should have to `tell`.
+    /// Emits every replica that a worker has, or was assigned by the last plan, with its chunk index.
     fn emit_replicas(&self, worker: u32, heartbeat: &Heartbeat, emit: &mut dyn FnMut(usize, Replica)) {
         let last = find_worker(&self.last, &heartbeat.name);
         let is_new_or_returning = last.is_none_or(|(worker, _)| worker.state == WorkerState::Lost);
@@ -118,6 +125,8 @@ impl Planner {
             });
             let holds = heartbeat.holds.get(url);
             let failing = heartbeat.failing.get(url);
+
+            // Between two adjacent bounds, all manifests are in the same sets, so they are classified together.
             let lists = planned
                 .into_iter()
                 .flat_map(|(keeps, hands_over)| [keeps, hands_over])
@@ -126,16 +135,17 @@ impl Planner {
             let mut bounds: Vec<u64> = lists.flat_map(Ranges::bounds).collect();
             bounds.sort_unstable();
             bounds.dedup();
+
             let ends = bounds.iter().skip(1);
             for (from, before) in bounds.iter().zip(ends) {
                 let is_kept = planned.is_some_and(|(keeps, _)| keeps.contains(*from));
                 let is_leaving = planned.is_some_and(|(_, hands_over)| hands_over.contains(*from));
                 let is_held = holds.is_some_and(|holds| holds.contains(*from));
-                // A worker gives up what it has beside its share, unless it is new or was lost: then it keeps
-                // all that it has.
+                // A worker gives up the chunks that it has outside its share. A new or returning worker keeps all its
+                // chunks instead.
                 let is_failing = !is_held && failing.is_some_and(|failing| failing.contains(*from));
                 let replica = match (is_kept, is_leaving) {
-                    // Another worker may succeed.
+                    // Reassign the chunk, because another worker may be able to download it.
                     (true, _) if is_failing => Replica::planned(worker).leaving(),
                     (true, _) => Replica::planned(worker),
                     (_, true) => Replica::planned(worker).leaving(),
@@ -151,8 +161,8 @@ impl Planner {
         }
     }
 
-    /// Returns the share of each worker. If no worker has a chunk yet, one of them fetches it from the store,
-    /// and the others from that worker.
+    /// Returns the share of each worker. If no worker has a chunk yet, only one of them downloads it from the store.
+    /// The others defer their downloads, and copy the chunk from that worker.
     pub(super) fn shares(&self, statuses: &[WorkerStatus], replicas: &Replicas) -> Vec<Arc<Share>> {
         let mut shares = vec![Share::empty(self.stores.len()); statuses.len()];
         let can_serve = |replica: &Replica| {
@@ -160,6 +170,7 @@ impl Planner {
                 status.heartbeat.address.is_some() && status.heartbeat.halted_by.is_none()
             })
         };
+
         for (store_index, (start, chain)) in self.chains().enumerate() {
             for (number, manifest) in chain.manifests().iter().enumerate() {
                 let all = replicas.of(start + number);
@@ -184,7 +195,7 @@ impl Planner {
     }
 }
 
-/// Returns how many of a chain's manifests have lower numbers. In a store with epochs, the numbers have gaps.
+/// Returns how many of a chain's manifests have a number below `number`. In a store with epochs, the numbers have gaps.
 fn count_before(chain: &ManifestChain, number: u64) -> usize {
     let all = chain.manifests();
     if chain.epoch() == 0 {

@@ -1,4 +1,4 @@
-//! A store in memory, as each process sees it. It checks every manifest at the moment when it is written.
+//! An in-memory store that injects each process's faults, and checks every manifest when it is written.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -1,4 +1,4 @@
-//! Holds that follow the store. Some chunks cannot be downloaded until the faults end.
+//! Data managers that follow the store. Some chunks cannot be downloaded until fault injection ends.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

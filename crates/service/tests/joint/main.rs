@@ -1,5 +1,6 @@
-//! Runs the whole way from an append to a table by a seed. A `Stream` takes the changes, beside two each of sealers, compactors, followers and live
-//! readers, beside trims, rollbacks, restored backups, lost logs, take-overs, lost answers, kills and power cuts.
+//! A seeded simulation of the whole path from an append to a table. A `Stream` takes the writes, while two each of
+//! sealers, compactors, followers and live readers run concurrently. The seed injects trims, rollbacks, restores from
+//! backups, lost logs, failovers, lost responses, kills and power cuts.
 //!
 //! The invariant: every acknowledged record is in the table exactly once, or an error names the reason.
 //! `LOGHOLD_SEED` repeats one run, and `LOGHOLD_SEEDS` sets how many there are.

@@ -1,4 +1,4 @@
-//! What producers, operators and bad luck do to the log, between the requests of the other processes.
+//! Applies appends, operator commands and crashes to the log, between the requests of the other processes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

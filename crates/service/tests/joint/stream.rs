@@ -1,5 +1,5 @@
-//! The streams of the run. One is in the process that writes the log, and takes all changes. Each other process
-//! that serves or seals has its own.
+//! Creates the streams of a run. The process that writes the log has the one that takes all changes. Every other
+//! process that serves or seals has its own.
 
 use std::sync::Arc;
 

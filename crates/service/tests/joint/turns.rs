@@ -1,5 +1,5 @@
-//! Lets one process run at a time. Each is a thread that stops before every request to the store, until it gets
-//! its next turn. So the seed alone decides how their requests interleave.
+//! A deterministic scheduler that runs one process at a time. Each process is a thread that blocks before every store
+//! request until its next turn, so the seed alone decides how the requests interleave.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};

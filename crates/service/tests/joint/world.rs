@@ -1,4 +1,4 @@
-//! The machine with the log, the store, and a plain list of what both should contain.
+//! The simulated state: the machine with the log, the store, and a model of the records that both should contain.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;

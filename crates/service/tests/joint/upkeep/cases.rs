@@ -1,4 +1,5 @@
-//! Single cases of upkeep without rivals: clocks that jump, restarts, sizes, and objects that somebody has removed.
+//! Table maintenance without concurrency: clock jumps, restarts, size limits, and objects that were deleted from
+//! outside.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! `Judge`: keeps the true chain, and knows which rows the table must have.
+//! `Judge`: the test oracle. It keeps the true manifest chain, and knows which rows the table must have.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::time::Duration;

@@ -1,7 +1,8 @@
-//! Runs the upkeep of a store by a seed: two each of sealers, keepers and holds, beside a compactor, an eraser, pins
-//! and queries. Any of them stalls for many graces before any request, loses answers, or is killed.
+//! A seeded simulation of table maintenance (upkeep). Two each of sealers, keepers and followers run concurrently
+//! with a manual compaction, erasures, pins and queries. Before any request, a process may stall for several grace
+//! periods, lose the response, or be killed.
 //!
-//! The judge keeps the true chain, which no process can see, and checks the store after each change.
+//! An oracle (`Judge`) keeps the true manifest chain, which no process can see, and checks the store after each change.
 
 mod actors;
 mod cases;
@@ -79,7 +80,7 @@ fn run(seed: u64) -> BTreeMap<&'static str, u64> {
     site.bucket.judge().counts.clone()
 }
 
-/// Lets a process make some requests. Returns true if it stalls then, which it mostly does where that is most dangerous.
+/// Lets a process send some requests. Returns whether it then stalls, which is likeliest before a dangerous request.
 fn take_turns(turns: &mut Turns, actor: usize, site: &Site, (dice, stall_every): (&mut Random, u64)) -> bool {
     for _ in 0..=dice.below(24) {
         let faults = [Fate::Refused, Fate::AnswerLost, Fate::Killed];

@@ -1,6 +1,6 @@
-//! Stalls one writer before each of its requests in turn. Meanwhile a row is erased, and several graces pass.
+//! Stalls one writer before each of its requests in turn. Meanwhile a row is erased, and several grace periods pass.
 //!
-//! The seeded runs seldom hit these moments, because few of a writer's requests are dangerous.
+//! The seeded runs rarely hit these races, because only a few of a writer's requests are vulnerable.
 
 use chunk_store::{Error, Store};
 use host::sim::repetitions;

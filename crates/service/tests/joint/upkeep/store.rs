@@ -1,4 +1,4 @@
-//! A store in memory with folders and a clock. Each change is shown to the judge.
+//! An in-memory store with folders and modification times. It passes each change to the oracle (`Judge`).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
