@@ -24,9 +24,24 @@ struct Locations {
     plan: Option<Arc<Plan>>,
     /// The chunks, by the hash of their directory's URL. After a hash collision, a read tries the wrong peers, and
     /// then falls back to the store.
-    chunks: HashMap<u64, (usize, u64)>,
+    chunks: HashMap<u64, ChunkKey>,
     /// The peers that can serve reads.
-    workers: Vec<(Arc<str>, Arc<Share>)>,
+    peers: Vec<Peer>,
+}
+
+/// Identifies a chunk within a plan.
+#[derive(Debug)]
+struct ChunkKey {
+    /// The position of the chunk's store in the plan.
+    store_index: usize,
+    /// The number of the chunk's manifest.
+    number: u64,
+}
+
+#[derive(Debug)]
+struct Peer {
+    address: Arc<str>,
+    share: Arc<Share>,
 }
 
 impl ChunkLocator {
@@ -65,15 +80,17 @@ impl ChunkLocator {
         let shares = fleet_store.shares_of(plan, &peers, &changes.shares)?;
 
         let mut chunks = Vec::new();
-        for (store, planned) in plan.stores.iter().enumerate() {
-            let before = last.as_ref().and_then(|last| last.stores.get(store));
+        for (store_index, planned) in plan.stores.iter().enumerate() {
+            let before = last.as_ref().and_then(|last| last.stores.get(store_index));
             let placed = before.map_or(0, |before| before.manifests);
             let new = new_chunks(planned, placed, &mut changes, &open)?;
-            chunks.extend(new.into_iter().map(|(directory, number)| (directory, (store, number))));
+            chunks.extend(new.into_iter().map(|(hash, number)| (hash, ChunkKey { store_index, number })));
         }
-        let workers = peers.iter().zip(shares);
-        let workers = workers.filter_map(|(worker, share)| Some((worker.address.as_deref()?.into(), share)));
-        let workers = workers.collect();
+        let peers = peers
+            .iter()
+            .zip(shares)
+            .filter_map(|(worker, share)| Some(Peer { address: worker.address.as_deref()?.into(), share }))
+            .collect();
 
         let mut locations = self.locations.write().unwrap_or_else(PoisonError::into_inner);
         if last.is_none() {
@@ -81,7 +98,7 @@ impl ChunkLocator {
         }
         locations.chunks.extend(chunks);
         locations.plan = Some(Arc::clone(plan));
-        locations.workers = workers;
+        locations.peers = peers;
         Ok(())
     }
 
@@ -90,12 +107,14 @@ impl ChunkLocator {
     pub fn holders_of(&self, object: &str, is_suspended: impl Fn(&str) -> bool) -> Vec<Arc<str>> {
         let key = hash_of(object.rsplit_once('/').map_or("", |(directory, _)| directory));
         let locations = self.locations();
-        let Some((store, number)) = locations.chunks.get(&key) else { return Vec::new() };
+        let Some(chunk) = locations.chunks.get(&key) else { return Vec::new() };
         let holders = |list: fn(&Share) -> &Vec<Ranges>| {
-            let has = |share: &Share| list(share).get(*store).is_some_and(|chunks| chunks.contains(*number));
-            let workers =
-                locations.workers.iter().filter(|(address, share)| has(share) && !is_suspended(address));
-            let mut holders: Vec<Arc<str>> = workers.map(|(address, _)| Arc::clone(address)).collect();
+            let has = |share: &Share| {
+                list(share).get(chunk.store_index).is_some_and(|chunks| chunks.contains(chunk.number))
+            };
+            let peers =
+                locations.peers.iter().filter(|peer| has(&peer.share) && !is_suspended(&peer.address));
+            let mut holders: Vec<Arc<str>> = peers.map(|peer| Arc::clone(&peer.address)).collect();
             // The order differs from chunk to chunk, which spreads the requests over all holders.
             let first = usize::try_from(key % holders.len().max(1) as u64).unwrap_or_default();
             holders.rotate_left(first);
@@ -106,7 +125,7 @@ impl ChunkLocator {
 
     /// Returns the addresses of all peers.
     pub fn addresses(&self) -> Vec<Arc<str>> {
-        self.locations().workers.iter().map(|(address, _)| Arc::clone(address)).collect()
+        self.locations().peers.iter().map(|peer| Arc::clone(&peer.address)).collect()
     }
 
     fn locations(&self) -> RwLockReadGuard<'_, Locations> {
@@ -126,18 +145,18 @@ fn new_chunks(
     let mut add = |path: &str, number| new.push((hash_of(&format!("{}/{path}", planned.url)), number));
     match changes.chunks.remove(&planned.url).filter(|added| added.after <= placed) {
         Some(added) => {
-            let numbered = added.paths.iter().zip(added.after + 1..);
-            numbered
-                .filter(|(path, number)| *number > placed && !path.is_empty())
-                .for_each(|(path, number)| add(path, number));
+            for (path, number) in added.paths.iter().zip(added.after + 1..) {
+                if number > placed && !path.is_empty() {
+                    add(path, number);
+                }
+            }
         }
         None if planned.manifests > placed => {
             let store = open(&planned.url)?;
             if store.has_epochs()? {
-                ManifestChain::of(&store)
-                    .next_after(placed)?
-                    .iter()
-                    .for_each(|manifest| add(&manifest.path, manifest.sequence));
+                for manifest in ManifestChain::of(&store).next_after(placed)? {
+                    add(&manifest.path, manifest.sequence);
+                }
             } else {
                 let numbers: Vec<u64> = (placed + 1..=planned.manifests).collect();
                 store.some_manifests(&numbers, &mut |manifest| add(&manifest.path, manifest.sequence))?;

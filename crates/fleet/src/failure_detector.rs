@@ -42,6 +42,7 @@ pub struct FailureDetector {
 /// The last heartbeat seen from one worker.
 #[derive(Debug)]
 struct Observation {
+    /// The heartbeat's `home` and `sequence`, which together identify it.
     id: (String, u64),
     /// When the heartbeat was first seen.
     since: Duration,
@@ -66,8 +67,10 @@ impl FailureDetector {
     pub fn evaluate(
         &mut self,
         statuses: &[WorkerStatus],
-        (leaving, paused): (&BTreeSet<String>, &BTreeSet<String>),
-        (now, timeouts): (Duration, Timeouts),
+        leaving: &BTreeSet<String>,
+        paused: &BTreeSet<String>,
+        now: Duration,
+        timeouts: Timeouts,
         previous_state: impl Fn(&str) -> Option<WorkerState>,
     ) -> Liveness {
         self.observations.retain(|name, _| statuses.iter().any(|status| status.heartbeat.name == *name));
@@ -164,7 +167,8 @@ impl StallDetector {
         &mut self,
         heartbeat: &Heartbeat,
         has_pending: bool,
-        (now, timeout): (Duration, Duration),
+        now: Duration,
+        timeout: Duration,
     ) -> bool {
         let chunks = heartbeat.holds.values().map(Ranges::len).sum();
         let first = DownloadProgress { since: now, ..DownloadProgress::default() };
@@ -212,9 +216,10 @@ mod tests {
                 .zip(*statuses)
                 .map(|(name, number)| status(&char::from(name).to_string(), *number))
                 .collect();
-            let now = (Duration::from_secs(*seconds), Timeouts::default());
+            let now = Duration::from_secs(*seconds);
+            let none = BTreeSet::new();
             liveness =
-                detector.evaluate(&statuses, (&BTreeSet::new(), &BTreeSet::new()), now, |_| previous_state);
+                detector.evaluate(&statuses, &none, &none, now, Timeouts::default(), |_| previous_state);
         }
         (liveness.states, liveness.is_frozen)
     }
@@ -253,15 +258,17 @@ mod tests {
         assert_eq!(states(&[(0, &[7]), (5, &[7])], Some(WorkerState::Lost)).0, [WorkerState::Lost]);
         assert_eq!(states(&[(0, &[7]), (5, &[8])], Some(WorkerState::Lost)).0, [WorkerState::Here]);
     }
+
     #[test]
     fn the_first_poll_finds_silent_workers_and_declares_none_lost() {
         let mut statuses: Vec<WorkerStatus> =
             ["a", "b", "c", "d", "e", "f"].map(|name| status(name, 1)).into();
         statuses[2].age = Duration::from_hours(1);
         let evaluate = |statuses: &[WorkerStatus]| {
-            let now = (Duration::from_secs(5), Timeouts::default());
+            let now = Duration::from_secs(5);
+            let none = BTreeSet::new();
             FailureDetector::default()
-                .evaluate(statuses, (&BTreeSet::new(), &BTreeSet::new()), now, |_| Some(WorkerState::Here))
+                .evaluate(statuses, &none, &none, now, Timeouts::default(), |_| Some(WorkerState::Here))
         };
         let liveness = evaluate(&statuses);
         assert_eq!(
@@ -271,14 +278,17 @@ mod tests {
         statuses[3].age = Duration::from_hours(1);
         assert!(evaluate(&statuses).is_frozen);
     }
+
     #[test]
     fn one_in_maintenance_is_not_lost_and_does_not_freeze_the_others() {
         let statuses: Vec<WorkerStatus> = ["a", "b", "c", "d"].map(|name| status(name, 1)).into();
         let paused = BTreeSet::from(["a".to_owned(), "b".to_owned()]);
         let mut detector = FailureDetector::default();
         let mut evaluate = |seconds, statuses: &[WorkerStatus]| {
-            let now = (Duration::from_secs(seconds), Timeouts::default());
-            detector.evaluate(statuses, (&BTreeSet::new(), &paused), now, |_| Some(WorkerState::Here))
+            let now = Duration::from_secs(seconds);
+            detector.evaluate(statuses, &BTreeSet::new(), &paused, now, Timeouts::default(), |_| {
+                Some(WorkerState::Here)
+            })
         };
         evaluate(0, &statuses);
         let later = [status("a", 1), status("b", 1), status("c", 2), status("d", 2)];
@@ -297,7 +307,8 @@ mod tests {
             detector.is_stalled(
                 &heartbeat,
                 has_pending,
-                (Duration::from_mins(minutes), Duration::from_mins(10)),
+                Duration::from_mins(minutes),
+                Duration::from_mins(10),
             )
         };
         assert!(!stalled(0, 5, true) && !stalled(9, 5, true));

@@ -25,8 +25,8 @@
 //! let dir = tempfile::tempdir()?;
 //! let store = chunk_store::Store::open(&format!("file://{}", dir.path().display()))?;
 //! let rules = vec![ReplicationRule { dataset: None, range: ReplicaRange::all(2) }];
-//! let times = (Timeouts::default(), host::Clock::system());
-//! let mut planner = Planner::new(FleetStore::new(&store), &[store], rules, times);
+//! let clock = host::Clock::system();
+//! let mut planner = Planner::new(FleetStore::new(&store), &[store], rules, Timeouts::default(), clock);
 //! assert!(planner.round()?.plan.is_none(), "nobody is here, and nothing is sealed");
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```

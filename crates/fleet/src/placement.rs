@@ -21,7 +21,7 @@
 //! let workers = [1, 2, 3].map(|rack| WorkerSpec { capacity: 10_000, rack, availability: Availability::Available });
 //! let fleet = Fleet { chunks: &chunks, successors: &BTreeMap::new(), workers: &workers, moves_bytes_max: u64::MAX };
 //! let placement = place(fleet, Replicas::gather(10, |_| {}));
-//! assert_eq!((placement.bytes_added, placement.short.len()), (4_000, 0));
+//! assert_eq!((placement.bytes_added, placement.shortfalls.len()), (4_000, 0));
 //! ```
 
 mod balance;
@@ -92,9 +92,18 @@ pub struct Placement {
     /// The total size of the newly assigned replicas.
     pub bytes_added: u64,
     /// The chunks that have too few replicas, because no worker has the capacity.
-    pub short: Vec<(u32, u32)>,
+    pub shortfalls: Vec<Shortfall>,
     /// The number of replicas that share a rack with another replica of their chunk, although other racks exist.
     pub copies_sharing: u64,
+}
+
+/// The replicas of one chunk that could not be assigned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Shortfall {
+    /// The index of the chunk.
+    pub chunk: u32,
+    /// The number of missing replicas.
+    pub copies: u32,
 }
 
 /// Computes a new placement from the current replicas.
@@ -105,7 +114,7 @@ pub fn place(fleet: Fleet<'_>, replicas: Replicas) -> Placement {
         fleet,
         replicas,
         added: Vec::new(),
-        short: Vec::new(),
+        shortfalls: Vec::new(),
         moving_bytes: 0,
         copies_sharing: 0,
     };
@@ -126,7 +135,7 @@ struct Placer<'a> {
     is_replicated: Vec<bool>,
     /// The newly assigned replicas, each with its chunk index.
     added: Vec<(u32, Replica)>,
-    short: Vec<(u32, u32)>,
+    shortfalls: Vec<Shortfall>,
     /// The bytes in transit between workers, which count towards `moves_bytes_max`.
     moving_bytes: u64,
     copies_sharing: u64,
@@ -191,7 +200,7 @@ impl Placer<'_> {
                     if self.loads.keep_pending(self.replicas.of_mut(chunk as usize), bytes) {
                         continue;
                     }
-                    self.short.push((chunk, count - number));
+                    self.shortfalls.push(Shortfall { chunk, copies: count - number });
                     break;
                 };
                 let replica = Replica::planned(worker);
@@ -229,11 +238,11 @@ impl Placer<'_> {
         }
 
         self.added.sort_unstable_by_key(|(chunk, _)| *chunk);
-        self.short.sort_unstable();
+        self.shortfalls.sort_unstable();
         Placement {
             bytes_added: self.added.iter().map(|(chunk, _)| self.bytes_of(*chunk as usize)).sum(),
             replicas: self.replicas.with(&self.added),
-            short: self.short,
+            shortfalls: self.shortfalls,
             copies_sharing: self.copies_sharing,
         }
     }

@@ -43,7 +43,7 @@ pub struct Planner {
     /// The workers that are paused for maintenance.
     paused: BTreeSet<String>,
     /// The last plan. Before the first plan, its number is 0.
-    last: (Plan, Vec<Arc<Share>>),
+    last: LastPlan,
     /// The limit on bytes in transit for rebalancing.
     moves_bytes_max: u64,
     /// Whether plans are only computed, and never written.
@@ -53,6 +53,13 @@ pub struct Planner {
     /// The time of each recent round and the manifest count of each store then, oldest first. Chunks that the first
     /// entry covers are no longer new, so their missing copies are overdue.
     manifest_history: VecDeque<(Duration, Vec<u64>)>,
+}
+
+/// A plan, and the share of each of its workers in the plan's order.
+#[derive(Debug, Default)]
+struct LastPlan {
+    plan: Plan,
+    shares: Vec<Arc<Share>>,
 }
 
 /// The result of one planning round.
@@ -83,7 +90,8 @@ impl Planner {
         fleet_store: FleetStore,
         stores: &[Store],
         rules: Vec<ReplicationRule>,
-        (timeouts, clock): (Timeouts, Clock),
+        timeouts: Timeouts,
+        clock: Clock,
     ) -> Planner {
         Planner {
             fleet_store,
@@ -97,7 +105,7 @@ impl Planner {
             stalled: BTreeSet::new(),
             copies_sharing: 0,
             paused: BTreeSet::new(),
-            last: Default::default(),
+            last: LastPlan::default(),
             moves_bytes_max: u64::MAX,
             is_dry_run: false,
             poll_interval: None,
@@ -140,17 +148,19 @@ impl Planner {
         let leaving = self.fleet_store.workers_with_request(OperatorRequest::Drain)?;
         self.paused = self.fleet_store.workers_with_request(OperatorRequest::Pause)?;
         let now = self.clock.monotonic();
-        let previous_state = |name: &str| Some(find_worker(&self.last, name)?.0.state);
+        let previous_state = |name: &str| self.last.find_worker(name).map(|(worker, _)| worker.state);
         let liveness = self.failure_detector.evaluate(
             &statuses,
-            (&leaving, &self.paused),
-            (now, self.timeouts),
+            &leaving,
+            &self.paused,
+            now,
+            self.timeouts,
             previous_state,
         );
 
-        let is_first = self.last.0.number == 0;
+        let is_first = self.last.plan.number == 0;
         let mut round = Round {
-            plan: (!is_first).then(|| self.last.0.clone()),
+            plan: (!is_first).then(|| self.last.plan.clone()),
             is_frozen: liveness.is_frozen,
             ..Round::default()
         };
@@ -165,17 +175,19 @@ impl Planner {
             let placement = self.place(&statuses, &liveness.states);
             round.bytes_added = placement.bytes_added;
             self.copies_sharing = placement.copies_sharing;
-            round.copies_short = placement.short.iter().map(|(_, missing)| u64::from(*missing)).sum();
+            round.copies_short =
+                placement.shortfalls.iter().map(|shortfall| u64::from(shortfall.copies)).sum();
             let stores = self.stores.iter().map(|chain| self.planned_store(chain)).collect();
             (stores, self.shares(&statuses, &placement.replicas))
         };
 
-        let entries = statuses.iter().zip(liveness.states.iter().copied()).zip(&shares);
-        if let Some(plan) = self.next_plan(stores, entries, round.copies_short)? {
+        if let Some(plan) =
+            self.next_plan(stores, &statuses, &liveness.states, &shares, round.copies_short)?
+        {
             if self.is_dry_run || self.fleet_store.publish(&plan)? {
                 round.plan = Some(plan.clone());
                 round.is_new = true;
-                self.last = (plan, shares);
+                self.last = LastPlan { plan, shares };
             } else {
                 round.has_lost_race = true;
                 return Ok(round);
@@ -183,11 +195,11 @@ impl Planner {
         } else if !liveness.is_frozen && !self.is_dry_run {
             // The placement is stable, so the chunks of lost workers have been reassigned. Remove those lost workers
             // that an operator has drained.
-            let lost =
-                statuses.iter().zip(&liveness.states).filter(|(_, state)| **state == WorkerState::Lost);
-            let mut drained =
-                lost.map(|(status, _)| &status.heartbeat.name).filter(|name| leaving.contains(*name));
-            drained.try_for_each(|name| self.fleet_store.remove_worker(name))?;
+            for (status, state) in statuses.iter().zip(&liveness.states) {
+                if *state == WorkerState::Lost && leaving.contains(&status.heartbeat.name) {
+                    self.fleet_store.remove_worker(&status.heartbeat.name)?;
+                }
+            }
         }
 
         self.write_status(&statuses, &liveness.states, &mut round)?;
@@ -211,7 +223,7 @@ impl Planner {
     /// plan counts as removed only after a GET of its heartbeat finds nothing.
     fn worker_statuses(&self) -> Result<Vec<WorkerStatus>, Error> {
         let mut statuses = self.fleet_store.worker_statuses(self.clock.wall())?;
-        for worker in &self.last.0.workers {
+        for worker in &self.last.plan.workers {
             if statuses.iter().all(|status| status.heartbeat.name != worker.name) {
                 let heartbeat = self.fleet_store.heartbeat_of(&worker.name)?;
                 statuses.extend(heartbeat.map(|heartbeat| WorkerStatus { heartbeat, age: Duration::ZERO }));
@@ -238,17 +250,17 @@ impl Planner {
 
     /// Loads the newest plan and its shares, unless this planner already has them.
     fn read_last_plan(&mut self) -> Result<(), Error> {
-        if let Some(plan) = self.fleet_store.newer_plan(self.last.0.number)? {
+        if let Some(plan) = self.fleet_store.newer_plan(self.last.plan.number)? {
             let shares = self.fleet_store.shares(&plan)?;
-            self.last = (plan, shares);
+            self.last = LastPlan { plan, shares };
         }
         Ok(())
     }
 
     /// Returns the stores of the last plan, and each current worker's share in that plan.
     fn unchanged_assignment(&self, statuses: &[WorkerStatus]) -> (Vec<PlannedStore>, Vec<Arc<Share>>) {
-        let stores = self.last.0.stores.clone();
-        let share = |status: &WorkerStatus| match find_worker(&self.last, &status.heartbeat.name) {
+        let stores = self.last.plan.stores.clone();
+        let share = |status: &WorkerStatus| match self.last.find_worker(&status.heartbeat.name) {
             Some((_, share)) => Arc::clone(share),
             None => Arc::new(Share::empty(stores.len())),
         };
@@ -261,7 +273,7 @@ impl Planner {
         let dataset = chain.last().map(|manifest| &manifest.dataset);
         let rules = self.rules.iter();
         let rules = rules.filter(|rule| rule.dataset.is_none() || rule.dataset.as_ref() == dataset);
-        let before = self.last.0.stores.iter().find(|store| store.url == chain.store().url());
+        let before = self.last.plan.stores.iter().find(|store| store.url == chain.store().url());
         let previous_ranges = before.map_or_else(|| vec![ReplicaRange::all(1)], |store| store.copies.clone());
         PlannedStore {
             url: chain.store().url().to_owned(),
@@ -275,21 +287,23 @@ impl Planner {
     }
 
     /// Writes the changed shares, and returns the next plan. Returns `None` if the plan would equal the last one.
-    fn next_plan<'a>(
+    fn next_plan(
         &self,
         stores: Vec<PlannedStore>,
-        entries: impl Iterator<Item = ((&'a WorkerStatus, WorkerState), &'a Arc<Share>)>,
+        statuses: &[WorkerStatus],
+        states: &[WorkerState],
+        shares: &[Arc<Share>],
         copies_short: u64,
     ) -> Result<Option<Plan>, Error> {
-        let last = &self.last.0;
+        let last = &self.last.plan;
         let number = last.number + 1;
         let mut workers = Vec::new();
         let mut changes = PlanChanges { version: 1, ..PlanChanges::default() };
 
-        for ((WorkerStatus { heartbeat, .. }, state), share) in entries {
+        for ((WorkerStatus { heartbeat, .. }, &state), share) in statuses.iter().zip(states).zip(shares) {
             let name = heartbeat.name.clone();
             let address = heartbeat.address.clone();
-            let unchanged = find_worker(&self.last, &name).filter(|(_, old)| *old == share);
+            let unchanged = self.last.find_worker(&name).filter(|(_, old)| *old == share);
             let share = match unchanged {
                 Some((worker, _)) => worker.share.clone(),
                 None if share.is_empty() => None,
@@ -315,7 +329,7 @@ impl Planner {
     /// Returns the chunks that the last plan did not cover. A store with more than `NEW_CHUNKS_MAX` of them is
     /// omitted, because reading a checkpoint of its manifests is cheaper.
     fn new_chunks(&self, stores: &[PlannedStore]) -> BTreeMap<String, NewChunks> {
-        let last = self.last.0.stores.iter();
+        let last = self.last.plan.stores.iter();
         let placed: HashMap<&str, u64> = last.map(|store| (&*store.url, store.manifests)).collect();
         let new = stores.iter().filter_map(|store| {
             let after = placed.get(&*store.url).copied().unwrap_or_default();
@@ -340,8 +354,8 @@ impl Planner {
         round: &mut Round,
     ) -> Result<(), Error> {
         let due_counts = self.due_manifest_counts();
-        let (plan, shares) = &self.last;
-        let with = |is_included: &dyn Fn(&Heartbeat, WorkerState) -> bool| -> Vec<&Heartbeat> {
+        let LastPlan { plan, shares } = &self.last;
+        let heartbeats_where = |is_included: &dyn Fn(&Heartbeat, WorkerState) -> bool| -> Vec<&Heartbeat> {
             let workers = statuses.iter().map(|status| &status.heartbeat).zip(states);
             workers
                 .filter(|(heartbeat, state)| is_included(heartbeat, **state))
@@ -349,9 +363,10 @@ impl Planner {
                 .collect()
         };
         let is_alive = |state| !matches!(state, WorkerState::Silent | WorkerState::Lost);
-        let present = with(&|_, state| is_alive(state));
+        let present = heartbeats_where(&|_, state| is_alive(state));
         // The copies of a paused worker are expected to be unreachable, so they are never overdue.
-        let expected = with(&|heartbeat, state| is_alive(state) || self.paused.contains(&heartbeat.name));
+        let expected =
+            heartbeats_where(&|heartbeat, state| is_alive(state) || self.paused.contains(&heartbeat.name));
         round.copies_missing = plan.copies_short + copies_missing(&plan.stores, shares, &present);
 
         let Some(interval) = self.poll_interval.filter(|_| !self.is_dry_run) else { return Ok(()) };
@@ -398,36 +413,37 @@ impl Planner {
     }
 }
 
-/// Returns the seat of a worker in a plan, and its share.
-fn find_worker<'a>(
-    (plan, shares): &'a (Plan, Vec<Arc<Share>>),
-    worker: &str,
-) -> Option<(&'a PlannedWorker, &'a Arc<Share>)> {
-    plan.workers.iter().zip(shares).find(|(worker, _)| worker.name == worker)
+impl LastPlan {
+    /// Returns a worker's entry in the plan, and its share.
+    fn find_worker(&self, name: &str) -> Option<(&PlannedWorker, &Arc<Share>)> {
+        self.plan.workers.iter().zip(&self.shares).find(|(worker, _)| worker.name == name)
+    }
 }
 
 /// Returns how many assigned copies the `present` workers lack. A copy that is being moved counts as present while
 /// its old worker has it.
 pub fn copies_missing(stores: &[PlannedStore], shares: &[Arc<Share>], present: &[&Heartbeat]) -> u64 {
-    let missing = stores.iter().enumerate().map(|(store_index, planned)| {
-        let wanted = shares.iter().filter_map(|share| share.keeps.get(store_index)).zip(repeat(1_i64));
-        let there = present.iter().filter_map(|heartbeat| heartbeat.holds.get(&planned.url)).zip(repeat(-1));
-        // How many more copies are lacking from each number on than before it.
-        let (mut steps, end) = (Vec::new(), planned.manifests + 1);
-        for (numbers, copies) in wanted.chain(there) {
+    let mut missing = 0;
+    for (store_index, planned) in stores.iter().enumerate() {
+        // Sweep over the manifest numbers. Each step is a number, and the change there in assigned minus held copies.
+        let assigned = shares.iter().filter_map(|share| share.keeps.get(store_index)).zip(repeat(1_i64));
+        let held = present.iter().filter_map(|heartbeat| heartbeat.holds.get(&planned.url)).zip(repeat(-1));
+        let end = planned.manifests + 1;
+        let mut steps = Vec::new();
+        for (numbers, copies) in assigned.chain(held) {
             steps.extend(
                 numbers.bounds().map(|bound| bound.min(end)).zip([copies, -copies].into_iter().cycle()),
             );
         }
         steps.sort_unstable();
-        let lacking =
-            steps.iter().zip(steps.iter().skip(1)).scan(0_i64, |lacking, ((from, step), (before, _))| {
-                *lacking += step;
-                Some(u64::try_from(*lacking).unwrap_or(0) * (before - from))
-            });
-        lacking.sum::<u64>()
-    });
-    missing.sum()
+
+        let mut deficit = 0_i64;
+        for ((from, step), (before, _)) in steps.iter().zip(steps.iter().skip(1)) {
+            deficit += step;
+            missing += u64::try_from(deficit).unwrap_or(0) * (before - from);
+        }
+    }
+    missing
 }
 
 #[cfg(test)]

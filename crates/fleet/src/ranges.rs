@@ -75,7 +75,10 @@ impl FromStr for Ranges {
 
     fn from_str(text: &str) -> Result<Ranges, String> {
         let mut ranges = Ranges::default();
-        for part in text.split(',').filter(|_| !text.is_empty()) {
+        if text.is_empty() {
+            return Ok(ranges);
+        }
+        for part in text.split(',') {
             let number = |digits: &str| digits.parse::<u64>().ok().filter(|number| *number < u64::MAX);
             let (first, last) = part.split_once('-').unwrap_or((part, part));
             let range = number(first).zip(number(last)).filter(|(first, last)| first <= last);

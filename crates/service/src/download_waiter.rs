@@ -69,7 +69,9 @@ pub struct DownloadWaiter<'a> {
     next_scan: Instant,
     began: Instant,
     /// The data manager's count of downloaded bytes at the last tick.
-    came: (u64, Instant),
+    fetched_bytes: u64,
+    /// The tick at which `fetched_bytes` last changed.
+    last_data_at: Instant,
 }
 
 impl<'a> DownloadWaiter<'a> {
@@ -85,7 +87,8 @@ impl<'a> DownloadWaiter<'a> {
             has_missed_events: false,
             next_scan: now,
             began: now,
-            came: (0, now),
+            fetched_bytes: 0,
+            last_data_at: now,
         }
     }
 
@@ -191,10 +194,11 @@ impl<'a> DownloadWaiter<'a> {
         if self.has_missed_events && now >= self.next_scan {
             self.check_all(listener);
         }
-        if self.came.0 == fetched_bytes {
-            self.give_up_idle_chunks(now - self.came.1, listener);
+        if self.fetched_bytes == fetched_bytes {
+            self.give_up_idle_chunks(now - self.last_data_at, listener);
         } else {
-            self.came = (fetched_bytes, now);
+            self.fetched_bytes = fetched_bytes;
+            self.last_data_at = now;
         }
     }
 

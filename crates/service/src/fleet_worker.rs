@@ -60,7 +60,7 @@ pub struct FleetWorker {
     /// This worker's share in `plan`.
     share: Share,
     /// The chunks that a peer should download first, each with the time at which this worker began to wait.
-    deferred: HashMap<(usize, u64), Duration>,
+    deferred: HashMap<ChunkKey, Duration>,
     /// The manifests that this worker needs, by store URL. Covers the plan's stores and the fleet's own store.
     stores: BTreeMap<String, ManifestCache>,
     /// Local chunks that were not found in any store.
@@ -75,10 +75,25 @@ pub struct FleetWorker {
     evictions: HashMap<ChunkId, Duration>,
     clock: Clock,
     /// The last heartbeat that this worker wrote.
-    last_heartbeat: Option<(Heartbeat, Duration)>,
+    last_heartbeat: Option<TimedHeartbeat>,
     /// Another worker's heartbeat under this worker's name, as it was first seen.
-    name_conflict: Option<(Heartbeat, Duration)>,
+    name_conflict: Option<TimedHeartbeat>,
     fleet_health: Option<FleetHealth>,
+}
+
+/// Identifies a chunk within a plan.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+struct ChunkKey {
+    /// The position of the chunk's store in the plan.
+    store_index: usize,
+    /// The number of the chunk's manifest.
+    number: u64,
+}
+
+/// A heartbeat, and the monotonic time at which this worker wrote or first saw it.
+struct TimedHeartbeat {
+    heartbeat: Heartbeat,
+    at: Duration,
 }
 
 /// A worker's progress in downloading its share. The JSON field names are a stable interface.
@@ -224,14 +239,17 @@ impl FleetWorker {
             self.open_store(&planned.url)?;
             let lists = [share.keeps.get(store_index), share.hands_over.get(store_index)];
             let numbers = lists.into_iter().flatten().flat_map(Ranges::iter).filter(|number| *number > 0);
-            self.stores.get_mut(&planned.url).map_or(Ok(()), |store| store.load(numbers))?;
+            if let Some(store) = self.stores.get_mut(&planned.url) {
+                store.load(numbers)?;
+            }
         }
         self.identify_local_chunks()?;
 
         let now = self.clock.monotonic();
         let deferred = share.deferred.iter().enumerate();
-        let deferred = deferred.flat_map(|(store, list)| list.iter().map(move |number| (store, number)));
-        self.deferred = deferred.map(|one| (one, self.deferred.get(&one).copied().unwrap_or(now))).collect();
+        let deferred = deferred
+            .flat_map(|(store_index, list)| list.iter().map(move |number| ChunkKey { store_index, number }));
+        self.deferred = deferred.map(|key| (key, self.deferred.get(&key).copied().unwrap_or(now))).collect();
         self.has_new_share |= !is_same;
         self.plan = plan;
         self.share = share;
@@ -294,18 +312,18 @@ impl FleetWorker {
     fn request_downloads(&self) -> Result<(ShareProgress, BTreeMap<String, Ranges>), Error> {
         let mut failing: BTreeMap<String, Vec<u64>> = BTreeMap::new();
         let mut progress = ShareProgress { plan: self.plan.number, ..Default::default() };
-        for (store_index, store, number) in self.assigned_chunks() {
-            let Some((id, manifest)) = store.get(number) else { continue };
+        for (key, store) in self.assigned_chunks() {
+            let Some((id, manifest)) = store.get(key.number) else { continue };
             let id = *id;
             progress.chunks += 1;
             if self.hold.get_chunk(id).is_none() {
                 progress.chunks_missing += 1;
                 let status = self.hold.status(id);
                 if status.as_ref().is_some_and(|status| status.attempts >= ATTEMPTS_MAX) {
-                    failing.entry(store.url().to_owned()).or_default().push(number);
+                    failing.entry(store.url().to_owned()).or_default().push(key.number);
                 }
                 // This also cancels a pending deletion of the chunk.
-                if status.is_none_or(|status| !status.is_wanted) && !self.is_deferred(store_index, number) {
+                if status.is_none_or(|status| !status.is_wanted) && !self.is_deferred(key) {
                     self.hold.download_chunk(descriptor(store.url(), manifest)?)?;
                 }
             }
@@ -317,20 +335,20 @@ impl FleetWorker {
     }
 
     /// Returns whether a download should still wait for a peer to get the chunk first.
-    fn is_deferred(&self, store_index: usize, number: u64) -> bool {
+    fn is_deferred(&self, key: ChunkKey) -> bool {
         let wait = self.config.heartbeat_interval.saturating_mul(DEFERRAL_HEARTBEATS);
-        let since = self.deferred.get(&(store_index, number));
+        let since = self.deferred.get(&key);
         since.is_some_and(|since| self.clock.monotonic().saturating_sub(*since) < wait)
     }
 
     /// Returns the chunks in the share, including those that are being handed over.
-    fn assigned_chunks(&self) -> impl Iterator<Item = (usize, &ManifestCache, u64)> {
+    fn assigned_chunks(&self) -> impl Iterator<Item = (ChunkKey, &ManifestCache)> {
         let lists = self.share.keeps.iter().zip(&self.share.hands_over);
         self.plan.stores.iter().zip(lists).enumerate().flat_map(
             |(store_index, (planned, (keeps, hands_over)))| {
                 let numbers = keeps.iter().chain(hands_over.iter()).filter(|number| *number > 0);
                 let store = self.stores.get(&planned.url);
-                numbers.filter_map(move |number| Some((store_index, store?, number)))
+                numbers.filter_map(move |number| Some((ChunkKey { store_index, number }, store?)))
             },
         )
     }
@@ -338,8 +356,10 @@ impl FleetWorker {
     /// Schedules the eviction of local chunks outside the share, and drops the cached manifests of chunks that are
     /// neither assigned nor local.
     fn schedule_evictions(&mut self) {
-        let wanted: HashSet<ChunkId> =
-            self.assigned_chunks().filter_map(|(_, store, number)| Some(store.get(number)?.0)).collect();
+        let wanted: HashSet<ChunkId> = self
+            .assigned_chunks()
+            .filter_map(|(key, store)| store.get(key.number).map(|(id, _)| *id))
+            .collect();
         let now = self.clock.monotonic();
         let replaced: HashSet<ChunkId> =
             self.stores.values().flat_map(|store| store.replaced_by_any(&wanted)).collect();
@@ -388,7 +408,7 @@ impl FleetWorker {
         let now = self.clock.monotonic();
         let holds = self.local_chunks();
         let halted_by = self.halted_by().map(str::to_owned);
-        if let Some((last, at)) = &self.last_heartbeat {
+        if let Some(TimedHeartbeat { heartbeat: last, at }) = &self.last_heartbeat {
             let is_same = last.holds == holds
                 && !self.has_new_share
                 && last.conditions == conditions
@@ -399,11 +419,10 @@ impl FleetWorker {
             }
         }
 
-        let is_checked = self
-            .last_heartbeat
-            .as_ref()
-            .is_some_and(|(last, _)| !last.sequence.is_multiple_of(HEARTBEATS_PER_NAME_CHECK));
-        if !is_checked && !self.owns_name(now)? {
+        let last_sequence = self.last_heartbeat.as_ref().map(|last| last.heartbeat.sequence);
+        let is_name_check_due =
+            last_sequence.is_none_or(|last| last.is_multiple_of(HEARTBEATS_PER_NAME_CHECK));
+        if is_name_check_due && !self.owns_name(now)? {
             return Ok(());
         }
 
@@ -411,7 +430,7 @@ impl FleetWorker {
         let time = u64::try_from(since_epoch.as_millis()).unwrap_or_default();
         let heartbeat = Heartbeat {
             // The sequence starts at the current time, so that a restart does not repeat the last number.
-            sequence: self.last_heartbeat.as_ref().map_or(time, |(last, _)| last.sequence + 1),
+            sequence: last_sequence.map_or(time, |last| last + 1),
             unix_time: since_epoch.as_secs(),
             plan: self.plan.number,
             holds,
@@ -424,7 +443,7 @@ impl FleetWorker {
         };
 
         self.fleet_store.write_heartbeat(&heartbeat)?;
-        self.last_heartbeat = Some((heartbeat, now));
+        self.last_heartbeat = Some(TimedHeartbeat { heartbeat, at: now });
         self.has_new_share = false;
         self.refresh_fleet_health(now)
     }
@@ -472,10 +491,10 @@ impl FleetWorker {
         };
         match &self.name_conflict {
             _ if self.last_heartbeat.is_some() => Err(Error::NameTaken(name.clone())),
-            Some((before, _)) if before.sequence != stored.sequence => Err(Error::NameTaken(name.clone())),
-            Some((_, since)) => Ok(now.saturating_sub(*since) > self.config.heartbeat_interval * 3 / 2),
+            Some(seen) if seen.heartbeat.sequence != stored.sequence => Err(Error::NameTaken(name.clone())),
+            Some(seen) => Ok(now.saturating_sub(seen.at) > self.config.heartbeat_interval * 3 / 2),
             None => {
-                self.name_conflict = Some((stored, now));
+                self.name_conflict = Some(TimedHeartbeat { heartbeat: stored, at: now });
                 Ok(false)
             }
         }

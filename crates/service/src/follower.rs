@@ -96,6 +96,14 @@ pub struct Follower<'a> {
     has_responded: bool,
 }
 
+/// The result of polling the store on a blocking thread.
+struct PollResult {
+    chain: ManifestChain,
+    manifests: Result<Vec<Manifest>, chunk_store::Error>,
+    /// Whether the store's stream was recreated. If so, `chain` is new, and `manifests` has all its manifests.
+    is_recreated: bool,
+}
+
 impl<'a> Follower<'a> {
     /// Creates a follower. Pass `chain` if the store is already open. With a [`RetentionGuard`], the log keeps its
     /// records until their chunks are local.
@@ -273,20 +281,24 @@ impl<'a> Follower<'a> {
         let checks_identity = self.polls.is_multiple_of(POLLS_PER_IDENTITY_CHECK);
 
         let task = chunk_store::spawn_store_work(move || {
-            let mut chain = chain.map_or_else(|| ManifestChain::open(&store), Ok)?;
+            let mut chain = match chain {
+                Some(chain) => chain,
+                None => ManifestChain::open(&store)?,
+            };
             if checks_identity && let Some(newer) = reopen_if_recreated(&mut chain) {
-                let all = newer.manifests().to_vec();
-                return Ok((newer, Ok(all), true));
+                let manifests = Ok(newer.manifests().to_vec());
+                return Ok(PollResult { chain: newer, manifests, is_recreated: true });
             }
             let checked = if is_first {
                 chain.refresh().and_then(|()| Origin::expect_all_manifests(&mut chain))
             } else {
                 Ok(())
             };
-            let read = checked.and_then(|()| chain.next_after(sequence));
-            Ok::<_, chunk_store::Error>((chain, read, false))
+            let manifests = checked.and_then(|()| chain.next_after(sequence));
+            Ok::<_, chunk_store::Error>(PollResult { chain, manifests, is_recreated: false })
         });
-        let (chain, read, is_recreated) = task.await.map_err(|error| store_task_error(&error))??;
+        let PollResult { chain, manifests, is_recreated } =
+            task.await.map_err(|error| store_task_error(&error))??;
         self.chain = Some(chain);
 
         if is_recreated {
@@ -295,7 +307,7 @@ impl<'a> Follower<'a> {
             self.reconciled_epoch = None;
         }
 
-        match read {
+        match manifests {
             Ok(manifests) => {
                 self.last_response_at = Instant::now();
                 self.has_responded = true;
@@ -373,9 +385,8 @@ impl<'a> Follower<'a> {
     /// A store without epochs is compared only if its table uses schema inference (manifest version above 1), because
     /// other datasets may also have local chunks from other sources.
     fn reconcile(&mut self) -> Result<(), Error> {
-        let Some((chain, last)) = self.chain.as_ref().and_then(|chain| Some((chain, chain.last()?))) else {
-            return Ok(());
-        };
+        let Some(chain) = &self.chain else { return Ok(()) };
+        let Some(last) = chain.last() else { return Ok(()) };
         if self.reconciled_epoch == Some(chain.epoch()) || (chain.epoch() == 0 && last.version == 1) {
             return Ok(());
         }
@@ -419,7 +430,8 @@ impl<'a> Follower<'a> {
     /// Deletes the replaced chunks that are no longer needed. A replaced chunk stays only if it is ready, no other
     /// replaced chunk contains it, and it has wanted successors of which none is local yet.
     fn remove_replaced(&mut self) {
-        let (hold, Some(chain)) = (self.hold, &self.chain) else { return };
+        let Some(chain) = &self.chain else { return };
+        let hold = self.hold;
         let ready = self.replaced.keys().filter_map(|id| Some((hold.get_chunk(*id)?.block_range(), *id)));
         let needed = outermost(ready.collect());
         let is_wanted = |live: &&Manifest| overlaps(live, &self.config.blocks);
@@ -439,7 +451,8 @@ impl<'a> Follower<'a> {
 
     /// Deletes the orphans that overlap a local live chunk, because readers would get those blocks twice.
     fn remove_orphans(&mut self, listener: &mut impl Listener) {
-        let (hold, Some(chain)) = (self.hold, &self.chain) else { return };
+        let Some(chain) = &self.chain else { return };
+        let hold = self.hold;
         let is_superseded = |_: &ChunkId, blocks: &mut BlockRange| {
             live_chunks_in(chain, blocks).any(|live| is_local(hold, live))
         };
@@ -466,7 +479,10 @@ impl<'a> Follower<'a> {
 
         let mut chain = self.chain.take();
         let released = chunk_store::spawn_store_work(move || {
-            let released = chain.as_mut().map_or(Ok(()), |chain| retention_guard.release(chain, held));
+            let released = match &mut chain {
+                Some(chain) => retention_guard.release(chain, held),
+                None => Ok(()),
+            };
             (retention_guard, chain, released)
         });
         let (retention_guard, chain, released) = released.await.map_err(|error| store_task_error(&error))?;

@@ -89,7 +89,11 @@ impl ManifestCache {
                 found.extend(chain.manifests().iter().filter(|manifest| is_searched(manifest)).cloned());
             }
             None => {
-                self.store.each_manifest(&mut |manifest| found.extend(Some(manifest).filter(is_searched)))?;
+                self.store.each_manifest(&mut |manifest| {
+                    if is_searched(&manifest) {
+                        found.push(manifest);
+                    }
+                })?;
             }
         }
         self.insert(found);
@@ -128,7 +132,9 @@ impl ManifestCache {
         if self.chain.is_none() && self.store.has_epochs()? {
             self.chain = Some(ManifestChain::of(&self.store));
         }
-        self.chain.iter_mut().try_for_each(ManifestChain::refresh)?;
+        if let Some(chain) = &mut self.chain {
+            chain.refresh()?;
+        }
         Ok(self.chain.as_ref())
     }
 

@@ -55,8 +55,11 @@ impl SimulatedFleet {
     pub fn new(hold: &std::path::Path, workers: u64, chunks: u64) -> Outcome<SimulatedFleet> {
         let manual = ManualClock::new(UNIX_EPOCH);
         let clock = manual.clock();
-        let (objects, requests) = Default::default();
-        let memory = Arc::new(MemoryStore { objects, clock: clock.clone(), requests });
+        let memory = Arc::new(MemoryStore {
+            objects: Mutex::default(),
+            clock: clock.clone(),
+            requests: AtomicU64::default(),
+        });
         let store = Store::of(URL, Arc::clone(&memory) as Arc<dyn Place>);
 
         let capacity = 10 * (chunks + 1000);
@@ -84,8 +87,9 @@ impl SimulatedFleet {
         let worker = FleetWorker::new(&hold, FleetStore::new(&store), config, move |_| Ok(open.clone()));
 
         let rules = vec![ReplicationRule { dataset: None, range: ReplicaRange::all(COPIES) }];
-        let times = (Timeouts::default(), clock.clone());
-        let planner = Planner::new(FleetStore::new(&store), std::slice::from_ref(&store), rules, times);
+        let stores = std::slice::from_ref(&store);
+        let planner =
+            Planner::new(FleetStore::new(&store), stores, rules, Timeouts::default(), clock.clone());
 
         let mut fleet = SimulatedFleet {
             memory,
@@ -182,9 +186,9 @@ impl SimulatedFleet {
     /// Writes the heartbeats of the simulated workers, and runs one planning round.
     fn run_planner(&mut self) -> Outcome<()> {
         let fleet_store = self.fleet_store();
-        let plan = fleet_store.newer_plan(0)?;
-        let shares = plan.as_ref().map_or(Ok(Vec::new()), |plan| fleet_store.shares(plan))?;
-        let workers = plan.iter().flat_map(|plan| &plan.workers).zip(&shares);
+        let plan = fleet_store.newer_plan(0)?.unwrap_or_default();
+        let shares = fleet_store.shares(&plan)?;
+        let workers = plan.workers.iter().zip(&shares);
         let holds: HashMap<&str, Ranges> = workers
             .map(|(worker, share)| (&*worker.name, share.keeps.first().cloned().unwrap_or_default()))
             .collect();

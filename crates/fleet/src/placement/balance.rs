@@ -40,6 +40,13 @@ struct Quotas {
     receivers: Vec<Group>,
 }
 
+/// A worker's capacity, and the total size of its staying replicas.
+#[derive(Clone, Copy)]
+struct Load {
+    capacity: u64,
+    staying: u64,
+}
+
 impl Placer<'_> {
     /// Moves replicas that share a rack to racks without a replica, within the limit on bytes in transit. This is
     /// needed when racks are configured or added after chunks were placed.
@@ -155,18 +162,18 @@ impl Placer<'_> {
     }
 
     /// Returns a worker's load, or `None` if the worker takes no part in balancing.
-    fn load_of(&self, worker: u32) -> Option<(u64, u64)> {
+    fn load_of(&self, worker: u32) -> Option<Load> {
         let spec = self.loads.workers.get(worker as usize)?;
         let staying = self.loads.staying.get(worker as usize)?;
-        (spec.availability == Availability::Available && spec.capacity > 0)
-            .then_some((spec.capacity, *staying))
+        let load = Load { capacity: spec.capacity, staying: *staying };
+        (spec.availability == Availability::Available && spec.capacity > 0).then_some(load)
     }
 
     /// Returns the mean fill level of a group, weighted by capacity.
     fn mean(&self, group: &Group) -> Option<Level> {
         let present = || group.iter().filter_map(|worker| self.load_of(*worker));
-        let capacity: u128 = present().map(|(capacity, _)| u128::from(capacity)).sum();
-        let staying: u128 = present().map(|(_, staying)| u128::from(staying)).sum();
+        let capacity: u128 = present().map(|load| u128::from(load.capacity)).sum();
+        let staying: u128 = present().map(|load| u128::from(load.staying)).sum();
         u64::try_from((staying << LEVEL_BITS).checked_div(capacity)?).ok()
     }
 
@@ -178,10 +185,10 @@ impl Placer<'_> {
         let mut quotas = Quotas { workers, receivers: Vec::new() };
         for group in groups {
             let Some(mean) = self.mean(group) else { continue };
-            let workers: Vec<(u32, (u64, u64))> =
+            let workers: Vec<(u32, Load)> =
                 group.iter().filter_map(|worker| Some((*worker, self.load_of(*worker)?))).collect();
-            let over = |level: Level| workers.iter().map(|(_, worker)| excess(*worker, level)).sum::<u64>();
-            let under = |level: Level| workers.iter().map(|(_, worker)| deficit(*worker, level)).sum::<u64>();
+            let over = |level: Level| workers.iter().map(|(_, load)| excess(*load, level)).sum::<u64>();
+            let under = |level: Level| workers.iter().map(|(_, load)| deficit(*load, level)).sum::<u64>();
             if budget == 0 || !workers.iter().any(|(_, load)| is_unbalanced(*load, mean)) {
                 continue;
             }
@@ -204,7 +211,9 @@ impl Placer<'_> {
                 if quota.takes > 0 {
                     receivers.push(worker);
                 }
-                quotas.workers.get_mut(worker as usize).into_iter().for_each(|known| *known = quota);
+                if let Some(slot) = quotas.workers.get_mut(worker as usize) {
+                    *slot = quota;
+                }
             }
             quotas.receivers.push(receivers);
         }
@@ -215,12 +224,14 @@ impl Placer<'_> {
 /// Returns a copy of a chunk's replicas in which the one at `index` is marked as leaving.
 fn with_leaving(replicas: &[Replica], index: usize) -> Vec<Replica> {
     let mut others = replicas.to_vec();
-    others.get_mut(index).into_iter().for_each(|replica| *replica = replica.leaving());
+    if let Some(replica) = others.get_mut(index) {
+        *replica = replica.leaving();
+    }
     others
 }
 
 /// Returns whether a worker's load is outside the tolerance around the mean level.
-fn is_unbalanced(load: (u64, u64), mean: Level) -> bool {
+fn is_unbalanced(load: Load, mean: Level) -> bool {
     excess(load, scale(mean, 1000 + TOLERANCE_PER_MILLE)) > 0
         || deficit(load, scale(mean, 1000 - TOLERANCE_PER_MILLE)) > 0
 }
@@ -235,12 +246,14 @@ fn at_level(capacity: u64, level: Level) -> u64 {
     u64::try_from((u128::from(capacity) * u128::from(level)) >> LEVEL_BITS).unwrap_or(u64::MAX)
 }
 
-fn excess((capacity, staying): (u64, u64), level: Level) -> u64 {
-    staying.saturating_sub(at_level(capacity, level))
+/// Returns how many bytes a worker has above a level.
+fn excess(load: Load, level: Level) -> u64 {
+    load.staying.saturating_sub(at_level(load.capacity, level))
 }
 
-fn deficit((capacity, staying): (u64, u64), level: Level) -> u64 {
-    at_level(capacity, level).saturating_sub(staying)
+/// Returns how many bytes a worker needs to reach a level.
+fn deficit(load: Load, level: Level) -> u64 {
+    at_level(load.capacity, level).saturating_sub(load.staying)
 }
 
 /// Returns the lowest level at which a monotonic condition holds, by binary search.

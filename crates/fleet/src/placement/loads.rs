@@ -43,9 +43,14 @@ impl<'a> Loads<'a> {
     }
 
     fn update_totals(&mut self, replica: Replica, change: impl Fn(u64) -> u64) {
-        let stored = self.stored.get_mut(replica.worker());
-        let staying = self.staying.get_mut(replica.worker()).filter(|_| !replica.is_leaving());
-        stored.into_iter().chain(staying).for_each(|sum| *sum = change(*sum));
+        if let Some(stored) = self.stored.get_mut(replica.worker()) {
+            *stored = change(*stored);
+        }
+        if !replica.is_leaving()
+            && let Some(staying) = self.staying.get_mut(replica.worker())
+        {
+            *staying = change(*staying);
+        }
     }
 
     /// Changes a replica's state, and updates its worker's totals.
@@ -113,8 +118,9 @@ impl<'a> Loads<'a> {
         };
         let staying = replicas.iter().enumerate().filter(|(_, replica)| is_staying(**replica));
         let found = staying.max_by(|(_, one), (_, other)| order(**one, **other)).map(|(index, _)| index);
-        let released = found.and_then(|index| replicas.get_mut(index));
-        released.map(|replica| self.release(replica, bytes)).is_some()
+        let Some(replica) = found.and_then(|index| replicas.get_mut(index)) else { return false };
+        self.release(replica, bytes);
+        true
     }
 
     /// Keeps one leaving replica that is present on a reachable worker, and returns whether it found one.
@@ -144,7 +150,9 @@ impl<'a> Loads<'a> {
     ) -> bool {
         let leaving = replicas.iter_mut().filter(|one| one.is_leaving() && can_stay(self, **one));
         let found = leaving.min_by(|one, other| self.compare(one.worker(), other.worker()));
-        found.map(|replica| self.change(replica, bytes, Replica::staying)).is_some()
+        let Some(replica) = found else { return false };
+        self.change(replica, bytes, Replica::staying);
+        true
     }
 
     fn rack(&self, worker: usize) -> Option<u32> {

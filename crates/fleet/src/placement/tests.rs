@@ -141,7 +141,7 @@ fn whatever_happens_to_workers_no_chunk_falls_below_its_copies_by_a_plan() {
                 let floor = before.min(copies as usize);
                 assert!(story.held(chunk) >= floor, "{what}: chunk {chunk} went below {floor}");
             }
-            assert!(placement.short.len() < story.chunks.len(), "{what}: nothing fits");
+            assert!(placement.shortfalls.len() < story.chunks.len(), "{what}: nothing fits");
         }
         story.workers.iter_mut().for_each(|spec| spec.availability = Availability::Available);
         story.settle();
@@ -365,7 +365,11 @@ fn what_does_not_fit_is_said_and_nothing_goes_over_a_disk() {
         replicas: Replicas::gather(4, |_| {}),
     };
     let placement = story.follow();
-    assert_eq!(placement.short.iter().map(|(_, missing)| missing).sum::<u32>(), 2, "six of eight fit");
+    assert_eq!(
+        placement.shortfalls.iter().map(|shortfall| shortfall.copies).sum::<u32>(),
+        2,
+        "six of eight fit"
+    );
     story.check("a small fleet");
 }
 

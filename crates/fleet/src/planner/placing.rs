@@ -9,7 +9,7 @@ use std::sync::Arc;
 use crate::placement::{Availability, Chunk, Fleet, Placement, Replica, Replicas, WorkerSpec, place};
 use chunk_store::{Manifest, ManifestChain};
 
-use super::{Planner, find_worker};
+use super::Planner;
 use crate::documents::{Heartbeat, Share, WorkerState};
 use crate::fleet_store::WorkerStatus;
 use crate::ranges::Ranges;
@@ -71,12 +71,14 @@ impl Planner {
 
     /// Updates the set of workers whose pending downloads make no progress.
     fn detect_stalled_workers(&mut self, statuses: &[WorkerStatus]) {
-        let times = (self.clock.monotonic(), self.timeouts.lost);
+        let now = self.clock.monotonic();
         let mut stalled = BTreeSet::new();
         for WorkerStatus { heartbeat, .. } in statuses {
-            let has_pending = find_worker(&self.last, &heartbeat.name)
-                .is_some_and(|(_, share)| share.missing_at(heartbeat, &self.last.0.stores) > 0);
-            if self.stall_detector.is_stalled(heartbeat, has_pending, times) {
+            let has_pending = self
+                .last
+                .find_worker(&heartbeat.name)
+                .is_some_and(|(_, share)| share.missing_at(heartbeat, &self.last.plan.stores) > 0);
+            if self.stall_detector.is_stalled(heartbeat, has_pending, now, self.timeouts.lost) {
                 stalled.insert(heartbeat.name.clone());
             }
         }
@@ -102,9 +104,9 @@ impl Planner {
                     // An expired chunk has no successor.
                     if let Some(next) = live.get(next).filter(|next| next.first_block <= manifest.last_block)
                     {
-                        let pair = [manifest, next]
+                        let [replaced, successor] = [manifest, next]
                             .map(|manifest| u32::try_from(index_of(manifest)).unwrap_or(u32::MAX));
-                        successors.insert(pair[0], pair[1]);
+                        successors.insert(replaced, successor);
                     }
                 }
                 chunks.push(Chunk { bytes: manifest.bytes(), copies });
@@ -115,12 +117,12 @@ impl Planner {
 
     /// Emits every replica that a worker has, or was assigned by the last plan, with its chunk index.
     fn emit_replicas(&self, worker: u32, heartbeat: &Heartbeat, emit: &mut dyn FnMut(usize, Replica)) {
-        let last = find_worker(&self.last, &heartbeat.name);
+        let last = self.last.find_worker(&heartbeat.name);
         let is_new_or_returning = last.is_none_or(|(worker, _)| worker.state == WorkerState::Lost);
         for (start, chain) in self.chains() {
             let url = chain.store().url();
             let planned = last.and_then(|(_, share)| {
-                let store_index = self.last.0.stores.iter().position(|planned| planned.url == url)?;
+                let store_index = self.last.plan.stores.iter().position(|planned| planned.url == url)?;
                 Some((share.keeps.get(store_index)?, share.hands_over.get(store_index)?))
             });
             let holds = heartbeat.holds.get(url);

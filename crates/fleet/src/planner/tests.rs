@@ -127,7 +127,8 @@ impl World {
             FleetStore::new(&self.store),
             std::slice::from_ref(&self.store),
             rules,
-            (Timeouts::default(), clock),
+            Timeouts::default(),
+            clock,
         )
     }
 
@@ -303,7 +304,7 @@ fn two_planners_that_race_for_a_number_leave_one_plan() {
     one.round().unwrap();
     world.join("late");
     // This planner has not read the plan of the first one.
-    other.last = Default::default();
+    other.last = LastPlan::default();
     world.work();
     let plan = Plan { version: 1, number: 1, copies_short: 9, ..Plan::default() };
     assert!(!FleetStore::new(&world.store).publish(&plan).unwrap(), "the first one of a number stays");

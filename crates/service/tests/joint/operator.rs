@@ -186,7 +186,8 @@ impl<'a> Operator<'a> {
             let store = world.bucket.store();
             let continued =
                 continue_store(&world.plans[0], &world.reader(), &store, Continuation::default()).unwrap();
-            let (sealed, mut state) = (world.bucket.sealed().records.clone(), world.state());
+            let sealed = world.bucket.sealed().records.clone();
+            let mut state = world.state();
             let unsealed = state.image.records.iter().filter(|record| !sealed.contains(record)).count();
             assert_eq!((continued.unsealed, continued.lost), (unsealed as u64, None));
             state.continued_at = Some(sealed.len());

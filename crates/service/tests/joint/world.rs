@@ -127,7 +127,8 @@ impl World {
 
     /// Returns true if the log has another history than the store, and no operator has joined them.
     pub(crate) fn differs(&self) -> bool {
-        let (state, sealed) = (self.state(), self.bucket.sealed());
+        let state = self.state();
+        let sealed = self.bucket.sealed();
         let is_missing = sealed.records.last().is_some_and(|last| !state.image.records.contains(last));
         is_missing && state.continued_at != Some(sealed.records.len())
     }

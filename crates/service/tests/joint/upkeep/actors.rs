@@ -132,7 +132,8 @@ impl Site {
         let chunks = self.bucket.names("chunks/");
         let manifests = self.bucket.names("manifests/0");
         let iceberg = self.bucket.names("iceberg/");
-        let (objects, judge) = (self.bucket.objects.lock().unwrap(), self.bucket.judge());
+        let objects = self.bucket.objects.lock().unwrap();
+        let judge = self.bucket.judge();
         assert_eq!(judge.sealed(), judge.appended_at.len() as u64, "sealing has stopped");
         let live: BTreeSet<&str> = judge.truth.live().into_iter().map(|chunk| chunk.path.as_str()).collect();
         assert_eq!(
@@ -238,7 +239,8 @@ pub(super) fn eraser(site: &Site, gate: &Gate, _: usize) {
 /// A query that is shorter than the grace never fails. A longer one may fail, and is never wrong.
 pub(super) fn query(site: &Site, gate: &Gate, _: usize) {
     let store = site.bucket.store_behind(gate);
-    let (mut tables, mut dice) = (SealedTables::of(&store), Random::new(site.seed));
+    let mut tables = SealedTables::of(&store);
+    let mut dice = Random::new(site.seed);
     while gate.begin().is_some() {
         let began = site.now();
         let (sealed, erased) = {
@@ -255,7 +257,8 @@ pub(super) fn query(site: &Site, gate: &Gate, _: usize) {
             Ok(files) => {
                 judge.expect_rows(
                     &files.into_iter().flat_map(records_in).collect::<Vec<_>>(),
-                    (sealed, &erased),
+                    sealed,
+                    &erased,
                     site.now(),
                 );
                 judge.count("queries");

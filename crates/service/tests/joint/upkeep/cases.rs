@@ -173,7 +173,8 @@ fn the_rest_of_a_table_answers_after_its_loss_is_accepted() {
             .for_each(|name| site.bucket.lose(&name));
         assert!(SealedTables::of(&store).look().is_err());
         site.bucket.judge().stop();
-        let (found, loss) = (Loss::of(&store).unwrap(), accept_loss(&store, &clock).unwrap());
+        let found = Loss::of(&store).unwrap();
+        let loss = accept_loss(&store, &clock).unwrap();
         assert_eq!(
             (&found, loss.broken_chain.is_some(), loss.chunks.len(), loss.chunks_left),
             (&loss, true, 1, 3)

@@ -93,7 +93,7 @@ impl Judge {
         }
         let rows: Vec<u64> =
             self.truth.live().iter().flat_map(|chunk| self.rows[&chunk.path].clone()).collect();
-        self.expect_rows(&rows, (self.sealed(), &self.erased), now);
+        self.expect_rows(&rows, self.sealed(), &self.erased, now);
     }
 
     pub(super) fn removed(&mut self, name: &str) {
@@ -103,7 +103,7 @@ impl Judge {
     }
 
     /// Checks the rows of a table that was asked for when these records were sealed and erased.
-    pub(super) fn expect_rows(&self, rows: &[u64], (sealed, erased): (u64, &BTreeSet<u64>), now: Duration) {
+    pub(super) fn expect_rows(&self, rows: &[u64], sealed: u64, erased: &BTreeSet<u64>, now: Duration) {
         assert!(rows.is_sorted_by(|one, next| one < next), "rows are doubled: {rows:?}");
         assert!(rows.iter().all(|row| !erased.contains(row)), "an erased row is back: {rows:?}");
         let there: HashSet<&u64> = rows.iter().collect();

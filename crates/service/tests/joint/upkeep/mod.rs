@@ -60,7 +60,7 @@ fn run(seed: u64) -> BTreeMap<&'static str, u64> {
                 if stalled_until[actor] > second || dice.below(every) > 0 {
                     continue;
                 }
-                if take_turns(&mut turns, actor, &site, (&mut dice, stall_every)) {
+                if take_turns(&mut turns, actor, &site, &mut dice, stall_every) {
                     stalled_until[actor] = second + dice.below(6 * GRACE.as_secs());
                 }
             }
@@ -81,7 +81,7 @@ fn run(seed: u64) -> BTreeMap<&'static str, u64> {
 }
 
 /// Lets a process send some requests. Returns whether it then stalls, which is likeliest before a dangerous request.
-fn take_turns(turns: &mut Turns, actor: usize, site: &Site, (dice, stall_every): (&mut Random, u64)) -> bool {
+fn take_turns(turns: &mut Turns, actor: usize, site: &Site, dice: &mut Random, stall_every: u64) -> bool {
     for _ in 0..=dice.below(24) {
         let faults = [Fate::Refused, Fate::AnswerLost, Fate::Killed];
         turns.give(

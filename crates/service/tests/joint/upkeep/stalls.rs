@@ -53,7 +53,7 @@ fn stall_after(requests: usize, chunks: usize, work: Work) -> bool {
     });
     let rows = site.rows();
     let judge = site.bucket.judge();
-    judge.expect_rows(&rows, (judge.sealed(), &judge.erased), GRACE);
+    judge.expect_rows(&rows, judge.sealed(), &judge.erased, GRACE);
     has_stalled
 }
 

@@ -24,8 +24,7 @@ pub(super) struct Bucket {
 
 impl Bucket {
     pub(super) fn new(clock: Clock) -> Bucket {
-        let (objects, times, judge) = Default::default();
-        Bucket { objects, times, judge, clock, gate: None }
+        Bucket { objects: Arc::default(), times: Arc::default(), judge: Arc::default(), clock, gate: None }
     }
 
     pub(super) fn store(&self) -> Store {
