@@ -29,6 +29,7 @@ pub(crate) fn parallel_map<T: Sync, U: Send>(
         }
         Ok(outputs)
     };
+
     let worker_results = std::thread::scope(|scope| {
         let spawned: Vec<_> = (1..threads.min(items.len()))
             .filter_map(|_| std::thread::Builder::new().spawn_scoped(scope, worker).ok())
@@ -39,6 +40,7 @@ pub(crate) fn parallel_map<T: Sync, U: Send>(
         }
         results
     });
+
     let mut outputs = Vec::new();
     for result in worker_results {
         outputs.extend(result?);

@@ -244,6 +244,7 @@ impl Catalog {
         if is_unconfirmed {
             return Ok(None);
         }
+
         let Some(store_ref) = state.names.0.get(name) else { return Ok(None) };
         let found = state
             .buckets
@@ -252,6 +253,7 @@ impl Catalog {
             .find_map(|bucket| Some((Arc::clone(bucket), bucket.path_of(&store_ref.url)?)));
         let Some((bucket, path)) = found else { return Ok(None) };
         let location = format!("s3://{}/{path}", bucket.alias).trim_end_matches('/').to_owned();
+
         let is_same = |namespace: &Namespace| match (&namespace.contents, &output) {
             (Contents::Live(cached), Some(output)) => Arc::ptr_eq(cached, output),
             (contents, output) => matches!(contents, Contents::Sealed(_)) && output.is_none(),
@@ -262,6 +264,7 @@ impl Catalog {
         {
             return Ok(Some(Arc::clone(cached)));
         }
+
         // All requests go through the bucket's existing client, so `location` only supplies the path prefix.
         let store = Store::of_client(&location, Arc::clone(&bucket.store))?;
         let streams = &self.0.streams;

@@ -91,6 +91,7 @@ impl SharedStore {
         if namespace == self.node.config.namespace || !self.has_namespace(namespace).await {
             return Ok(None);
         }
+
         let now = self.streams.clock().monotonic();
         let cached = locked(&self.owners).get(namespace).cloned();
         if let Some((owner, cached_at)) = &cached
@@ -98,6 +99,7 @@ impl SharedStore {
         {
             return Ok(owner.clone());
         }
+
         let claims = Claims::new(&self.node.config.store, namespace);
         let last_owner = cached.and_then(|(owner, _)| owner);
         let previous = last_owner.clone();
@@ -111,6 +113,7 @@ impl SharedStore {
         let result = timeout(STORE_TIMEOUT, lookup)
             .await
             .unwrap_or_else(|_| Err(Error::unavailable("the store does not respond")));
+
         let owner = match result {
             Ok(owner) => owner,
             Err(_) if last_owner.is_some() => last_owner,
@@ -145,6 +148,7 @@ impl SharedStore {
         if namespace == self.node.config.namespace {
             self.node.ensure_current().await?;
         }
+
         let (folder, live) = if self.is_owned(namespace) {
             let Some(stream) = self.streams.by_table(&table)? else { return Ok(None) };
             (stream.folder().await?, Some(Arc::clone(&stream.output)))
@@ -154,6 +158,7 @@ impl SharedStore {
             };
             (folder, None)
         };
+
         let key = format!("{namespace}.{table}");
         let location = format!("s3://{}/{namespace}/{folder}", self.bucket);
         let is_same = |cached: &&Arc<Namespace>| match (&cached.contents, &live) {
@@ -165,6 +170,7 @@ impl SharedStore {
         if let Some(cached) = opened.get(&key).filter(is_same) {
             return Ok(Some(Arc::clone(cached)));
         }
+
         let store = self.node.config.metadata_store(namespace).store_in(&folder);
         let contents = match live {
             Some(output) => Contents::Live(output),
@@ -210,6 +216,7 @@ impl SharedStore {
         let task_cache = Arc::clone(&cache);
         let node = Arc::clone(&self.node);
         let began = clock.monotonic();
+
         let refresh = timeout(STORE_TIMEOUT, async move {
             let guard = Arc::clone(&task_cache.refresh_lock).lock_owned().await;
             if locked(&task_cache.cached)
@@ -229,6 +236,7 @@ impl SharedStore {
             })
             .await
         });
+
         let refreshed =
             refresh.await.unwrap_or_else(|_| Err(Error::unavailable("the store does not respond")));
         if let Some((names, _)) = &*locked(&cache.cached) {

@@ -172,6 +172,7 @@ fn diff_log(replicated: Option<&LogImage>, cut: &Cut, last_common: Option<u64>) 
         last_common.is_some_and(|last| number <= last)
             && cut_file.is_some_and(|cut_file| cut_file.head == file.head.0)
     };
+
     let mut diff = LogDiff { has_new_tail: true, ..LogDiff::default() };
     if let Some(replicated) = replicated {
         diff.has_new_tail = replicated.tail.0 != cut.tail;
@@ -181,6 +182,7 @@ fn diff_log(replicated: Option<&LogImage>, cut: &Cut, last_common: Option<u64>) 
             }
         }
     }
+
     for cut_file in &cut.files {
         let Some((durable_end, file_len)) = cut_file.written else { continue };
         let replicated_end = match replicated.and_then(|log| log.files.get(&cut_file.number)) {
@@ -226,12 +228,14 @@ fn cut_log(
         let file = locked(&shared.image).log(folder).and_then(|log| log.files.get(&number).cloned());
         file.is_some_and(|file| local::matches_edge(shared.dir.disk(), folder, &file))
     };
+
     let mut candidate = last_replicated_file(u64::MAX);
     while let Some((number, head)) = candidate {
         let cut = log.cut(number)?;
         let Some(cut_file) = cut.files.iter().rev().find(|cut_file| cut_file.number <= number) else {
             return Ok((cut, None));
         };
+
         // A local data file is normally matched to a replicated one by its first bytes. The first comparison after a
         // process starts also checks the last replicated bytes, unless the file exists only in the bucket.
         let must_compare_contents = depth == ScanDepth::Full && cut_file.written.is_some();

@@ -100,6 +100,7 @@ impl Rewrite<'_> {
         let mut extents = Vec::new();
         let mut inputs = Vec::new();
         let mut input_bytes = 0;
+
         for (index, placed) in self.file.placed_extents().enumerate() {
             let mut extent = placed.extent;
             let is_rewritten = match extent.state {
@@ -111,6 +112,7 @@ impl Rewrite<'_> {
                 extents.push(self.upload(position, &std::mem::take(&mut inputs))?);
                 input_bytes = 0;
             }
+
             if is_rewritten {
                 inputs.push(placed);
                 input_bytes += extent.len;
@@ -121,6 +123,7 @@ impl Rewrite<'_> {
             }
             extents.push(extent);
         }
+
         if !inputs.is_empty() {
             extents.push(self.upload(position, &inputs)?);
         }

@@ -148,6 +148,7 @@ impl Journal {
         restore::resolve_replacements(dir)?;
         let position_at_open = LocalPosition::read(dir)?;
         dir.enable_dirty_tracking();
+
         let claims = ownership.claims();
         let store = JournalStore::new(&claims.store, &claims.namespace, settings.transfers)?;
         let image = Arc::default();
@@ -167,6 +168,7 @@ impl Journal {
             logs: Mutex::default(),
             parts_allocated: 0.into(),
         });
+
         let replicator = Arc::new(Mutex::new(Replicator::new(&shared)));
         Ok(Journal {
             shared,
@@ -470,6 +472,7 @@ impl Journal {
         let now = self.shared.clock.monotonic();
         let rejects_changes = self.ensure_accepting_writes().is_err();
         let mut conditions = Vec::new();
+
         self.shared.progress.read(|state| {
             let lag = state.lag(now);
             if rejects_changes && state.stop_reason.is_none() {
@@ -490,6 +493,7 @@ impl Journal {
                 conditions.push(ConditionKind::CheckpointFailing.with_message(message));
             }
         });
+
         for (table, objects) in self.remote_files.lost_objects() {
             let stream = stream_of(&table);
             let message = format!(

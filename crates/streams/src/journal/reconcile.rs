@@ -105,6 +105,7 @@ fn keep_directory(
         journal.gaps.is_empty() && history.is_included_in(&journal.lineage, &restore.store.claims)?;
     let is_covered = shared.position_at_open.is_covered && is_replicated;
     let can_restore = if_behind != IfBehind::GiveUp;
+
     let mut tables = restore::tables_to_restore(dir, &journal.image, is_covered && can_restore)?;
     if !tables.is_empty() && !can_restore {
         return Err(give_up_ownership(shared));
@@ -112,6 +113,7 @@ fn keep_directory(
     if can_restore {
         tables.extend(tables_with_objects_put_back(restore, &journal.image)?);
     }
+
     if !tables.is_empty() {
         let names = tables.iter().map(String::as_str).collect::<Vec<_>>().join(" ");
         tracing::warn!(
@@ -121,10 +123,12 @@ fn keep_directory(
         let folders = tables.iter().map(|table| format!("{STREAMS}/{table}")).collect();
         restore.folders(&mut journal, &folders, Replaced::Diverged)?;
     }
+
     if !journal.gaps.is_empty() {
         stand_ins::retain_stand_ins(dir, &mut journal.image);
     }
     stand_ins::add_missing(dir, restore.store, &mut journal.image)?;
+
     let lineage = journal.lineage.with_all(&history.lineage);
     Ok(Reconciled {
         image: journal.image,

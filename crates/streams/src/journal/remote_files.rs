@@ -105,6 +105,7 @@ impl AbsentFiles for LogFileFetcher {
                 "old records are only in the journal, which has not been read yet or has lost them",
             ));
         };
+
         let failure = |reason: String| {
             io::Error::other(format!("old records cannot be fetched from the bucket: {reason}"))
         };
@@ -128,6 +129,7 @@ impl AbsentFiles for LogFileFetcher {
                     }
                 }
             }
+
             let known = if file_offset == 0 { head } else { &[] };
             io::copy(&mut known.chain(io::repeat(0)).take(extent.len), into)?;
         }

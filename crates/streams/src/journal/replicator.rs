@@ -339,6 +339,7 @@ impl Replicator {
         if self.shared.ownership.take_was_rewritten() {
             progress.update(|state| state.is_audit_requested = true);
         }
+
         let now = self.shared.clock.monotonic();
         let last_entry = locked(self.writer.as_ref()?).last_entry;
         let reason = progress.read(|state| {
@@ -361,12 +362,14 @@ impl Replicator {
                 None
             }
         })?;
+
         // A checkpoint's object is named after the last journal entry that it covers, so there can be only one
         // checkpoint per entry.
         if self.last_checkpoint == Some(last_entry) {
             progress.request_round();
             return None;
         }
+
         let snapshot = self.snapshot();
         self.last_checkpoint = Some(snapshot.number);
         self.audited_at = now;

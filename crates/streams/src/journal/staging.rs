@@ -97,6 +97,7 @@ impl<'a> Staging<'a> {
         let disk = self.restore.dir.disk();
         let staged = Path::new(STAGING).join(folder);
         self.create(staged.join(LOG).join("tail"))?.write_all_at(&log.tail.0, 0)?;
+
         let mut remote = StandIns::default();
         for (&number, file) in &log.files {
             let created = self.create(staged_path(folder, file))?;
@@ -108,6 +109,7 @@ impl<'a> Staging<'a> {
                 remote.files.insert(number, file.clone());
                 continue;
             }
+
             created.overwrite_in_place();
             created.preallocate(file.len)?;
             // The head identifies the file even if its first extent is lost.
@@ -120,6 +122,7 @@ impl<'a> Staging<'a> {
                 });
             }
         }
+
         if !remote.files.is_empty() {
             self.create(staged.join(stand_ins::FILE))?.write_all_at(&remote.encode()?, 0)?;
         }

@@ -33,6 +33,7 @@ pub(crate) fn check(
     let now = log.clock.monotonic();
     let failed =
         |error| ConditionKind::LogFailed.with_message(format!("{log_name} rejects appends: {error}"));
+
     let inspected = log.opened().and_then(|opened| Ok((opened.reader.consumers()?, opened)));
     let (consumers, opened) = match inspected {
         Ok(inspected) => inspected,
@@ -43,12 +44,14 @@ pub(crate) fn check(
             ];
         }
     };
+
     let stalls: Vec<(ConsumerStatus, Duration)> = {
         let mut progress = locked(progress);
         progress.update(&consumers, now);
         consumers.iter().map(|consumer| (consumer.clone(), progress.stalled_for(consumer, now))).collect()
     };
     let mut conditions = stall_conditions(log, &opened, retention, stalls);
+
     let mut failure = opened.writer.as_ref().and_then(Log::failure);
     if failure.is_none() {
         failure = match opened.reader.expect_first() {
@@ -58,6 +61,7 @@ pub(crate) fn check(
             _ => unresolved_failure(log),
         };
     }
+
     match failure {
         Some(Error::DiskFull(_)) => {
             let slowest =
@@ -105,6 +109,7 @@ fn stall_conditions(
     });
     let (relays, mut others): (Vec<_>, Vec<_>) =
         stalls.into_iter().partition(|(consumer, _)| is_relay(&opened.reader, &consumer.name));
+
     let retention_start = match &opened.writer {
         Some(writer) if !others.is_empty() => {
             LogRetention::first_within_limits(retention, writer).ok().flatten()
@@ -119,6 +124,7 @@ fn stall_conditions(
         (*stalled_for >= CONSUMER_STALL_TIMEOUT && !is_group_consumer(&consumer.name))
             || blocks_retention(consumer)
     });
+
     let log_name = log.location.description();
     let relays = relays.iter().map(|(relay, _)| {
         let message = format!(

@@ -56,6 +56,7 @@ impl OffsetAssigner {
             {
                 return Ok(original);
             }
+
             let first = self.next.next_stamp(partition);
             let mut body = BytesMut::from(std::mem::take(&mut append.body));
             stamp_all(&mut body, first);
@@ -64,6 +65,7 @@ impl OffsetAssigner {
             if let Some(sequence) = append.sequence {
                 batch = batch.key(sequence.to_key());
             }
+
             let Some(previous) = self.queued.back() else { break (log.enqueue(&batch).await?, first) };
             match log.enqueue(&batch.expect_last(previous.last)).await {
                 // This batch would not directly follow the previous one, which has either failed or been followed by
@@ -73,12 +75,14 @@ impl OffsetAssigner {
                 queued => break (queued?, first),
             }
         };
+
         let last = ticket.id().and_then(|id| TransId::new(id.get() + count - 1));
         let with_offset = move |appended: Appended| Appended {
             offset: appended.first.map(|id| first.offset(id.get())),
             ..appended
         };
         let written = meter.track(ticket).map(move |outcome| outcome.map(with_offset)).boxed().shared();
+
         self.next.set_offset(partition, first.count + count);
         self.queued.push_back(QueuedBatch { first, last, completion: written.clone() });
         if let Some(producer) = producer

@@ -106,6 +106,7 @@ impl OffsetIndex {
                         .is_ok_and(|likeness| likeness == Likeness::Same)
                 })
         };
+
         let mut entries = Vec::new();
         for entry in stored.marks {
             match TransId::new(entry.id) {
@@ -117,6 +118,7 @@ impl OffsetIndex {
                 _ => break,
             }
         }
+
         let start = Arc::clone(entries.first()?);
         let end = entries.pop()?;
         damaged.retain(|id| *id < end.id());

@@ -122,6 +122,7 @@ impl StreamLog {
                 Ok(()) => return Ok(Arc::clone(opened)),
             }
         }
+
         let _guard = locked(&self.open_lock);
         let generation = cached.map_or(0, |cached| cached.generation + 1);
         if let Some(newer) = self.opened.load_full()
@@ -129,6 +130,7 @@ impl StreamLog {
         {
             return Ok(newer);
         }
+
         if let Some(link) = self.journal.get() {
             link.reset_watermark();
         }
@@ -144,6 +146,7 @@ impl StreamLog {
             self.load_dedup_state(Vec::new());
             self.location.open_reader()?
         };
+
         if generation > 0 {
             self.begin_epoch();
             tracing::warn!(log = %self.location, "the log was replaced, and the new log is now served");
@@ -306,6 +309,7 @@ impl StreamLog {
             Some(writer) => writer.clone().close(),
             None => Ok(()),
         };
+
         // A failure to close or change the log must not return early, because the log has to be reopened in any case.
         let replaced = match closed.and_then(|()| self.open_writer()) {
             Ok(log) => {
@@ -317,6 +321,7 @@ impl StreamLog {
             }
             Err(error) => Err(Error::from(error)),
         };
+
         if let Some(link) = self.journal.get() {
             link.reset_watermark();
         }
@@ -370,6 +375,7 @@ impl StreamLog {
             Ok(opened) => opened,
             Err(error) => return Err(self.record_failure(error, bytes)),
         };
+
         let is_ordered = append.format == BodyFormat::Envelopes;
         let queued = match self.enqueue(&opened, &append).await {
             // Envelopes (records with a key, headers and a timestamp) come from producers that rely on ordering. Such a
@@ -377,6 +383,7 @@ impl StreamLog {
             Err(error) if is_ordered => return Err(self.record_failure(error, bytes)),
             queued => queued,
         };
+
         let completion = async move {
             let mut appended = match queued {
                 Ok(completion) => completion.await,
@@ -481,6 +488,7 @@ impl StreamLog {
     async fn enqueue(&self, opened: &Arc<OpenLog>, append: &Append) -> Result<Completion<Appended>, Error> {
         let log = opened.writer.as_ref().ok_or(rtrans::Error::Closed)?;
         let meter = AppendMeter { ingest_rate: Arc::clone(&self.ingest_rate), bytes: append.body.len() };
+
         if let Some(sequence) = append.sequence {
             let producer =
                 locked(&self.producers).get_or_insert(sequence.producer, &self.dedup_pools.producers);
@@ -488,6 +496,7 @@ impl StreamLog {
             let written = producer.lock().await.enqueue(log, append.batch()?, sequence, count, meter).await?;
             return Ok(written.boxed());
         }
+
         let Some(key) = append.append_key() else {
             return Ok(meter.track(log.enqueue(&opened.conditional_batch(append)?).await?));
         };
@@ -496,6 +505,7 @@ impl StreamLog {
         let log = log.clone();
         let append = append.clone();
         let source_appender = self.source_appender.clone();
+
         // The append runs in its own task so that it survives cancellation, because the client may retry and wait for
         // the same outcome.
         let written = tokio::spawn(async move {

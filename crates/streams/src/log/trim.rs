@@ -62,6 +62,7 @@ impl Trim {
 pub fn trim(log: &Log, params: &Trim) -> Result<Trimmed, Error> {
     let first = first_retained(log, params)?;
     let mut notes = Vec::new();
+
     // Check for lagging consumers only if the trim removes records. A consumer whose position is before the log start
     // would otherwise block even a trim that removes nothing.
     let blockers = if first > log.first_id() { log.who_blocks(first)? } else { Vec::new() };
@@ -79,11 +80,13 @@ pub fn trim(log: &Log, params: &Trim) -> Result<Trimmed, Error> {
         }
         notes.push(message);
     }
+
     let trimmed = if params.dry_run {
         preview_trim(log, first)?
     } else {
         trim_result(log, log.trim_before(first)?.records)
     };
+
     let is_coarse = log.parameters().format_version == 1;
     if is_coarse && (params.dry_run || trimmed.first.is_some_and(|kept| kept < first.get())) {
         notes.push("format 1 removes whole directories only: some earlier records remain".to_owned());

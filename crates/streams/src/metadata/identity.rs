@@ -82,6 +82,7 @@ impl Identity {
         struct Version {
             version: u32,
         }
+
         let Some(file) = if_there(disk.open_file(Path::new(IDENTITY)))? else { return Ok(None) };
         let bytes = file.read_all(BYTES_MAX)?;
         let dir = disk.root().display();
@@ -92,6 +93,7 @@ impl Identity {
                 "{dir} has version {version}, which requires a newer Loghold"
             )));
         }
+
         match serde_json::from_slice(&bytes) {
             Ok(Identity { backup: Some(BackupState::Unfinished), .. }) => Err(Error::data_dir(format!(
                 "{dir} is an incomplete backup: remove it, and create a new one"

@@ -244,6 +244,7 @@ impl StreamMetadata {
         let completed =
             || StreamMetadata { id: Some(id.clone()), folder: Some(self.folder()), ..self.clone() };
         let Some(stored) = stored else { return Some(completed()) };
+
         // The local and the stored metadata describe the same stream. Local metadata without an id belongs to the first
         // stream that had this name.
         if stored.id == self.id || (self.id.is_none() && stored.earlier.is_empty()) {
@@ -252,6 +253,7 @@ impl StreamMetadata {
             }
             return Some(stored.with_updates_from(self));
         }
+
         // If the stored metadata belongs to a later stream of the same name, the local stream has been removed.
         let predates_history = stored.earlier.len() >= EARLIER_IDS_MAX && self.made_ms < stored.made_ms;
         if self.id.is_none() || stored.earlier.contains(&id) || predates_history {
@@ -266,6 +268,7 @@ impl StreamMetadata {
             // stream by name, so adopt the stored one.
             return Some(stored.with_updates_from(self));
         }
+
         // The store has the tombstone of a removed stream of the same name. The local stream is its successor, and gets
         // a new table folder.
         let mut earlier: Vec<String> = stored.earlier.iter().chain(&stored.id).cloned().collect();

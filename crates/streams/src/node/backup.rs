@@ -78,6 +78,7 @@ pub fn back_up(
     let from = StreamsDir::open_read_only(dir)?;
     from.ensure_no_transit()?;
     ensure_not_standby(&from, &claim)?;
+
     let _retry_guard = store.map(Store::insist);
     let source =
         store.map(|store| MetadataStore { store: store.clone(), namespace: claim.namespace.clone() });
@@ -85,6 +86,7 @@ pub fn back_up(
         Some(source) => source.tables()?,
         None => BTreeSet::new(),
     };
+
     let to = open_empty(to, from.root(), store.is_some())?;
     to.save_identity(&Identity { backup: Some(BackupState::Unfinished), ..Identity::default() })?;
     let target = MetadataStore {
@@ -93,6 +95,7 @@ pub fn back_up(
     };
     let tables = source.map(|source| TableStores { source, target });
     let job = BackupJob { from, to, tables };
+
     let local_streams = job.from.streams()?;
     for table in stored_tables.iter().filter(|table| !local_streams.contains_key(*table)) {
         if job.is_only_in_store(table)? {
@@ -112,11 +115,13 @@ pub fn back_up(
             Err(error) => return Err(error),
         }
     }
+
     if let Some(groups) = job.from.groups() {
         job.to.save_groups(&groups)?;
     }
     job.from.copy_members(&job.to)?;
     job.copy_definitions()?;
+
     job.from.ensure_no_transit()?;
     let claim = if store.is_some() { ClaimedNamespace { store: None, number: 0, ..claim } } else { claim };
     job.to.save_identity(&Identity {
@@ -172,6 +177,7 @@ fn open_empty(to: &Path, original: &Path, has_tables: bool) -> Result<StreamsDir
             to.display()
         )));
     }
+
     let disk = host::Disk::open(to)?;
     // `lost+found` does not count as content, because the root of a new file system has it.
     if disk.list(Path::new(""))?.iter().any(|entry| entry.name != "lost+found") {
@@ -180,11 +186,13 @@ fn open_empty(to: &Path, original: &Path, has_tables: bool) -> Result<StreamsDir
             to.display()
         )));
     }
+
     if has_tables {
         disk.create_dir_all(Path::new(STORE))?;
     }
     disk.create_dir_all(Path::new(MEMBERS))?;
     let backup = StreamsDir::open_on(disk, None)?;
+
     // Give the backup the permissions of the original. Its root may be a mount point of another user, whose permissions
     // cannot be changed, so do the same for the subfolders that contain records or client data.
     for (folder, template) in [("", ""), (STREAMS, STREAMS), (STORE, STREAMS), (MEMBERS, STREAMS)] {
@@ -242,6 +250,7 @@ impl BackupJob {
         for _ in 0..ATTEMPTS_MAX {
             let Some(before) = self.merged_metadata(table)? else { return Ok(None) };
             let attempt = self.try_copy_stream(table, &before);
+
             // Read the stream's metadata after copying its table, so that it includes every pin (type override) that
             // the copy has.
             let Some(metadata) =
@@ -251,6 +260,7 @@ impl BackupJob {
                 self.discard(table, &before)?;
                 continue;
             };
+
             match attempt {
                 Ok(Some(copied)) => {
                     if let Some(stores) = &self.tables {

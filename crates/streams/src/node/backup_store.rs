@@ -24,6 +24,7 @@ impl NodeConfig {
                 self.store.url()
             )
         };
+
         if !dir.streams()?.is_empty() && self.metadata_store(&self.namespace).tables()?.is_empty() {
             return Err(Error::Invalid(refusal("it has no table")));
         }
@@ -33,18 +34,21 @@ impl NodeConfig {
         {
             return Ok(());
         }
+
         // A backup has no claims, but an interrupted start may have written one.
         if let Some(latest) = Claims::new(&self.store, &self.namespace).latest_ever()?
             && !identity.has_written(&latest, &self.place(dir))
         {
             return Err(NotOwner::UsedStore(refusal("another server has used it")).into());
         }
+
         let own = Store::on_disk("", &own_disk)?;
         for folder in own.place().folders("")? {
             if let Some(name) = first_missing(&own, &self.store, &folder)? {
                 return Err(Error::Invalid(refusal(&format!("it lacks {name}"))));
             }
         }
+
         tracing::warn!(
             "remove {path} once this start has succeeded and `loghold store check {}` passes: it is then unused, and \
              erasures do not apply to it",

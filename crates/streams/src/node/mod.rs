@@ -101,6 +101,7 @@ impl NodeConfig {
         let own_claim = self.own_claim_number(&identity, store_url.as_deref(), &dir)?;
         let claims = Claims::new(&self.store, &self.namespace);
         dir.warn_about_histories_set_aside();
+
         if own_claim.is_none() {
             if claims.numbers_after(0)?.is_empty() {
                 own_files::ensure_unused_namespace(&self.store, &self.namespace)?;
@@ -113,6 +114,7 @@ impl NodeConfig {
                 }
             }
         }
+
         // A normal start succeeds the store's latest claim only if this directory wrote it. The store may be
         // unreachable now, so that is decided when the claim is written.
         let previous = match (self.if_claimed, own_claim) {
@@ -124,6 +126,7 @@ impl NodeConfig {
         let rival = previous.as_ref().filter(|previous| !identity.has_written(previous, &place));
         let has_later_claim =
             takes_over && own_claim.is_some() && rival.is_some_and(|rival| rival.number > 0);
+
         if takes_over && let Some(rival) = rival {
             if rival.number == 0 {
                 tracing::warn!(
@@ -151,6 +154,7 @@ impl NodeConfig {
             Some(settings) => Some(Journal::open(settings, &dir, &ownership, clock)?),
             None => None,
         };
+
         Ok(Node {
             journal,
             ownership,

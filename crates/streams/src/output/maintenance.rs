@@ -87,6 +87,7 @@ impl Output {
         if let Some(running) = running.as_mut() {
             running.revision = None;
         }
+
         let source_revision = settings.source.revision();
         let is_enabled = settings.sealing != SealingMode::External && locked(&self.maintenance).is_some();
         let maintenance = if is_enabled {
@@ -103,6 +104,7 @@ impl Output {
             locked(&self.status).expires_late_by = None;
             return Ok(None);
         };
+
         let (tables, log) = self.tables()?;
         running.take_if(|old| !Arc::ptr_eq(&old.tables, &tables));
         let RunningKeeper { keeper, tables, revision } = running.get_or_insert_with(|| {
@@ -113,6 +115,7 @@ impl Output {
             }
             RunningKeeper { keeper: keeper.with_scratch(&self.scratch), tables, revision: None }
         });
+
         let space = settings.source.store_space();
         let is_low = space.is_some_and(|space| space.is_low);
         if is_low {
@@ -120,6 +123,7 @@ impl Output {
         }
         keeper.limit_writes(space.map_or(u64::MAX, share_of));
         keeper.configure(&maintenance);
+
         let result = work(keeper);
         locked(&self.status).expires_late_by = keeper.expires_late_by();
         // Refresh the cached list of chunks if compaction has moved past it: snapshots must stop referencing a replaced
@@ -127,6 +131,7 @@ impl Output {
         let is_up_to_date =
             tables.live.outlook(&log).is_some_and(|outlook| outlook.dataset.version() >= keeper.version());
         let refreshed = if is_up_to_date { Ok(()) } else { tables.live.refresh(&log) };
+
         // If both `work` and the refresh of the tables failed, return the error of `work`.
         let value = result?;
         refreshed?;

@@ -74,6 +74,7 @@ impl Output {
             // After a failure the chunks are still lacking, so the refresh below reports it.
             drop(live.catch_up(log));
         }
+
         let mut refreshed = Ok(());
         if is_refresh_due || lacks_chunks() != Some(false) {
             locked(&self.status).waiting_since = Some(self.now());
@@ -83,6 +84,7 @@ impl Output {
             status.waiting_since = None;
             status.is_queried = false;
         }
+
         // Prepare the head (the unsealed records) for the next query. Errors are ignored: a sealer may trim the records
         // concurrently, and a persistent error also fails the next snapshot.
         let _left_to_snapshots =
@@ -90,11 +92,13 @@ impl Output {
         if locked(&self.status).snapshot_failure.is_some() {
             drop(self.snapshot());
         }
+
         let is_elsewhere = self.settings().sealing == SealingMode::External;
         let next_chunk = is_elsewhere
             .then(|| NextChunk { is_due: live.is_due(log), bytes: unsealed_bytes(plan, log, sealed) });
         let outlook = live.outlook(log);
         locked(&self.status).record_poll(outlook.as_ref(), next_chunk, self.now());
+
         // A new dataset version may make maintenance due: another process may have sealed or compacted chunks, or
         // accepted a data loss.
         let version = outlook.map(|outlook| outlook.dataset.version());
@@ -108,7 +112,8 @@ impl Output {
     /// Returns whether new records should be encoded before a query asks for them. The sealer encodes them a second
     /// time, so this only pays if a query comes first.
     fn should_read_ahead(&self, Tables { plan, shared, .. }: &Tables) -> bool {
-        let (status, now) = (locked(&self.status), self.now());
+        let status = locked(&self.status);
+        let now = self.now();
         if status.is_sealing(now) {
             // The sealer reads them soon, and reports the rejected ones.
             return false;

@@ -74,12 +74,14 @@ impl Output {
             *state = SealerState::default();
             return Ok(None);
         }
+
         let SealerState { sealer, unplaced, .. } = &mut *state;
         self.source().ensure_current()?;
         // The end of the log is read before the plan. A record that was appended after a change of the plan, such as the
         // declaration of its columns, is then never sealed with the plan from before.
         let end = self.log.opened()?.reader.next_id();
         let (tables, log) = self.tables()?;
+
         let opened = self.log.last_opened().as_ref().map(Arc::downgrade).unwrap_or_default();
         sealer.take_if(|old| {
             !Arc::ptr_eq(&old.tables, &tables) || !old.opened.ptr_eq(&opened) || old.sealing != sealing
@@ -91,6 +93,7 @@ impl Output {
         started
             .sealer
             .hold_back_from(Some(self.log.first_unreplicated().map_or(end, |first| first.min(end))));
+
         let mut step = None;
         if !started.has_stepped || started.sealer.wants_step() {
             let plan = &started.tables.plan;
@@ -115,6 +118,7 @@ impl Output {
                 drop(started.tables.live.refresh(&log));
             }
         }
+
         let source = self.settings().source;
         match &step {
             Some(Step::Sealed(chunk)) => {
@@ -135,6 +139,7 @@ impl Output {
                 *unplaced = misfits.map(|misfits| misfits.first);
             }
         }
+
         locked(&self.status).record_step(step.as_ref(), started.sealer.rejected(), self.now());
         Ok(step)
     }
@@ -207,6 +212,7 @@ impl Output {
         if self.sealer_failure().is_some() {
             drop(self.read_plan());
         }
+
         let prepared = catch_panic(prepare);
         let is_transient = prepared.as_ref().is_err_and(Error::is_transient);
         let error = match prepared.and_then(|()| catch_panic(|| self.seal())) {
@@ -220,6 +226,7 @@ impl Output {
             }
             Err(error) => error,
         };
+
         let source = self.settings().source;
         let mut state = locked(&self.sealer);
         if is_transient || state.sealer.as_ref().is_some_and(|started| started.sealer.may_pass(&error)) {
@@ -229,6 +236,7 @@ impl Output {
             }
             return NextStep::After(Duration::from_secs(1));
         }
+
         let backoff = state.last_backoff.map_or(BACKOFF_MIN, |last| (2 * last).min(BACKOFF_MAX));
         *state = SealerState { last_backoff: Some(backoff), ..SealerState::default() };
         source.report(OutputEvent::Failed(&error, backoff));

@@ -172,6 +172,7 @@ impl OutputStatus {
         now: Duration,
     ) -> Vec<Condition> {
         let mut conditions = Vec::from_iter(self.sealer_condition(dataset, sealing, now));
+
         let is_unresponsive =
             self.waiting_since.is_some_and(|since| now.saturating_sub(since) > STALL_TIMEOUT);
         let failure = match (&self.poll_failure, &self.snapshot_failure) {
@@ -182,6 +183,7 @@ impl OutputStatus {
             _ if is_unresponsive && needs_store => Some("the store does not respond".to_owned()),
             _ => None,
         };
+
         let is_reported_by_sealer =
             |cause: &String| self.sealer_failure.as_ref().is_some_and(|error| error.to_string() == *cause);
         if let Some(cause) = failure
@@ -198,12 +200,14 @@ impl OutputStatus {
                     .with_message(format!("the rows of {dataset} cannot be queried{when}: {cause}")),
             );
         }
+
         conditions.extend(file_check::missing_files_condition(dataset, &self.missing_files));
         // Report failing maintenance only if nothing else is wrong: a failing table fails its maintenance too, and the
         // table's own condition is more informative.
         if conditions.is_empty() {
             conditions.extend(self.maintenance_condition(dataset, now));
         }
+
         if self.rejected_at.is_some_and(|at| now.saturating_sub(at) < REJECTION_CONDITION_TTL) {
             let records = counted(self.rejected.unwrap_or(0), "record");
             let example = self
@@ -256,6 +260,7 @@ impl OutputStatus {
                     .with_message(format!("{dataset} cannot be sealed beyond a record: {halt}")),
             );
         }
+
         let PendingChunk { since, bytes } = self.pending_chunk?;
         let sealing_time = if self.retrying.is_some() {
             Duration::ZERO
@@ -265,6 +270,7 @@ impl OutputStatus {
         if now.saturating_sub(since) < STALL_TIMEOUT + sealing_time {
             return None;
         }
+
         Some(if sealing == SealingMode::External {
             ConditionKind::RecordsUnsealed.with_message(format!(
                 "records of {dataset} are accumulating in the log, because no sealer writes them to its store"

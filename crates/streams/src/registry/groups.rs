@@ -111,6 +111,7 @@ impl Streams {
         } else {
             Vec::new()
         };
+
         let mut idle = locked(&self.0.groups.idle_ms);
         let before = idle.clone();
         let used = std::mem::take(&mut *locked(&self.0.groups.used));
@@ -124,6 +125,7 @@ impl Streams {
         for group in discovered {
             idle.entry(group).or_default();
         }
+
         let is_expired = |idle_ms: &u64| Duration::from_millis(*idle_ms) > node.defaults().group_expiry;
         let expired: HashSet<String> = idle
             .iter()
@@ -134,6 +136,7 @@ impl Streams {
             self.remove_positions(&expired)?;
             idle.retain(|group, _| !expired.contains(&consumer_for_group(group)));
         }
+
         if *idle != before {
             node.dir.save_groups(&idle)?;
         }

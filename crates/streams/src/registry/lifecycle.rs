@@ -77,6 +77,7 @@ impl Streams {
             )));
         }
         ensure_spare_handles(name)?;
+
         {
             let mut state = locked(&self.0.state);
             let streams_max = node.defaults().streams_max;
@@ -92,6 +93,7 @@ impl Streams {
             // of streams.
             state.named_count += 1;
         }
+
         let mut metadata = StreamMetadata::new(name, node.now_ms());
         for setting in settings {
             setting.apply(&mut metadata, node.now_ms());
@@ -100,6 +102,7 @@ impl Streams {
         if result.is_ok() {
             self.register_named(&self.new_named_stream(metadata, node));
         }
+
         // Undo the provisional increment that enforced the stream limit. If the creation succeeded, `register_named`
         // has counted the stream itself.
         locked(&self.0.state).named_count -= 1;
@@ -124,6 +127,7 @@ impl Streams {
             // While this removal waited for the table's lock, another one may have removed the stream, and its name may
             // have been reused.
             stream.unless_removed(|_| node.dir.ensure_in_place())?;
+
             {
                 let mut state = locked(&streams.0.state);
                 state.entries.remove(&StreamKey::Table(table.clone()));
@@ -138,6 +142,7 @@ impl Streams {
                     .insert(table, UnreadableStream { error: error.clone(), lacks_metadata: false });
                 return Err(error);
             }
+
             locked(&streams.0.state).pending_removals.insert(table.clone());
             streams.finish_removal(&table).map_err(|error| {
                 let message = format!(
@@ -156,11 +161,13 @@ impl Streams {
         if !locked(&self.0.state).pending_removals.contains(table) {
             return Ok(());
         }
+
         let local = node.dir.delete_removed_log(table)?;
         node.ownership.ensure_owner()?;
         // Commit the removal in the journal before deleting any table file, so that a failover cannot restore a stream
         // whose table is partly deleted.
         node.flush_journal(table)?;
+
         let stored = node.metadata_store.read(table)?;
         // Derive the tombstone from the local metadata, which alone identifies the removed stream. The store's copy may
         // describe a newer stream of the same name, or already be the tombstone.
@@ -172,6 +179,7 @@ impl Streams {
             }
             None => stored.metadata.filter(|metadata| metadata.is_removed),
         };
+
         if let Some(tombstone) = tombstone {
             let folder = tombstone.folder();
             // NFS and FUSE cannot remove the directory of an open file.
@@ -179,6 +187,7 @@ impl Streams {
             node.metadata_store.delete_table_files(&folder)?;
             node.cache.evict(&folder, Duration::ZERO)?;
         }
+
         node.purge_journal(table, u64::MAX)?;
         node.dir.end_removal(table)?;
         locked(&self.0.state).pending_removals.remove(table);

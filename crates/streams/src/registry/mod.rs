@@ -427,18 +427,21 @@ impl Streams {
                 ConditionKind::Fenced.with_message(format!("this server rejects appends: {fenced}")),
             ];
         }
+
         let state = locked(&self.0.state);
         if let Some(reason) = &state.dir_error {
             return vec![
                 ConditionKind::LogUnavailable.with_message(format!("all streams reject appends: {reason}")),
             ];
         }
+
         let mut conditions = Vec::new();
         for (table, UnreadableStream { error, .. }) in &state.unreadable {
             let message = format!("the stream of {table} cannot be opened: {error}");
             conditions.push(ConditionKind::StreamUnreadable.with_message(message));
         }
         drop(state);
+
         if node.disk_space.is_full() {
             let largest = self.describe_largest_stream().unwrap_or_default();
             conditions.push(

@@ -141,15 +141,18 @@ impl Streams {
             }
             Err(error) => return Err(error),
         };
+
         // Whatever has removed objects of the journal, such as a restore, has probably changed the tables too.
         if self.journal().is_some_and(Journal::take_has_lost_objects) {
             self.named().iter().for_each(|stream| stream.output.expire_last_poll());
             self.node()?.definitions.invalidate();
         }
+
         let removed = locked(&self.0.state).pending_removals.clone();
         for table in removed {
             let _retried_at_next_poll = self.with_table_lock(table, Streams::finish_removal).await;
         }
+
         for table in tables_to_compare? {
             if !matches!(self.by_table(&table), Ok(Some(_))) {
                 self.with_table_lock(table, Streams::compare_table).await?;
@@ -207,6 +210,7 @@ impl Streams {
             }
             return Ok(());
         }
+
         let dataset = match stored {
             Ok(Some(metadata)) => {
                 node.metadata_store.store_in(&metadata.folder()).dataset().map_err(Error::from)
@@ -214,6 +218,7 @@ impl Streams {
             Ok(None) => Ok(None),
             Err(error) => Err(error),
         };
+
         match dataset {
             Ok(None) => Ok(()),
             // A damaged table may have rows too, so it must not be treated as empty.

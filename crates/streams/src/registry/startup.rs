@@ -73,6 +73,7 @@ impl Streams {
         } else {
             None
         };
+
         let outcome = self.claim_and_reconcile(&node, needs_store)?;
         let is_store_reachable = outcome.is_some();
         // In a copy of a store, a table may have rows that the journal lacks. Comparing each restored log with its table
@@ -92,6 +93,7 @@ impl Streams {
             Some(Err(error)) if is_taking_over => return Err(error),
             _retried_at_next_poll => {}
         }
+
         locked(&self.0.state).pending_removals = node.dir.pending_removals()?.into_iter().collect();
         self.0.groups.load(&node.dir);
         let streams = self.load_streams(&node)?;
@@ -103,6 +105,7 @@ impl Streams {
             }
             node.dir.end_join(table)?;
         }
+
         if is_taking_over {
             self.for_each_parallel(&streams, |stream| stream.run_step(continue_table).unwrap_or(Ok(())))?;
         }
@@ -116,10 +119,12 @@ impl Streams {
                 Ok(())
             })?;
         }
+
         if let Some(journal) = &node.journal {
             self.start_journal(journal)?;
         }
         drop(retry_guard);
+
         for (table, objects) in node.journal.iter().flat_map(|journal| journal.remote_files().lost_objects())
         {
             let objects = objects.into_iter().take(10).collect::<Vec<_>>().join(" ");
@@ -255,6 +260,7 @@ fn adopt_table(
         // delayed write may have arrived after it.
         node.metadata_store.delete_table_files(&tombstone.folder())?;
     }
+
     match local {
         Some(Ok(local)) => {
             if let Some(merged) = local.merge(stored.as_ref())
@@ -272,6 +278,7 @@ fn adopt_table(
         Some(Err(MetadataLoadError { is_lost: false, .. })) => return Ok(()),
         Some(Err(_)) | None => {}
     }
+
     if let Some(metadata) = metadata_from_store(node, table)? {
         dir.create_stream(table, &metadata, &node.clock)?;
     }

@@ -161,6 +161,7 @@ async fn seal_loop(stream: &Stream, output: &Arc<Output>, schedule: &TaskSchedul
         let (next_step, has_records, due_in) = run_step(stream, &schedule.sealer_permits, work)
             .await
             .unwrap_or((NextStep::After(DELAY_AFTER_PANIC), false, None));
+
         match next_step {
             NextStep::Now => output.sealed.notify_waiters(),
             NextStep::After(delay) => {
@@ -179,6 +180,7 @@ async fn seal_loop(stream: &Stream, output: &Arc<Output>, schedule: &TaskSchedul
                     Some(_) => schedule.table.max,
                     None => schedule.seal.max,
                 };
+
                 let knows_deadline = due_in.is_some() && !stream.is_single_log();
                 let bytes_min = if knows_deadline { SEALER_WAKE_BYTES } else { 0 };
                 let appends = wait_for_appends(stream, &mut changes, schedule.seal.min, bytes_min);

@@ -116,13 +116,16 @@ impl NamedStream {
         let shape = table.as_ref().and_then(Dataset::shape).unwrap_or(&empty);
         let promotions =
             |requested: &[Pin]| schema.map(|_| shape.promotions(requested, pins)).unwrap_or_default();
+
         // As before any rewrite, sealing preserves the field ids that engines have seen.
         let has_chunks = table.as_ref().is_some_and(|table| !table.chunks().is_empty());
         if has_chunks && !promotions(&state.metadata().pins()).is_empty() {
             self.prepare_sealing()?;
             output.seal_now()?;
         }
-        let (mut columns, mut has_new_pins) = (Vec::new(), false);
+
+        let mut columns = Vec::new();
+        let mut has_new_pins = false;
         state.update_metadata(|metadata, now_ms| {
             let requested = metadata.pins();
             let mut pins = pins.to_vec();
@@ -138,6 +141,7 @@ impl NamedStream {
             }
             schema.inspect(|digest| metadata.add_schema(digest));
         })?;
+
         if has_new_pins {
             output.wake();
             // Queries continue the schema of the last chunk, which gets the pins in the sealer's next step. If that fails

@@ -144,6 +144,7 @@ impl NamedStream {
             needs_take_over,
             ..condition
         };
+
         if let Err(error) = state.ensure_not_superseded() {
             return vec![labelled(ConditionKind::StreamUnreadable.with_message(error.to_string()), true)];
         }
@@ -158,6 +159,7 @@ impl NamedStream {
                 true,
             )];
         }
+
         if let Some(reason) = state.crash_guard.pause_reason() {
             use ConditionKind::{
                 MaintenanceFailing, RecordsUnsealed, SealerFailing, SealerStuck, TableFailing,
@@ -167,6 +169,7 @@ impl NamedStream {
             conditions.retain(|condition| !caused_by_pause.contains(&condition.kind));
             conditions.push(ConditionKind::TablePaused.with_message(reason));
         }
+
         let failing = |message| ConditionKind::MaintenanceFailing.with_message(message);
         let mut all = Vec::new();
         if let Some(reason) = state.erasures.failure() {
@@ -186,6 +189,7 @@ impl NamedStream {
                  streams is stricter than its last limit ({limit})"
             )));
         }
+
         let has_diverged = self.output.has_diverged();
         all.into_iter()
             .map(|condition| {

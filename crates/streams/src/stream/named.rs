@@ -83,6 +83,7 @@ impl NamedState {
         let table = table_of(&metadata.name);
         let settings = EffectiveSettings::resolve(&metadata, &node.defaults());
         let is_legacy = metadata.id.is_none() || node.dir.has_unfinished_replacement(&table);
+
         let named = NamedState {
             partitions: PartitionState::default(),
             readers: Mutex::default(),
@@ -106,6 +107,7 @@ impl NamedState {
             is_current: OnceLock::new(),
             alignment: IdAlignment::new(is_legacy),
         };
+
         named.apply_defaults();
         if let Some(reason) = named.crash_guard.pause_reason() {
             tracing::warn!("{reason}");
@@ -229,10 +231,12 @@ impl NamedState {
         if let Some(cached) = cached {
             return Ok(cached.clone());
         }
+
         let stored = self.node.metadata_store.read(&self.table)?;
         let needs_inference = stored.metadata.is_none() && self.metadata().is_reconstructed();
         let (inferred, last_retention) =
             if needs_inference { self.infer_from_store()? } else { (None, None) };
+
         let _guard = locked(&self.update_lock);
         let local = self.metadata();
         let merged = local.merge(stored.metadata.as_ref().or(inferred.as_ref()));
@@ -258,6 +262,7 @@ impl NamedState {
             }
             self.adopt_metadata(merged);
         }
+
         self.is_current.get_or_init(|| is_current);
         if !is_current {
             return Err(Superseded::Merge(self.name.clone()).into());

@@ -125,6 +125,7 @@ impl NamedStream {
         let table = output.snapshot()?;
         let pin = self.resolve_pin(&table, pin)?;
         let applied = table.shape().and_then(|schema| schema.pin_at(&pin.path()));
+
         // The records that arrived while a column was dropped must not get their values when it is accepted again.
         let mut ended = None;
         if let Some(dropped) = applied.filter(|applied| pin.is_auto() && applied.is_dropped()) {
@@ -132,6 +133,7 @@ impl NamedStream {
             let last = self.seal_all()?;
             ended = table.shape().map(|schema| schema.past_drop(dropped, last));
         }
+
         if table.shape().is_some_and(|schema| schema.is_rewritten_by(&pin)) {
             let needed = table.sealed_bytes();
             let dead = state.dead_files.bytes().unwrap_or(0);
@@ -149,6 +151,7 @@ impl NamedStream {
                 output.seal_now()?;
             }
         }
+
         let known = self.known_pins(&table);
         state.update_metadata(|metadata, now_ms| {
             // The pins within a dropped column go with it.
@@ -165,6 +168,7 @@ impl NamedStream {
             metadata.pin(pin.clone(), now_ms);
         })?;
         output.wake();
+
         // The changed metadata gives the sealer a new plan, so this call rewrites the table for the pin before it seals
         // anything.
         let sealed = output.seal();
@@ -182,6 +186,7 @@ impl NamedStream {
             },
             error => error,
         })?;
+
         output.refresh()?;
         self.adopt_drops_of(output.outlook().as_ref().and_then(|outlook| outlook.dataset.shape()))?;
         output.wake_keeper();
@@ -235,6 +240,7 @@ impl NamedStream {
             let Some(reason) = locked(&state.pin_control.abort).clone() else { return Ok(()) };
             state.node.ownership.ensure_owner()?;
             state.merge_with_store()?;
+
             // Delete the files of the aborted table rewrite before updating the stream metadata, because the disk may
             // be too full to save the metadata.
             abandon_pin(&state.table_store(), &state.node.clock)?;
@@ -247,6 +253,7 @@ impl NamedStream {
                     return Err(error);
                 }
             };
+
             let before = state.metadata();
             state.update_metadata(|metadata, now_ms| {
                 if let Some(schema) = &schema {
@@ -256,6 +263,7 @@ impl NamedStream {
             if state.metadata() != before {
                 tracing::warn!(stream = state.name, "a pin was rolled back: {reason}");
             }
+
             *locked(&state.pin_control.last_rollback_reason) = reason;
             *locked(&state.pin_control.abort) = None;
             output.wake();

@@ -34,6 +34,7 @@ impl NamedStream {
         for setting in settings {
             setting.apply(&mut metadata, 0);
         }
+
         // The new settings are evaluated without the server's command-line overrides for this stream. Those last only
         // for this run, and a restart without them would delete rows without asking for confirmation.
         let EffectiveSettings { maintenance: after, partitions, cleanup, .. } =
@@ -49,6 +50,7 @@ impl NamedStream {
         if cleanup != CleanupPolicy::Delete && !self.is_compacted() && may_lack_values {
             self.ensure_log_can_be_refilled()?;
         }
+
         let has = |name| settings.iter().any(|setting| setting.name == name);
         let is_stricter =
             (has(EXPIRE) || has(CLEANUP_POLICY)) && after.is_stricter_than(&state.settings().maintenance);
@@ -61,6 +63,7 @@ impl NamedStream {
             _ if partitions > 1 => self.save_initial_offset_index()?,
             _ => {}
         }
+
         state.update_metadata(|metadata, now_ms| {
             let before = EffectiveSettings::resolve(metadata, &state.node.defaults()).partitions;
             // Never lower the partition count: a concurrent request may have raised it since this request was
@@ -75,6 +78,7 @@ impl NamedStream {
             host::locked(&self.0.config).retention.clone_from(&state.settings().log_retention);
         }
         output.wake();
+
         state.publish_metadata().map_err(|error| {
             let message = format!(
                 "the settings are in effect on this server, and will be saved to the store when it responds: \

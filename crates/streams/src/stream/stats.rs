@@ -60,6 +60,7 @@ impl NamedStream {
         if self.is_disk_hung() {
             return stats;
         }
+
         let Ok(log) = self.reader() else { return stats };
         if let Some(backlog) = self.backlogs().pop()
             && backlog.records > 0
@@ -67,6 +68,7 @@ impl NamedStream {
             stats.unsealed = backlog.records;
             stats.unsealed_age = Some(backlog.age);
         }
+
         if let Some(outlook) = self.output.outlook() {
             let table = &outlook.dataset;
             let sealed: u64 =
@@ -76,6 +78,7 @@ impl NamedStream {
             stats.chunks = table.chunks().len();
             stats.misfits = table.shape().map_or(0, sealer::Shape::misfits);
         }
+
         let _retried = self.restore_group_consumers();
         let mut consumers = log.consumers().unwrap_or_default();
         consumers.retain(|consumer| consumer.name != SEALER);

@@ -178,6 +178,7 @@ impl Streams {
                 _ => break admitted,
             }
         };
+
         let stream = match (admitted, target) {
             (Ok(None), Target::Name(name)) => {
                 let settings = change.initial_settings().to_vec();
@@ -195,6 +196,7 @@ impl Streams {
             }
             (Err(error), _) => return Err(error),
         };
+
         // A log persists a limited number of idempotency keys. Limiting the keyed appends that await replication
         // ensures that a new owner can deduplicate all of their retries after a failover.
         let keyed_permit = match &stream {
@@ -212,6 +214,7 @@ impl Streams {
             if let Some(stream) = &stream {
                 streams.record_change(stream, preconditions.append_bytes.unwrap_or(0));
             }
+
             if let Some(scope) = streams.notify_journal(stream.as_ref(), preconditions)
                 && reveals_state(&result)
             {
@@ -290,6 +293,7 @@ impl Streams {
                 ));
             }
         }
+
         let stream = match target {
             Target::Name(name) => match self.get(name) {
                 Ok(stream) => Some(stream),
@@ -309,6 +313,7 @@ impl Streams {
                 stream.ensure_ids_final()?;
             }
         }
+
         let stream = stream.map(Stream::from);
         validate(stream.as_ref())?;
         if let Some(bytes) = preconditions.append_bytes {

@@ -63,6 +63,7 @@ impl NamedStream {
         if records.is_empty() {
             return Ok(());
         }
+
         let _aligned = self.lock_aligned()?;
         let log = self.log().writer()?;
         let last_id = log.next_id().get() - 1;
@@ -73,6 +74,7 @@ impl NamedStream {
                 format!("the stream {} has no record {unknown}: its last one is {last_id}", self.name());
             return Err(Error::Invalid(message));
         }
+
         // Finalizing the log's records forbids rolling them back, which would reassign the ids in the request to other
         // records.
         if let Some(last) = log.next_id().previous() {
@@ -81,6 +83,7 @@ impl NamedStream {
         if state.metadata().deletions.erased.bytes() > ERASED_IDS_MIB_MAX << 20 {
             return Err(Limit::ErasedIds(ERASED_IDS_MIB_MAX).into());
         }
+
         let request = ErasureRequest::new(records.into_iter().collect(), log.reader());
         state.erasures.update(|pending| {
             let requested = pending.iter().chain([&request]).filter(|request| request.count > 0);
@@ -93,6 +96,7 @@ impl NamedStream {
             pending.push(request);
             Ok(())
         })?;
+
         locked(&state.erasures.obstacles).failure = None;
         output.wake_keeper();
         Ok(())
@@ -245,6 +249,7 @@ impl NamedStream {
             locked(&state.erasures.obstacles).log_blocked_by = Some("its cleanup-policy".to_owned());
             return Ok(());
         }
+
         let end = match TransId::new(last).min(log.next_id().previous()) {
             Some(last) => log.end_file_of(last)?,
             None => TransId::FIRST,
@@ -254,10 +259,12 @@ impl NamedStream {
         if end > log.next_id() {
             state.node.flush_journal(&state.table)?;
         }
+
         if log.who_blocks(end)?.iter().any(|blocker| chunk_store::is_sealer(log.reader(), &blocker.consumer))
         {
             self.seal_all()?;
         }
+
         let mut blockers: Vec<String> =
             log.who_blocks(end)?.into_iter().map(|blocker| blocker.consumer).collect();
         let is_read = end > log.first_id()
@@ -276,6 +283,7 @@ impl NamedStream {
         if !blockers.is_empty() {
             return Ok(());
         }
+
         trim(&log, &Trim { before: Some(end.get()), ..Trim::default() })?;
         log.remove_freed_files()?;
         state.node.purge_journal(&state.table, end.get())?;
@@ -298,6 +306,7 @@ impl NamedStream {
                 "record {last} cannot be sealed yet: is a relay of the log stalled?"
             )));
         }
+
         let log = self.reader()?;
         let ids: Vec<u64> = records.iter().collect();
         let places = ids.iter().filter_map(|id| Some(log.place(TransId::new(*id)?)));
@@ -306,9 +315,11 @@ impl NamedStream {
         state.update_metadata(|metadata, _| metadata.deletions = metadata.deletions.union(&erased))?;
         // The commit point of the erasure: from here on, every server that takes over finishes it.
         state.publish_metadata()?;
+
         let epoch = output.erase(&ids)?.ok_or(Error::Interrupted)?.epoch;
         // Wakes table maintenance, which determines when the grace period of the replaced chunk files ends.
         output.wake_keeper();
+
         state.update_metadata(|metadata, _| metadata.deletions.applied = metadata.deletions.erased.len())?;
         state.erasures.update(|pending| {
             for request in pending.iter_mut().filter(|request| {

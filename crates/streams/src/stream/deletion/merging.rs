@@ -100,6 +100,7 @@ impl NamedStream {
         if upto <= state.metadata().deletions.listed_upto {
             return Ok(());
         }
+
         let mut chain = ManifestChain::of(&state.table_store());
         chain.refresh()?;
         let chunks = chain.live();
@@ -108,6 +109,7 @@ impl NamedStream {
             self.add_ids_without_rows(chunk, &mut erased)?;
         }
         let mut erased = erased.within(0..upto + 1);
+
         let in_log = log.first_id().get()..log.next_id().get();
         // The ids before the first row may have expired, even within a chunk that compaction has merged with an emptied
         // one. A directory that has seen the last erasure has requests for those of their records that it must hide.
@@ -117,6 +119,7 @@ impl NamedStream {
             let first_row = erased.first_absent(oldest.first_transid);
             erased = erased.without(&erased.within(in_log.start..in_log.end.min(first_row)));
         }
+
         self.purge_log_upto(erased.within(in_log).last())?;
         state.update_metadata(|metadata, _| {
             let deletions = &mut metadata.deletions;

@@ -75,6 +75,7 @@ impl UnreadableRecords {
                 offsets.insert_range(before.offset(partition) + 1..after.offset(partition) + 1);
             }
         }
+
         let in_log = self.erased.within(topic.ids().start.get()..topic.ids().end.get());
         let mut ids = in_log.iter().filter_map(TransId::new).peekable();
         while let Some(first) = ids.next() {
@@ -82,6 +83,7 @@ impl UnreadableRecords {
             while let Some(near) = ids.next_if(|id| id.get() - last.get() <= SCAN_DISTANCE_MAX) {
                 last = near;
             }
+
             let mut position = topic.entry_at(first)?;
             for batch in topic.log.batches(first..=last).in_passing() {
                 let batch = match batch {

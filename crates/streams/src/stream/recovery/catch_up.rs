@@ -180,6 +180,7 @@ impl Refill<'_> {
         let start = self.stream.end_offsets_behind_table(self.log.reader())?;
         let end = self.stream.table_end()?;
         let rows = self.rows(ids.clone());
+
         // For each partition, the id after its last known offset, and its next offset.
         let mut known: BTreeMap<u32, (u64, u64)> = BTreeMap::new();
         let mut reach = |partition: u32, id: u64, offset: Option<u64>| {
@@ -197,6 +198,7 @@ impl Refill<'_> {
             *from = id + 1;
             *next = offset + 1;
         };
+
         for row in rows {
             let row = match row {
                 Err(Error::Tables(sealer::Error::Damaged { .. })) => return Ok(()),
@@ -209,6 +211,7 @@ impl Refill<'_> {
                 stamp.map(|stamp| stamp.offset(row.id.get())),
             );
         }
+
         for partition in 1..end.partitions() {
             reach(partition, ids.end, Some(end.offset(partition)));
         }

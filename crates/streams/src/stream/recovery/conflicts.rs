@@ -56,12 +56,14 @@ impl Conflicts {
         if keyed.is_empty() {
             return Ok(Conflicts::default());
         }
+
         let start = since.max(log.first_id());
         let current = log
             .reader()
             .keyed_appends_with(start..TransId::after(TransId::new(start.get() + RETRY_WINDOW)))?;
         let identity = |append: &KeyedAppend| (append.key.key, append.key.digest, append.count);
         let producer = |append: &KeyedAppend| append.key.series().map(|(producer, _)| producer);
+
         let mut retries = HashMap::new();
         // For each producer, the oldest trimmed append whose key is remembered, and the number of those.
         let mut trimmed = HashMap::new();
@@ -71,6 +73,7 @@ impl Conflicts {
                 trimmed.entry(producer(append)).or_insert((append.first, 0)).1 += 1;
             }
         }
+
         let find = |append: &KeyedAppend| {
             let kept = if producer(append).is_some() { BATCHES_KEPT } else { KEYS_KEPT };
             let forgotten =

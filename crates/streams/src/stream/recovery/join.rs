@@ -28,6 +28,7 @@ impl NamedStream {
         state.node.ownership.ensure_owner()?;
         state.merge_with_store()?;
         self.withdraw_undated_pins()?;
+
         // The records of a lost timeline would look like those of another log.
         if matches!(output.refresh(), Err(sealer::Error::Halted(Halt::LogDiffers { .. }))) {
             self.rejoin_table()?;
@@ -37,6 +38,7 @@ impl NamedStream {
         {
             self.adopt_drops_of(schema.as_ref())?;
         }
+
         output.without_sealer(|| {
             let table = TableHistory::read(&state.table_store())?;
             let log = self.reader()?;
@@ -46,6 +48,7 @@ impl NamedStream {
             if divergence.is_none() && !would_reuse_ids && !is_unfinished {
                 return Ok(());
             }
+
             state.alignment.may_join.store(true, Ordering::Relaxed);
             state.alignment.is_joining.store(true, Ordering::Relaxed);
             let _commits = self.prepare_groups_for_rollback()?;
@@ -53,6 +56,7 @@ impl NamedStream {
             *locked(&state.alignment.failure) = joined.as_ref().err().map(ToString::to_string);
             joined
         })?;
+
         self.adopt_groups_of_lost_log()?;
         output.clear_failures();
         output.wake();

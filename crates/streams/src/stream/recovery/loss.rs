@@ -77,6 +77,7 @@ impl NamedStream {
         if loss.broken_chain.is_some() || state.node.dir.has_unfinished_replacement(&state.table) {
             return Ok(loss);
         }
+
         loss.broken_chain = match output.refresh() {
             Err(
                 error @ (Damaged { .. } | Halted(Halt::StoreBehind { .. } | Halt::TrimmedUnsealed { .. })),
@@ -85,6 +86,7 @@ impl NamedStream {
                 // is lost.
                 loss.chunks.is_empty().then(|| error.to_string())
             }
+
             // Damage has destroyed the log's timeline, which `accept_loss` repairs.
             Err(Halted(Halt::LogDiffers { .. }))
                 if self.compare_with_table().is_ok_and(|found| found != Some(Evidence::Differs)) =>
@@ -99,6 +101,7 @@ impl NamedStream {
                     state.name
                 )));
             }
+
             // Corruption in the log does not mean that the store has lost data. `find_losses` reports it separately, in
             // `Losses::damaged`.
             Err(sealer::Error::Log(rtrans::Error::Corrupt(_))) => None,
@@ -119,6 +122,7 @@ impl NamedStream {
         let NamedStream { state, output, .. } = self;
         let alignment_guard = state.alignment.invalidate();
         let mut losses = self.find_losses()?;
+
         for ids in &losses.damaged {
             self.log().writer()?.give_up(*ids.start(), *ids.end())?;
         }
@@ -126,6 +130,7 @@ impl NamedStream {
         if let Some(journal) = &state.node.journal {
             journal.accept_loss(&state.table);
         }
+
         if !state.node.dir.has_unfinished_replacement(&state.table)
             && let Err(error) = self.rejoin_table()
             && losses.store.is_empty()
@@ -133,6 +138,7 @@ impl NamedStream {
             // The rows of a store that has lost files may be unreadable, which must not prevent its repair.
             return Err(error);
         }
+
         if !losses.store.is_empty() {
             self.doubt_sources_of(&losses.store)?;
             state.invalidate_stored();
@@ -143,6 +149,7 @@ impl NamedStream {
             let _checked_by_the_cache = state.node.cache.evict(&state.metadata().folder(), Duration::MAX);
         }
         drop(alignment_guard);
+
         output.wake();
         self.prepare_sealing()?;
         if !losses.store.is_empty() || output.refresh().is_err() {
@@ -154,6 +161,7 @@ impl NamedStream {
                 self.erase_from_table()?;
             }
         }
+
         output.poll();
         if !losses.damaged.is_empty() {
             self.save_offset_index();
@@ -196,10 +204,12 @@ impl NamedStream {
             let mender = Mender::open(&plan, &log, &store)?;
             Ok(mender.map(|mender| mender.without(&erased, unlisted_upto).with_scratch(output.scratch())))
         };
+
         match abandon_pin(&store, clock) {
             Ok(_) | Err(Damaged { .. }) => {}
             Err(error) => return Err(error.into()),
         }
+
         let mut recovered_rows = vec![0; loss.chunks.len()];
         if let Some(mut mender) = open_mender()? {
             // Abandoning an unfinished rewrite for a pin (a type override) may have changed which chunks are live, so
@@ -213,6 +223,7 @@ impl NamedStream {
                 }
             }
         }
+
         accept_loss(&store, clock)?;
         // A renumbered copy of the log that is not registered in the store yet is left to the alignment.
         if !state.node.dir.has_unfinished_replacement(&state.table) {

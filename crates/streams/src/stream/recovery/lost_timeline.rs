@@ -71,6 +71,7 @@ impl NamedStream {
         let Some(sealed) = TransId::new(head.last_transid).filter(is_in_range) else {
             return Ok(Evidence::Differs);
         };
+
         let continues_if =
             |is_same| if is_same { Evidence::Continues(sealed.next()) } else { Evidence::Differs };
         if log.first_id() > sealed {
@@ -78,6 +79,7 @@ impl NamedStream {
             let position = log.consumer_status(SEALER)?.and_then(|sealer| sealer.position);
             return Ok(continues_if(position == Some(sealed)));
         }
+
         let has_last_record = match log.read(sealed) {
             Ok(Some(last)) if record_digest(sealed, last.type_no, &last.bytes) == head.last_record => true,
             // A record that was refilled from its row has other bytes. Without notes, only the rows can tell.
@@ -86,6 +88,7 @@ impl NamedStream {
             Err(rtrans::Error::Corrupt(_)) => false,
             Err(error) => return Err(error.into()),
         };
+
         let is_damaged = !has_last_record || self.log().damage_check(log).is_damaged()?;
         let erased = self.state.erasures.pending()?.union(&self.state.metadata().deletions.erased);
         let records = newest_intact(log, sealed, &erased)?;
@@ -94,6 +97,7 @@ impl NamedStream {
             let is_settled = has_last_record || is_given_up(log, log.first_id()..=sealed);
             return Ok(if is_settled { continues_if(is_damaged) } else { Evidence::AllDamaged });
         };
+
         // An intact record after the last matching one could be missing from the table. The digest suffices for a last
         // record whose row has expired, unless nothing explains why the store does not recognize the log.
         let mut is_newest_sealed = has_last_record && is_damaged;
@@ -114,7 +118,8 @@ impl NamedStream {
 
 /// Returns the newest intact records up to `last`, except for the `erased` ones.
 fn newest_intact(log: &Reader, last: TransId, erased: &IdSet) -> Result<BTreeMap<TransId, Record>, Error> {
-    let (mut records, mut bytes) = (BTreeMap::new(), 0);
+    let mut records = BTreeMap::new();
+    let mut bytes = 0;
     for record in log.scan_rev(..=last) {
         let record = match record {
             Err(rtrans::Error::Corrupt(_)) => continue,

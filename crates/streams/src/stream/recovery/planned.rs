@@ -55,6 +55,7 @@ pub(super) fn extend_plan<'p>(
         runs.push((RecoveredRun { timeline, first: id, ..RecoveredRun::default() }, Vec::new()));
     }
     let (run, appends) = runs.last_mut().expect("there is a run now");
+
     let time = record.appended_at;
     let continues_append = appends.last().is_some_and(|last| {
         last.keyed == keyed && (keyed.is_some() || (last.time == time && last.bytes < APPEND_BYTES))
@@ -70,6 +71,7 @@ pub(super) fn extend_plan<'p>(
         });
     }
     let append = appends.last_mut().expect("there is an append now");
+
     run.last = id;
     append.ids.end = record.id.next();
     append.bytes += record.bytes.len() + size_of::<Record>();

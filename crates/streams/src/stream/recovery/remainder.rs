@@ -158,6 +158,7 @@ impl<'a> Remainder<'a> {
         for (timeline, last) in timelines_of(log.reader()) {
             timelines.insert(timeline, last.max(timelines.get(&timeline).copied().unwrap_or(0)));
         }
+
         let mut erased = diverged.metadata.deletions.erased.within(0..sealer_position(old)?.get());
         for request in
             diverged.erasures.iter().filter(|request| !legacy::has_table_ids(request, table, prefix))
@@ -170,6 +171,7 @@ impl<'a> Remainder<'a> {
         let erased = erased.union(&deletions.erased.within(0..first_not_in(old, &deletions.erased_on).get()));
         let recovered = metadata.recovered.clone();
         let to_erase = erased.within(0..prefix.end.get());
+
         Ok(Remainder {
             stream,
             log,
@@ -258,6 +260,7 @@ impl<'a> Remainder<'a> {
             if found.is_empty() || found.contains(&Presence::Missing) || !is_unknown {
                 continue;
             }
+
             copy.start = copy.end;
             for presence in found {
                 // An interrupted recovery may have split the append. A key covers only consecutive records.
@@ -265,6 +268,7 @@ impl<'a> Remainder<'a> {
                     copy = (if id == copy.end { copy.start } else { id })..id + 1;
                 }
             }
+
             let count = copy.clone().count();
             // Records that were left out without an erasure may be withheld, and their retry has to be stored.
             if (count > 0 || self.erased.contains(keyed.first.max(first).get()))
@@ -362,6 +366,7 @@ impl<'a> Remainder<'a> {
         if runs.is_empty() {
             return Ok(());
         }
+
         let count: u64 = runs.iter().map(|(run, _)| run.copied.len()).sum();
         let mut offsets = stream.end_offsets(log.reader())?;
         let known_keys = log.keyed_appends()?;
@@ -369,12 +374,14 @@ impl<'a> Remainder<'a> {
         if bytes > UNRESERVED_BYTES_MAX {
             stream.state.node.reserve_disk_space(bytes)?;
         }
+
         for (mut run, appends) in runs {
             run.after = log.next_id().get() - 1;
             run.after_timeline =
                 log.next_id().previous().map_or(0, |last| log.reader().place(last).timeline());
             run.onto = log.new_timeline()?;
             stream.state.update_metadata(|metadata, _| metadata.recovered.push(run.clone()))?;
+
             for append in appends {
                 let mut records = Vec::new();
                 for record in self.old.scan(append.ids.clone()) {
@@ -383,6 +390,7 @@ impl<'a> Remainder<'a> {
                         records.push(drops.strip(&record).unwrap_or(record));
                     }
                 }
+
                 let mut batch = Batch::new().timeline(run.onto);
                 for record in &mut records {
                     if let Some(Stamp { partition, .. }) = Stamp::of(record.type_no, &record.bytes) {
@@ -404,6 +412,7 @@ impl<'a> Remainder<'a> {
             }
             log.sync()?;
         }
+
         if count > 0 {
             tracing::warn!(
                 stream = stream.name(),

@@ -68,6 +68,7 @@ impl DivergedSources {
         let is_usable = |span: &SourceSpan| {
             span.last >= since && !span.is_doubtful && span.number_of(span.last).is_some()
         };
+
         let current = log.sources()?;
         for span in current.spans().filter(is_usable) {
             let overlapping = self.spans.iter().copied().filter(|own| !overlap(own, &span).is_empty());
@@ -75,6 +76,7 @@ impl DivergedSources {
                 [&self.old, &current].map(|sources| sources.label(&span.key).map(|label| &label.bytes));
             let (same, mut similar): (Vec<_>, Vec<_>) =
                 overlapping.partition(|own| own.key == span.key && labels[0] == labels[1]);
+
             similar.retain(|own| may_be_one_file(&own.key, &span.key));
             if !similar.is_empty() {
                 let of_same_key =
@@ -85,6 +87,7 @@ impl DivergedSources {
                     self.forked.insert(span.key);
                 }
             }
+
             for own in same.iter().chain(&similar) {
                 let numbers = overlap(own, &span);
                 self.resent.insert(

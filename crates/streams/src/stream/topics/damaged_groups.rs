@@ -21,12 +21,14 @@ impl NamedStream {
         if *is_done {
             return Ok(());
         }
+
         let check = self.log().damage_check(&opened.reader);
         let consumers = if check.is_damaged()? {
             state.node.dir.consumers_with_offsets(&state.table)?
         } else {
             Vec::new()
         };
+
         for consumer in consumers {
             let _guard = self.lock_commits(&consumer);
             let Some(stored) = self.read_offsets_file(&consumer)? else { continue };
@@ -35,6 +37,7 @@ impl NamedStream {
             {
                 continue;
             }
+
             if opened.reader.consumer_status(&consumer)?.is_none() {
                 register(&opened.reader, &consumer, Role::Follower)?;
                 let message =
@@ -44,6 +47,7 @@ impl NamedStream {
             // After a failure, the consumer stays where it is until the group's next commit.
             let _retried = self.reposition_consumer(&consumer);
         }
+
         *is_done = true;
         Ok(())
     }

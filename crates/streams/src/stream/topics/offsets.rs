@@ -97,6 +97,7 @@ impl NamedStream {
         let Some(mut stored) = self.read_offsets_file(consumer)? else {
             return unsaved(migrate_position(topic, position)?);
         };
+
         let check = self.log().damage_check(&topic.log);
         if let Some(positions) = stored.positions.take() {
             // Damage may have destroyed the consumer's newest positions.
@@ -104,6 +105,7 @@ impl NamedStream {
                 || (positions.iter().any(|valid| *valid > Some(position)) && check.is_damaged()?);
             return unsaved(if is_valid { stored } else { migrate_position(topic, position)? });
         }
+
         let Some(last) = stored.as_of() else {
             return Ok(Some(GroupState { position, stored, is_saved: true }));
         };
@@ -120,6 +122,7 @@ impl NamedStream {
             Likeness::Until(kept) => TransId::after(kept),
             Likeness::Other => return unsaved(migrate_position(topic, position)?),
         };
+
         // The later offsets belong to other records now, which the group has not read.
         let kept = topic.entry_at(kept_until)?;
         stored.map_offsets(|partition, offset| offset.min(kept.offset(partition)));
@@ -186,6 +189,7 @@ impl NamedStream {
                 return Ok(());
             }
         };
+
         if offset > range.end {
             // Kafka accepts an offset beyond the end. It does not show what the group has read, and the next fetch may
             // reset the group to the earliest offset, so it releases no record.
