@@ -1,9 +1,9 @@
-//! `SharedChain`: lets the sealer, the keeper and the live tables of one process tell each other what they have
-//! written, so that none of them polls the store for it.
+//! `SharedChain`: an in-memory copy of the manifest chain, through which the sealer, the compactor and the live tables
+//! of one process see each other's writes without polling the store.
 //!
-//! Correctness never depends on it. A writer with an outdated chain loses the conditional put of its manifest, and
-//! live tables have the same rows with any chain that the log continues. It only delays the moment at which the process
-//! notices another writer.
+//! Correctness never depends on this copy. A writer with an outdated chain loses the conditional put of its manifest,
+//! and live tables have the same rows with any chain that the log continues. Sharing only delays the moment at which
+//! the process notices another writer.
 
 use std::sync::{Arc, Mutex};
 
@@ -28,7 +28,7 @@ struct State {
     last_chunk: Option<Arc<SealedChunk>>,
 }
 
-/// What the sealer has written for a chunk besides its rows and its manifest.
+/// The timeline note and the inferred schema of a chunk that this process has sealed.
 #[derive(Debug)]
 pub(crate) struct SealedChunk {
     pub(crate) id: String,
@@ -53,9 +53,9 @@ pub(crate) struct Sharing {
     shared: Option<SharedChain>,
     /// The generation in which the user's last work began.
     generation: u64,
-    /// Whether that work has succeeded.
+    /// Whether the user's last work succeeded.
     has_succeeded: bool,
-    /// The chain's next sequence number when that work began, or was last shared.
+    /// The chain's next sequence number when the last work began, or when the chain was last shared.
     sequence: u64,
 }
 
@@ -83,9 +83,9 @@ impl Sharing {
         newest.is_none_or(|newest| chain.catch_up_with(&newest)) && self.is_current()
     }
 
-    /// Like [`Sharing::catch_up`], before some work. If it returns false, that work must refresh the chain.
+    /// Like [`Sharing::catch_up`], at the start of some work. If this returns false, the work must refresh the chain.
     pub(crate) fn begin(&mut self, chain: &mut ManifestChain) -> bool {
-        // Read first, so that an invalidation during this call is not taken as seen.
+        // Read first, so that an invalidation during this call does not count as seen.
         let generation = self.state().map_or(0, |state| state.generation);
         let is_current = self.catch_up(chain);
         self.generation = generation;
@@ -94,8 +94,8 @@ impl Sharing {
         is_current
     }
 
-    /// Shares the manifests that the work has added. After a failure nobody knows what the store has, because a failed
-    /// write may have been applied.
+    /// Shares the manifests that the work has added. A failure invalidates the shared chain instead, because a failed
+    /// write may still have been applied.
     pub(crate) fn finish(&mut self, chain: &ManifestChain, has_succeeded: bool) {
         self.has_succeeded = has_succeeded;
         if has_succeeded {
@@ -105,12 +105,14 @@ impl Sharing {
         }
     }
 
-    /// Shares the chain if it has grown during this work. One that has not may be of a store that was since restored.
+    /// Shares the chain if it has grown during this work. A chain that has not grown may predate a restore of the
+    /// store.
     pub(crate) fn share(&mut self, chain: &ManifestChain, sealed: Option<SealedChunk>) {
         let sequence = chain.next_sequence();
         let Some(shared) = self.shared.as_ref().filter(|_| sequence > self.sequence) else { return };
         self.sequence = sequence;
         let chain = Arc::new(chain.clone());
+
         let mut state = locked(&shared.0);
         if state.generation != self.generation {
             // The others may have read the store since the invalidation, but before these manifests were written.

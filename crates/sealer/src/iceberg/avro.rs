@@ -1,14 +1,13 @@
-//! Writes Avro files, as far as Iceberg's manifests need them: integers, texts, bytes, and lists in nullable
-//! fields.
+//! A minimal Avro writer for Iceberg's manifests: integers, strings, bytes, arrays and nullable fields.
 
-/// Rows in the binary form, one field after the other.
+/// A buffer of records in Avro's binary encoding, which the caller writes field by field.
 #[derive(Debug, Default)]
 pub(crate) struct Rows {
     bytes: Vec<u8>,
 }
 
 impl Rows {
-    /// Writes an `int` or a `long`.
+    /// Writes an `int` or a `long`, as a zigzag varint.
     pub(crate) fn number(&mut self, value: i64) {
         let mut rest = ((value << 1) ^ (value >> 63)).cast_unsigned();
         while rest > 0x7f {
@@ -18,7 +17,7 @@ impl Rows {
         self.bytes.push((rest & 0x7f) as u8);
     }
 
-    /// Writes a count. No count exceeds a `long`.
+    /// Writes an unsigned count as a `long`. No count exceeds that type.
     pub(crate) fn count(&mut self, value: u64) {
         self.number(i64::try_from(value).unwrap_or(i64::MAX));
     }
@@ -29,7 +28,7 @@ impl Rows {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// Begins the value of a nullable field: its type is the second in the union, after null.
+    /// Begins the value of a nullable field, by selecting the second branch of the union `[null, T]`.
     pub(crate) fn some(&mut self) {
         self.number(1);
     }
@@ -50,11 +49,13 @@ impl Rows {
         self.number(0);
     }
 
-    /// Returns a file with these rows in one block.
+    /// Returns an Avro container file that has the `count` written records in one block.
     pub(crate) fn file(self, schema: &str, metadata: &[(&str, &str)], count: u64) -> Vec<u8> {
-        // The mark between blocks: any 16 bytes that are unlikely to occur in the rows.
+        // The sync marker may be any 16 bytes that are unlikely to occur in the data. A digest keeps the file
+        // deterministic.
         let digest = blake3::hash(&self.bytes);
         let mark = digest.as_bytes().first_chunk::<16>().unwrap_or(&[0; 16]);
+
         let mut file = Rows { bytes: b"Obj\x01".to_vec() };
         let all = [("avro.schema", schema), ("avro.codec", "null")];
         let is_given = |name| metadata.iter().any(|(given, _)| *given == name);
@@ -64,6 +65,7 @@ impl Rows {
             file.bytes(value.as_bytes());
         });
         file.bytes.extend_from_slice(mark);
+
         if count > 0 {
             file.count(count);
             file.bytes(&self.bytes);

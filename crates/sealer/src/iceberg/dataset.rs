@@ -1,4 +1,4 @@
-//! `Dataset`: the tables of a dataset at one moment. `SealedTables`: those of a store without its log.
+//! `Dataset`: a snapshot of a dataset's tables. `SealedTables`: takes such snapshots of a store, without its log.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -16,28 +16,29 @@ use crate::files::shaped::{Shaped, shown_chunks};
 use crate::plan::REJECTED;
 use crate::shape::Shape;
 
-/// The tables of a dataset at one moment: their files and columns. Cloning is cheap.
+/// A snapshot of a dataset's tables: their files and columns at one moment. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
 pub struct Dataset {
     pub(crate) name: Option<Arc<str>>,
+    /// The columns of the tables that the plan defines, by file name.
     pub(crate) tables: Arc<TableColumns>,
-    /// The table that shapes itself, after the last of its records. Then there is no other.
+    /// The inferred schema after the last record, if the table has one. Such a dataset has no other table.
     pub(crate) shaped: Option<Shaped>,
-    /// Ordered by their blocks.
+    /// The sealed chunks, ordered by their blocks.
     pub(crate) chunks: Arc<Vec<Manifest>>,
-    /// By the directories of their chunks.
+    /// The statistics of the chunks, by chunk directory.
     pub(crate) summaries: Arc<HashMap<String, Arc<Summary>>>,
     /// The unsealed records in order, as if they were chunks.
     pub(crate) head: Vec<Arc<PartFiles>>,
     /// The last record that was sealed, or 0. Its row may be gone.
     pub(crate) sealed: u64,
-    /// The number of the first manifest that was not read.
+    /// The sequence number of the first manifest that was not read.
     pub(crate) sequence: u64,
     /// A time at which the tables had exactly these rows.
     pub(crate) seen_at: Option<SystemTime>,
 }
 
-// Nothing in it ever changes. Only the disk below the files of unsealed records keeps the compiler from seeing that.
+// A dataset is immutable. The compiler cannot infer that, because the files of unsealed records refer to a disk.
 impl UnwindSafe for Dataset {}
 impl RefUnwindSafe for Dataset {}
 
@@ -66,7 +67,7 @@ impl Dataset {
         self.files().filter_map(|file| file.strip_suffix(".parquet"))
     }
 
-    /// Returns the shape after its last record, if its table shapes itself.
+    /// Returns the table's inferred schema (its *shape*) after the last record, if it has one.
     pub fn shape(&self) -> Option<&Shape> {
         self.shaped.as_ref().map(|shaped| &*shaped.shape)
     }
@@ -81,7 +82,7 @@ impl Dataset {
         self.tables.keys().chain(self.shaped.iter().map(|shaped| &shaped.file)).map(String::as_str)
     }
 
-    /// Returns the columns of a table. For one that shapes itself, these are only those that can have ranges.
+    /// Returns the columns of a table. With an inferred schema, these are only the columns that can have ranges.
     pub(crate) fn columns(&self, file: &str) -> Option<Cow<'_, [TableColumn]>> {
         let Some(shaped) = self.shaped.as_ref().filter(|shaped| shaped.file == file) else {
             return self.tables.get(file).map(Cow::from);
@@ -134,12 +135,13 @@ impl Dataset {
     }
 }
 
-/// The tables of a sealed store. What was read stays, so that the next look only reads what is new.
+/// The tables of a store, without its log. Manifests are cached, so that each [`SealedTables::look`] reads only new
+/// ones.
 #[derive(Debug)]
 pub struct SealedTables {
     pub(crate) chain: ManifestChain,
     field_ids: Option<FieldIds>,
-    /// The tables at the last look.
+    /// The last snapshot.
     known: Dataset,
 }
 
@@ -149,7 +151,7 @@ impl SealedTables {
         SealedTables { chain: ManifestChain::of(store), field_ids: None, known: Dataset::default() }
     }
 
-    /// Returns the tables as they are now. Waits for the store, and blocks the thread.
+    /// Returns a current snapshot of the tables. Waits for the store, and blocks the thread.
     ///
     /// # Errors
     /// [`Error::Store`], [`Error::Damaged`].
@@ -161,8 +163,8 @@ impl SealedTables {
         Ok(Dataset { seen_at: Some(Clock::system().wall()), ..self.dataset()? })
     }
 
-    /// Reads the new manifests. Returns true if it had to begin anew, because the store was removed or restored
-    /// and no longer has the last known manifest.
+    /// Reads the new manifests. Returns true if it had to start over, because the store was removed or restored and no
+    /// longer has the last cached manifest.
     pub(crate) fn refresh(&mut self) -> Result<bool, Error> {
         let is_anew = !self.chain.is_intact()?;
         if is_anew {
@@ -171,7 +173,7 @@ impl SealedTables {
         self.chain.refresh().map(|()| is_anew)
     }
 
-    /// Takes the shape of the chunk with this id, so that [`SealedTables::dataset`] need not read it.
+    /// Caches the inferred schema of the chunk with this id, so that [`SealedTables::dataset`] need not read it.
     pub(crate) fn remember_shape(&mut self, chunk: &str, shaped: Option<&Shaped>) {
         if let Some(field_ids) = &mut self.field_ids {
             field_ids.remember_shape(&self.chain, chunk, shaped);
@@ -183,7 +185,7 @@ impl SealedTables {
         self.field_ids.clone().unwrap_or_default()
     }
 
-    /// Returns the chunks that the chain has, after it was read to its end.
+    /// Returns a snapshot of the chain, which the caller must have read to its end.
     pub(crate) fn dataset(&mut self) -> Result<Dataset, Error> {
         let chain = &self.chain;
         if self.known.sequence != chain.next_sequence() {
@@ -192,6 +194,7 @@ impl SealedTables {
             let known = known.map_or_else(|| FieldIds::checked(chain), Ok)?;
             let field_ids =
                 self.field_ids.insert(known.refreshed(chain).map_err(|error| unless_removed(chain, error))?);
+
             let chunks = shown_chunks(chain)?;
             let summary = |chunk: &&Manifest| Some((chunk.path.clone(), Arc::clone(chain.summary(chunk)?)));
             self.known = Dataset {

@@ -1,4 +1,6 @@
-//! `Footers`: the ranges of columns in those chunks whose manifests do not have them. Engines skip files by them.
+//! `Footers`: a cache of column ranges (minimum and maximum) from Parquet footers, for the chunks whose manifests do
+//! not
+//! have them. Engines use the ranges to skip files.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -9,17 +11,17 @@ use crate::files::parquet_file::footer;
 use crate::files::ranges::{column_ranges, numbered_columns};
 use crate::iceberg::dataset::Dataset;
 
-/// How many footers are read at most, the newest first. Engines skip older files by their blocks alone.
+/// The most footers that are read, newest first. Engines can skip older files only by their block and record numbers.
 const FILES_MAX: usize = 1 << 20;
 
 /// The ranges of a table's columns, for all files whose footers were read.
 #[derive(Debug, Default)]
 pub struct Footers {
-    /// By the path of the chunk.
+    /// The ranges, by chunk directory.
     known: HashMap<String, Vec<ColumnRange>>,
     /// Grows with each addition.
     pub(crate) version: u64,
-    /// The chunks whose footers are all known.
+    /// The list of chunks for which no footer is missing.
     asked: Option<Arc<Vec<Manifest>>>,
 }
 
@@ -54,7 +56,7 @@ impl Footers {
         self.version += 1;
     }
 
-    /// Notes that no footer is missing, and forgets those of chunks that were replaced.
+    /// Records that no footer is missing for this dataset, and evicts the footers of replaced chunks.
     pub fn finish(&mut self, dataset: &Dataset) {
         if self.known.len() > dataset.chunks.len() {
             let counted: HashSet<&str> = dataset.chunks.iter().map(|chunk| chunk.path.as_str()).collect();
@@ -65,7 +67,7 @@ impl Footers {
 }
 
 impl Dataset {
-    /// Reads the footers of a table in some chunks. Blocks the thread.
+    /// Reads the footers of a table in the chunks with these indices. Blocks the thread.
     ///
     /// # Errors
     /// [`Error::Store`]; [`Error::Damaged`] for a file that differs from what was sealed.

@@ -12,16 +12,18 @@ use crate::iceberg::footers::Footers;
 
 const LARGE_INTEGER: &str = "decimal(38, 0)";
 
-/// Returns the field ids of the ranges that need more than 64 bits, if they are those of decimals. Iceberg stores a
-/// decimal in as few bytes as possible.
+/// Returns the field ids of the columns with a bound of more than 8 bytes. Iceberg stores a decimal bound in as few
+/// bytes
+/// as possible, so such a decimal column does not fit in 64 bits.
 pub(crate) fn wide_columns(ranges: &[ColumnRange]) -> impl Iterator<Item = u32> {
     let is_wide = |range: &&ColumnRange| range.least.len().max(range.greatest.len()) > size_of::<i64>();
     ranges.iter().filter(is_wide).map(|range| range.column)
 }
 
 impl Dataset {
-    /// Returns the field ids of a table's top-level columns that were inferred as `decimal(38, 0)`, as far as files have
-    /// ranges for them.
+    /// Returns the field ids of a table's top-level columns that were inferred as `decimal(38, 0)`. Only the columns
+    /// for
+    /// which files store ranges are considered.
     pub fn large_integer_columns(&self, table: &str) -> Vec<u32> {
         let (Some(shape), Some(columns)) = (self.shape(), self.columns(&format!("{table}.parquet"))) else {
             return Vec::new();
@@ -38,7 +40,7 @@ impl Dataset {
     /// Returns whether all values of one of [those columns](Dataset::large_integer_columns) are known to fit in 64 bits.
     pub fn fits_long(&self, table: &str, column: u32, footers: &Footers) -> bool {
         let file = format!("{table}.parquet");
-        // A file with ranges lacks that of this column only if it has no value in it.
+        // If a file has ranges, it lacks the range of this column only when the column has no values there.
         let fits =
             |ranges: &[ColumnRange]| !ranges.is_empty() && !wide_columns(ranges).any(|id| id == column);
         let fits_in_chunk = |chunk: &Manifest| {

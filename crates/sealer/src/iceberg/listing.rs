@@ -1,4 +1,4 @@
-//! The columns and files of a table as plain values, for an engine that needs no manifests.
+//! The schema and the files of a table as plain values, for an engine that does not need Iceberg manifests.
 
 use chunk_store::{ColumnRange, Manifest};
 use serde_json::Value;
@@ -13,24 +13,25 @@ use crate::iceberg::schema::Schema;
 pub struct TableFile {
     /// Its name, relative to the table's location.
     pub name: String,
-    /// The id of its chunk. No other file has both this and its name.
+    /// The id of its chunk. Together with the name, it identifies the file uniquely.
     pub chunk: String,
     /// Its size.
     pub bytes: u64,
     /// The number of its rows, which is never zero.
     pub rows: u64,
-    /// The ranges that were asked for and are known.
+    /// The value ranges of the requested columns, where they are known.
     pub ranges: Vec<ColumnRange>,
 }
 
 impl Dataset {
-    /// Returns the columns of a table as Iceberg describes them. `None` if there is no such table.
+    /// Returns the Iceberg schema of a table as JSON. `None` if there is no such table.
     pub fn schema_of(&self, table: &str) -> Option<Value> {
         let columns = self.columns(&format!("{table}.parquet"))?;
         Some(self.shape().map_or_else(|| Schema::of(&columns), Schema::of_shape).json)
     }
 
-    /// Returns the files of a table in the order of their rows, with the ranges of the columns of some field ids.
+    /// Returns the files of a table in row order, with the value ranges of the columns whose field ids are in
+    /// `columns`.
     pub fn files_of(&self, table: &str, columns: &[u32], footers: &Footers) -> Vec<TableFile> {
         let file = format!("{table}.parquet");
         let listed = |chunk: &Manifest| {
@@ -50,7 +51,8 @@ impl Dataset {
     }
 }
 
-/// Unsealed rows have no ranges, but their manifest has that of `_record`, which has the field id 1.
+/// Returns the range of `_record` (field id 1), which a chunk's manifest gives even if no other range is known, as
+/// for unsealed rows.
 fn range_of_records(chunk: &Manifest) -> ColumnRange {
     let [least, greatest] = [chunk.first_transid, chunk.last_transid].map(|id| id.to_le_bytes().into());
     ColumnRange { column: 1, least, greatest, nulls: 0 }

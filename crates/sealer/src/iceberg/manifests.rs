@@ -1,4 +1,6 @@
-//! Writes Iceberg's manifests, which list the files of a table, and the list of these manifests.
+//! Encodes Iceberg's manifests, which list the data files of a table, and its manifest lists.
+//!
+//! These Avro files are unrelated to the store's own [`Manifest`]s, each of which describes one chunk.
 
 use std::collections::HashSet;
 
@@ -14,17 +16,17 @@ use crate::iceberg::footers::Footers;
 use crate::iceberg::schema::Schema;
 use crate::shape::RECORD;
 
-/// A manifest. It names no snapshot, so all snapshots with these files share its bytes.
+/// An Iceberg manifest. It names no snapshot, so all snapshots with these files share its bytes.
 #[derive(Clone, Debug)]
 pub(crate) struct Made {
-    /// It depends on the content alone.
+    /// The result of [`ManifestWriter::digest`], which identifies the content.
     pub(crate) digest: String,
     pub(crate) bytes: Bytes,
     pub(crate) files: u64,
     pub(crate) rows: u64,
 }
 
-/// The data that all manifests of a table share.
+/// Encodes the Iceberg manifests of one table.
 pub(crate) struct Description<'a> {
     pub(crate) file: &'a str,
     pub(crate) location: &'a str,
@@ -35,7 +37,7 @@ pub(crate) struct Description<'a> {
 }
 
 impl Description<'_> {
-    /// Returns the digest of the manifest for these chunks.
+    /// Returns a digest of the inputs of the manifest for these chunks, without encoding the manifest.
     pub(crate) fn digest(&self, block: &[&Manifest]) -> String {
         let mut hasher = Hasher::new();
         for part in [self.location, &self.schema.json.to_string()] {
@@ -48,6 +50,7 @@ impl Description<'_> {
         hasher.finalize().to_hex().chars().take(32).collect()
     }
 
+    /// Encodes the manifest that lists the table's non-empty files in these chunks.
     pub(crate) fn manifest(&self, block: &[&Manifest], digest: String) -> Made {
         let mut entries = Rows::default();
         let mut files = 0;
@@ -59,6 +62,7 @@ impl Description<'_> {
                 rows = rows + entry.rows;
             }
         }
+
         let schema = self.schema.json.to_string();
         let id = self.schema.id.to_string();
         let metadata = [
@@ -76,13 +80,14 @@ impl Description<'_> {
         const ADDED: i64 = 1;
         const DATA: i64 = 0;
         entries.number(ADDED);
-        // The snapshot and two sequence numbers are null, so the entry inherits them from the list.
+        // The snapshot id and both sequence numbers are null, so the entry inherits them from the manifest list.
         (0..3).for_each(|_| entries.none());
         entries.number(DATA);
         entries.bytes(format!("{}/{}", self.location, chunk.object_name(self.file)).as_bytes());
         entries.bytes(b"PARQUET");
         entries.count(entry.rows);
         entries.count(entry.bytes);
+
         let ranges = self.column_ranges(chunk);
         let mut map = |ranges: &[ColumnRange], write: &dyn Fn(&mut Rows, &ColumnRange)| {
             entries.some();
@@ -106,18 +111,20 @@ impl Description<'_> {
         self.dataset.ranges(chunk, self.file).or_else(|| self.footers.of(chunk))
     }
 
-    /// Returns the ranges of a file's columns. If they are unknown, only the ranges of blocks and
-    /// records are returned, from the chunk's manifest.
+    /// Returns the ranges of a file's columns. If they are unknown, returns only the ranges of block and record
+    /// numbers,
+    /// from the chunk's manifest.
     fn column_ranges(&self, chunk: &Manifest) -> Vec<ColumnRange> {
         if let Some(ranges) = self.known_ranges(chunk).filter(|ranges| !ranges.is_empty()) {
-            // A file has ranges of twins, and of the longs that were widened since.
+            // A file also has ranges of shadow columns, and of `long` columns that have since been widened.
             let shown: HashSet<u32> = self.columns.iter().map(|column| column.id).collect();
             return ranges.iter().filter(|range| shown.contains(&range.column)).cloned().collect();
         }
+
         let records = (chunk.first_transid, chunk.last_transid);
         let ranges = self.columns.iter().filter_map(|column| {
             let (least, greatest) = match column.name.as_str() {
-                // Any other name is the user's there.
+                // With an inferred schema, `block_number` and `transid` would be the user's columns.
                 name if generation(chunk).is_some() => (name == RECORD).then_some(records)?,
                 "block_number" => (chunk.first_block, chunk.last_block),
                 "transid" => records,
@@ -130,7 +137,7 @@ impl Description<'_> {
     }
 }
 
-/// Returns the list of a snapshot's manifests, which are given with their URLs. The snapshot has added them all.
+/// Encodes a snapshot's manifest list from manifests with their URLs. All of them count as added by this snapshot.
 pub(crate) fn list(manifests: &[(String, &Made)], (snapshot, sequence): (i64, u64)) -> Vec<u8> {
     let mut list = Rows::default();
     for (url, made) in manifests {
@@ -149,6 +156,7 @@ pub(crate) fn list(manifests: &[(String, &Made)], (snapshot, sequence): (i64, u6
         // No partitions.
         list.number(0);
     }
+
     let snapshot = snapshot.to_string();
     let sequence = sequence.to_string();
     let metadata = [
@@ -160,10 +168,10 @@ pub(crate) fn list(manifests: &[(String, &Made)], (snapshot, sequence): (i64, u6
     list.file(LIST_SCHEMA, &metadata, manifests.len() as u64)
 }
 
-/// Returns the list of a snapshot without files.
+/// Encodes the empty manifest list of the placeholder snapshot.
 ///
-/// It has no block, so its codec is never used. But `DuckDB` does not know this one, and fails where it would otherwise show
-/// an empty table for an earlier time. Tools that go through all snapshots can read it.
+/// The file has no data block, so its codec is never used. But `DuckDB` does not support this codec, and fails where it
+/// would otherwise show an empty table for an earlier time. Tools that scan all snapshots can still read the file.
 pub(crate) fn list_of_the_past() -> Vec<u8> {
     Rows::default().file(LIST_SCHEMA, &[("avro.codec", "bzip2"), ("format-version", "2")], 0)
 }

@@ -1,4 +1,4 @@
-//! Describes the tables of a dataset in the form of Iceberg.
+//! Presents the tables of a dataset as Iceberg tables: snapshots, schemas, manifests and table metadata.
 
 pub(crate) mod avro;
 pub(crate) mod dataset;

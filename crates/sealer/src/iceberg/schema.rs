@@ -1,4 +1,4 @@
-//! The columns of a table in the form of Iceberg.
+//! Converts the columns of a table into an Iceberg schema.
 
 use arrow_schema::{DataType, Field, Fields};
 use serde_json::{Value, json};
@@ -6,18 +6,20 @@ use serde_json::{Value, json};
 use crate::files::field_ids::{TableColumn, type_name};
 use crate::shape::{Shape, id_of};
 
-/// The columns of a table, as its metadata has them.
+/// An Iceberg schema, as it appears in the table metadata.
 #[derive(Debug)]
 pub(crate) struct Schema {
-    /// Other columns have another one.
+    /// The schema id, which changes when the columns do.
     pub(crate) id: u32,
+    /// The highest field id.
     pub(crate) last_column: u32,
     pub(crate) json: Value,
-    /// The numbers of the columns by their names, for files of the first releases, which contain no numbers.
+    /// Iceberg's name mapping from column names to field ids, for files of the first releases, which contain no ids.
     pub(crate) names: Option<String>,
 }
 
 impl Schema {
+    /// Returns the schema of a table whose columns the plan defines.
     pub(crate) fn of(columns: &[TableColumn]) -> Schema {
         let last_column = columns.iter().map(|column| column.element.unwrap_or(column.id)).max().unwrap_or(0);
         let fields = columns.iter().map(|column| {
@@ -29,6 +31,7 @@ impl Schema {
         Schema { id: last_column, last_column, json, names: Some(names.collect::<Value>().to_string()) }
     }
 
+    /// Converts an inferred schema.
     pub(crate) fn of_shape(shape: &Shape) -> Schema {
         let shape = shape.with_unused_pins();
         let json =
@@ -53,8 +56,8 @@ fn type_of(field: &Field) -> Value {
     }
 }
 
-/// Returns the Iceberg type for a type in `columns-<n>.json`. Iceberg has no unsigned numbers, and no times
-/// finer than microseconds.
+/// Returns the Iceberg type for a type in `columns-<n>.json`. Iceberg has no unsigned integers, and no timestamps finer
+/// than microseconds.
 fn kind(name: &str, element: Option<u32>) -> Value {
     if let Some(items) = name.strip_prefix("list(").and_then(|rest| rest.strip_suffix(')')) {
         let items = kind(items, None);

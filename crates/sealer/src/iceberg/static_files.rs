@@ -1,4 +1,4 @@
-//! Writes the descriptions of tables into their store, for engines that cannot reach a running server.
+//! Writes static Iceberg metadata into the store, for engines that cannot reach a running server.
 
 use std::collections::HashSet;
 
@@ -12,10 +12,10 @@ use crate::iceberg::table::IcebergManifests;
 const FOLDER: &str = "iceberg";
 const HINT: &str = "version-hint.text";
 
-/// Room for a table with a thousand columns.
+/// The size limit for a metadata file, which is enough for a table with a thousand columns.
 const METADATA_BYTES_MAX: u64 = 64 << 20;
 
-/// A table that was written. `loghold store iceberg` prints these fields.
+/// A table whose Iceberg metadata was written. `loghold store iceberg` prints these fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct IcebergFiles {
@@ -27,17 +27,17 @@ pub struct IcebergFiles {
     pub files: u64,
     /// The URL of its directory, which engines need.
     pub url: String,
-    /// The URL of the file that describes its current content.
+    /// The URL of its current metadata file.
     pub metadata: String,
 }
 
-/// Writes the description of all tables of a sealed dataset as they are now, as files of the store, for
-/// engines that cannot reach a running server. Blocks the thread.
+/// Writes the current Iceberg metadata of all sealed tables into the store, for engines that cannot reach a running
+/// server. Blocks the thread.
 ///
 /// The files only describe what the chain of manifests contains. If they are deleted, no row is lost, and the
 /// next call writes them again.
 ///
-/// The file that names the current description is written last, and is the only one that is ever replaced.
+/// The version hint, which names the current metadata, is written last. It is the only file that is ever replaced.
 ///
 /// # Errors
 /// [`Error::Store`]; [`Error::Damaged`] for a file that differs from what was sealed.
@@ -53,6 +53,7 @@ pub fn write_iceberg(store: &Store) -> Result<Vec<IcebergFiles>, Error> {
             );
             return Err(Error::Store { what, is_transient: false });
         }
+
         let mut manifests = IcebergManifests::default();
         let missing = manifests.footers.missing(table, &dataset);
         manifests.footers.add(dataset.footers(table, store, &missing)?);
@@ -62,6 +63,7 @@ pub fn write_iceberg(store: &Store) -> Result<Vec<IcebergFiles>, Error> {
         if let Some(own) = described.metadata.get_mut("location") {
             *own = format!("{location}/{dir}").into();
         }
+
         described.objects.retain(|(name, _)| *name != described.metadata_name);
         for (name, bytes) in described.objects {
             if store.url().contains('%') {
@@ -71,6 +73,7 @@ pub fn write_iceberg(store: &Store) -> Result<Vec<IcebergFiles>, Error> {
                 store.place().put_new(&name, bytes)?;
             }
         }
+
         let version = dataset.sequence;
         let metadata = format!("{dir}/metadata/v{version}.metadata.json");
         store.place().put(&metadata, described.metadata.to_string().into())?;
@@ -86,7 +89,7 @@ pub fn write_iceberg(store: &Store) -> Result<Vec<IcebergFiles>, Error> {
     Ok(written)
 }
 
-/// Writes the descriptions again if the store has some from before the manifest with this number. Returns true if it had.
+/// Rewrites the static metadata if the store has some from before the manifest numbered `mark`. Returns whether it did.
 pub(crate) fn renew_iceberg(store: &Store, mark: u64) -> Result<bool, Error> {
     for table in store.place().folders(FOLDER)? {
         let hint = store.place().get(&format!("{FOLDER}/{table}/metadata/{HINT}"), METADATA_BYTES_MAX)?;
@@ -98,7 +101,8 @@ pub(crate) fn renew_iceberg(store: &Store, mark: u64) -> Result<bool, Error> {
     Ok(false)
 }
 
-/// Removes the descriptions from before the manifest with this number. They name dead files, and have values of rows.
+/// Deletes the static metadata from before the manifest numbered `mark`. It refers to obsolete files, and its column
+/// bounds contain values of rows.
 pub(crate) fn remove_old_iceberg(store: &Store, mark: u64) -> Result<(), Error> {
     let version = |name: &str| name.strip_prefix('v')?.strip_suffix(".metadata.json")?.parse::<u64>().ok();
     let snapshot = |name: &str| {
@@ -108,10 +112,12 @@ pub(crate) fn remove_old_iceberg(store: &Store, mark: u64) -> Result<(), Error> 
             .parse::<i64>()
             .ok()
     };
+
     for table in store.place().folders(FOLDER)? {
         if is_foreign(store, &table)? {
             continue;
         }
+
         let dir = format!("{FOLDER}/{table}/metadata");
         let (listed, mut kept, mut newest) = (store.place().list_dated(&dir)?, HashSet::new(), None);
         for (name, time) in listed.iter().filter(|(name, _)| version(name) > Some(mark)) {
@@ -120,8 +126,9 @@ pub(crate) fn remove_old_iceberg(store: &Store, mark: u64) -> Result<(), Error> 
             kept.extend(metadata.get("current-snapshot-id").and_then(serde_json::Value::as_i64));
             newest = newest.max(Some(*time));
         }
+
         for (name, time) in &listed {
-            // A later list or manifest may belong to a description that is being written.
+            // A newer manifest or manifest list may belong to metadata that is still being written.
             let is_unused = snapshot(name).is_some_and(|id| !kept.contains(&id)) && Some(*time) <= newest;
             if is_unused || version(name).is_some_and(|version| version <= mark) {
                 store.place().remove(&format!("{dir}/{name}"))?;
@@ -131,7 +138,8 @@ pub(crate) fn remove_old_iceberg(store: &Store, mark: u64) -> Result<(), Error> 
     Ok(())
 }
 
-/// Returns whether another writer has table metadata here. Others put a UUID into the names of their manifest lists.
+/// Returns whether another program has written table metadata here. Other writers put a UUID into the names of their
+/// manifest lists.
 fn is_foreign(store: &Store, table: &str) -> Result<bool, Error> {
     let names = store.place().list(&format!("{FOLDER}/{table}/metadata"), "")?;
     let has = |patterns| names.iter().any(|name| host::OwnNames(patterns).has_file(name));

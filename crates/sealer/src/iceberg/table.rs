@@ -1,10 +1,10 @@
-//! Describes a table of a dataset in the form of Iceberg. The description is made again for each look.
+//! Generates the Iceberg metadata of a dataset's table: the metadata JSON, the manifest list and the manifests.
 //!
-//! Only the chain of manifests and the log decide what a table contains. The names of the objects depend on their
-//! content, so an object never changes, and engines can cache it.
+//! The metadata is derived anew for each snapshot, from the store's manifest chain and the log alone. Object names
+//! depend on their content, so an object never changes, and engines can cache it.
 //!
-//! A description has no history. Its one snapshot has no parent and adds all files, so an incremental scan from
-//! the beginning has all rows, and one from an earlier snapshot fails. So does time travel.
+//! The table has no history. Its one real snapshot has no parent and adds all files, so an incremental scan from the
+//! beginning has all rows. An incremental scan from an earlier snapshot fails, and so does time travel.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -22,26 +22,28 @@ use crate::iceberg::footers::Footers;
 use crate::iceberg::manifests::{Description, Made, list, list_of_the_past};
 use crate::iceberg::schema::Schema;
 
-/// How many chunks share a manifest: 4,096 as long as there are so many, then 256. Such a manifest stays the
-/// same until some of its chunks are compacted. The remaining chunks share the last one.
+/// How many chunks share an Iceberg manifest: groups of 4,096 as far as possible, then groups of 256, then the rest.
+/// The manifest of a full group stays the same until some of its chunks are compacted.
 const LONG_BLOCK: usize = 4_096;
 const SHORT_BLOCK: usize = 256;
 
-/// The time of the table's last update. `DuckDB` refuses a table that was updated after its transaction began.
+/// The table's `last-updated-ms`, fixed at 2010-01-01. `DuckDB` rejects a table that was updated after its
+/// transaction began.
 const LONG_AGO_MS: i64 = 1_262_304_000_000;
 
 /// A snapshot is dated this much earlier than it was first seen. `DuckDB` reads each table as of the time at which
 /// its transaction began, by its own clock, and the catalog cannot tell that from a query for an earlier time.
 const DATED_BACK_MS: i64 = 60_000;
 
-/// The id of the snapshot that stands for all earlier times. No other has it.
+/// The id of a placeholder snapshot that stands for all earlier times, so that time travel fails. No real snapshot
+/// has this id.
 const THE_PAST: i64 = 1;
 const LIST_OF_THE_PAST: &str = "earlier-states-are-not-kept.avro";
 
-/// A table, and the objects that its description names.
+/// The Iceberg metadata of a table at one snapshot.
 #[derive(Debug)]
 pub struct IcebergTable {
-    /// The id of its content.
+    /// The snapshot id, which is derived from the content.
     pub snapshot: i64,
     /// The number of its files.
     pub files: u64,
@@ -51,25 +53,26 @@ pub struct IcebergTable {
     pub metadata: Value,
     /// The name of the object with the same metadata.
     pub metadata_name: String,
-    /// The name of the list of manifests, which engines read before any rows.
+    /// The name of the manifest list, which engines read before any rows.
     pub list_name: String,
-    /// All objects with their names, relative to the table's location.
+    /// All metadata objects with their names, relative to the table's location.
     pub objects: Vec<(String, Bytes)>,
 }
 
-/// The manifests and footers of earlier descriptions, which are used again.
+/// A cache of one table's Iceberg manifests and Parquet footers, which later snapshots reuse.
 #[derive(Debug, Default)]
 pub struct IcebergManifests {
-    /// The footers that were read. For a file without one, a manifest only has the range of its blocks and
-    /// records.
+    /// The footers that were read. For a file without known column ranges, a manifest has only the ranges of its blocks
+    /// and records.
     pub footers: Footers,
-    /// The manifests of the sealed chunks, and the data that they were made from.
+    /// The Iceberg manifests of the sealed chunks. They are valid for `cache_key`.
     sealed: Vec<Made>,
     basis: Option<Basis>,
     /// The last snapshot, and when it was first seen, in milliseconds since 1970.
     dated: Option<(i64, i64)>,
 }
 
+/// The inputs from which the cached manifests were generated.
 #[derive(Debug, PartialEq)]
 struct Basis {
     chunks: Arc<Vec<Manifest>>,
@@ -79,7 +82,7 @@ struct Basis {
     footers: u64,
 }
 
-/// The one snapshot of a description.
+/// The table's current snapshot.
 struct Snapshot {
     id: i64,
     sequence: u64,
@@ -90,8 +93,8 @@ struct Snapshot {
 }
 
 impl Dataset {
-    /// Describes one of [its tables](Dataset::all_tables). Its files are below the URL `location`. `None` if
-    /// there is no such table.
+    /// Generates the Iceberg metadata of one of [the tables](Dataset::all_tables), whose files are below the URL
+    /// `location`. `None` if there is no such table.
     pub fn iceberg(
         &self,
         table: &str,
@@ -102,7 +105,8 @@ impl Dataset {
         let columns = &*self.columns(&file)?;
         let schema = self.shape().map_or_else(|| Schema::of(columns), Schema::of_shape);
         let made = manifests.of(self, &file, location, (columns, &schema));
-        // It grows with each record and with each manifest of the store.
+
+        // The sequence number grows with each record and with each manifest of the store.
         let sequence = self.sequence + self.last_record();
         let digests: Vec<&str> = made.iter().map(|made| made.digest.as_str()).collect();
         let digest = blake3::hash(format!("{location} {sequence} {digests:?} {}", schema.json).as_bytes());
@@ -111,6 +115,7 @@ impl Dataset {
             .first_chunk()
             .map_or(0, |bytes| i64::from_le_bytes(*bytes) & i64::MAX)
             .max(THE_PAST + 1);
+
         let seen_at = self.seen_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
         let seen_ms = seen_at.and_then(|since| i64::try_from(since.as_millis()).ok()).unwrap_or(0);
         let now_ms = (seen_ms - DATED_BACK_MS).max(LONG_AGO_MS + 1);
@@ -119,7 +124,7 @@ impl Dataset {
         let (_, time_ms) = *manifests.dated.insert(dated.unwrap_or((id, now_ms)));
 
         let dir = format!("iceberg/{table}/metadata");
-        // Engines remember by its name which snapshot has added a manifest, so each snapshot has other names.
+        // Engines cache which snapshot added a manifest by the manifest's name, so each snapshot uses other names.
         let name = |made: &Made| format!("{dir}/m-{}.{id}.avro", made.digest);
         let urls: Vec<_> = made.iter().map(|made| (format!("{location}/{}", name(made)), made)).collect();
         let list_name = format!("{dir}/snap-{id}.avro");
@@ -130,6 +135,7 @@ impl Dataset {
         let metadata = metadata((table, location), &schema, &snapshot);
         let text = metadata.to_string();
         let metadata_name = format!("{dir}/{sequence:05}-{}.metadata.json", uuid(&text));
+
         let mut objects: Vec<(String, Bytes)> =
             made.iter().map(|made| (name(made), made.bytes.clone())).collect();
         objects.push((list_name.clone(), list(&urls, (id, sequence)).into()));
@@ -140,7 +146,7 @@ impl Dataset {
 }
 
 impl IcebergManifests {
-    /// Returns the manifests that have files. Only those that have changed are made again.
+    /// Returns the table's non-empty manifests. Only those that have changed are encoded again.
     fn of(
         &mut self,
         dataset: &Dataset,
@@ -155,6 +161,7 @@ impl IcebergManifests {
             location: location.to_owned(),
             footers: self.footers.version,
         };
+
         if self.basis.as_ref() != Some(&now) {
             let known = mem::take(&mut self.sealed).into_iter().map(|made| (made.digest.clone(), made));
             let mut known: HashMap<String, Made> = known.collect();
@@ -167,6 +174,7 @@ impl IcebergManifests {
             }
         }
         self.basis = Some(now);
+
         let head: Vec<&Manifest> = dataset.head.iter().map(|part| &part.manifest).collect();
         let head = description.manifest(&head, description.digest(&head));
         self.sealed.iter().cloned().chain([head]).filter(|made| made.files > 0).collect()
@@ -206,7 +214,7 @@ fn metadata((table, location): (&str, &str), schema: &Schema, snapshot: &Snapsho
                 "schema-id": schema.id,
                 "summary": summary
             },
-            // For a time before all snapshots, DuckDB shows an empty table. It fails at this list.
+            // For a time before all snapshots, DuckDB would show an empty table. This snapshot's list makes it fail.
             {
                 "snapshot-id": THE_PAST,
                 "sequence-number": 0,
@@ -216,15 +224,15 @@ fn metadata((table, location): (&str, &str), schema: &Schema, snapshot: &Snapsho
                 "summary": {"operation": "append"}
             }
         ],
-        // The other engines travel by this list, and fail if it is empty.
+        // Other engines use this log for time travel, and fail if it is empty.
         "snapshot-log": [],
         "metadata-log": [],
         "refs": {"main": {"snapshot-id": snapshot.id, "type": "branch"}}
     })
 }
 
-/// Returns the name under which all snapshots share an object. For a manifest, that is its name without the
-/// snapshot.
+/// Returns the name under which all snapshots share an object. For a manifest, that is its name without the snapshot
+/// id.
 pub(crate) fn shared_name(name: &str) -> Cow<'_, str> {
     let is_manifest =
         |start: &str| start.rsplit_once("/metadata/m-").is_some_and(|(_, digest)| digest.len() == 32);
@@ -234,11 +242,11 @@ pub(crate) fn shared_name(name: &str) -> Cow<'_, str> {
     }
 }
 
-/// Makes a UUID of a text, because clients expect one.
+/// Derives a UUID from a string, for the fields in which clients expect one.
 fn uuid(text: &str) -> String {
     let hex = blake3::hash(text.as_bytes()).to_hex();
     let part = |from: usize, to: usize| hex.get(from..to).unwrap_or_default();
-    // Version 8 is for formats of one's own.
+    // UUID version 8 is for custom formats.
     format!("{}-{}-8{}-8{}-{}", part(0, 8), part(8, 12), part(13, 16), part(17, 20), part(20, 32))
 }
 

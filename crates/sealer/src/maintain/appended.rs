@@ -1,4 +1,4 @@
-//! `Appended`: when the records of a chunk were appended.
+//! `AppendTimes`: when the records of a chunk were appended, which retention and compaction need to know.
 
 use std::collections::HashMap;
 
@@ -7,13 +7,13 @@ use chunk_store::{Error, Manifest, ManifestChain, Summary};
 use crate::maintain::tiers::LAST_TIER;
 use crate::seal::publishing::unix_ms;
 
-/// The times of the chunks that were sealed before the first epoch, by their directories. Their manifests have none,
-/// so the store's time of their files counts, which is later than any of their records.
+/// Looks up append times in the chunks' manifests. Manifests from before the first epoch have none, so the modification
+/// time of the chunk's files is used, which is later than any of its records. The map caches those times by directory.
 #[derive(Debug, Default)]
 pub(crate) struct Appended(HashMap<String, Option<u64>>);
 
 impl Appended {
-    /// Returns the times of a chunk's first and last record, in milliseconds since 1970. `None` if nobody knows.
+    /// Returns the append times of a chunk's first and last record, in milliseconds since the Unix epoch, if known.
     pub(crate) fn of(&mut self, chain: &ManifestChain, chunk: &Manifest) -> Result<Option<[u64; 2]>, Error> {
         if let Some(summary) = chain.summary(chunk) {
             return Ok(Some(summary.appended_ms));
@@ -26,7 +26,7 @@ impl Appended {
         Ok(self.0.get(&chunk.path).copied().flatten().map(|time| [time; 2]))
     }
 
-    /// Returns the summary for a chunk that takes the place of these, without its ranges.
+    /// Returns the summary (append times and tier) for a chunk that replaces `run`. It has no column ranges yet.
     pub(crate) fn of_merge(
         &mut self,
         chain: &ManifestChain,
@@ -38,7 +38,7 @@ impl Appended {
         let known = || run.iter().filter_map(|chunk| chain.summary(chunk));
         let tier =
             known().map(|summary| summary.tier).max().unwrap_or(0).saturating_add((run.len() > 1).into());
-        // After a take-over, a later record can have an earlier time.
+        // After a failover, a later record can have an earlier time.
         let latest = known().map(|summary| summary.appended_ms[1]).max().unwrap_or(0);
         let times = self.of(chain, first)?.zip(self.of(chain, last)?);
         Ok(times.map(|([first, _], [_, last])| Summary {
@@ -48,7 +48,7 @@ impl Appended {
         }))
     }
 
-    /// Forgets the chunks that are not live any more.
+    /// Evicts the chunks that are no longer live from the cache.
     pub(crate) fn forget_dead(&mut self, chain: &ManifestChain) {
         let live = chain.live().into_iter().filter_map(|chunk| self.0.remove_entry(&chunk.path));
         self.0 = live.collect();

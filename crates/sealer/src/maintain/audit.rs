@@ -1,4 +1,4 @@
-//! `audit`: verifies the manifests, the columns and the files of a store, and names what is missing.
+//! `audit`: verifies the manifests, column lists and files of a store, and reports what is missing or corrupt.
 
 use std::collections::HashSet;
 
@@ -14,9 +14,9 @@ use crate::files::shaped::{Shaped, generation, tables_of};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Depth {
-    /// Its end, which shows that it is there with its length, its columns and its number of rows.
+    /// Only the Parquet footer, which verifies the file's existence, length, columns and number of rows.
     Footers,
-    /// All of it, to compare its digests too.
+    /// The whole file, which verifies its digests too.
     Digests,
 }
 
@@ -36,8 +36,8 @@ pub struct Audit {
     pub problems: Vec<Problem>,
 }
 
-/// Verifies a store, and continues after each problem. It only reads, so sealers and compactions may run at the
-/// same time. `progress` gets the bytes of the chunks that are done, and of all.
+/// Verifies a store, and continues after each problem. It only reads, so sealers and compactions may run at the same
+/// time. `progress` gets the bytes verified so far, and the total.
 ///
 /// # Errors
 /// [`Error::Store`].
@@ -48,6 +48,7 @@ pub fn audit(store: &Store, depth: Depth, progress: &mut dyn FnMut(u64, u64)) ->
     if let Some(field_ids) = &field_ids {
         problems.note(field_ids.expect_no_later(store))?;
     }
+
     let mut done = 0;
     let bytes = found.chunks.iter().map(Manifest::bytes).sum();
     for chunk in &found.chunks {
@@ -62,11 +63,13 @@ pub fn audit(store: &Store, depth: Depth, progress: &mut dyn FnMut(u64, u64)) ->
         done += chunk.bytes();
         progress(done, bytes);
     }
-    // Chunks may have been replaced and removed meanwhile.
+
+    // Ignore problems in chunks that were replaced during the audit, because their files may have been deleted.
     if found.chain.epoch() > 0 && found.chain.refresh().is_ok() {
         let live: HashSet<&str> = found.chain.live().into_iter().map(|chunk| chunk.path.as_str()).collect();
         problems.retain(|name| chunk_folder(name).is_none_or(|folder| live.contains(folder)));
     }
+
     Ok(Audit {
         manifests: found.manifests,
         chunks: found.chunks.len(),
@@ -92,6 +95,7 @@ fn check_footer(
     let rows = rows_of(&footer);
     let schema = schema_of(&chunk.object_name(file), &footer)?;
     if chunk.files.get(file).is_some_and(|entry| entry.rows != rows) {
+        // Reading the whole file checks its digest, which tells a corrupt file from a wrong manifest.
         store.read_file(chunk, file)?;
         return Err(misstated(chunk, file, &counted(rows, "row")));
     }

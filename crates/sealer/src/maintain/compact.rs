@@ -1,4 +1,5 @@
-//! Compaction: merges small chunks into larger ones. The new manifest names the chunks that it replaces.
+//! On-demand compaction: merges small chunks into larger ones, in one pass. Each new manifest names the chunks that
+//! it replaces.
 
 use std::ops::RangeInclusive;
 
@@ -20,7 +21,7 @@ pub struct Compaction {
     pub chunks_min: usize,
 }
 
-/// What became of one run of small chunks.
+/// The outcome of merging one run of consecutive small chunks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Compacted {
@@ -30,14 +31,14 @@ pub enum Compacted {
     Overtaken(RangeInclusive<u64>),
 }
 
-/// Merges small chunks that follow each other, and returns the manifests of the new ones.
+/// Merges consecutive small chunks, and returns the manifests of the new chunks.
 ///
-/// Sealers and other compactions may run at the same time. Chunks are replaced at the moment when the new
-/// manifest is written. If a [`Keeper`](crate::Keeper) lets rows expire, the new chunks stay within its limits.
+/// Sealers and other compactions may run at the same time. Writing the new manifest replaces the chunks atomically. If
+/// a [`Keeper`](crate::Keeper) applies retention, the new chunks stay within its limits for size and time span.
 ///
 /// # Errors
-/// [`Error::Damaged`] when a part of the store is missing or damaged; [`Error::Store`], also when other writers
-/// were first so often that the compaction gave up.
+/// [`Error::Damaged`] when a part of the store is missing or damaged; [`Error::Store`], also after too many conflicts
+/// with other writers.
 pub fn compact(plan: &Plan, store: &Store, compaction: Compaction) -> Result<Vec<Manifest>, Error> {
     let mut written = Vec::new();
     compact_each(plan, store, compaction, &mut |compacted| {
@@ -62,6 +63,7 @@ pub fn compact_each(
     chain.refresh()?;
     expect_dataset(plan, &chain)?;
     Origin::of(&mut chain)?.expect_whole()?;
+
     for Group { blocks, numbers } in groups(&chain, compaction)? {
         // With a new epoch, the chain forgets the chunks that are no longer live.
         let Some(chunks) = numbers.into_iter().map(|number| chain.numbered(number).cloned()).collect() else {
@@ -84,17 +86,18 @@ pub fn compact_each(
     Ok(())
 }
 
-/// Chunks that are to become one. It has the numbers of their manifests, because copies would double the memory.
+/// Chunks to merge. They are identified by sequence number, because copies of the manifests would double the memory.
 struct Group {
     blocks: RangeInclusive<u64>,
     numbers: Vec<u64>,
 }
 
-/// Groups the chunks to merge: they keep their records in the same way, and are within the limits together.
+/// Groups consecutive chunks that are mergeable, and together within the limits.
 fn groups(chain: &ManifestChain, compaction: Compaction) -> Result<Vec<Group>, Error> {
-    // The credentials for a store without upkeep need not cover the note.
+    // A store without epochs has no limits file, and its credentials may not allow reading that path.
     let limits = if chain.epoch() > 0 { Limits::read(chain.store())? } else { Limits::NONE };
     let Limits { bytes_max, span_ms_max } = limits.at_most(compaction.bytes_max);
+
     let (mut runs, mut appended) = (Vec::<Vec<&Manifest>>::new(), Appended::default());
     let mut bytes = 0_u64;
     let mut start_ms = 0;
@@ -115,6 +118,7 @@ fn groups(chain: &ManifestChain, compaction: Compaction) -> Result<Vec<Group>, E
         }
         bytes = bytes.saturating_add(chunk.bytes());
     }
+
     let group = |run: &Vec<&Manifest>| {
         let blocks = run.first()?.first_block..=run.last()?.last_block;
         Some(Group { blocks, numbers: run.iter().map(|chunk| chunk.sequence).collect() })

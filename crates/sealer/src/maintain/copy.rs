@@ -1,4 +1,5 @@
-//! `copy_table`: a copy of a store as it was at one moment, while sealers and keepers go on.
+//! `copy_table`: an online backup. It copies a consistent snapshot of a store while sealers and compactors keep
+//! running.
 
 use std::collections::HashSet;
 
@@ -8,9 +9,11 @@ use crate::files::shaped::shown_chunks;
 use crate::maintain::steady_time::FOLDER;
 use crate::seal::publishing::RACES_MAX;
 
-/// Makes another store equal to that of a table that shapes itself, and returns the chain that was copied, with the first
-/// file that the table has lost. The copy lacks the lost files too. Each file is
-/// checked against its digest. A second call copies only the chunks that are new. Nobody else may use the other store.
+/// Copies the store of a table with an inferred schema. Returns the copied chain, and the error for the first file that
+/// the source has lost, if any. The copy lacks the lost files too.
+///
+/// Each file is checked against its digest. A second call copies only the new chunks. Nothing else may use the target
+/// store.
 ///
 /// # Errors
 /// [`Error::Damaged`] if its manifests cannot be read; those of both stores.
@@ -22,12 +25,14 @@ pub fn copy_table(from: &Store, to: &Store) -> Result<(ManifestChain, Option<Err
         let mut loss = None;
         for chunk in &needed {
             match copy_chunk(chunk, from, to) {
-                // The copy has taken longer than the grace.
+                // The copy has outlasted the grace period, and garbage collection has deleted the file.
                 Err(Error::Damaged { name, .. }) if is_dead(&name, &chain)? => continue 'anew,
                 Err(damaged @ Error::Damaged { .. }) => loss = loss.or(Some(damaged)),
                 copied => copied?,
             }
         }
+
+        // Delete the chunks of earlier copies that are no longer needed.
         let needed: HashSet<&str> = needed.iter().map(|chunk| chunk.path.as_str()).collect();
         let copied = to.place().folders("chunks")?.into_iter().map(|name| format!("chunks/{name}"));
         copied
@@ -48,7 +53,7 @@ fn copy_chunk(chunk: &Manifest, from: &Store, to: &Store) -> Result<(), Error> {
     missing.try_for_each(|file| to.place().put(&chunk.object_name(file), from.read_file(chunk, file)?))
 }
 
-/// Returns whether the table no longer needs a file that it needed in an earlier state of its chain.
+/// Returns whether a file that the chain `before` needed has become obsolete since.
 fn is_dead(name: &str, before: &ManifestChain) -> Result<bool, Error> {
     let mut chain = before.clone();
     chain.refresh()?;

@@ -1,4 +1,4 @@
-//! `Expirer`: finds the chunks whose rows are too old, or too many.
+//! `Expirer`: retention. It finds the oldest chunks that exceed a table's age limit or size limit.
 
 use std::time::Duration;
 
@@ -12,31 +12,32 @@ use crate::maintain::steady_time::{SteadyTime, millis};
 use crate::plan::upkeep::Upkeep;
 use crate::seal::publishing::unix_ms;
 
-/// Of a pause between two processes, a tenth of the age counts, and at least this much.
+/// After a restart, the retention clock credits downtime up to a tenth of the age limit, or up to this if it is more.
 const PAUSE_MIN: Duration = Duration::from_hours(1);
 
-/// How often the steady time is noted while nothing expires, so that a restart loses none of it.
+/// How often the retention clock is stored while nothing expires, so that a restart does not set it back.
 const NOTE_EVERY: Duration = Duration::from_mins(30);
 
-/// The clock of the machine that has appended a record may have been this far ahead, and still right.
+/// The tolerated clock skew. An append time further in the future than this is treated as wrong.
 const AHEAD_MAX: Duration = Duration::from_mins(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct Expirer {
     time: SteadyTime,
-    /// Whether the store is known to have no note of the time.
+    /// Whether the store is known to have no file for the retention clock.
     has_no_note: bool,
-    /// The limits that this process has noted in the store.
+    /// The merge limits that this process has written to the store.
     noted: Option<Limits>,
-    /// How far the machine's clock is ahead of the steady time, if that keeps old rows.
+    /// How far the wall clock is ahead of the retention clock, if that delays the expiry of rows.
     pub(crate) late_by: Option<Duration>,
-    /// When to look again if no chunk is added, by the clock that never jumps.
+    /// When to check again if no chunk is added, on the monotonic clock.
     pub(crate) look_at: Option<Duration>,
 }
 
 impl Expirer {
-    /// Returns how many of the first live chunks have expired. The size never takes the newest one, nor
-    /// one without which the table would have less than half of its bound.
+    /// Returns how many of the oldest live chunks have expired. The size limit never drops the newest chunk, nor a
+    /// chunk
+    /// without which the table would shrink below half of the limit.
     pub(crate) fn count(
         &mut self,
         chain: &ManifestChain,
@@ -48,6 +49,7 @@ impl Expirer {
             limits.write(chain.store())?;
             self.noted = Some(limits);
         }
+
         let live = chain.live();
         let by_size = beyond_size(&live, upkeep);
         let Some(age) = upkeep.age_max() else {
@@ -56,13 +58,14 @@ impl Expirer {
         let wall_ms = unix_ms(clock.wall());
         let now = clock.monotonic();
         let pause_max = (age / 10).max(PAUSE_MIN);
-        // When each chunk expires, up to the first one that stays by the machine's clock.
+
+        // Collect the expiry time of each chunk, up to the first one that has not expired by the wall clock.
         let (mut ends, mut in_future) = (Vec::new(), 0);
         for chunk in
             live.iter().take(live.len() - usize::from(live.last().is_some_and(|last| rows_in([*last]) == 0)))
         {
             let last = appended.of(chain, chunk)?.map(|[_, last]| last);
-            // A time in the future is wrong. That chunk is no younger than the next one whose time can be right.
+            // An append time in the future is wrong. Such a chunk expires with the next one that has a plausible time.
             if last.is_some_and(|last| last > wall_ms.saturating_add(millis(AHEAD_MAX))) {
                 in_future += 1;
                 continue;
@@ -73,10 +76,13 @@ impl Expirer {
                 break;
             }
         }
+
+        // The retention clock decides. Advancing it costs requests, so that is done only when needed.
         let is_noted = self.time.advanced_at().is_some_and(|at| now.saturating_sub(at) < NOTE_EVERY);
         let is_needed = !is_noted || ends.first().is_some_and(|end| *end <= wall_ms);
         let steady_ms = if is_needed { self.time.advance(chain.store(), clock, pause_max)? } else { 0 };
         let by_age = ends.iter().take_while(|end| **end <= steady_ms).count();
+
         let next = ends.get(by_age).map(|end| Duration::from_millis(end.saturating_sub(wall_ms)));
         let late_by = Duration::from_millis(wall_ms.saturating_sub(steady_ms));
         self.late_by = (next == Some(Duration::ZERO) && late_by > PAUSE_MIN).then_some(late_by);
@@ -85,8 +91,9 @@ impl Expirer {
         Ok(by_size.max(by_age))
     }
 
-    /// Lets the steady time of a table go on while it has no age. Without its note, a jump of the clock could empty the
-    /// table when the age comes back. An old note would hold that expiry back.
+    /// Keeps an existing retention clock running while the table has no age limit. If a limit is set again later, a
+    /// missing
+    /// clock file would let a clock jump empty the table, and an outdated one would delay retention.
     fn keep_time(&mut self, chain: &ManifestChain, clock: &Clock) -> Result<(), Error> {
         let now = clock.monotonic();
         if !self.has_no_note && self.time.advanced_at().is_none_or(|at| now.saturating_sub(at) >= NOTE_EVERY)
@@ -102,7 +109,7 @@ impl Expirer {
     }
 }
 
-/// Returns how many rows are in chunks that begin before the age, or that are beyond the size.
+/// Returns the number of rows in the chunks that exceed the size limit, or whose first row exceeds the age limit.
 pub(crate) fn rows_beyond(
     chain: &ManifestChain,
     (upkeep, clock): (&Upkeep, &Clock),
@@ -119,14 +126,14 @@ pub(crate) fn rows_beyond(
     Ok(rows_in(live.into_iter().take(count)))
 }
 
-/// Returns how many of the first chunks are beyond the size.
+/// Returns how many of the oldest chunks the size limit drops.
 fn beyond_size(live: &[&Manifest], upkeep: &Upkeep) -> usize {
     let bytes_max = upkeep.bytes_max().unwrap_or(u64::MAX);
     let mut bytes: u64 = live.iter().map(|chunk| chunk.bytes()).sum();
     let is_beyond = |chunk: &&&Manifest| {
         let is_beyond = bytes > bytes_max;
         bytes -= chunk.bytes();
-        // A chunk from before the bound was set may have most of the table.
+        // A chunk from before the limit was set may hold most of the table, and then has to stay.
         is_beyond && bytes >= bytes_max / 2
     };
     live.iter().take(live.len().saturating_sub(1)).take_while(is_beyond).count()

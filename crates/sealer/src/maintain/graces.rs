@@ -1,4 +1,5 @@
-//! `Graces`: the epochs whose dead files wait for the end of the grace. Only running queries depend on these times.
+//! `GracePeriods`: garbage collection. The files that are obsolete at the start of an epoch are deleted after a grace
+//! period. The delay only protects running queries: the table's consistency does not depend on it.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -11,14 +12,14 @@ use crate::seal::publishing::unix_ms;
 
 #[derive(Debug, Default)]
 pub(crate) struct Graces {
-    /// The oldest first.
+    /// The epochs whose obsolete files are not deleted yet, oldest first.
     waiting: VecDeque<Began>,
     newest: Option<Began>,
-    /// Everything is removed that was dead when this epoch began.
+    /// Every file that was obsolete at the start of this epoch is deleted.
     pub(crate) swept: u64,
 }
 
-/// When this process learned of an epoch, by the clock that never jumps, and how old the epoch was then.
+/// When this process first saw an epoch, on the monotonic clock, and how old the epoch was then.
 #[derive(Clone, Copy, Debug)]
 struct Began {
     epoch: u64,
@@ -27,14 +28,15 @@ struct Began {
 }
 
 impl Began {
-    /// Returns when the epoch is this old.
+    /// Returns when the epoch reaches this age, on the monotonic clock.
     fn reaches(self, age: Duration) -> Duration {
         self.seen_at.saturating_add(age.saturating_sub(self.age))
     }
 }
 
 impl Graces {
-    /// Begins the grace of the chain's epoch, unless it has begun. Static Iceberg metadata is written again first.
+    /// Starts the grace period of the chain's epoch, unless it has started. Static Iceberg metadata is rewritten
+    /// first, because it may refer to the obsolete files.
     pub(crate) fn note(
         &mut self,
         chain: &mut ManifestChain,
@@ -46,13 +48,14 @@ impl Graces {
         if self.has_noted(epoch) {
             return Ok(());
         }
+
         let was_stale = renew_iceberg(chain.store(), chain.mark())?;
         let mut found = VecDeque::new();
         // A daemon may be started more often than the grace lasts, so the time before its start counts too.
         for epoch in (1..=epoch).rev().take_while(|_| self.newest.is_none() && !was_stale) {
             let read = match Epoch::read(chain.store(), epoch) {
                 Ok(Some(read)) => read,
-                // The dead files of a damaged epoch go with those of the next one.
+                // The obsolete files of a damaged epoch are deleted with those of the next epoch.
                 Ok(None) | Err(Error::Damaged { .. }) => break,
                 Err(error) => return Err(error),
             };
@@ -62,6 +65,7 @@ impl Graces {
                 break;
             }
         }
+
         if found.is_empty() {
             found.push_back(Began { epoch, seen_at: clock.monotonic(), age: Duration::ZERO });
         }
@@ -70,12 +74,13 @@ impl Graces {
         Ok(())
     }
 
-    /// Returns whether the grace of this epoch has begun.
+    /// Returns whether the grace period of this epoch has started.
     pub(crate) fn has_noted(&self, epoch: u64) -> bool {
         epoch <= self.newest.map_or(0, |newest| newest.epoch)
     }
 
-    /// Removes the dead files whose grace is over. Returns true if there was such an epoch.
+    /// Deletes the obsolete files of the epochs whose grace period has ended. Returns whether it has done so for an
+    /// epoch.
     pub(crate) fn sweep(
         &mut self,
         chain: &ManifestChain,
@@ -86,7 +91,10 @@ impl Graces {
         let Some(number) = self.waiting.iter().take(over).next_back().map(|began| began.epoch) else {
             return Ok(false);
         };
-        // It is read again, because the store may be another one by now. If it is empty, a later epoch was swept.
+
+        // Read the epoch's object again, because the store may have been replaced. If the object is empty, the sweep
+        // of a
+        // later epoch has already deleted the files.
         if let Some(epoch) = Epoch::read(chain.store(), number)? {
             remove_old_iceberg(chain.store(), epoch.mark())?;
             epoch.remove_dead(chain.store())?;
@@ -97,21 +105,23 @@ impl Graces {
                     "it is missing, so its obsolete files cannot be found",
                 ));
             }
-            // Nothing was removed. The files go with those of the next epoch.
+            // Nothing was deleted. The files are deleted with those of the next epoch.
             self.waiting.drain(..over);
             return Ok(false);
         }
+
         self.waiting.drain(..over);
         self.swept = number;
         Ok(true)
     }
 
-    /// Returns when the files go that were dead at the beginning of this epoch. `None` if none wait.
+    /// Returns when the files that were obsolete at the start of `epoch` are due for deletion. `None` if none are
+    /// waiting.
     pub(crate) fn end_of(&self, epoch: u64, grace: Duration) -> Option<Duration> {
         self.waiting.iter().find(|began| began.epoch >= epoch).map(|began| began.reaches(grace))
     }
 
-    /// Returns when the present epoch is this old.
+    /// Returns when the current epoch reaches this age, on the monotonic clock.
     pub(crate) fn reaches(&self, age: Duration) -> Duration {
         self.newest.map_or(Duration::ZERO, |newest| newest.reaches(age))
     }

@@ -1,4 +1,8 @@
-//! `Keeper`: looks after a store. It merges chunks, lets old rows expire, erases rows, and removes dead files.
+//! `Keeper`: the compactor. It runs a store's compaction, retention, erasure and garbage collection.
+//!
+//! Files are deleted by *epochs*. The keeper starts an epoch by publishing a *mark*, a special manifest that also drops
+//! the expired chunks. Every file that is obsolete at that moment is deleted after a grace period, so that running
+//! queries can finish. An unfinished pin (a type override) blocks new epochs and compaction.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -22,23 +26,24 @@ use crate::seal::publishing::RACES_MAX;
 use crate::seal::resume_point::expect_dataset;
 use crate::sharing::{SharedChain, Sharing};
 
-/// The size of a finished chunk at most.
+/// The largest total size of the chunks in one merge.
 const CHUNK_BYTES_MAX: u64 = 128 << 20;
 
 /// The least and the most time between two epochs while there is a reason for one.
 const EPOCH_EVERY: [Duration; 2] = [Duration::from_secs(1), Duration::from_hours(1)];
 
-/// With this many manifests an epoch ends early, because a new reader requests each of them.
+/// An epoch ends early when it has this many manifests, because a new reader has to request each of them.
 const MANIFESTS_MAX: u64 = 256;
 
 /// How often the keeper looks whether a pin is finished, and after how long without progress it takes the pin back.
 const PIN_EVERY: Duration = Duration::from_secs(5);
 const PIN_STILL_MAX: Duration = Duration::from_mins(30);
 
-/// Looks after a store. Sealers, readers and other keepers may run beside it, and it may be killed at any moment.
+/// The compactor of a store, which also runs retention, erasure and garbage collection. Sealers, readers and other
+/// keepers may run concurrently, and it may be killed at any moment.
 ///
-/// The first step gives the store epochs, and released programs refuse it from then on. The methods wait for the
-/// store, and block the thread.
+/// The first step converts the store to the format with epochs, which versions without that format reject. The methods
+/// wait for the store, and block the thread.
 #[derive(Debug)]
 #[doc(alias("compactor", "compaction", "retention"))]
 pub struct Keeper {
@@ -48,19 +53,21 @@ pub struct Keeper {
     sharing: Sharing,
     clock: Clock,
     scratch: Scratch,
-    /// Whether the store was found to have the plan's dataset, and all its manifests.
+    /// Whether the store was verified to have the plan's dataset and all its manifests.
     is_checked: bool,
     graces: Graces,
     expirer: Expirer,
-    /// When expired rows were last looked for.
+    /// When retention last ran, on the monotonic clock. `None` if it is due now.
     expired_at: Option<Duration>,
     appended: Appended,
-    /// The first records of chunks that have a column with another type than the chunk before.
+    /// The first records of the chunks in which a column has another type than in the previous chunk. No merge
+    /// crosses them.
     apart: HashSet<u64>,
     /// The newest chunk that an unfinished pin has made, and since when it has been that.
     pin: Option<(Option<u64>, Duration)>,
-    /// The records that an unfinished erasure has found to be gone, by the id of their chunk. Its next try does not read
-    /// those chunks again, so that it ends in a store that fails now and then.
+    /// The records that an unfinished erasure has confirmed as absent, by chunk id. A retry skips those chunks, so
+    /// that the
+    /// erasure finishes even on a store that fails now and then.
     gone: HashMap<String, Vec<u64>>,
     /// How many bytes merges and erasures may still write.
     write_budget: u64,
@@ -68,15 +75,15 @@ pub struct Keeper {
     deferred_bytes: Option<u64>,
 }
 
-/// The result of a step.
+/// The result of a [`Keeper::step`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Kept {
-    /// The chunk that a merge has made.
+    /// The chunk that a merge has produced.
     pub merged: Option<Manifest>,
     /// How many rows have expired.
     pub expired: u64,
-    /// Whether dead files were removed.
+    /// Whether garbage collection has deleted the obsolete files of an epoch.
     pub has_swept: bool,
     /// When the next step is due. `None` if there is nothing to do until a chunk is sealed.
     pub next_in: Option<Duration>,
@@ -86,9 +93,9 @@ pub struct Kept {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Erased {
-    /// How many rows this call has taken out of the tables.
+    /// The number of rows that this call has removed from the tables.
     pub rows: u64,
-    /// Their files go with the grace of this epoch.
+    /// The files with these rows are deleted when the grace period of this epoch ends.
     pub epoch: u64,
 }
 
@@ -119,7 +126,7 @@ impl Keeper {
         }
     }
 
-    /// Takes its memory from this room. The merged file of a table that shapes itself grows on the room's disk.
+    /// Reserves memory from `scratch`. A large merged file of a table with an inferred schema spills to its disk.
     #[must_use]
     pub fn with_scratch(self, scratch: &Scratch) -> Keeper {
         Keeper { scratch: scratch.clone(), ..self }
@@ -131,7 +138,7 @@ impl Keeper {
         Keeper { sharing: Sharing::new(shared), ..self }
     }
 
-    /// Takes another grace, or other bounds.
+    /// Changes the grace period and the retention limits.
     pub fn configure(&mut self, upkeep: &Upkeep) {
         if self.upkeep != *upkeep {
             self.upkeep = upkeep.clone();
@@ -153,7 +160,7 @@ impl Keeper {
         self.deferred_bytes
     }
 
-    /// Deletes the replaced and expired files without waiting for the grace. Queries that are reading them fail.
+    /// Deletes the replaced and expired files without waiting for the grace period. Queries that are reading them fail.
     ///
     /// # Errors
     /// Those of [`Keeper::step`].
@@ -167,7 +174,8 @@ impl Keeper {
         })
     }
 
-    /// Does what is due, with one merge at most. Each kind of work is tried, even if another has failed.
+    /// Runs the maintenance that is due, with one merge at most. Garbage collection, retention and compaction are
+    /// each attempted, even if another of them fails.
     ///
     /// # Errors
     /// [`Error::Damaged`] when a part of the store is missing or damaged; [`Error::Store`]. After any error the step
@@ -190,7 +198,7 @@ impl Keeper {
         (is_idle && next_in != Some(Duration::ZERO)).then(|| Kept { next_in, ..Kept::default() })
     }
 
-    /// Takes the rows of some sealed records out of all tables, and begins an epoch. `records` must be in order.
+    /// Deletes the rows of sealed records from all tables, and starts an epoch. `records` must be sorted.
     ///
     /// # Errors
     /// [`Error::Plan`] if a record is not sealed; those of [`Keeper::step`]. The call can be repeated.
@@ -207,8 +215,9 @@ impl Keeper {
         self.guarded(|keeper| keeper.try_index_next(after))
     }
 
-    /// Returns how many sealed rows are beyond these bounds now, and changes nothing. A chunk counts whole if its first row
-    /// is too old.
+    /// Returns how many sealed rows exceed the retention limits of `upkeep` now, and changes nothing. All rows of a
+    /// chunk
+    /// count if its first row is too old.
     ///
     /// # Errors
     /// Those of [`Keeper::step`].
@@ -216,7 +225,7 @@ impl Keeper {
         self.guarded(|keeper| rows_beyond(&keeper.chain, (upkeep, &keeper.clock), &mut keeper.appended))
     }
 
-    /// Returns how long the files stay that were dead when an epoch began. `None` when they are gone.
+    /// Returns the time until the files that were obsolete at the start of `epoch` are deleted. `None` once they are.
     pub fn files_stay_for(&self, epoch: u64) -> Option<Duration> {
         let left = |end: Duration| end.saturating_sub(self.clock.monotonic());
         (self.graces.swept < epoch)
@@ -236,18 +245,20 @@ impl Keeper {
         self.guarded(|keeper| Ok(keeper.chain.head().map_or(0, |head| head.last_transid)))
     }
 
-    /// Returns how far the machine's clock has jumped ahead, while rows stay that are too old by it. See
-    /// [`accept_clock`](crate::accept_clock).
+    /// Returns how far the wall clock has jumped ahead, if retention therefore keeps rows that are too old by that
+    /// clock.
+    /// See [`accept_clock`](crate::accept_clock).
     pub fn expires_late_by(&self) -> Option<Duration> {
         self.expirer.late_by
     }
 
-    /// Reads the store before some work, and forgets it if it turns out to be damaged or another one.
+    /// Refreshes the chain, and runs `work`. If the store turns out to be damaged or replaced, resets all cached state.
     fn guarded<T>(&mut self, work: impl FnOnce(&mut Keeper) -> Result<T, Error>) -> Result<T, Error> {
-        // Work that is due always reads the store, even if the shared chain is current: it may delete files.
+        // Always read the store, even if the shared chain is current, because the work may delete files.
         self.sharing.begin(&mut self.chain);
         let done = self.catch_up().and_then(|()| work(self));
         self.sharing.finish(&self.chain, done.is_ok());
+
         if matches!(done, Err(Error::Damaged { .. })) && !self.chain.is_intact().unwrap_or(true) {
             let new = Keeper::new(self.plan.clone(), self.upkeep.clone(), self.chain.store(), &self.clock);
             let sharing = std::mem::take(&mut self.sharing);
@@ -260,7 +271,7 @@ impl Keeper {
         self.chain.refresh()?;
         if !self.is_checked && self.chain.last().is_some() {
             expect_dataset(&self.plan, &self.chain)?;
-            // A new manifest would take the place of a lost one.
+            // Stop if manifests are missing, because a new manifest would take the sequence number of a lost one.
             Origin::of(&mut self.chain)?.expect_whole()?;
             self.is_checked = true;
         }
@@ -273,8 +284,11 @@ impl Keeper {
         if !self.is_checked {
             return Ok(kept);
         }
+
+        // Errors are propagated late, so that one failing kind of work does not block the others.
         self.graces.note(&mut self.chain, &self.clock, grace)?;
         let swept = self.graces.sweep(&self.chain, self.clock.monotonic(), grace);
+
         let mut next_at = Some(self.clock.monotonic() + PIN_EVERY);
         if !self.waits_for_pin()? {
             let expired = self.end_epoch_if_due();
@@ -286,6 +300,7 @@ impl Keeper {
                 next_at = Some(Duration::ZERO);
             }
         }
+
         let next_at = next_at.into_iter().chain(self.graces.end_of(0, grace)).min();
         Ok(Kept {
             has_swept: swept?,
@@ -294,7 +309,7 @@ impl Keeper {
         })
     }
 
-    /// Returns whether a pin is being applied. One that was given up would stop all upkeep for ever.
+    /// Returns whether a pin is in progress. Undoes a pin that has stalled, because it would block maintenance forever.
     fn waits_for_pin(&mut self) -> Result<bool, Error> {
         let now = self.clock.monotonic();
         let known = self.pin.take();
@@ -311,13 +326,14 @@ impl Keeper {
         Ok(is_pin_under_way(&self.chain))
     }
 
-    /// Returns the time between two epochs.
+    /// Returns the time between two epochs: the grace period, or a tenth of the retention age if that is shorter.
     fn pace(&self) -> Duration {
         let part = self.upkeep.age_max().map_or(Duration::MAX, |age| age / PARTS_OF_KEPT);
         self.upkeep.grace.min(part).clamp(EPOCH_EVERY[0], EPOCH_EVERY[1])
     }
 
-    /// Returns when an epoch may have to begin.
+    /// Returns when the next epoch may be due, on the monotonic clock: either to apply retention, or because
+    /// manifests were added.
     fn next_epoch_at(&self) -> Option<Duration> {
         let for_expiry = match self.expired_at {
             Some(at) => self.expirer.look_at.map(|look_at| look_at.max(at + self.pace())),
@@ -331,19 +347,21 @@ impl Keeper {
         for_expiry.into_iter().chain(for_manifests).min()
     }
 
-    /// Returns how many rows have expired.
+    /// Applies retention and starts a new epoch, if that is due. Returns the number of expired rows.
     fn end_epoch_if_due(&mut self) -> Result<u64, Error> {
         let now = self.clock.monotonic();
         if self.next_epoch_at().is_none_or(|at| at > now) {
             return Ok(0);
         }
+
         let count = self.expirer.count(&self.chain, (&self.upkeep, &self.clock), &mut self.appended)?;
         let mut expired: Vec<Manifest> = self.chain.live().into_iter().take(count).cloned().collect();
         let mut rows = 0;
-        // The last chunk has the columns of the table, so it stays without its rows.
+        // The last chunk carries the table's schema, so it is emptied instead of dropped.
         if let Some(last) = expired.pop_if(|chunk| Some(&*chunk) == self.chain.last_live()) {
             rows += self.rewrite(last, Without::Everything)?.unwrap_or(0);
         }
+
         let has_manifests = self.chain.next_sequence() - 1 > self.chain.mark();
         if !expired.is_empty() || has_manifests {
             rows += self.begin_epoch(&expired)?.unwrap_or(0);
@@ -352,8 +370,10 @@ impl Keeper {
         Ok(rows)
     }
 
-    /// Sees to it that a new epoch begins, and drops those of some chunks that are still live. Returns how many rows
-    /// it has dropped, or `None` if a pin is in the way.
+    /// Starts a new epoch that drops those of the `expired` chunks that are still live. If there are none, an epoch
+    /// that
+    /// another writer has just started counts too. Returns the number of dropped rows, or `None` if a pin is in
+    /// progress.
     fn begin_epoch(&mut self, expired: &[Manifest]) -> Result<Option<u64>, Error> {
         let before = self.chain.epoch();
         for _ in 0..RACES_MAX {
@@ -374,6 +394,7 @@ impl Keeper {
         Err(too_many_conflicts("starting an epoch"))
     }
 
+    /// Returns the merge that the compaction policy selects, if any.
     fn due_merge(&mut self) -> Result<Option<Merge>, Error> {
         let limits = Limits::of(&self.upkeep).at_most(CHUNK_BYTES_MAX);
         let chain = &self.chain;
@@ -391,12 +412,14 @@ impl Keeper {
                         && !self.apart.contains(&chunk.first_transid),
                 })
             });
-        // Before the first epoch, the result would have no tier.
+
+        // Before the first epoch, manifests cannot store the tier of the result.
         let merge = next_merge(pieces, limits).filter(|_| chain.epoch() > 0);
         failure.map_or(Ok(merge), Err)
     }
 
-    /// Returns `None` if no merge is due, and otherwise the new chunk, unless another writer was first.
+    /// Runs the next merge. Returns `None` if none is due or it exceeds the write budget, and `Some(None)` if it was
+    /// abandoned because of a type change or a conflict with another writer.
     #[expect(
         clippy::option_option,
         reason = "the two mean different things, and one caller takes them apart"
@@ -409,11 +432,13 @@ impl Keeper {
         if !self.take_from_budget(chunks.iter().map(Manifest::bytes).sum()) {
             return Ok(None);
         }
+
         let mut runs = Run::split(&self.chain, chunks)?;
         let [run] = runs.as_mut_slice() else {
             self.apart.extend(runs.iter().skip(1).filter_map(|run| Some(run.chunks.first()?.first_transid)));
             return Ok(Some(None));
         };
+
         let mut is_last = merge.is_last;
         run.is_bounded = true;
         loop {
@@ -436,6 +461,7 @@ impl Keeper {
         if let Some(last) = records.last().filter(|last| **last > sealed) {
             return Err(Error::plan("records", format!("record {last} is not sealed")));
         }
+
         let mut rest = records;
         let mut rows = 0;
         let mut races = 0;
@@ -452,6 +478,7 @@ impl Keeper {
                 None => races += 1,
             }
         }
+
         let what = "a pin is being applied, and the rows will be erased when it finishes".to_owned();
         self.begin_epoch(&[])?.ok_or(Error::Store { what, is_transient: true })?;
         self.gone.clear();
@@ -466,6 +493,7 @@ impl Keeper {
             }
             let Some(chunk) = next_without_filter(&self.chain, after)? else { return Ok(None) };
             self.ensure_room_for(&chunk)?;
+
             let chunks = vec![chunk];
             let summary = self.appended.of_merge(&self.chain, &chunks)?;
             for run in Run::split(&self.chain, chunks)? {
@@ -480,6 +508,7 @@ impl Keeper {
         Err(too_many_conflicts("indexing a chunk"))
     }
 
+    /// Charges the rewrite of a chunk to the write budget, or fails if the budget is too small.
     fn ensure_room_for(&mut self, chunk: &Manifest) -> Result<(), Error> {
         if self.take_from_budget(chunk.bytes()) {
             return Ok(());
@@ -498,13 +527,14 @@ impl Keeper {
         true
     }
 
-    /// Writes a chunk again without some rows, and returns how many it had. `None` if another writer was first.
+    /// Rewrites a chunk without some rows, and returns how many it has removed. `None` if another writer came first.
     fn rewrite(&mut self, chunk: Manifest, without: Without<'_>) -> Result<Option<u64>, Error> {
         let id = chunk.chunk.clone();
         let rows = rows_in([&chunk]);
         let chunks = vec![chunk];
         let summary = self.appended.of_merge(&self.chain, &chunks)?;
         let Some(run) = Run::split(&self.chain, chunks)?.pop() else { return Ok(None) };
+
         let (id, rows) = match run.rewrite((&self.plan, &self.scratch), &mut self.chain, without, summary)? {
             Rewritten::As(left) => (left.chunk.clone(), rows.saturating_sub(rows_in([&*left]))),
             Rewritten::Needless => (id, 0),

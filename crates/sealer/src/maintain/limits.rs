@@ -1,7 +1,9 @@
-//! `Limits`: how large a merged chunk may be. Rows expire with their whole chunk, so it must be a small part of what is
-//! kept.
+//! `Limits`: the largest size and time span of a merged chunk. Retention drops whole chunks, so each chunk must be a
+//! small fraction of the retained data.
 //!
-//! Only the keeper knows what a table keeps. It leaves a note in the store, which a compaction obeys.
+//! Only the keeper knows a table's retention settings. It writes the limits to a file in the store, so that an
+//! on-demand
+//! compaction obeys them too.
 
 use std::time::Duration;
 
@@ -11,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::maintain::steady_time::millis;
 use crate::plan::upkeep::{Expiry, Upkeep};
 
-/// A merged chunk has at most one part in this many of what a table keeps.
+/// A merged chunk may have at most the retention size and age, divided by this.
 pub(crate) const PARTS_OF_KEPT: u32 = 10;
 
 const NOTE: &str = "upkeep/limits.json";
@@ -23,7 +25,7 @@ pub(crate) struct Limits {
     pub(crate) span_ms_max: u64,
 }
 
-/// Returns the bounds by which the rows of a store have expired under its last keeper. They may be a little stricter than
+/// Returns the retention limits that the store's last keeper applied. Rounding may make them slightly stricter than
 /// they were.
 ///
 /// # Errors

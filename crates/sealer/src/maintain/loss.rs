@@ -1,4 +1,6 @@
-//! `accept_loss`: gives up the chunks and manifests that somebody else has removed, so that the rest can be read.
+//! Data loss in a store. [`Loss::of`] finds the missing or corrupt chunks and manifests, and [`accept_loss`] drops
+//! them,
+//! so that the rest can be read again.
 
 use chunk_store::{Error, Manifest, ManifestChain, Origin, Salvage, Store};
 use host::Clock;
@@ -9,26 +11,27 @@ use crate::files::shaped::{Shaped, is_torn};
 use crate::iceberg::static_files::renew_iceberg;
 use crate::seal::publishing::RACES_MAX;
 
-/// How many bytes of the newest chunks are read in full. Merges read these, and stop at a damaged file.
+/// How many bytes of the newest chunks are verified in full. Compaction reads these chunks, and stops at a corrupt
+/// file.
 const VERIFIED_BYTES_MAX: u64 = 256 << 20;
 
 /// The parts that a store has lost.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Loss {
-    /// Why its chain of manifests cannot be read. Nobody knows the rows of a manifest that is gone.
+    /// Why the manifest chain cannot be read, if so. It is unknown which rows a missing manifest covered.
     pub broken_chain: Option<String>,
     /// The chunks that lack a file, or have a damaged one, each with the name of such a file.
     pub chunks: Vec<(Manifest, String)>,
-    /// How many chunks are whole.
+    /// The number of intact chunks.
     pub chunks_left: usize,
 }
 
 impl Loss {
-    /// Examines a store, and changes nothing. It reads the newest 256 MiB in full, and the end of each other file.
+    /// Examines a store, and changes nothing. Reads the newest 256 MiB in full, and the footer of every other file.
     ///
     /// # Errors
-    /// [`Error::Damaged`] if only a list of columns is lost, which cannot be given up; [`Error::Store`].
+    /// [`Error::Damaged`] if only a column list is lost, which is a loss that cannot be accepted; [`Error::Store`].
     pub fn of(store: &Store) -> Result<Loss, Error> {
         let mut chain = ManifestChain::of(store);
         match chain.refresh_whole() {
@@ -47,8 +50,10 @@ impl Loss {
             }
             read => {
                 let mut loss = read.and_then(|()| Loss::among(store, chain.live()))?;
+                // A chunk that was replaced during the check is not lost.
                 chain.refresh()?;
                 loss.chunks.retain(|(chunk, _)| chain.is_live(chunk));
+
                 match Origin::expect_all_manifests(&mut chain) {
                     Err(newest @ Error::Damaged { .. }) => loss.broken_chain = Some(newest.to_string()),
                     checked => checked?,
@@ -66,6 +71,7 @@ impl Loss {
         self.broken_chain.is_none() && self.chunks.is_empty()
     }
 
+    /// Returns the loss among these chunks.
     fn among(store: &Store, chunks: Vec<&Manifest>) -> Result<Loss, Error> {
         let mut loss = Loss::default();
         let mut bytes_left = chunks.iter().map(|chunk| chunk.bytes()).sum::<u64>();
@@ -87,8 +93,8 @@ impl Loss {
     }
 }
 
-/// Begins an epoch without the chunks that are lost, and returns what was lost. A chunk goes whole, even if some of its
-/// files are there. Released programs refuse the store afterwards. Nothing changes if nothing is lost.
+/// Starts an epoch that drops the lost chunks, and returns what was lost. A chunk is dropped entirely, even if some of
+/// its files remain. Versions without epochs reject the store afterwards. Nothing changes if nothing is lost.
 ///
 /// # Errors
 /// [`Error::Damaged`] if the store cannot have epochs, no manifest is left, or a list of columns is lost; [`Error::Store`].
@@ -97,6 +103,7 @@ pub fn accept_loss(store: &Store, clock: &Clock) -> Result<Loss, Error> {
     if loss.is_empty() {
         return Ok(loss);
     }
+
     for _ in 0..RACES_MAX {
         let mut chain = ManifestChain::of(store);
         match chain.refresh_whole() {
@@ -109,10 +116,12 @@ pub fn accept_loss(store: &Store, clock: &Clock) -> Result<Loss, Error> {
         if loss.broken_chain.is_some() {
             Origin::of(&mut chain)?.forget_missing(store)?;
         }
+
         let still_live = loss.chunks.iter().map(|(chunk, _)| chunk).filter(|chunk| chain.is_live(chunk));
         let drops: Vec<String> = still_live.map(|chunk| chunk.chunk.clone()).collect();
         if drops.is_empty() || chain.begin_epoch(drops, clock)? {
-            // A torn table has no description until its sealer has run. Upkeep renews it then.
+            // A table with chunks from different generations has no Iceberg metadata until its sealer has repaired it.
+            // The keeper then writes the metadata.
             if !is_torn(&chain) {
                 renew_iceberg(store, chain.mark())?;
             }

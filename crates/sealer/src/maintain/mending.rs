@@ -1,4 +1,4 @@
-//! `Mender`: seals the rows that a table has lost again, as far as its log still has their records.
+//! `Mender`: repairs a table by rebuilding lost chunks from the records that are still in its log.
 
 use std::ops::RangeInclusive;
 use std::slice;
@@ -18,29 +18,31 @@ use crate::seal::sealing::{set_id_and_path, with_shape};
 use crate::shape::Shape;
 use crate::values::envelope::Stamp;
 
-/// Mends a table that shapes itself from a log with the same numbers. No sealer of the log may run meanwhile.
+/// Repairs a table with an inferred schema from a log whose ids equal the table's record numbers. No sealer of the
+/// log may run meanwhile.
 #[derive(Debug)]
 #[doc(alias("repair"))]
 pub struct Mender<'a> {
     plan: &'a Plan,
     log: &'a Reader,
     chain: ManifestChain,
-    /// The records that must get no row, in order.
+    /// The erased records, sorted. They must get no row.
     erased: &'a [u64],
-    /// No record up to this one gets a row, because nobody knows which of them were erased.
+    /// No record up to this one gets a row, because it is unknown which of them were erased.
     doubted_upto: u64,
     scratch: Scratch,
 }
 
-/// The rows of a new chunk, in their order.
+/// Where a range of the new chunk's rows comes from.
 enum Piece<'c> {
     Whole(&'c Manifest),
     FromLog(RangeInclusive<u64>),
 }
 
 impl<'a> Mender<'a> {
-    /// Reads the store. `None` if its manifests cannot be read, if a pin is not finished, or if the log does not continue
-    /// the table with the same numbers.
+    /// Reads the store. `None` if its manifests cannot be read, if a pin is unfinished, or if the log does not
+    /// continue the
+    /// table with ids that equal its record numbers.
     ///
     /// # Errors
     /// Those of the store and the log.
@@ -51,11 +53,13 @@ impl<'a> Mender<'a> {
             let joined = origin.join(&mut chain, log)?;
             origin.expect_whole().map(|()| joined)
         });
+
         let next = TransId::after(chain.head().and_then(|head| TransId::new(head.last_transid)));
         let is_fit = match joined {
             Err(Error::Damaged { .. } | Error::Halted(_)) => false,
             joined => joined? == Join::At(next) && !is_pin_under_way(&chain) && !is_torn(&chain),
         };
+
         Ok(is_fit.then_some(Mender {
             plan,
             log,
@@ -66,30 +70,31 @@ impl<'a> Mender<'a> {
         }))
     }
 
-    /// Takes its memory from this room.
+    /// Reserves memory from `scratch`.
     #[must_use]
     pub fn with_scratch(self, scratch: &Scratch) -> Mender<'a> {
         Mender { scratch: scratch.clone(), ..self }
     }
 
-    /// Leaves out these records, which are in order, and all records up to `doubted_upto`.
+    /// Excludes the `erased` records, which must be sorted, and all records up to `doubted_upto`.
     #[must_use]
     pub fn without(self, erased: &'a [u64], doubted_upto: u64) -> Mender<'a> {
         Mender { erased, doubted_upto, ..self }
     }
 
-    /// Returns how many rows of a lost chunk the log can make again.
+    /// Returns how many rows of a lost chunk can be rebuilt from the log.
     ///
     /// # Errors
     /// Those of the log.
     pub fn rows_for(&self, chunk: &Manifest) -> Result<u64, Error> {
         let rows = self.count(chunk.first_transid..=chunk.last_transid)?;
-        // More rows than the chunk had would bring back one that has expired or was erased.
+        // If the log has more records than the chunk had rows, a repair would bring back expired or erased rows.
         Ok(if rows <= rows_in([chunk]) { rows } else { 0 })
     }
 
-    /// Seals a lost chunk again, and returns how many rows it has now. With 0, it is as lost as before. Mend chunks in their
-    /// order, because one whose shape is lost too may need that of the one before.
+    /// Rebuilds a lost chunk, and returns its new number of rows, or 0 if it cannot be repaired. Repair chunks in
+    /// order,
+    /// because a chunk whose schema file is lost too may need the schema of the previous one.
     ///
     /// # Errors
     /// Those of the store and the log. The call can be repeated.
@@ -99,8 +104,9 @@ impl<'a> Mender<'a> {
         Ok(if rows > 0 && self.replace(slice::from_ref(chunk), &pieces)? { rows } else { 0 })
     }
 
-    /// Seals the records again that lie between two chunks, because their manifests were lost. A chunk can only take the
-    /// place of others, so the new one has the rows of both neighbours too. Returns how many rows have come back.
+    /// Rebuilds the rows between two chunks, which are missing because their manifests were lost. A chunk can only be
+    /// inserted as a replacement, so the new chunk has the rows of both neighbours too. Returns the number of
+    /// recovered rows.
     ///
     /// # Errors
     /// Those of the store and the log. The call can be repeated.
@@ -130,7 +136,7 @@ impl<'a> Mender<'a> {
         Ok(count)
     }
 
-    /// Calls a function with each of these records that may get a row, and that the log can read.
+    /// Calls `each` for every record in `ids` that is readable and not excluded.
     fn each_record(
         &self,
         ids: RangeInclusive<u64>,
@@ -151,18 +157,20 @@ impl<'a> Mender<'a> {
         Ok(())
     }
 
-    /// Publishes the rows of some pieces in the place of a run of chunks. Returns false if they do not fit the shape.
+    /// Publishes the rows of `sources` as the replacement of a run of chunks. Returns false if the rows do not fit
+    /// the schema, or if another writer came first.
     fn replace(&mut self, run: &[Manifest], pieces: &[Piece<'_>]) -> Result<bool, Error> {
         let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(false) };
         let Some((mut shaped, is_final)) = self.shape_for(last)? else { return Ok(false) };
         if !is_final {
-            // The lost chunks may have been the only ones that knew of a drop, or of its end.
+            // The lost chunks may have been the only ones that recorded the start or the end of a column drop.
             Arc::make_mut(&mut shaped.shape).follow_drops(
                 &self.plan.pins(),
                 &self.plan.past_drops(),
                 first.first_transid - 1,
             );
         }
+
         let job = (&self.scratch, Job::Mend(first.first_transid));
         let ((front, rows), mut after, ()) =
             shaped.encode(job, |filling| pieces.iter().try_for_each(|piece| self.add(piece, filling)))?;
@@ -173,20 +181,22 @@ impl<'a> Mender<'a> {
                 last,
             )?);
         }
-        // A new column would get a field id that a later chunk has given to another.
+        // A new column would get a field id that a later chunk already uses for another column.
         if is_final && after.shape.file_schema() != shaped.shape.file_schema() {
             return Ok(false);
         }
+
         let mut manifest =
             Manifest { first_block: first.first_block, first_transid: first.first_transid, ..last.clone() };
         let files = with_shape(&mut manifest, &front, rows, if is_final { &shaped } else { &after });
         set_id_and_path(self.plan, &mut manifest, 0)?;
         if manifest.chunk == last.chunk {
-            // These are the very bytes that were lost, so they take their old names.
+            // The result is byte-identical to the lost chunk, so its files are restored without a new manifest.
             let store = self.chain.store();
             put_files(store, last, &files, &front)?;
             return store.verify(last).map(|()| true);
         }
+
         let summary = Appended::default().of_merge(&self.chain, run)?;
         Ok(Draft::new(manifest, files, summary)
             .with_front(front)
@@ -205,6 +215,7 @@ impl<'a> Mender<'a> {
             .rfind(|chunk| chunk.last_transid < first.first_transid && rows_in([*chunk]) > 0);
         let start = TransId::after(before.and_then(|chunk| TransId::new(chunk.last_transid)))
             .max(self.log.first_id());
+
         for batch in self.log.batches(start..TransId::after(TransId::new(last.last_transid))).in_passing() {
             let batch = match batch {
                 Err(rtrans::Error::Corrupt(_)) => continue,
@@ -226,10 +237,13 @@ impl<'a> Mender<'a> {
         filling.add_chunk(self.chain.store(), chunk, &own)
     }
 
-    /// Returns the shape to make a chunk's rows with, and whether that is the shape after these rows.
+    /// Returns the schema with which to rebuild a chunk, and whether that schema is final: it already covers the
+    /// chunk's rows.
     ///
-    /// A merge gives rows the columns of its last chunk, so no chunk may have a later shape than one that follows it. The
-    /// first shape from this chunk on keeps that order. If all of these are lost, the shape grows again as it did before.
+    /// A merge uses the schema of its last chunk, so no chunk may have a newer schema than a later chunk. The first
+    /// readable
+    /// schema at or after this chunk keeps that order. If all of those are lost, inference runs again from an earlier
+    /// schema.
     fn shape_for(&self, chunk: &Manifest) -> Result<Option<(Shaped, bool)>, Error> {
         let live = self.chain.live();
         let (earlier, later) =
@@ -242,6 +256,7 @@ impl<'a> Mender<'a> {
                 read => return Ok(read?.map(|shaped| (shaped, is_final))),
             }
         }
+
         let table = self.plan.auto_table();
         let shape = Arc::new(self.plan.first_shape());
         let new = table.zip(generation(chunk));

@@ -1,4 +1,4 @@
-//! Looks after the chunks that are sealed: merges, expires, erases and verifies them.
+//! Table maintenance on sealed chunks: compaction, retention, erasure, garbage collection, verification and repair.
 
 pub(crate) mod appended;
 pub(crate) mod audit;

@@ -1,4 +1,4 @@
-//! Keeps the numbers of a table that shapes itself equal to the ids of its log.
+//! Keeps the record numbers of a table with an inferred schema aligned with the ids in its log.
 
 use chunk_store::{Error, Manifest, ManifestChain, Origin, Store, Summary};
 use host::Clock;
@@ -12,8 +12,10 @@ use crate::plan::Plan;
 use crate::seal::publishing::{Draft, RACES_MAX, unix_ms};
 use crate::seal::sealing::{set_id_and_path, with_shape};
 
-/// Gives up the numbers of records that a log has trimmed and its table has lost, by a chunk without rows. The log's first
-/// record then follows the table with its own id. Call it only for a log that has continued the table with equal numbers.
+/// Publishes an empty chunk for the records that the log has trimmed and the table has lost. The log's first record
+/// then
+/// follows the table with its id as its number. Call this only for a log whose ids have so far equalled the table's
+/// record numbers.
 ///
 /// # Errors
 /// Those of the store and the log. The call can be repeated.
@@ -28,10 +30,12 @@ pub fn skip_lost_numbers(plan: &Plan, log: &Reader, store: &Store, clock: &Clock
         let mut field_ids = FieldIds::default();
         field_ids.begin_shape(&chain, plan)?;
         let Some(shaped) = field_ids.shaped else { return Ok(()) };
+
         let mut manifest = Manifest {
             first_block: head.last_block + 1,
             first_transid: head.last_transid + 1,
             last_block: head.last_block + (last.get() - head.last_transid),
+            // The record is gone, so a digest of its id stands in for the digest of its content.
             last_record: blake3::hash(&last.get().to_le_bytes()).to_string(),
             last_transid: last.get(),
             replaces: Vec::new(),
@@ -41,6 +45,7 @@ pub fn skip_lost_numbers(plan: &Plan, log: &Reader, store: &Store, clock: &Clock
         let ((front, rows), shaped, ()) = shaped.encode(job, |_| Ok(()))?;
         let files = with_shape(&mut manifest, &front, rows, &shaped);
         set_id_and_path(plan, &mut manifest, 0)?;
+
         let summary = Summary { appended_ms: [unix_ms(clock.wall()); 2], ..Summary::default() };
         let mut draft = Draft::new(manifest, files, Some(summary));
         if draft.write_files(plan, &mut chain)? {
@@ -54,8 +59,9 @@ pub fn skip_lost_numbers(plan: &Plan, log: &Reader, store: &Store, clock: &Clock
     Err(Error::Store { what, is_transient: true })
 }
 
-/// Returns the first record of a log from which on the table's numbers differ from its ids by the same amount as at the
-/// first unsealed record, which has these two numbers. Rows and records are compared by their times.
+/// Returns the earliest record from which the offset between the log's ids and the table's record numbers is constant.
+/// The array has the id and the number of the first unsealed record, which define that offset. Rows are matched with
+/// records by their append times.
 ///
 /// # Errors
 /// Those of the store and the log.
@@ -71,6 +77,7 @@ pub fn first_in_step(
         let id = TransId::new((number.get() + in_log.get()).checked_sub(in_store.get())?);
         id.filter(|id| *id >= log.first_id())
     };
+
     for chunk in shown_chunks(&chain)?.into_iter().rev() {
         let Some(shaped) = Shaped::of(store, chunk)? else { break };
         let mut in_step_from = None;

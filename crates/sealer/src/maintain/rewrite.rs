@@ -1,5 +1,5 @@
-//! Makes one chunk of the rows of one or more, and publishes it in their place. Merges keep all rows, and erasures
-//! leave some out.
+//! Rewrites one or more consecutive chunks as a single chunk, and publishes that as their replacement. Compaction keeps
+//! all rows, while erasure and retention exclude some.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::mem;
@@ -31,52 +31,54 @@ use crate::seal::publishing::{Draft, is_still_live};
 use crate::seal::sealing::{set_id_and_path, with_shape};
 use crate::shape::{RECORD, conform};
 
-/// Live chunks that follow each other, and whose rows fit into the same files.
+/// Consecutive live chunks with compatible columns, which can be rewritten as one chunk.
 #[derive(Debug)]
 pub(crate) struct Run {
     pub(crate) chunks: Vec<Manifest>,
-    /// Empty for a table that shapes itself.
+    /// The union of the chunks' columns. Empty for a table with an inferred schema.
     columns: Columns,
-    /// Read after the chunks were published, so it has every column that they have numbered.
+    /// Read after the chunks were published, so it has the field ids of all their columns.
     field_ids: FieldIds,
-    /// Whether it may turn out [too long](Rewritten::TooLong).
+    /// Whether the rewrite stops with [`RewriteOutcome::FooterFull`] at [`COLUMN_CHUNKS_MAX`].
     pub(crate) is_bounded: bool,
 }
 
-/// A merged file takes no further chunk when its footer has so many entries. Its writer and each of its readers have all
-/// of them in memory.
+/// A merged file takes no further chunk once its Parquet footer lists this many column chunks, because the writer and
+/// every reader keep the whole footer in memory.
 const COLUMN_CHUNKS_MAX: usize = 24 << 10;
 
-/// Small chunks are downloaded together, up to this number and size. A large one takes longer to merge than to request.
+/// Small chunks are downloaded together, up to this number and size. For a large chunk, merging takes longer than the
+/// request.
 const DOWNLOADS_MAX: usize = 16;
 const DOWNLOAD_BYTES_MAX: u64 = 4 << 20;
 
-/// The columns of each file.
+/// The schema of each file, by file name.
 type Columns = BTreeMap<String, SchemaRef>;
 
-/// The rows to leave out.
+/// The rows that a rewrite excludes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Without<'a> {
     Nothing,
-    /// Those of these records, which are in order.
+    /// The rows of these records, which must be sorted.
     Records(&'a [u64]),
-    /// All of them. The files keep their columns.
+    /// All rows. The files keep their columns.
     Everything,
 }
 
 #[derive(Debug)]
 pub(crate) enum Rewritten {
+    /// The new chunk is published.
     As(Box<Manifest>),
-    /// It is one chunk from which rows were to be left out, and has none of them.
+    /// Nothing was published, because the run is a single chunk that has none of the rows to exclude.
     Needless,
-    /// So many of its chunks fill a file already.
+    /// Nothing was published, because this many of the chunks already fill the Parquet footer.
     TooLong(usize),
     /// Another writer has replaced or dropped one of the chunks first.
     Overtaken,
 }
 
-/// Returns true if two chunks keep their records in the same way. One may lack a file of the other, if the plan has
-/// changed between them.
+/// Returns whether two chunks have the same generation and the same kinds of files. One chunk may lack a file of the
+/// other, if the plan has changed between them.
 pub(crate) fn are_alike(one: &Manifest, other: &Manifest) -> bool {
     one.raw_file().map(|(name, _)| name) == other.raw_file().map(|(name, _)| name)
         && generation(one) == generation(other)
@@ -92,7 +94,8 @@ pub(crate) fn rows_in<'a>(chunks: impl IntoIterator<Item = &'a Manifest>) -> u64
 }
 
 impl Run {
-    /// Splits chunks that are [alike](are_alike) where a column changes its type, because a file cannot have both.
+    /// Splits [mergeable](are_mergeable) chunks into runs wherever a column changes its type, because one file cannot
+    /// have both types.
     pub(crate) fn split(chain: &ManifestChain, chunks: Vec<Manifest>) -> Result<Vec<Run>, Error> {
         // Within a generation, a field id keeps its type.
         if chunks.first().and_then(generation).is_some() {
@@ -103,6 +106,7 @@ impl Run {
                 is_bounded: false,
             }]);
         }
+
         let field_ids = FieldIds::of(chain)?;
         let mut runs = Vec::<Run>::new();
         for chunk in chunks {
@@ -111,11 +115,12 @@ impl Run {
                 let schema = parquet_file::stored_schema(chain.store(), &chunk, name);
                 let schema = schema.map_err(|error| unless_removed(chain, error))?;
                 field_ids.expect_known(chain.store(), &chunk, name, &schema)?;
-                // Older files have no column numbers, and the new file gets its own.
+                // Drop the field ids: older files have none, and the new file gets its own.
                 let fields =
                     schema.fields().iter().map(|field| Field::clone(field).with_metadata(HashMap::new()));
                 own.insert(name.clone(), Arc::new(Schema::new(fields.collect::<Vec<_>>())));
             }
+
             match runs.last_mut().and_then(|run| Some((joined(&run.columns, &own)?, run))) {
                 Some((all, run)) => {
                     run.chunks.push(chunk);
@@ -132,7 +137,7 @@ impl Run {
         Ok(runs)
     }
 
-    /// Makes the new chunk, and publishes it. The summary gets its ranges here.
+    /// Builds the new chunk, and publishes it. Column ranges are added to `summary` when it is published.
     pub(crate) fn rewrite(
         &self,
         (plan, scratch): (&Plan, &Scratch),
@@ -148,13 +153,14 @@ impl Run {
         let first_block = first.first_block;
         let first_transid = first.first_transid;
         let mut manifest = Manifest { first_block, first_transid, gaps: gaps(&self.chunks), ..last.clone() };
+
         let mut sieve = Sieve { without, left_out: 0 };
         let files = scratch.work(Job::Merge(first_transid), |work| {
             sieve.left_out = 0;
             if generation(last).is_some() {
                 return self.encode_shaped(chain, &mut sieve, &mut manifest, work);
             }
-            // The files of a plan are read whole, and made in memory.
+            // If the plan defines the columns, files are read whole, and built in memory.
             let bytes: u64 = self.chunks.iter().map(Manifest::bytes).sum();
             work.need(usize::try_from(2 * bytes).unwrap_or(usize::MAX).saturating_add(4 * PORTION_BYTES))?;
             self.encode(chain, &mut sieve, &mut manifest).map(|files| Ok((Front::default(), files)))
@@ -168,15 +174,17 @@ impl Run {
             Ok((Ok(files), share)) => (files, share),
         };
         front.hold(share, files.iter().map(|(_, bytes)| bytes.len()).sum());
+
         let rows = rows_in([&manifest]) + sieve.left_out;
         if rows != rows_in(&self.chunks) {
-            // The count in a manifest may be damaged. The files have matched their digests, so they decide.
+            // A manifest's row count may be corrupt. The files have matched their digests, so their footers decide.
             assert_eq!(rows, self.rows_in_files(chain)?, "every other row is kept");
         }
         if self.chunks.len() == 1 && sieve.left_out == 0 && !matches!(without, Without::Nothing) {
             return Ok(Rewritten::Needless);
         }
-        // In SQD's layout the new chunk gets the top directory of the first one.
+
+        // In SQD's layout the new chunk goes into the top-level directory of the first chunk.
         let top = first.path.split('/').next().and_then(|top| top.parse().ok()).unwrap_or(first_block);
         set_id_and_path(plan, &mut manifest, top)?;
         let published =
@@ -189,8 +197,9 @@ impl Run {
         files.map(|(chunk, file)| Ok(rows_of(&parquet_file::footer(chain.store(), chunk, file)?))).sum()
     }
 
-    /// Encodes the rows of a table that shapes itself. Their columns are matched by field id, and twins stay. The inner error
-    /// is the number of chunks that have filled the file.
+    /// Encodes the rows of a table with an inferred schema. Columns are matched by field id, and shadow columns are
+    /// kept.
+    /// The inner error is the number of chunks that already fill the footer.
     fn encode_shaped(
         &self,
         chain: &ManifestChain,
@@ -210,12 +219,15 @@ impl Run {
         if is_worth_a_filter(rows_in(&self.chunks), self.chunks.iter().map(Manifest::bytes).sum()) {
             encoder = encoder.with_filter();
         }
-        // The first rows decide how the columns are written, so those of small chunks are added together.
+
+        // The encoder chooses column encodings from its first batch, so the rows of small chunks are buffered and
+        // joined.
         let (mut waiting, mut size) = (Vec::<RecordBatch>::new(), (0, 0));
         let hand_over = |encoder: &mut Encoder, waiting: Vec<RecordBatch>| {
             let own = waiting.first().map_or(&schema, RecordBatch::schema_ref);
             encoder.add(&join_batches(own, &waiting).map_err(|error| unread(file, error))?)
         };
+
         let mut downloaded = VecDeque::new();
         for (taken, chunk) in self.chunks.iter().enumerate() {
             if self.is_bounded && taken >= 2 && encoder.column_chunks() >= COLUMN_CHUNKS_MAX {
@@ -227,6 +239,7 @@ impl Run {
                 work.need(encoder.memory_bytes() + size.1 + usize::try_from(bytes).unwrap_or(0))?;
                 downloaded = chain.store().read_files(next, file)?.into();
             }
+
             let (reader, reading) = reader_of_shape(file, downloaded.pop_front().unwrap_or_default())?;
             let reading = reading + downloaded.iter().map(Bytes::len).sum::<usize>();
             work.need(encoder.memory_bytes() + size.1 + reading)?;
@@ -248,6 +261,7 @@ impl Run {
                 }
             }
         }
+
         hand_over(&mut encoder, waiting)?;
         work.need(encoder.memory_bytes())?;
         let (front, rest) = encoder.finish_after_front()?;
@@ -255,7 +269,8 @@ impl Run {
         Ok(Ok((front, files)))
     }
 
-    /// Encodes the rows of all chunks by file. Each file has all columns that it has in any of the chunks.
+    /// Encodes the rows of tables whose columns the plan defines. Each file gets the union of its columns in all
+    /// chunks.
     fn encode(
         &self,
         chain: &ManifestChain,
@@ -265,6 +280,7 @@ impl Run {
         let mut encoding = Encoding::default();
         let mut field_ids = self.field_ids.clone();
         field_ids.add_columns(chain, |_| self.columns.clone().into_iter().collect())?;
+
         for chunk in &self.chunks {
             for (name, entry) in &chunk.files {
                 let Some(schema) = self.columns.get(name) else { continue };
@@ -282,6 +298,7 @@ impl Run {
                 }
             }
         }
+
         let (files, entries) = encoding.finish()?;
         manifest.files = entries;
         Ok(files)
@@ -298,14 +315,14 @@ fn downloaded_together(chunks: &[Manifest]) -> &[Manifest] {
     chunks.get(..fitting.count().max(1)).unwrap_or_default()
 }
 
-/// Leaves rows out, and counts them.
+/// Removes the excluded rows from batches, and counts them.
 struct Sieve<'a> {
     without: Without<'a>,
     left_out: u64,
 }
 
 impl Sieve<'_> {
-    /// `column` has the numbers of the records.
+    /// Returns the remaining rows. `column` is the name of the column with the record numbers.
     fn sift(&mut self, rows: RecordBatch, column: &str) -> Result<RecordBatch, ArrowError> {
         let all = rows.num_rows();
         let kept = match self.without {
@@ -327,7 +344,8 @@ impl Sieve<'_> {
     }
 }
 
-/// Returns the columns of both; `None` if a column has two types. Where a file lacks a column, it is null.
+/// Returns the union of two sets of columns, or `None` if a column has two types. A column that only one side has
+/// becomes nullable.
 fn joined(one: &Columns, other: &Columns) -> Option<Columns> {
     let mut all = one.clone();
     for (name, schema) in other {
@@ -335,6 +353,7 @@ fn joined(one: &Columns, other: &Columns) -> Option<Columns> {
         if known == schema {
             continue;
         }
+
         let both = [Schema::clone(known), Schema::clone(schema)];
         let merged = Schema::try_merge(both.clone()).ok()?;
         let is_in_both = |field: &Field| both.iter().all(|one| one.field_with_name(field.name()).is_ok());
@@ -347,6 +366,7 @@ fn joined(one: &Columns, other: &Columns) -> Option<Columns> {
     Some(all)
 }
 
+/// Converts a batch to `schema`, and fills the columns that it lacks with nulls.
 fn widened(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch, ArrowError> {
     let column = |field: &Arc<Field>| match batch.column_by_name(field.name()) {
         Some(column) => ArrayRef::clone(column),
@@ -355,7 +375,7 @@ fn widened(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch, Arrow
     RecordBatch::try_new(SchemaRef::clone(schema), schema.fields().iter().map(column).collect())
 }
 
-/// Returns the gaps within the chunks and between them.
+/// Returns the ranges of missing block numbers within the chunks and between them.
 fn gaps(run: &[Manifest]) -> Vec<[u64; 2]> {
     let mut gaps = Vec::new();
     let mut next = run.first().map_or(0, |chunk| chunk.first_block);

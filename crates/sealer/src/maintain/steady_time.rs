@@ -1,7 +1,9 @@
-//! `SteadyTime`: the time by which rows expire. It follows the machine's clock, but no jump of that clock empties a table.
+//! `RetentionClock`: the time by which rows expire. It follows the wall clock, but is rate-limited, so that a forward
+//! jump
+//! of the wall clock cannot empty a table.
 //!
-//! It advances at most twice as fast as the clock that never jumps, and never beyond the store's clock. A note in the
-//! store carries it over a restart.
+//! It advances at most twice as fast as the monotonic clock, and never beyond the object store's own clock. A file in
+//! the store preserves it across restarts.
 
 use std::time::Duration;
 
@@ -15,10 +17,12 @@ pub(crate) const FOLDER: &str = "upkeep";
 const NOTE: &str = "upkeep/clock.json";
 const NOTE_BYTES_MAX: u64 = 1024;
 
+/// The content of [`CLOCK_FILE`], in milliseconds since the Unix epoch.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Note {
+    /// The retention time.
     steady_ms: u64,
-    /// The machine's clock at that moment.
+    /// The wall clock when the file was written.
     wall_ms: u64,
 }
 
@@ -28,7 +32,8 @@ pub(crate) struct SteadyTime {
     last: Option<(u64, Duration)>,
 }
 
-/// Takes the clocks as right. Rows that are old by them expire at the next epoch, however far the clocks have jumped.
+/// Accepts a jump of the wall clock. Retention normally ignores a sudden jump; after this call, the rows that are too
+/// old by the current time expire at the next epoch.
 ///
 /// # Errors
 /// [`Error::Store`].
@@ -37,12 +42,14 @@ pub fn accept_clock(store: &Store) -> Result<(), Error> {
 }
 
 impl SteadyTime {
+    /// Returns whether the store has a clock file.
     pub(crate) fn is_noted(store: &Store) -> Result<bool, Error> {
         Ok(store.place().get(NOTE, NOTE_BYTES_MAX)?.is_some())
     }
 
-    /// Advances the time, and returns it in milliseconds since 1970. Nobody can tell a jump from a pause between two
-    /// processes, so `pause_max` is the most that counts of one.
+    /// Advances the clock, stores it, and returns it in milliseconds since the Unix epoch. After a restart, downtime
+    /// cannot
+    /// be told from a clock jump, so at most `pause_max` of it counts.
     pub(crate) fn advance(
         &mut self,
         store: &Store,
@@ -65,19 +72,22 @@ impl SteadyTime {
                 wall_ms.min(most).max(note.steady_ms)
             }
         };
+
         let note = serde_json::to_vec(&Note { steady_ms, wall_ms }).expect("numbers become JSON");
         store.place().put(NOTE, note.into())?;
         self.last = Some((steady_ms, now));
+        // The modification time of the file just written shows the store's own clock.
         let of_store = store.place().list_dated(FOLDER)?.into_iter().filter_map(|(_, time)| time).max();
         Ok(steady_ms.min(wall_ms).min(of_store.map_or(u64::MAX, unix_ms)))
     }
 
-    /// Returns when it was last advanced, by the clock that never jumps.
+    /// Returns when this process last advanced the clock, in monotonic time.
     pub(crate) fn advanced_at(&self) -> Option<Duration> {
         self.last.map(|(_, at)| at)
     }
 }
 
+/// Returns a duration in milliseconds, capped so that doubling it cannot overflow.
 pub(crate) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX).min(u64::MAX / 4)
 }

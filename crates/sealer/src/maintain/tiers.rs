@@ -1,8 +1,9 @@
-//! The rule that says which chunks are merged next. Pure.
+//! The tiered compaction policy, which selects the chunks to merge next. Pure.
 //!
-//! A sealed chunk has tier 0, and sixteen chunks of a tier make one of the next. Chunks that together reach the size
-//! or the span of a finished chunk are merged at once. A chunk of the last tier is never merged, so no row is merged
-//! more than four times.
+//! A newly sealed chunk has tier 0, and sixteen chunks of one tier are merged into a chunk of the next tier. Chunks
+//! that
+//! together reach the limit for size or time span are merged at once, into the last tier. A chunk of the last tier is
+//! never merged again, so no row is merged more than four times.
 
 use std::ops::Range;
 
@@ -10,34 +11,34 @@ use crate::maintain::limits::Limits;
 
 pub(crate) const LAST_TIER: u8 = 4;
 
-/// How many chunks of a tier make one of the next.
+/// How many chunks of one tier are merged into a chunk of the next tier.
 const FAN: usize = 16;
 
 /// The most chunks in one merge, so that a backlog is merged step by step.
 const CHUNKS_MAX: usize = 4096;
 
-/// A live chunk, as far as the rule needs to know it.
+/// What the policy needs to know about a live chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Piece {
     pub(crate) bytes: u64,
     pub(crate) tier: u8,
-    /// The times of its first and its last record.
+    /// The append times of its first and its last record.
     pub(crate) appended_ms: [u64; 2],
-    /// Whether it can be in one chunk with the one before.
+    /// Whether it can be merged with the previous chunk.
     pub(crate) follows: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Merge {
-    /// The places of its chunks among the live ones.
+    /// The indices of the chunks to merge, among the live chunks.
     pub(crate) places: Range<usize>,
-    /// Whether its result is finished, whatever the tiers of its chunks are.
+    /// Whether the result gets the last tier, regardless of the tiers of its chunks.
     pub(crate) is_last: bool,
 }
 
-/// Returns the next merge. It takes no more of the chunks than it needs.
+/// Returns the next merge, if one is due. Consumes `chunks` only as far as needed.
 pub(crate) fn next_merge(pieces: impl Iterator<Item = Piece>, limits: Limits) -> Option<Merge> {
-    // The chunks that will end up in the same finished one.
+    // Group the chunks that will end up in the same chunk of the last tier. A complete group is merged at once.
     let (mut start, mut group, mut bytes) = (0, Vec::<Piece>::new(), 0_u64);
     for (place, piece) in pieces.enumerate() {
         let is_finished = piece.tier >= LAST_TIER || piece.bytes > limits.bytes_max / 2;
@@ -57,6 +58,8 @@ pub(crate) fn next_merge(pieces: impl Iterator<Item = Piece>, limits: Limits) ->
             return Some(Merge { places: start..place + 1, is_last: false });
         }
     }
+
+    // The newest group is still growing. Merge within it wherever a tier has enough chunks, lowest tier first.
     (0..LAST_TIER).find_map(|tier| {
         let mut first = start;
         group.split(|piece| piece.tier > tier).find_map(|run| {
@@ -76,7 +79,7 @@ mod tests {
 
     const DAY_MS: u64 = 86_400_000;
 
-    /// Seals a chunk each minute, and returns the most chunks that there were and how often a row was merged at most.
+    /// Simulates sealing a chunk each minute. Returns the peak number of chunks, and the most merges of any row.
     fn play(days: u64, limits: Limits, mut size: impl FnMut() -> u64) -> (usize, u8) {
         let (mut live, mut most, mut merged_max) = (Vec::<(Piece, u8)>::new(), 0, 0);
         for now in (0..days * DAY_MS).step_by(60_000) {

@@ -1,5 +1,6 @@
-//! `Head`: the unsealed records of a log as finished files. A new record adds a small part, and small parts are
-//! merged later, so that a query pays only for what is new.
+//! `Head`: the unsealed records of a log, encoded as a list of small Parquet *parts* that queries read like chunks.
+//!
+//! New records are added as a small part, so that a query pays only for what is new. Small parts are merged later.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -21,19 +22,19 @@ use crate::rows::walk::Walk;
 use crate::seal::resume_point::ResumePoint;
 use crate::seal::sealing::{Base, Made, make_from, set_id_and_path, trimmed};
 
-/// The most bytes of records in a part, unless a single batch has more. A part is made in memory, and the one
-/// in which a new chunk ends is made again.
+/// A part ends when its records reach this size. Parts are built in memory, and the part in which a new chunk ends has
+/// to be rebuilt.
 const PART_BYTES_MAX: u64 = 16 << 20;
 
-/// A last part with fewer bytes than this is made again with the next records, which costs no more than a new
-/// one.
+/// A last part below this size is *open*: it is rebuilt together with the next records, which costs no more than a new
+/// part.
 const OPEN_BYTES_MAX: u64 = 16 << 10;
 
-/// What a record counts besides its payload, so that many empty ones fill a part too.
+/// The size that a record counts besides its payload, so that many empty records fill a part too.
 const RECORD_BYTES: u64 = 32;
 
-/// Parts are merged when there are so many of a like size, and none has more than a quarter of their bytes. So
-/// each merge makes a record's part four times as large.
+/// The fewest parts in a merge. None of them may have more than a quarter of their total size, so each merge makes a
+/// record's part at least four times as large.
 const MERGED_MIN: usize = 8;
 
 /// With more parts than the first number, a query waits for a merge of up to so many bytes. With more than the second,
@@ -41,43 +42,47 @@ const MERGED_MIN: usize = 8;
 const PARTS_MAX: [usize; 2] = [64, 256];
 const AT_ONCE_BYTES_MAX: u64 = 1 << 20;
 
-/// What all parts are made with. It changes when the chain of manifests does.
+/// The inputs that all parts of a head are built with. They change when the manifest chain does.
 #[derive(Debug)]
 pub(crate) struct Ground {
     pub(crate) plan: Arc<Plan>,
-    /// With the columns that sealing the records now would add.
+    /// The field ids, including those of the columns that sealing the records now would add.
     pub(crate) field_ids: FieldIds,
     /// The last sealed chunk.
     pub(crate) sealed: Option<Manifest>,
+    /// See [`ChunkBase::top_block`].
     pub(crate) top: Option<u64>,
     pub(crate) resume: ResumePoint,
 }
 
-/// Records that follow each other, as the files that a chunk of them would have.
+/// Consecutive unsealed records, encoded as the files that a chunk of them would have.
 #[derive(Debug)]
 pub(crate) struct Part {
     pub(crate) files: Arc<PartFiles>,
     pub(crate) first: TransId,
     pub(crate) last: Place,
+    /// The size of the records, including [`RECORD_OVERHEAD_BYTES`] for each.
     bytes: u64,
-    /// The walk before its first record. `None` for the first part, which begins after the last chunk.
+    /// The record cursor before the first record. `None` for the first part, which begins after the last chunk.
     walk_before: Option<Walk>,
+    /// The record cursor after the last record.
     pub(crate) walk: Walk,
     pub(crate) misfits: Option<Misfits>,
 }
 
-/// The parts in order. They begin after the last sealed record, and have no gaps.
+/// The unsealed records as parts, in order. The parts begin after the last sealed record, and have no gaps.
 #[derive(Clone, Debug)]
 pub(crate) struct Head {
     pub(crate) ground: Arc<Ground>,
     pub(crate) parts: Vec<Arc<Part>>,
-    /// Parts from before the last chunk was sealed. They count again when the records before them are made anew,
-    /// and end with the walk that they began with.
+    /// Parts that were built before the last chunk was sealed, and lie after it. They are reused once the records
+    /// before
+    /// them are rebuilt, provided that the rebuilt part ends with the same cursor state as they began with.
     earlier: Vec<Arc<Part>>,
 }
 
 impl Head {
-    /// Returns a head after a chunk. It uses the parts of an earlier head of the same log where it can.
+    /// Returns the head that follows the last chunk of `context`. Reuses the parts of the previous head where possible.
     pub(crate) fn new(ground: Arc<Ground>, before: Option<Head>) -> Head {
         let (parts, mut earlier) = (Vec::new(), Vec::new());
         let is_alike = |old: &Head| {
@@ -85,6 +90,7 @@ impl Head {
             (old.resume.shift(), &old.field_ids.tables) == (ground.resume.shift(), &ground.field_ids.tables)
                 && (old.resume != ground.resume || old.field_ids.shaped == ground.field_ids.shaped)
         };
+
         if let Some(old) = before.filter(is_alike) {
             if old.ground.resume == ground.resume {
                 return Head { ground, ..old };
@@ -95,8 +101,11 @@ impl Head {
         Head { ground, parts, earlier }
     }
 
-    /// Makes the rest of the part in which a new chunk ends, as the first part after that chunk. Queries can go on with
-    /// this head meanwhile. Returns nothing if no part was cut, or if it fails: the next query makes it then.
+    /// A new chunk usually ends inside a part. This rebuilds the rest of that part as the first part of the next
+    /// head, while
+    /// queries continue with the current head. Returns `None` if there is nothing to rebuild, or on an error, in
+    /// which case
+    /// the next query builds the part.
     pub(crate) fn bridge(self, ground: &Arc<Ground>, log: &Reader, scratch: &Scratch) -> Option<Arc<Part>> {
         let end = self.parts.last()?.last.id;
         let mut newer = Head::new(Arc::clone(ground), Some(self));
@@ -107,7 +116,7 @@ impl Head {
         newer.parts.into_iter().next()
     }
 
-    /// Takes a [bridge](Head::bridge) to its ground.
+    /// Adds the result of [`Head::build_remainder`] as the first part, unless this head already has parts.
     pub(crate) fn begin_with(&mut self, bridge: Arc<Part>) {
         if self.parts.is_empty() {
             self.earlier.retain(|part| part.first > bridge.last.id);
@@ -120,7 +129,7 @@ impl Head {
         self.parts.last().map_or(self.ground.resume.in_log, |part| part.last.id.next())
     }
 
-    /// Adds one part, with records up to `last` at most.
+    /// Adds one part, or extends the open one, with records up to `last` at most.
     pub(crate) fn grow(&mut self, log: &Reader, last: TransId, scratch: &Scratch) -> Result<(), Error> {
         let is_open = |part: &&Arc<Part>| part.bytes < OPEN_BYTES_MAX && part.first >= log.first_id();
         let open = self.parts.last().filter(is_open);
@@ -128,16 +137,18 @@ impl Head {
             Some(open) => (open.first, open.walk_before.clone()),
             None => (self.next(), self.parts.last().map(|part| part.walk.clone())),
         };
+
         let last =
             self.earlier.first().and_then(|part| part.first.previous()).map_or(last, |end| end.min(last));
         let (last, bytes) = measure(&self.ground.plan, log, first, last)?;
         let part = self.ground.make(log, (first, walk), (last, bytes), scratch)?;
+
         self.parts.truncate(self.parts.len() - usize::from(open.is_some()));
         self.push(Arc::new(part));
         Ok(())
     }
 
-    /// Adds a part, and the earlier ones if they continue it.
+    /// Adds a part, followed by the carried-over parts if they continue it.
     fn push(&mut self, part: Arc<Part>) {
         let next = self.earlier.first().filter(|next| next.first == part.last.id.next());
         let fits = next.map(|next| next.walk_before.as_ref() == Some(&part.walk));
@@ -155,19 +166,19 @@ impl Head {
         Some(self.parts.get(run_to_merge(&sizes)?)?.to_vec())
     }
 
-    /// Returns them only if a query would soon have to merge them.
+    /// Like [`Head::to_merge`], but only if a query would soon be forced to merge the parts.
     pub(crate) fn to_merge_if_many(&self) -> Option<Vec<Arc<Part>>> {
         (self.parts.len() > PARTS_MAX[1] / 4 * 3).then(|| self.to_merge())?
     }
 
-    /// Returns those of them that a query should merge itself.
+    /// Like [`Head::to_merge`], but only if a query should merge the parts itself.
     pub(crate) fn to_merge_at_once(&self) -> Option<Vec<Arc<Part>>> {
         let run = (self.parts.len() > PARTS_MAX[0]).then(|| self.to_merge())??;
         let is_quick = run.iter().map(|part| part.bytes).sum::<u64>() <= AT_ONCE_BYTES_MAX;
         (is_quick || self.parts.len() > PARTS_MAX[1]).then_some(run)
     }
 
-    /// Puts a merged part in the place of those that it was made of, if they are still there.
+    /// Replaces a run of parts with their merged part, if the head still has that run.
     pub(crate) fn replace(&mut self, run: &[Arc<Part>], merged: Part) {
         let is_run = |parts: &[Arc<Part>]| parts.iter().zip(run).all(|(one, other)| Arc::ptr_eq(one, other));
         if let Some(start) = self.parts.windows(run.len()).position(is_run) {
@@ -182,7 +193,8 @@ impl Ground {
         Base { head: self.sealed.as_ref(), top: self.top, resume: self.resume }
     }
 
-    /// Makes one part of several, from the records of the log.
+    /// Builds one part from the log records of a run of parts. `None` if the result does not end in the same state as
+    /// the run.
     pub(crate) fn merge(
         &self,
         log: &Reader,
@@ -193,7 +205,7 @@ impl Ground {
         let bytes = run.iter().map(|part| part.bytes).sum();
         let merged =
             self.make(log, (first.first, first.walk_before.clone()), (last.last.id, bytes), scratch)?;
-        // The next part goes on with this walk.
+        // The next part was built from the run's final cursor, so the merged part must end with the same one.
         Ok(Some(merged).filter(|merged| (&merged.walk, merged.last) == (&last.walk, last.last)))
     }
 
@@ -209,13 +221,16 @@ impl Ground {
             walk_before.clone().map_or_else(|| base.walk_to(&self.plan, log, last).map(Walk::lenient), Ok)?;
         let Made { mut manifest, last, files, trial, walk, front: _memory, .. } =
             make_from(&self.plan, &self.field_ids, log, (&base, walk), last, (scratch, Job::Part))?;
-        // In SQD's layout a name has the hash of the last block, which does not change with each record.
+
+        // SQD's layout would name the part after its last block's hash, which does not change with each record. Without
+        // the hash, the name depends on the content.
         manifest.last_hash = None;
         let top = self.top.unwrap_or(manifest.first_block);
         set_id_and_path(&self.plan, &mut manifest, top)?;
         manifest.path += "-head";
+
         let wide_columns = ranges_of(&files)?.values().flat_map(|ranges| wide_columns(ranges)).collect();
-        // The walk has the shape, and no engine reads it.
+        // The schema file is not kept: the cursor has the schema, and no engine reads that file.
         let files = files.into_iter().filter(|(name, _)| name.ends_with(".parquet"));
         let files = files.map(|(name, bytes)| Ok((name, scratch.keep(&bytes)?)));
         let files = files.collect::<std::io::Result<_>>().map_err(|error| unkept(&error))?;
@@ -224,7 +239,7 @@ impl Ground {
     }
 }
 
-/// Returns the last record of a part that begins with `first`, and the size of the part.
+/// Returns the last record and the size of the part that begins with `first`, and ends with `last` at the latest.
 fn measure(plan: &Plan, log: &Reader, first: TransId, last: TransId) -> Result<(TransId, u64), Error> {
     let mut bytes = 0;
     for batch in stretches((plan, log), log.batches(first..=last), last.next()) {
@@ -238,7 +253,7 @@ fn measure(plan: &Plan, log: &Reader, first: TransId, last: TransId) -> Result<(
     Ok((last, bytes))
 }
 
-/// Returns the run of parts with these sizes that ends last, and is worth merging.
+/// Given the sizes of all parts, returns the indices of the newest run that is worth merging.
 fn run_to_merge(sizes: &[u64]) -> Option<Range<usize>> {
     (MERGED_MIN..=sizes.len()).rev().find_map(|end| {
         let mut all = 0;

@@ -39,7 +39,7 @@ pub struct KeyedRow<'a> {
     pub is_tombstone: bool,
 }
 
-/// The bytes of some columns of one row group.
+/// The byte ranges of the projected columns in one row group, for the Parquet reader.
 struct Columns(Vec<RowGroup>);
 
 impl<'a> KeyedRow<'a> {
@@ -65,17 +65,19 @@ impl Dataset {
         if ids.is_empty() || shaped.shape.table_fields().find(KEY).is_none() {
             return Ok(());
         }
+
         let file = &shaped.file;
         let key_json = shaped.shape.key_json_name();
         let Range { start, end } = ids;
         let overlaps = |chunk: &Manifest| chunk.first_transid < end && chunk.last_transid >= start;
-        // Work that has to wait for memory starts over, and must not visit a row twice.
+        // A job that has to wait for memory is restarted, and must not visit a row twice.
         let mut visit_once = |row: KeyedRow<'_>| {
             if ids.contains(&row.id.get()) {
                 ids.start = row.id.get() + 1;
                 visit(row);
             }
         };
+
         for chunk in self.chunks.iter().filter(|chunk| overlaps(chunk)) {
             let name = chunk.object_name(file);
             let read = |range| {
@@ -85,6 +87,7 @@ impl Dataset {
                 scan_file(work, &name, footer(store, chunk, file)?, key_json, &read, &mut visit_once)
             })?;
         }
+
         let parts = self.head.iter().filter(|part| overlaps(&part.manifest));
         for (_, blob) in parts.flat_map(|part| &part.files).filter(|(name, _)| name == file) {
             let read = |range| blob.read(range).map_err(|error| unkept(&error));
@@ -99,6 +102,7 @@ impl Dataset {
     }
 }
 
+/// Visits the keyed rows of one Parquet file. Fetches only the needed columns, and skips row groups without keys.
 fn scan_file(
     work: &mut Work<'_>,
     name: &str,
@@ -116,11 +120,13 @@ fn scan_file(
         return Ok(());
     };
     let leaves: Vec<usize> = [record, key, tombstone].into_iter().chain(leaf(key_json)).collect();
+
     for (number, group) in footer.row_groups().iter().enumerate() {
         let nulls = group.column(key).statistics().and_then(Statistics::null_count_opt);
         if nulls.unwrap_or(0) == group.num_rows().cast_unsigned() {
             continue;
         }
+
         let mut memory = footer.memory_size() + pages_bytes(group);
         let mut columns = Vec::new();
         for &leaf in &leaves {
@@ -129,6 +135,7 @@ fn scan_file(
             work.need(memory)?;
             columns.push(RowGroup(start, read(start..start.saturating_add(len))?));
         }
+
         let reader = ParquetRecordBatchReaderBuilder::new_with_metadata(Columns(columns), metadata.clone())
             .with_projection(ProjectionMask::leaves(schema, leaves.iter().copied()))
             .with_row_groups(vec![number])

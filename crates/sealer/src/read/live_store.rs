@@ -1,4 +1,4 @@
-//! `LiveStore`: a sealed store with the unsealed records of its log, for engines that list files.
+//! `LiveStore`: an `ObjectStore` that adds the unsealed records of a log to its store, for engines that list files.
 
 use std::collections::{BTreeSet, HashSet};
 use std::fmt;
@@ -23,28 +23,26 @@ use crate::plan::{Layout, Plan};
 use crate::read::live_tables::LiveTables;
 use crate::read::objects::Objects;
 
-/// How much memory the files of earlier listings may take, in a store that has no disk for them.
+/// The memory limit for the files of earlier listings, which have no disk to spill to.
 const MEMORY_BYTES_MAX: u64 = 256 << 20;
 
-/// Returns a dataset as it is now. It may block the thread.
+/// A function that returns the current snapshot of a dataset. It may block the thread.
 pub type Snapshots = Arc<dyn Fn() -> Result<Dataset, Error> + Send + Sync>;
 
-/// The store of a plan in which each record exists exactly once: in a live chunk, or in files that are made
-/// from the log. Any engine can read it by file names.
+/// A view of a plan's store in which each record exists exactly once: in a live chunk, or in files that are built from
+/// the log. Any engine can read it by listing files.
 ///
-/// A listing has the chunks with a manifest. It leaves out a chunk that is still being written, and chunks
-/// that a compaction has replaced. The unsealed records follow, in files like those of a chunk. Their
-/// directories have names that end in `-head` and depend on their content, so an engine reads exactly the
-/// records that it has listed.
+/// A listing includes only published chunks. It omits a chunk that is still being written, and chunks that a compaction
+/// has replaced. The unsealed records follow, in files like those of a chunk. The names of their directories end in
+/// `-head` and depend on their content, so an engine reads exactly the records that it has listed.
 ///
-/// A log with another history than the sealed records is never shown with them. Listings of the chunks then
-/// fail.
+/// If the log has diverged from the sealed records, the two are never shown together: listings of the chunks fail.
 ///
 /// Writes go to the underlying store unchanged.
 #[derive(Clone)]
 pub struct LiveStore {
     store: Arc<dyn ObjectStore>,
-    /// The URL by which `objects` knows `store`, without a slash at its end.
+    /// The URL under which `objects` keeps the files of `store`, without a trailing slash.
     url: Arc<str>,
     /// The path in `store` at which the sealed store begins.
     prefix: Path,
@@ -69,11 +67,12 @@ impl LiveStore {
         let layout = plan.layout;
         let sealed = sealed.clone();
         let tables = move || LiveTables::new(plan.clone(), &sealed, &scratch, &clock);
+
         let state = Mutex::new((log, tables()));
         let kept = objects.clone();
         let snapshots = move || {
             let mut state = locked(&state);
-            // A backup may have been put in the log's place.
+            // The log's directory may have been replaced, for example by a backup.
             if let Err(rtrans::Error::Replaced { path }) = state.0.expect_in_place() {
                 *state = (Reader::open(path)?, tables());
             }
@@ -82,10 +81,12 @@ impl LiveStore {
             tables.refresh(log)?;
             tables.snapshot(log)
         };
+
         LiveStore::over((store, "live:"), (prefix, layout), objects, Arc::new(snapshots))
     }
 
-    /// Like [`LiveStore::new`], for a program that keeps the tables itself. `objects` knows the store by its URL.
+    /// Like [`LiveStore::new`], for a program that provides the snapshots itself. `objects` keeps the store's files
+    /// under `url`.
     pub fn over(
         (store, url): (Arc<dyn ObjectStore>, &str),
         (prefix, layout): (Path, Layout),
@@ -95,7 +96,7 @@ impl LiveStore {
         LiveStore { store, url: url.into(), prefix, layout, objects, snapshots }
     }
 
-    /// Returns the records as tables. Each record is there once, also the newest.
+    /// Returns a snapshot of the tables. It has each record exactly once, including the newest.
     ///
     /// # Errors
     /// Errors of the store and the log, wrapped.
@@ -103,7 +104,7 @@ impl LiveStore {
         Ok(self.look().await?.0)
     }
 
-    /// Returns the dataset, and the files of its unsealed records, which can be read from now on.
+    /// Takes a snapshot, and returns it with the files of its unsealed records, which are readable from now on.
     async fn look(&self) -> object_store::Result<(Dataset, Vec<ObjectMeta>)> {
         let live = self.clone();
         let look = move || {
@@ -125,12 +126,13 @@ impl LiveStore {
         prefix: Path,
     ) -> object_store::Result<BoxStream<'static, object_store::Result<ObjectMeta>>> {
         let (dataset, mut files) = self.look().await?;
-        // An engine that walks the folders may come to a part after a newer snapshot has replaced it.
+        // An engine that lists folder by folder may reach a part after a newer snapshot has replaced it.
         if prefix.filename().is_some_and(|folder| folder.ends_with("-head")) {
             let locations = dataset.files().map(|file| prefix.clone().join(file));
             files = locations.filter_map(|file| self.objects.meta(&self.url_of(&file), &file)).collect();
         }
         files.retain(|file| file.location.prefix_matches(&prefix));
+
         let chunks: HashSet<String> = dataset.chunks.iter().map(|chunk| chunk.path.clone()).collect();
         let stored = self.store.list(Some(&prefix).filter(|prefix| !prefix.as_ref().is_empty()));
         let counts = move |meta: &ObjectMeta| {
@@ -198,7 +200,7 @@ impl ObjectStore for LiveStore {
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> object_store::Result<ListResult> {
         let above = prefix.cloned().unwrap_or_default();
-        // Above the sealed store, one folder leads to it, whatever it contains.
+        // A listing above the sealed store always includes the folder that leads to it, even if the store is empty.
         let towards = self.prefix.prefix_match(&above).and_then(|mut parts| parts.next());
         if towards.is_some() || !self.may_have_chunks(&above) {
             let mut listed = self.store.list_with_delimiter(prefix).await?;
@@ -207,6 +209,7 @@ impl ObjectStore for LiveStore {
             listed.common_prefixes.dedup();
             return Ok(listed);
         }
+
         let (mut folders, mut objects) = (BTreeSet::new(), Vec::new());
         let mut found = self.list(prefix);
         while let Some(meta) = found.try_next().await? {

@@ -17,17 +17,18 @@ use crate::seal::scout::{Scout, has_record};
 use crate::seal::sealing::Base;
 use crate::sharing::{SharedChain, Sharing};
 
-/// How often a snapshot begins again because records were sealed and trimmed, or rolled back, while it read them.
+/// The most attempts at a snapshot while its records keep being sealed and trimmed, or rolled back.
 const RACES_MAX: usize = 16;
 
 /// The most merges in one call of [`LiveTables::tend`].
 const MERGES_MAX: usize = 64;
 
-/// The tables of one log and its store. Each record is in them once: in a chunk, or in a part of the head.
+/// The tables of one log and its store. Each record is in them exactly once: in a chunk, or in the *head*, which has
+/// the unsealed records as small Parquet files (*parts*).
 ///
-/// A snapshot needs the newest records of the log, but not the newest chunks. Any chain that the log still
-/// continues gives the same rows. So the store is only asked when the log has changed in another way than by
-/// appends, and by [`LiveTables::refresh`].
+/// A snapshot needs the newest records of the log, but not the newest chunks, because every chain that the log still
+/// continues gives the same rows. So the store is read only by [`LiveTables::refresh`], and when the log has changed
+/// other than by appends.
 ///
 /// All calls must pass a reader of the same log. They block the thread.
 #[derive(Debug)]
@@ -35,13 +36,13 @@ pub struct LiveTables {
     plan: Arc<Plan>,
     scratch: Scratch,
     clock: Clock,
-    /// Locked while the store is asked. A thread that holds it may lock `joined`, and never the other way.
+    /// Locked during requests to the store. Lock order: `store_state` before `view`.
     sealed: Mutex<Sealed>,
     /// Locked while records are encoded, so that waiting queries share the work.
     joined: Mutex<Option<Joined>>,
 }
 
-/// What is known about a dataset besides its rows.
+/// The status of a dataset: how far it is sealed, and which problems its unsealed records have.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Outlook {
@@ -55,7 +56,7 @@ pub struct Outlook {
     pub halt: Option<Halt>,
 }
 
-/// What is known of the store.
+/// The cached state of the store.
 #[derive(Debug)]
 struct Sealed {
     tables: SealedTables,
@@ -63,17 +64,20 @@ struct Sealed {
     sharing: Sharing,
 }
 
-/// A chain of manifests, and the log that was found to continue it.
+/// A manifest chain together with the log that was verified to continue it.
 #[derive(Debug)]
 struct Joined {
+    /// The dataset without the head.
     sealed: Dataset,
-    /// `None` while the log has no record beyond the sealed ones, and lacks some of these.
+    /// `None` while the log is behind the store: it lacks some sealed records, and has no later ones.
     head: Option<Head>,
+    /// The scan of [`LiveTables::is_due`], kept between calls.
     scout: Option<Scout>,
-    /// The state of the log when the two were compared.
+    /// The log's timeline when it was compared with the chain.
     since: Moment,
+    /// The log's next id at that time.
     next: TransId,
-    /// The last sealed record, and its digest. A program that keeps no timelines may roll the log back.
+    /// The last sealed record and its digest, which reveal a rollback by a program that keeps no timelines.
     witness: Option<(Place, String)>,
 }
 
@@ -100,8 +104,9 @@ impl LiveTables {
         self
     }
 
-    /// Returns the tables with every record that could be read in the log when the call began. A record at which
-    /// a sealer would stop is among the rejected ones.
+    /// Returns the tables with every record that was readable in the log when the call began. A record at which a
+    /// sealer
+    /// would halt appears among the rejected records.
     ///
     /// # Errors
     /// [`Error::Halted`] when the log does not continue the store; [`Error::Damaged`]; errors of the store and
@@ -119,17 +124,19 @@ impl LiveTables {
                     // A sealer may have published and trimmed these records.
                     (Err(error @ Error::Halted(_)), Some(_)) => failure = Some(error),
                     (Err(error), Some(_)) => return Err(error),
-                    // What was read may belong to two histories.
+                    // The view became invalid, so the records may be from both sides of a rollback.
                     (_, None) => {}
                 }
             }
             drop(joined);
             self.refresh(log)?;
         }
+
         let what = "reading the unsealed records: the log kept being trimmed or rolled back".to_owned();
         Err(failure.unwrap_or(Error::Store { what, is_transient: true }))
     }
 
+    /// Extends the head with the records before `wanted`, and merges parts if there are too many.
     fn grow(&self, known: &mut Joined, log: &Reader, wanted: TransId) -> Result<(), Error> {
         // After a rollback the log may end earlier than it did.
         let Some((head, last)) = known.head.as_mut().zip(wanted.min(log.next_id()).previous()) else {
@@ -138,6 +145,7 @@ impl LiveTables {
         while head.next() <= last {
             head.grow(log, last, &self.scratch)?;
         }
+
         if let Some(run) = head.to_merge_at_once()
             && let Ok(Some(merged)) = head.ground.merge(log, &run, &self.scratch)
         {
@@ -149,7 +157,7 @@ impl LiveTables {
     /// Reads what is new in the store, and checks that the log continues it.
     ///
     /// # Errors
-    /// Those of [`LiveTables::snapshot`]. If only the store has failed, snapshots go on with the known chunks.
+    /// Those of [`LiveTables::snapshot`]. If only the store has failed, snapshots continue with the cached chunks.
     pub fn refresh(&self, log: &Reader) -> Result<(), Error> {
         self.update(&mut locked(&self.sealed), log, true)
     }
@@ -170,8 +178,9 @@ impl LiveTables {
         result
     }
 
-    /// Joins the log to the chain again, after reading the store's new manifests if `should_poll`.
+    /// Replaces the view with one for the current chain. Reads the store's new manifests first if `should_poll`.
     fn rejoin(&self, sealed: &mut Sealed, log: &Reader, should_poll: bool) -> Result<(), Error> {
+        // Retry a mismatch between log and chain if either has changed during the comparison.
         let mut races = 0;
         let found = loop {
             let since = log.moment();
@@ -193,15 +202,19 @@ impl LiveTables {
                 found => break found.and_then(|(found, _)| found),
             }
         };
+
         let (mut newer, ground) = found.inspect_err(|error| {
             if matches!(error, Error::Halted(_) | Error::Plan { .. }) {
                 *locked(&self.joined) = None;
             }
         })?;
+
+        // Rebuild the first part without holding the view's lock, so that queries continue meanwhile.
         let before = Joined::still(&mut locked(&self.joined), log).and_then(|known| known.head.clone());
         let ground = ground.map(Arc::new);
         let bridge =
             before.zip(ground.as_ref()).and_then(|(head, ground)| head.bridge(ground, log, &self.scratch));
+
         let mut joined = locked(&self.joined);
         Joined::still(&mut joined, log);
         let (head, scout) = joined.take().map_or((None, None), |old| (old.head, old.scout));
@@ -216,8 +229,8 @@ impl LiveTables {
         Ok(())
     }
 
-    /// Finds where the log continues the store, and checks that it has all records that the store lacks. An
-    /// empty store begins where the log does, unless a sealer had put earlier records into it.
+    /// Finds where the log continues the store, and checks that the log has all records that the store lacks. An empty
+    /// store begins where the log does, unless the sealer's position shows that earlier records were sealed into it.
     fn join(
         &self,
         tables: &mut SealedTables,
@@ -240,12 +253,14 @@ impl LiveTables {
         {
             return Err(Halt::StoreBehind { position, sealed: None }.into());
         }
+
         let mut sealed = tables.dataset()?;
         let mut field_ids: FieldIds = tables.field_ids();
         field_ids.foresee(&tables.chain, &self.plan)?;
         sealed.tables = Arc::new(field_ids.tables.clone());
         sealed.name = Some(self.plan.dataset.as_str().into());
         sealed.shaped.clone_from(&field_ids.shaped);
+
         let witness = resume.and_then(|resume| log.read(resume.in_log.previous()?).ok()?);
         let witness =
             witness.map(|last| (log.place(last.id), record_digest(last.id, last.type_no, &last.bytes)));
@@ -256,7 +271,8 @@ impl LiveTables {
         Ok((Joined { sealed, head: None, scout: None, since, next, witness }, ground))
     }
 
-    /// Reads some new records ahead of the next query, and merges small parts. It never asks the store.
+    /// Does background work: encodes new records ahead of the next query, and merges small parts. Never reads the
+    /// store.
     ///
     /// # Errors
     /// Those of the log, and of the disk for the parts.
@@ -271,8 +287,9 @@ impl LiveTables {
         self.merge(log, Head::to_merge)
     }
 
-    /// Takes the place of [`LiveTables::tend`] while chunks follow each other quickly. A merge reads records again that
-    /// are soon sealed, and takes a core from the queries, so it merges parts only if there are very many.
+    /// Use this instead of [`LiveTables::tend`] while chunks are sealed in quick succession. It merges parts only if
+    /// there
+    /// are very many, because a merge rereads records that will soon be sealed, and takes CPU time from queries.
     ///
     /// # Errors
     /// Those of [`LiveTables::tend`].
@@ -280,7 +297,7 @@ impl LiveTables {
         self.merge(log, Head::to_merge_if_many)
     }
 
-    /// Merges the parts that `choose` returns. Queries do not wait for that.
+    /// Merges the parts that `choose` selects. The view is not locked during a merge, so queries do not wait for it.
     fn merge(&self, log: &Reader, choose: fn(&Head) -> Option<Vec<Arc<Part>>>) -> Result<(), Error> {
         for _ in 0..MERGES_MAX {
             let next = |head: &Head| Some((Arc::clone(&head.ground), choose(head)?));
@@ -296,7 +313,7 @@ impl LiveTables {
         Ok(())
     }
 
-    /// Returns what was read so far. `None` if the store has to be asked first.
+    /// Returns the dataset's status, as far as it was read. `None` if the store has to be read first.
     pub fn outlook(&self, log: &Reader) -> Option<Outlook> {
         let mut joined = locked(&self.joined);
         let known = Joined::still(&mut joined, log)?;
@@ -309,17 +326,18 @@ impl LiveTables {
         })
     }
 
-    /// Returns whether the next snapshot has to ask the store first. It waits for nothing.
+    /// Returns whether the next snapshot has to read the store first. Never blocks.
     pub fn needs_store(&self) -> bool {
         self.joined.try_lock().is_ok_and(|joined| joined.is_none())
     }
 
-    /// Returns whether a sealer would make a chunk of the unsealed records now. It never asks the store.
+    /// Returns whether a sealer would seal a chunk of the unsealed records now. Never reads the store.
     pub fn is_due(&self, log: &Reader) -> bool {
         let taken = |known: &mut Joined| Some((Arc::clone(&known.head.as_ref()?.ground), known.scout.take()));
         let Some((ground, scout)) = Joined::still(&mut locked(&self.joined), log).and_then(taken) else {
             return false;
         };
+
         let scout = scout.filter(|scout| scout.can_continue(ground.resume.in_log, log));
         let mut scout = scout.unwrap_or_else(|| Scout::new(&self.plan, &ground.base()));
         let found = scout.find_end(&self.plan, log, None, &self.clock);
@@ -331,7 +349,7 @@ impl LiveTables {
 }
 
 impl Sealed {
-    /// Reads the store's new manifests, and starts over if it has lost the last known one.
+    /// Reads the store's new manifests, and starts over if the store no longer has the last cached one.
     fn poll(&mut self) -> Result<(), Error> {
         if self.tables.refresh()? {
             self.origin = Origin::default();
@@ -340,7 +358,7 @@ impl Sealed {
         Ok(())
     }
 
-    /// Takes the note and the shape of the last chunk from the sealer, if this process has sealed it.
+    /// Takes the timeline note and the schema of the last chunk from the sealer, if this process has sealed that chunk.
     fn adopt_last_chunk(&mut self) {
         let Some(chunk) = self.sharing.last_chunk() else { return };
         if !self.origin.is_of(&self.tables.chain) && chunk.origin.is_of(&self.tables.chain) {
@@ -351,12 +369,14 @@ impl Sealed {
 }
 
 impl Joined {
-    /// Forgets the comparison unless the log has only grown since, and returns what is left.
+    /// Returns the view if it is still valid, and discards it otherwise.
     fn still<'a>(joined: &'a mut Option<Joined>, log: &Reader) -> Option<&'a mut Joined> {
         joined.take_if(|known| !known.holds(log));
         joined.as_mut()
     }
 
+    /// Returns whether the log still continues the chain and the head: it was not rolled back, and its last known
+    /// record is unchanged or trimmed. Without a head, any append makes the view invalid too.
     fn holds(&self, log: &Reader) -> bool {
         let is_there =
             |place: Place, id, digest: &str| has_record(log, place, id, digest) || place.id < log.first_id();

@@ -1,4 +1,6 @@
-//! Reads the sealed chunks and the log as one: record by record, or as files.
+//! The read path: presents the sealed chunks and the unsealed records of the log as one dataset, either record by
+//! record
+//! or as Parquet files.
 
 pub(crate) mod head;
 pub(crate) mod keys;

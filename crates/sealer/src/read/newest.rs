@@ -1,4 +1,4 @@
-//! `NewestRows`: the last rows of a table that shapes itself, as text for people.
+//! `NewestRows`: a preview of the latest rows of a table with an inferred schema, formatted as text.
 
 use std::io::Cursor;
 use std::ops::Range;
@@ -25,7 +25,7 @@ use crate::read::objects::unkept;
 use crate::read::stored_rows::value;
 use crate::shape::conform;
 
-/// A longer cell is cut after this many characters, and ends with an ellipsis.
+/// A longer cell is truncated after this many characters, and ends with an ellipsis.
 const CELL_CHARACTERS_MAX: usize = 200;
 
 /// The last rows of a table.
@@ -42,8 +42,9 @@ pub struct NewestRows {
 pub(super) struct RowGroup(pub(super) u64, pub(super) Bytes);
 
 impl Dataset {
-    /// Returns the last rows of its table that shapes itself, and none if it has no such table. It reads only the last
-    /// row groups of its last files, and blocks the thread.
+    /// Returns the last `count` rows of the dataset's table with an inferred schema, or no rows if there is no such
+    /// table.
+    /// Reads only the last row groups of the last files, and blocks the thread.
     ///
     /// # Errors
     /// [`Error::Store`]; [`Error::Damaged`] for a file that is missing or cannot be read.
@@ -51,7 +52,7 @@ impl Dataset {
         self.newest_rows_within(&Scratch::default(), store, count)
     }
 
-    /// Like [`Dataset::newest_rows`], with the memory of this room.
+    /// Like [`Dataset::newest_rows`], but reserves its memory from `scratch`.
     ///
     /// # Errors
     /// Those of [`Dataset::newest_rows`].
@@ -72,6 +73,7 @@ impl Dataset {
         let unsealed = self.head.iter().rev().flat_map(|part| &part.files).filter(|(name, _)| name == file);
         let mut unsealed = unsealed;
         let mut chunks = self.chunks.iter().rev().filter(has_rows);
+
         let mut newest = NewestRows::default();
         while let Some(wanted) = count.checked_sub(newest.rows.len()).filter(|wanted| *wanted > 0) {
             let mut earlier = if let Some((_, blob)) = unsealed.next() {
@@ -97,7 +99,7 @@ impl Dataset {
     }
 }
 
-/// Returns the last rows of a file, with the columns of a schema.
+/// Returns the last `wanted` rows of a file, converted to `schema`. `read` fetches a byte range of the file.
 fn last_rows(
     work: &mut Work<'_>,
     (name, footer): (&str, ParquetMetaData),
@@ -113,12 +115,14 @@ fn last_rows(
         if count == 0 {
             continue;
         }
+
         let ranges = || group.columns().iter().map(ColumnChunkMetaData::byte_range);
         let start = ranges().map(|(start, _)| start).min().unwrap_or(0);
         let end = ranges().map(|(start, len)| start.saturating_add(len)).max().unwrap_or(0);
         let reading =
             footer.memory_size() + usize::try_from(end - start).unwrap_or(0) + 2 * pages_bytes(group);
         work.need(reading)?;
+
         let last = RowSelection::from(vec![RowSelector::skip(all - count), RowSelector::select(count)]);
         let reader = pages::reader(
             read(start..end)?,
@@ -137,12 +141,14 @@ fn last_rows(
 }
 
 impl NewestRows {
-    /// Puts rows at a place, with the last one first.
+    /// Formats a batch, and inserts its rows at `index` in reverse order.
     fn insert(&mut self, place: usize, rows: &RecordBatch, schema: &SchemaRef) -> Result<(), ArrowError> {
+        // Long lists are truncated before formatting, which works only for one row at a time.
         let items = |column: &ArrayRef| items_in(column.as_ref());
         if rows.num_rows() > 1 && rows.columns().iter().map(items).any(|items| items > CELL_CHARACTERS_MAX) {
             return (0..rows.num_rows()).try_for_each(|row| self.insert(place, &rows.slice(row, 1), schema));
         }
+
         let columns = rows.columns().iter().map(shortened).collect::<Result<_, _>>()?;
         let rows = conform(&RecordBatch::try_new(rows.schema(), columns)?, schema)?;
         let mut leaves = Vec::new();
@@ -154,7 +160,7 @@ impl NewestRows {
     }
 }
 
-/// Returns the most items that the lists at one place in a column have together.
+/// Returns the largest total number of list items at any nesting level of a column.
 fn items_in(column: &dyn Array) -> usize {
     match (column.as_struct_opt(), column.as_list_opt::<i32>()) {
         (Some(all), _) => all.columns().iter().map(|field| items_in(field.as_ref())).max().unwrap_or(0),
@@ -163,7 +169,7 @@ fn items_in(column: &dyn Array) -> usize {
     }
 }
 
-/// Leaves out the items of lists that come after the end of a cell's text. The column has one row, or few items.
+/// Drops the list items that would be cut from a cell's text anyway. The column must have one row, or few items.
 fn shortened(column: &ArrayRef) -> Result<ArrayRef, ArrowError> {
     let nulls = column.nulls().cloned();
     Ok(match column.data_type() {
@@ -188,6 +194,7 @@ fn shortened(column: &ArrayRef) -> Result<ArrayRef, ArrowError> {
     })
 }
 
+/// Flattens structs, and appends each leaf column with its dotted name to `leaves`.
 fn find_leaves(
     prefix: &str,
     (fields, columns): (&Fields, &[ArrayRef]),
@@ -205,7 +212,7 @@ fn find_leaves(
 fn cell(column: &ArrayRef, row: usize) -> Option<String> {
     let text = match (column.data_type(), value(column.as_ref(), row)?) {
         (_, Value::Null) => return None,
-        // These are the records that are no JSON, and most of them are lines of text.
+        // A binary column holds the records that are not JSON, and most of those are lines of text.
         (DataType::Binary, _) => String::from_utf8_lossy(column.as_binary::<i32>().value(row)).into_owned(),
         (_, Value::String(text)) => text,
         (_, other) => other.to_string(),
@@ -217,6 +224,7 @@ fn cell(column: &ArrayRef, row: usize) -> Option<String> {
 }
 
 impl RowGroup {
+    /// Returns the bytes from the file offset `start` to the end of the slice.
     fn rest(&self, start: u64) -> Result<Bytes, ParquetError> {
         let skipped = start.checked_sub(self.0).and_then(|skipped| usize::try_from(skipped).ok());
         skipped

@@ -1,5 +1,5 @@
-//! `Objects`: the files that snapshots name, and that no store has. They stay for as long as a query may read
-//! them.
+//! `Objects`: the files that snapshots refer to, but that exist only in this process: the Parquet files of unsealed
+//! records, and Iceberg metadata. They are kept for as long as a query may read them.
 
 use std::collections::HashMap;
 use std::io;
@@ -17,10 +17,10 @@ use crate::files::scratch::{Blob, Scratch};
 use crate::iceberg::dataset::Dataset;
 use crate::iceberg::table::{IcebergTable, shared_name};
 
-/// A file on the disk is read in such pieces, because its reader may be slow.
+/// A file on disk is streamed in pieces of this size, because its reader may be slow.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// The files of unsealed records, and the descriptions of tables, by their URLs. Cloning is cheap.
+/// The files of unsealed records and the Iceberg metadata of tables, by their URLs. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub struct Objects {
     scratch: Scratch,
@@ -28,12 +28,12 @@ pub struct Objects {
     kept: Arc<Mutex<HashMap<String, Kept>>>,
 }
 
-/// Names depend on the content alone, so a file that is named again stays as it is.
+/// One file. Its URL depends only on its content, so adding the same URL again only renews `referenced_at`.
 #[derive(Clone, Debug)]
 struct Kept {
     blob: Blob,
     made_at: SystemTime,
-    /// When a snapshot last named it, by the clock that never jumps.
+    /// When a snapshot last referred to the file, on the monotonic clock.
     named_at: Duration,
 }
 
@@ -41,7 +41,7 @@ impl Objects {
     /// How long all files of a snapshot can be read after it was loaded.
     pub const KEPT_FOR: Duration = Duration::from_mins(10);
 
-    /// Without a disk, files that were named more recently than this stay even when the memory is full.
+    /// The shorter time that applies when the memory is full and there is no disk.
     const KEPT_AT_LEAST: Duration = Duration::from_secs(10);
 
     /// Returns an empty set of files.
@@ -49,7 +49,7 @@ impl Objects {
         Objects { scratch: scratch.clone(), clock: clock.clone(), kept: Arc::default() }
     }
 
-    /// Returns the room that the files take.
+    /// Returns the scratch space that holds the files.
     pub fn scratch(&self) -> &Scratch {
         &self.scratch
     }
@@ -68,7 +68,7 @@ impl Objects {
         files.map(keep).collect()
     }
 
-    /// Keeps the description of a table below the URL `location`. May wait for the disk.
+    /// Keeps the Iceberg metadata of a table below the URL `location`. May wait for the disk.
     ///
     /// # Errors
     /// [`Error::Store`] when the disk fails or is full.
@@ -95,16 +95,17 @@ impl Objects {
         locked(&self.kept).get(&*shared_name(url)).cloned()
     }
 
-    /// Removes the files that no snapshot has named for [`Objects::KEPT_FOR`]. May wait for the disk.
+    /// Removes the files that no snapshot has referred to for [`Objects::KEPT_FOR`]. May wait for the disk.
     pub fn sweep(&self) {
         let age_max = if self.scratch.is_overfull() { Objects::KEPT_AT_LEAST } else { Objects::KEPT_FOR };
         let now = self.clock.monotonic();
         let is_old = |_: &String, kept: &mut Kept| now.saturating_sub(kept.named_at) > age_max;
+        // Drop the files after the lock is released, because that may wait for the disk.
         let old: Vec<_> = locked(&self.kept).extract_if(is_old).collect();
         drop(old);
     }
 
-    /// Removes the files in a folder of a bucket that no snapshot has named for this long. May wait for the disk.
+    /// Removes the files in a folder of a bucket that no snapshot has referred to for `age_max`. May wait for the disk.
     pub fn sweep_folder(&self, folder: &str, age_max: Duration) {
         let now = self.clock.monotonic();
         let is_in_folder = |url: &str| {
@@ -119,12 +120,12 @@ impl Objects {
         drop(old);
     }
 
-    /// Describes the file at a URL as the object `location`.
+    /// Returns the metadata of the file at `url`, under the object name `location`.
     pub(crate) fn meta(&self, url: &str, location: &Path) -> Option<ObjectMeta> {
         self.find(url).map(|kept| kept.meta(location))
     }
 
-    /// Answers a request for the object `location`, if there is a file at its URL.
+    /// Serves a GET request for the object `location`, if there is a file at `url`.
     #[expect(clippy::unused_async, reason = "it is released as an async method")]
     pub async fn get(
         &self,
@@ -154,6 +155,7 @@ impl Kept {
         options.check_preconditions(&meta)?;
         let range = options.range.as_ref().map_or(Ok(0..meta.size), |range| range.as_range(meta.size));
         let range = range.map_err(|error| failed(error.into()))?;
+
         let blob = self.blob;
         let wanted = if options.head { 0..0 } else { range.clone() };
         let payload = GetResultPayload::Stream(if blob.is_on_disk() {
@@ -173,6 +175,7 @@ impl Kept {
     }
 }
 
+/// Converts an I/O error of the scratch space into a transient error.
 pub(crate) fn unkept(error: &io::Error) -> Error {
     Error::Store { what: format!("storing the files of a snapshot: {error}"), is_transient: true }
 }

@@ -1,5 +1,5 @@
-//! `Reading`: reads the chunks of a dataset and then its log in one sequence, while both grow. A record that
-//! moves from the log into a chunk in the meantime is returned once.
+//! `Reading`: a sequential scan over a dataset's chunks and then its log, while both grow. A record that moves from the
+//! log into a chunk during the scan is returned exactly once.
 
 use chunk_store::{Error, Halt, ManifestChain, Origin, Store};
 use std::collections::VecDeque;
@@ -21,11 +21,11 @@ use crate::seal::sealing::Base;
 use crate::values::column::TypeSet;
 use crate::values::json_path::Keys;
 
-/// One line of a dataset.
+/// One item of a [`Reading`]: a record, a row, or the notice of a rollback.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Line {
-    /// A record as it was appended, if the dataset keeps whole records. From a table that shapes itself it has the
-    /// same values, but may have its keys in another order.
+    /// A record as it was appended, if the dataset keeps whole records. A record from a table with an inferred schema
+    /// has the same values, but may have its keys in another order.
     Record {
         /// Its block.
         block: u64,
@@ -69,7 +69,7 @@ impl Line {
     }
 }
 
-/// What a reading has covered so far.
+/// The blocks that a [`Reading`] has covered so far, and what was missing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Covered {
@@ -79,14 +79,14 @@ pub struct Covered {
     pub last: Option<u64>,
     /// The number of lines, without rollbacks.
     pub lines: u64,
-    /// The wanted blocks without a line, up to the last block.
+    /// The requested blocks that had no line, up to the last block.
     pub gaps: Vec<Range<u64>>,
     /// Records that are neither in a chunk nor in the log any more: the first and the last of each range.
     pub lost: Vec<(TransId, TransId)>,
 }
 
 impl Covered {
-    /// Counts a line. Block numbers never fall, except after a rollback.
+    /// Counts a line. Block numbers never decrease, except after a rollback.
     pub(crate) fn add(&mut self, wanted: &Range<u64>, block: u64) {
         let free = self.last.map_or(wanted.start, |last| last.saturating_add(1));
         if block > free {
@@ -97,7 +97,7 @@ impl Covered {
         self.lines += 1;
     }
 
-    /// Removes the blocks from this one on.
+    /// Forgets the blocks from `from` on, after a rollback.
     pub(crate) fn take_back(&mut self, from: u64) {
         self.gaps.retain_mut(|gap| {
             gap.end = gap.end.min(from);
@@ -111,8 +111,8 @@ impl Covered {
     }
 }
 
-/// Reads a range of blocks: first from the chunks, then from the log. If records are sealed, trimmed or
-/// compacted in the meantime, they are found at their new place.
+/// A scan of a range of blocks: first from the chunks, then from the log. Records that are sealed, trimmed or compacted
+/// during the scan are found at their new location.
 ///
 /// The position is the number of the next record in the store; the log may number the same records
 /// differently. So no record is returned twice, and records that are missing are reported.
@@ -120,8 +120,9 @@ pub struct Reading {
     chain: ManifestChain,
     origin: Origin,
     head: Option<(Plan, Reader)>,
+    /// The requested blocks.
     wanted: Range<u64>,
-    /// The next record to return.
+    /// The store's number for the next record to return.
     next: TransId,
     phase: Phase,
     covered: Covered,
@@ -130,19 +131,21 @@ pub struct Reading {
 enum Phase {
     /// The next record has to be found in a chunk or in the log.
     Between,
-    /// Reads a chunk, whose last record is given.
+    /// Reading a chunk, which ends with the given record.
     Chunk(Box<ChunkRows>, TransId),
-    /// Reads the log.
+    /// Following the log.
     Log(Box<Head>),
     Done,
 }
 
+/// The state of a scan that has passed the last chunk, and follows the log.
 struct Head {
     /// Where the log continues after the chunks.
     resume: ResumePoint,
     follow: Follow,
     walk: Walk,
     types: TypeSet,
+    /// The lines of the last record that are not returned yet.
     rows: VecDeque<Line>,
 }
 
@@ -214,6 +217,7 @@ impl Reading {
                     None => return Ok(None),
                 },
             };
+
             let Some(block) = line.block() else { return Ok(Some(line)) };
             if block >= self.wanted.end {
                 self.phase = Phase::Done;
@@ -228,12 +232,13 @@ impl Reading {
         }
     }
 
-    /// Finds the next record in a chunk or in the log. Returns `false` if it does not exist yet, or is beyond
-    /// the range.
+    /// Finds the next record in a chunk or in the log, and enters the phase that reads it. Returns `false` if the
+    /// record
+    /// does not exist yet, or is beyond the range.
     fn look_up(&mut self, timeout: Duration) -> Result<bool, Error> {
         let start = self.wanted.start;
         let next = self.next.get();
-        // The store is only asked for new chunks after the known ones were read.
+        // The store is polled for new chunks only after the cached ones were read.
         if self.chain.live_from(next, start).is_none() {
             self.chain.refresh()?;
         }
@@ -250,6 +255,8 @@ impl Reading {
             }
             return Ok(true);
         }
+
+        // No chunk has the record, so continue in the log, if there is one.
         let sealed = self.chain.head();
         if let Some(head) = sealed.and_then(|head| TransId::new(head.last_transid)) {
             self.next = self.next.max(head.next());
@@ -260,10 +267,11 @@ impl Reading {
             return Ok(self.chain.next_sequence() != known);
         };
         if plan.numbering == Numbering::OnePerBlock {
-            // The record of the first wanted block follows from its number.
+            // The number of the first requested record follows from its block number.
             let wanted = self.wanted.start.saturating_sub(plan.first_block).saturating_add(1);
             self.next = self.next.max(TransId::new(wanted).unwrap_or(TransId::FIRST));
         }
+
         log.refresh()?;
         let known = self.chain.next_sequence();
         let began = log.moment();
@@ -279,6 +287,7 @@ impl Reading {
                 Err(error) => Err(error.into()),
             };
         };
+
         let types = FieldIds::of(&self.chain)?.types;
         let base = Base::of(&self.chain, resume);
         let last = log.last().filter(|last| *last >= resume.in_log);
@@ -288,7 +297,7 @@ impl Reading {
             Some(walk) => walk?,
         };
         let follow = log.follow(resume.to_log(self.next));
-        // The follower only reports later rollbacks.
+        // The follower reports only later rollbacks, so start over if one has just happened.
         if let Err(rtrans::Error::RolledBack { .. }) = log.expect_kept(resume.to_log(self.next), began) {
             return Ok(true);
         }
@@ -297,12 +306,14 @@ impl Reading {
         Ok(true)
     }
 
+    /// Returns the next line from the log. After a trim or a rollback, the phase goes back to [`Phase::Seek`].
     fn next_of_log(&mut self, timeout: Duration) -> Result<Option<Line>, Error> {
         let (Phase::Log(head), Some((plan, _))) = (&mut self.phase, &self.head) else { return Ok(None) };
         loop {
             if let Some(line) = head.rows.pop_front() {
                 return Ok(Some(line));
             }
+
             match head.follow.next_within(timeout) {
                 Ok(None) => return Ok(None),
                 Ok(Some(record)) => {
@@ -345,6 +356,8 @@ impl Reading {
         Ok(())
     }
 
+    /// Rewinds after the log was rolled back to the record `in_log`. Returns the notice for the caller, if it needs
+    /// one.
     fn rolled_back(&mut self, in_log: Option<TransId>, resume: ResumePoint) -> Option<Line> {
         let after = in_log.map(|id| resume.to_store(id));
         let again = TransId::after(after);
@@ -352,6 +365,7 @@ impl Reading {
         let is_given = self.next > again && self.covered.lines > 0;
         self.next = self.next.min(again);
         self.phase = Phase::Between;
+
         if let Some((plan, log)) = &self.head {
             let from = match (&plan.numbering, in_log) {
                 (Numbering::OnePerBlock, _) => plan.first_block.saturating_add(again.get().saturating_sub(1)),
@@ -368,7 +382,7 @@ impl Reading {
     }
 }
 
-/// Returns the lines that a chunk would have in which this record of the log has the number `id`.
+/// Converts a log record into the lines that it would have in a chunk. `id` is its number in the store.
 fn rows_of(
     plan: &Plan,
     types: TypeSet,
@@ -377,11 +391,12 @@ fn rows_of(
     id: TransId,
 ) -> Result<Vec<Line>, Error> {
     let document = document(plan, &Keys::All, record.type_no.0, &record.bytes);
-    // Only the sealer checks links. A reader returns what the log contains.
+    // Only the sealer checks parent hashes. A reader returns whatever the log contains.
     let placed = walk.step_unlinked(plan, record.id, &document)?;
     if plan.keeps_records() {
         return Ok(vec![Line::Record { block: placed.block, record: Record { id, ..record } }]);
     }
+
     let mut tables = Tables::new(plan, types, &Keys::All);
     let Record { type_no, appended_at, ref bytes, .. } = record;
     let record = RecordRef { id, type_no, appended_at, bytes };

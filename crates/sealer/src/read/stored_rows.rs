@@ -1,5 +1,5 @@
-//! Reads the rows of a chunk's files in the order in which their records were appended. Some thousand rows of
-//! each file are in memory at a time.
+//! `ChunkRows`: reads the rows of a chunk's files, merged into the order in which their records were appended. Only one
+//! batch of each file is decoded at a time.
 
 use chunk_store::{Error, FileKind, Manifest, Store};
 use std::iter;
@@ -26,7 +26,7 @@ use crate::values::time_text::rfc3339;
 /// The rows of one chunk.
 pub(crate) struct ChunkRows {
     files: Vec<FileRows>,
-    /// The records of a table that shapes itself.
+    /// For a table with an inferred schema, the records that are rebuilt from its rows. `files` is empty then.
     rebuilt: Option<Box<dyn Iterator<Item = Result<Line, Error>> + Send>>,
 }
 
@@ -36,12 +36,12 @@ struct FileRows {
     kind: FileKind,
     batches: Box<dyn Iterator<Item = Batch> + Send>,
     batch: Option<RecordBatch>,
+    /// The index of the next row in `batch`.
     row: usize,
 }
 
 impl ChunkRows {
-    /// Opens the files of a chunk: only the one with the unchanged records if there is one, or else all of
-    /// them.
+    /// Opens a chunk's file of raw records if it has one, and otherwise all its files.
     pub(crate) fn open(store: &Store, manifest: &Manifest) -> Result<ChunkRows, Error> {
         if let Some(shaped) = Shaped::of(store, manifest)? {
             let first_block = manifest.first_block;
@@ -58,6 +58,7 @@ impl ChunkRows {
             });
             return Ok(ChunkRows { files: Vec::new(), rebuilt: Some(Box::new(lines)) });
         }
+
         let names: Vec<&str> = match manifest.raw_file() {
             Some((name, _)) => vec![name],
             None => manifest.files.keys().map(String::as_str).collect(),
@@ -71,13 +72,13 @@ impl ChunkRows {
         Ok(ChunkRows { files, rebuilt: None })
     }
 
-    /// Returns the rows of tables that were just filled.
+    /// Reads rows that were just built in memory.
     pub(crate) fn of(tables: Vec<Filled>) -> ChunkRows {
         let file = |Filled { file, kind, batch }| FileRows::new(file, kind, iter::once(Ok(batch)));
         ChunkRows { files: tables.into_iter().map(file).collect(), rebuilt: None }
     }
 
-    /// Returns the next row: that of the earliest record in any of the files.
+    /// Returns the next row, which is that of the earliest record in any of the files.
     pub(crate) fn next(&mut self) -> Result<Option<Line>, Error> {
         if let Some(rebuilt) = &mut self.rebuilt {
             return rebuilt.next().transpose();
@@ -102,7 +103,7 @@ impl FileRows {
         FileRows { name, kind, batches: Box::new(batches), batch: None, row: 0 }
     }
 
-    /// Returns the record id of the next row; `None` after the last.
+    /// Returns the record id of the next row without consuming the row; `None` after the last.
     fn transid(&mut self) -> Result<Option<u64>, Error> {
         loop {
             if let Some(batch) = self.batch.as_ref().filter(|batch| self.row < batch.num_rows()) {
@@ -114,7 +115,7 @@ impl FileRows {
         }
     }
 
-    /// Returns the row that `transid` has found.
+    /// Consumes the row that [`FileRows::peek_id`] has found.
     fn take(&mut self) -> Result<Line, Error> {
         let row = self.row;
         self.row = row.saturating_add(1);
@@ -125,6 +126,7 @@ impl FileRows {
             let record = record(batch, row, id).ok_or_else(|| self.odd("bytes"))?;
             return Ok(Line::Record { block, record });
         }
+
         let mut values = Map::new();
         for (field, column) in batch.schema().fields().iter().zip(batch.columns()) {
             let value = value(column.as_ref(), row).ok_or_else(|| self.odd(field.name()))?;
@@ -164,22 +166,23 @@ fn record(batch: &RecordBatch, row: usize, id: TransId) -> Option<Record> {
     })
 }
 
-/// Returns a time as text. Some sealed numbers are beyond every calendar, and stay numbers.
+/// Returns a timestamp as RFC 3339 text. A value beyond the range of dates stays a number.
 fn time<T: ArrowTimestampType>(column: &dyn Array, row: usize) -> Option<Value> {
     let times = column.as_primitive_opt::<T>()?;
     let mut text = times.value_as_datetime(row).map(|time| rfc3339(time.and_utc()));
-    // Only a table that shapes itself has times without a zone.
+    // Only a table with an inferred schema has timestamps without a time zone.
     if let Some(text) = text.as_mut().filter(|_| times.timezone().is_none()) {
         text.truncate(text.trim_end_matches('Z').len());
     }
     Some(text.map_or_else(|| times.value(row).into(), Value::from))
 }
 
-/// Returns a cell as JSON: bytes as `0x` and digits, times as RFC 3339.
+/// Returns a cell as JSON: bytes as hexadecimal with `0x`, and timestamps as RFC 3339. `None` for an unsupported type.
 pub(super) fn value(column: &dyn Array, row: usize) -> Option<Value> {
     if column.is_null(row) {
         return Some(Value::Null);
     }
+
     Some(match column.data_type() {
         DataType::Boolean => Value::from(column.as_boolean_opt()?.value(row)),
         DataType::UInt32 => Value::from(column.as_primitive_opt::<UInt32Type>()?.value(row)),

@@ -1,7 +1,8 @@
-//! `Ahead`: makes the next chunk in a thread, while a bucket takes the one before.
+//! `NextChunkBuilder`: pipelining. A background thread builds the next chunk while the previous one is uploaded.
 //!
-//! Publishing a chunk takes about twenty requests, one after the other, and as long as making it. A chunk depends only on its
-//! records and on the [`Ground`]. So the next step takes this one only if it would make it from the same, and nothing else trusts it.
+//! Publishing a chunk to a bucket takes about twenty sequential requests, and about as long as building it. The build
+//! is speculative. A chunk depends only on its records and on its [`BuildInputs`], so the next step uses the result
+//! only if both are unchanged.
 
 use std::sync::Arc;
 use std::thread::{Builder, JoinHandle};
@@ -17,14 +18,15 @@ use crate::seal::resume_point::ResumePoint;
 use crate::seal::scout::Scout;
 use crate::seal::sealing::{Base, Made, make};
 
-/// A smaller chunk is made in less time than a request takes.
+/// The smallest chunk for which pipelining pays. A smaller one is built in less time than one request takes.
 const BYTES_MIN: u64 = 4 << 20;
 
-/// Dropping it lets the thread run to its end. That writes nothing to the store or the log.
+/// A running background build. If it is dropped, the thread runs to its end, but writes nothing to the store or the
+/// log.
 #[derive(Debug)]
 pub(crate) struct Ahead {
     ground: Ground,
-    /// The state of the log before any of its records was read.
+    /// The log's timeline before any of the chunk's records was read.
     began: Moment,
     thread: JoinHandle<Option<Made>>,
 }
@@ -73,7 +75,7 @@ impl Ahead {
         Some(Ahead { ground, began, thread })
     }
 
-    /// Waits for its chunk, and returns it if [`make`] would give the same with these arguments.
+    /// Waits for the chunk, and returns it if a new build with these arguments would give the same result.
     pub(crate) fn take(
         self,
         field_ids: &FieldIds,

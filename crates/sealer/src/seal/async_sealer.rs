@@ -7,7 +7,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 
 use crate::seal::sealer::{Sealer, Step};
 
-/// A [`Sealer`] with an async interface. It runs on tokio's threads for blocking work.
+/// A [`Sealer`] with an async interface. It runs on tokio's blocking thread pool.
 ///
 /// ```
 /// use sealer::{AsyncSealer, Plan, Sealer, Source};
@@ -61,8 +61,8 @@ impl AsyncSealer {
         }
     }
 
-    /// Returns the sealer between two calls, for example to read its rejected records. `None` while a step
-    /// still runs for a call that was dropped.
+    /// Returns the sealer between two calls, for example to read its rejected records. `None` while the step of a
+    /// cancelled call is outstanding.
     pub fn sealer(&self) -> Option<&Sealer> {
         self.idle.as_deref()
     }

@@ -8,14 +8,14 @@ use rtrans::{Reader, TransId};
 use crate::plan::{Late, Numbering, Plan};
 use crate::seal::resume_point::{expect_dataset, next_named};
 
-/// How often a sealer of the old log may add a chunk in the meantime.
+/// The most attempts while a sealer of the old log keeps adding chunks.
 const RACES_MAX: usize = 8;
 
-/// Why a store may be unable to prove where the records of a log begin.
+/// The reasons why a store may be unable to prove which records of a log it has.
 const UNKNOWN: &str =
     "an earlier version sealed it, its files in timelines/ are missing, or the log keeps no timelines";
 
-/// What a person has decided beyond the continuation itself.
+/// The options of [`continue_store`]: decisions that only an operator can make.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Continuation {
@@ -26,7 +26,7 @@ pub struct Continuation {
     pub accepts_loss: bool,
 }
 
-/// How a log continues a store.
+/// The result of [`continue_store`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Continued {
@@ -36,7 +36,7 @@ pub struct Continued {
     pub first_in_log: TransId,
     /// The number that this record has in the tables.
     pub first_in_store: TransId,
-    /// How many records the log has from there on.
+    /// The number of unsealed records in the log.
     pub unsealed: u64,
     /// The first and the last of the records that were trimmed before they were sealed.
     pub lost: Option<(TransId, TransId)>,
@@ -44,8 +44,8 @@ pub struct Continued {
     pub first_late: Option<TransId>,
 }
 
-/// Lets a log continue a store whose records it does not have, or not all of them. The sealed records stay. The
-/// log's own records follow them, with the next numbers of the store. The log keeps its ids.
+/// Attaches a log to a store whose sealed records the log lacks, in whole or in part. The sealed records stay. The
+/// log's unsealed records follow them, and get the store's next record numbers. The log keeps its ids.
 ///
 /// A writer, sealers and readers may run at the same time, and the call can be repeated.
 ///
@@ -65,10 +65,12 @@ pub fn continue_store(
             "blocks are linked, so any log with the next block continues the store",
         ));
     }
+
     let mut chain = ManifestChain::of(store);
     chain.refresh()?;
     expect_dataset(plan, &chain)?;
     register(log, &plan.consumer, Role::Sealer)?;
+
     let mut is_changed = false;
     let mut is_noted = false;
     let mut lost = None;
@@ -76,6 +78,8 @@ pub fn continue_store(
         // The position is read first, so that a sealer that runs does not seem to be ahead of the store.
         let position = log.consumer_status(&plan.consumer)?.and_then(|status| status.position);
         chain.refresh()?;
+
+        // Find where the log continues the store at present, if it does.
         let mut origin = Origin::default();
         let joined = match origin.join(&mut chain, log) {
             Ok(Join::At(at)) => Some(at),
@@ -89,6 +93,8 @@ pub fn continue_store(
             origin.forget_missing(store)?;
             is_changed = true;
         }
+
+        // Decide at which record the log should continue the store.
         let head = chain.head();
         let from = how.from.filter(|_| !is_noted);
         let proved = proof(&origin, joined, head, log)?;
@@ -106,6 +112,8 @@ pub fn continue_store(
             }
             lost = next.previous().map(|last| (unsealed, last));
         }
+
+        // The sealer's consumer position must not lie beyond that record.
         let first_late = first_late(plan, head, log, next)?;
         let sealed = head.and(next.previous());
         if let Some(position) = position.filter(|position| Some(*position) > sealed) {
@@ -115,8 +123,9 @@ pub fn continue_store(
             open_consumer(log, &plan.consumer, Role::Sealer)?.reset(sealed)?;
             is_changed = true;
         }
+
         match head.filter(|_| joined != Some(next)) {
-            // The next round sees whether the note counts.
+            // Write a timeline note. The next iteration checks that it took effect.
             Some(head) => origin.continue_with(store, head, log, next)?,
             None => {
                 return Ok(Continued { is_changed, lost, first_late, ..continued(head, log, next) });
@@ -186,7 +195,7 @@ fn first_late(
     }
 }
 
-/// Returns the first unsealed record: the one that the store proves, or else the one that a person names.
+/// Returns the first unsealed record: the one that the operator names if that is allowed, or else the proved one.
 fn first_unsealed(
     proved: Result<TransId, String>,
     how: Continuation,

@@ -1,4 +1,4 @@
-//! `Encoding`: turns the rows of a plan's tables into the files of one chunk.
+//! `ChunkEncoder`: encodes the rows of a plan's tables as the Parquet files of one chunk.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::sync_channel;
@@ -12,7 +12,7 @@ use crate::files::front::Front;
 use crate::files::parquet_file::Encoder;
 use crate::rows::tables::Filled;
 
-/// How many batches may wait for the encoder: two, so that a short delay on one side does not stop the other.
+/// The length of the encoder thread's queue: two batches, so that a short delay on one side does not stall the other.
 const BATCHES_AHEAD: usize = 2;
 
 /// Rows that take less memory than this are encoded in about the time that starting a thread takes.
@@ -28,7 +28,7 @@ pub(crate) struct Encoding {
 pub(crate) type Files = Vec<(String, Bytes)>;
 
 impl Encoding {
-    /// Adds rows to their file, whose columns get their numbers from `field_ids`.
+    /// Adds rows to their file, whose columns get their Parquet field ids from `field_ids`.
     pub(crate) fn add(&mut self, rows: &Filled, field_ids: &FieldIds) -> Result<(), Error> {
         let (_, encoder) = self.files.entry(rows.file.clone()).or_insert_with(|| {
             let schema = field_ids.number(&rows.file, rows.batch.schema_ref());
@@ -51,7 +51,8 @@ impl Encoding {
     }
 }
 
-/// Encodes the rows that `fill` hands over. As soon as they are many, a second thread does that while `fill` goes on.
+/// Encodes the rows that `fill` emits. Once they reach [`THREAD_BYTES_MIN`], a second thread encodes them while
+/// `fill` continues.
 pub(super) fn encode_beside<T>(
     field_ids: &FieldIds,
     fill: impl FnOnce(&mut dyn FnMut(Filled)) -> Result<T, Error>,
@@ -69,9 +70,10 @@ pub(super) fn encode_beside<T>(
                 let thread = thread::Builder::new().name("sealer-encode".to_owned());
                 (sender, thread.spawn_scoped(scope, || encode(all, field_ids)))
             });
-            // An encoder that has failed takes no more rows. Its error is returned below.
+            // Sending fails only if the encoder has failed. Its error is returned below.
             drop(sender.send(rows));
         });
+
         let Some((sender, thread)) = second_thread else { return Ok((filled?, encode(first, field_ids)?)) };
         drop(sender);
         let what = |error| format!("starting a thread: {error}");

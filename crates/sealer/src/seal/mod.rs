@@ -1,4 +1,4 @@
-//! Makes chunks of the final records of a log, and publishes them.
+//! Sealing: builds chunks from the final records of a log, and publishes them in the store.
 
 pub(crate) mod ahead;
 pub(crate) mod async_sealer;

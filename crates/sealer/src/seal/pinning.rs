@@ -1,9 +1,10 @@
-//! Applies the pins of a plan to a table that has chunks already.
+//! Applies the *pins* (type overrides) of a plan to a table that already has chunks.
 //!
-//! All rows are made again in a new generation, chunk by chunk from the first. The commit point is the manifest that
-//! replaces the last chunk. Until then tables show the replaced chunks and sealers go on in the old generation, so a
-//! crash changes nothing. The next try goes on after the chunks that were made, because a long pin would otherwise
-//! never end in a store that fails now and then.
+//! A pin that affects existing rows rewrites every chunk, oldest first, into a new *generation*. The commit point is
+//! the
+//! manifest that replaces the last chunk. Until then queries see the replaced chunks, and sealers continue in the old
+//! generation, so a crash changes nothing. A retry resumes after the chunks that are already rewritten, because a long
+//! rewrite would otherwise never finish on a store that fails now and then.
 
 use std::sync::Arc;
 use std::{fmt, slice};
@@ -20,19 +21,20 @@ use crate::seal::publishing::{Draft, RACES_MAX};
 use crate::seal::sealing::{set_id_and_path, with_shape};
 use crate::shape::{Pin, Shape};
 
-/// Can stop a pin that writes all rows again.
+/// A hook that can stop a pin (a type override) while it rewrites the table.
 pub trait PinGuard: fmt::Debug + Send + Sync {
-    /// Is asked before a chunk of so many bytes is written.
+    /// Called before a rewritten chunk of `bytes` bytes is uploaded.
     ///
     /// # Errors
-    /// Says why the pin has to stop. The sealer's step fails with this error.
+    /// The reason why the pin has to stop. The sealer's step fails with this error.
     fn expect_may_write(&self, bytes: u64) -> Result<(), Error>;
 }
 
-/// Gives up a pin that is not finished, and removes the files that it has written. The table keeps the chunks that it
-/// shows, so this needs no room. Returns false if there is no such pin, or if a loss has taken one of these chunks.
+/// Cancels an unfinished pin (a type override), and deletes the files that it has written. The table keeps its visible
+/// chunks, so no disk space is needed. Returns false if no pin is in progress, or if one of the chunks that it has
+/// replaced is lost.
 ///
-/// A sealer whose plan has the pin begins it anew.
+/// A sealer whose plan still has the pin starts it again.
 ///
 /// # Errors
 /// [`Error::Store`], [`Error::Damaged`]. The call can be repeated.
@@ -40,6 +42,7 @@ pub fn abandon_pin(store: &Store, clock: &Clock) -> Result<bool, Error> {
     abandon(&mut ManifestChain::of(store), clock)
 }
 
+/// Like [`abandon_pin`], on an open chain.
 pub(crate) fn abandon(chain: &mut ManifestChain, clock: &Clock) -> Result<bool, Error> {
     for _ in 0..RACES_MAX {
         chain.refresh()?;
@@ -50,8 +53,9 @@ pub(crate) fn abandon(chain: &mut ManifestChain, clock: &Clock) -> Result<bool, 
         if made.iter().any(|chunk| chunk.sequence < chain.mark()) {
             return Ok(false);
         }
+
         if chain.take_back(made.iter().map(|chunk| chunk.chunk.clone()).collect(), clock)? {
-            // No table has shown them, so they need no grace. Their directories are of an epoch that is over.
+            // No query has seen these chunks, so they need no grace period. Their directories belong to a past epoch.
             return made
                 .iter()
                 .try_for_each(|chunk| chain.store().place().remove_folder(&chunk.path))
@@ -61,8 +65,8 @@ pub(crate) fn abandon(chain: &mut ManifestChain, clock: &Clock) -> Result<bool, 
     Err(overtaken())
 }
 
-/// Gives the table each pin of the plan that it lacks. Pins that only the table has stay. A [torn](is_torn) table
-/// is made whole first.
+/// Applies each pin of the plan that the table lacks. Pins that only the table has are kept. A [torn](is_torn) table,
+/// whose chunks are from different generations, is repaired first.
 pub(crate) fn apply_pins(
     plan: &Plan,
     chain: &mut ManifestChain,
@@ -72,6 +76,7 @@ pub(crate) fn apply_pins(
     if is_torn(chain) {
         take_back_pin(plan, chain, scratch)?;
     }
+
     let pins = plan.pins();
     let past_drops = plan.past_drops();
     for _ in 0..RACES_MAX {
@@ -80,7 +85,10 @@ pub(crate) fn apply_pins(
             return Ok(());
         };
         let Some(mut shaped) = Shaped::of(chain.store(), &last)? else { return Ok(()) };
-        // A rewrite reads the live chunks, and those of a half-made drop lack values that the table still shows.
+
+        // Cancel an unfinished column drop that the plan has withdrawn. A rewrite reads the live chunks, and the ones
+        // that
+        // the drop has already rewritten lack values that the table still shows.
         let is_withdrawn =
             |begun: &Pin| begun.is_dropped() && !pins.contains(begun) && !shaped.shape.has_pin(begun);
         if shape_under_way(chain)?.is_some_and(|made| made.pins().iter().any(is_withdrawn))
@@ -88,15 +96,19 @@ pub(crate) fn apply_pins(
         {
             continue;
         }
+
         let lacking: Vec<_> = pins.iter().filter(|pin| !shaped.shape.has_pin(pin)).collect();
         if lacking.is_empty() && past_drops.iter().all(|past| shaped.shape.has_past_drop(past)) {
-            // Nobody would finish such a pin, and it keeps epochs, merges and erasures waiting.
+            // Undo a pin in progress that the plan has replaced. No sealer would finish it, and it blocks epochs,
+            // compaction
+            // and erasure.
             let is_replaced = |made: Arc<Shape>| pins.iter().any(|pin| !made.has_pin(pin));
             if shape_under_way(chain)?.is_some_and(is_replaced) && !abandon(chain, clock)? {
                 take_back_pin(plan, chain, scratch)?;
             }
             return Ok(());
         }
+
         let shape = Arc::make_mut(&mut shaped.shape);
         let mut concerns_rows = shape.add_past_drops(&past_drops, last.last_transid);
         for pin in lacking {
@@ -105,6 +117,7 @@ pub(crate) fn apply_pins(
         if concerns_rows {
             rewrite(plan, chain, shaped, scratch, guard)?;
         } else {
+            // Only the schema changes, so the last chunk is published again with the same Parquet file.
             let (bytes, _memory) = scratch.work(Job::Pin(last.first_transid), |work| {
                 work.need(usize::try_from(last.bytes()).unwrap_or(0))?;
                 chain.store().read_file(&last, &shaped.file)
@@ -116,7 +129,7 @@ pub(crate) fn apply_pins(
     Err(overtaken())
 }
 
-/// Returns the shape that an unfinished rewrite has reached.
+/// Returns the schema of the last chunk that an unfinished pin has rewritten.
 fn shape_under_way(chain: &ManifestChain) -> Result<Option<Arc<Shape>>, Error> {
     let made = if is_pin_under_way(chain) { made_by_pin(chain) } else { Vec::new() };
     let newest = made.into_iter().max_by_key(|chunk| chunk.sequence);
@@ -124,14 +137,14 @@ fn shape_under_way(chain: &ManifestChain) -> Result<Option<Arc<Shape>>, Error> {
     Ok(shaped.map(|shaped| shaped.shape))
 }
 
-/// Takes back a pin that cannot be [abandoned](abandon_pin), by making all rows again with the shape that the table shows.
+/// Undoes a pin that cannot be [abandoned](abandon_pin), by rewriting all rows with the schema that queries see.
 pub(crate) fn take_back_pin(plan: &Plan, chain: &mut ManifestChain, scratch: &Scratch) -> Result<(), Error> {
     let shown = chain.last_live().map(|last| Shaped::of(chain.store(), last)).transpose()?.flatten();
     shown.map_or(Ok(()), |shaped| rewrite(plan, chain, shaped, scratch, None))
 }
 
-/// Makes all rows again in a new generation, with the pins of this shape. Returns early if another process applies pins too,
-/// or has abandoned this one.
+/// Rewrites all rows into a new generation, with the pins of the given schema. Returns early if another process is
+/// applying pins too, or has abandoned this rewrite.
 fn rewrite(
     plan: &Plan,
     chain: &mut ManifestChain,
@@ -141,9 +154,11 @@ fn rewrite(
 ) -> Result<(), Error> {
     Arc::make_mut(&mut shaped.shape).forget_counts();
     shaped.generation = chain.live().into_iter().filter_map(generation).max().unwrap_or(0) + 1;
+
     let mut next = 0;
     let mut races = 0;
     let mut epoch = None;
+    // Resume an interrupted rewrite with the same pins.
     if let Some(made) = last_made(chain)
         && let Some(after) = Shaped::of(chain.store(), made)?
         && after.shape.pins() == shaped.shape.pins()
@@ -152,6 +167,7 @@ fn rewrite(
         shaped = after;
         epoch = Some(chain.epoch());
     }
+
     while let Some(chunk) =
         chain.live_from(next, 0).filter(|chunk| generation(chunk) < Some(shaped.generation))
     {
@@ -164,7 +180,7 @@ fn rewrite(
         let (front, (rest, _)) = &rows;
         guard.map_or(Ok(()), |guard| guard.expect_may_write(front.len() + rest.len() as u64))?;
         let mut draft = draft(plan, chain, &chunk, (rows, &after))?;
-        // A later epoch may have taken back the chunks before this one.
+        // A new epoch may mean that the chunks rewritten so far were abandoned.
         draft.only_in_epoch = epoch;
         if draft.replace(plan, chain, slice::from_ref(&chunk))?.is_some() {
             next = chunk.last_transid + 1;
@@ -182,8 +198,8 @@ fn rewrite(
     Ok(())
 }
 
-/// Returns the chunk at which an interrupted pin has stopped. `None` if an epoch has begun since its first one: only then
-/// can chunks of its generation be missing, or come from another try.
+/// Returns the last chunk that an interrupted pin has rewritten. `None` if an epoch has begun since the pin's first
+/// chunk, because chunks of its generation may then be missing, or belong to another attempt.
 fn last_made(chain: &ManifestChain) -> Option<&Manifest> {
     let live = chain.live();
     let newest = live.iter().copied().filter_map(generation).max();
@@ -193,7 +209,7 @@ fn last_made(chain: &ManifestChain) -> Option<&Manifest> {
     made.last().copied().filter(|_| is_interrupted && made.iter().all(|chunk| chunk.sequence > chain.mark()))
 }
 
-/// Returns the chunk that is to take the place of another one.
+/// Returns the draft that replaces `chunk`, with a new schema and the Parquet file `encoded`.
 fn draft(
     plan: &Plan,
     chain: &ManifestChain,

@@ -1,4 +1,5 @@
-//! Writes the files of a new chunk, and publishes its manifest beside other writers.
+//! `Draft`: uploads the files of a new chunk, and publishes its manifest with a conditional put, which decides between
+//! concurrent writers.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -11,21 +12,21 @@ use crate::plan::Plan;
 use crate::seal::encoding::Files;
 use crate::seal::sealing::reserve_directory;
 
-/// How often another writer may publish first before this one gives up.
+/// The most attempts at publishing a manifest while other writers keep publishing theirs first.
 pub(crate) const RACES_MAX: usize = 64;
 
-/// A chunk that is made, and not published yet.
+/// A chunk that is encoded, but not published yet.
 #[derive(Debug)]
 pub(crate) struct Draft {
     pub(crate) manifest: Manifest,
     files: Files,
-    /// What comes before the bytes of the last file.
+    /// The start of the last file, if that was spilled to disk. `files` has the rest.
     front: Front,
-    /// Without ranges until a store takes it.
+    /// The chunk's statistics. Column ranges are added when it is published, and only in a store with epochs.
     summary: Option<Summary>,
-    /// The epoch in which its files were written, and their directory.
+    /// The epoch and the directory in which the files were uploaded, if they were.
     written: Option<(u64, String)>,
-    /// If set, it replaces nothing once another epoch than this one has begun.
+    /// If set, [`Draft::replace`] gives up once the store is in another epoch.
     pub(crate) only_in_epoch: Option<u64>,
 }
 
@@ -38,7 +39,7 @@ impl Draft {
         Draft { front, ..self }
     }
 
-    /// Returns the shape that a reader of its files would get.
+    /// Returns the inferred schema, as a reader would decode it from the chunk's files.
     pub(crate) fn shaped(&self) -> Result<Option<Shaped>, Error> {
         Shaped::read_with(&self.manifest, |name| {
             let file = self.files.iter().find(|(file, _)| file == name);
@@ -46,8 +47,9 @@ impl Draft {
         })
     }
 
-    /// Makes it the next manifest of a chain. Writes its files and reads them back, unless that was done in this
-    /// epoch. Returns false if a new epoch came in the way.
+    /// Links the manifest to the end of the chain, uploads the files, and reads them back. Files that are already
+    /// uploaded
+    /// in this epoch are not uploaded again. Returns false if a new epoch interfered, so that the caller has to retry.
     pub(crate) fn write_files(&mut self, plan: &Plan, chain: &mut ManifestChain) -> Result<bool, Error> {
         let epoch = chain.epoch();
         let store = chain.store().clone();
@@ -56,12 +58,13 @@ impl Draft {
         if self.written == Some((epoch, manifest.path.clone())) {
             return Ok(true);
         }
+
         reserve_directory(&store, plan, manifest)?;
         match put_files(&store, manifest, &self.files, &self.front)
             .and_then(|()| store.verify_written(manifest))
         {
             Ok(()) => self.written = Some((epoch, manifest.path.clone())),
-            // The directory may have been removed as an orphan.
+            // Garbage collection may have deleted the directory as an orphan of the previous epoch.
             Err(error) if !error.is_transient() && chain.refresh().is_ok() && chain.epoch() > epoch => {
                 return Ok(false);
             }
@@ -70,7 +73,7 @@ impl Draft {
         Ok(true)
     }
 
-    /// The commit point. Returns false if another manifest was first.
+    /// Writes the manifest, which is the commit point. Returns false if another writer has taken its sequence number.
     pub(crate) fn publish(&mut self, chain: &mut ManifestChain) -> Result<bool, Error> {
         if let Some(summary) = self.summary.as_mut().filter(|_| chain.epoch() > 0) {
             summary.ranges = ranges_of(&self.files)?;
@@ -78,7 +81,8 @@ impl Draft {
         chain.publish_with(&self.manifest, self.summary.as_ref())
     }
 
-    /// Publishes it in the place of a run of chunks. `None` if another writer has replaced one of them first.
+    /// Publishes the chunk as the replacement of consecutive chunks. `None` if another writer has replaced one of
+    /// them first.
     pub(crate) fn replace(
         mut self,
         plan: &Plan,
@@ -101,7 +105,7 @@ impl Draft {
     }
 }
 
-/// Writes the files of a chunk. The front comes before the bytes of the last one.
+/// Uploads the files of a chunk. The last file starts with the spilled prefix.
 pub(crate) fn put_files(store: &Store, chunk: &Manifest, files: &Files, front: &Front) -> Result<(), Error> {
     let _memory = (!store.url().starts_with("file:")).then(|| front.room_for_whole());
     files.iter().enumerate().try_for_each(|(place, (file, bytes))| {
@@ -120,7 +124,7 @@ pub(crate) fn is_still_live(chain: &mut ManifestChain, run: &[Manifest]) -> Resu
     Ok(run.iter().all(|chunk| chain.is_live(chunk)))
 }
 
-/// Returns a time as a summary has it.
+/// Returns a time in milliseconds since the Unix epoch.
 pub(crate) fn unix_ms(time: SystemTime) -> u64 {
     time.duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }

@@ -1,9 +1,10 @@
 //! `ResumePoint`: where a log continues after the sealed records.
 //!
-//! The store numbers records like the log that was sealed first. A log that continues the store later has other
-//! ids, and a note in the store says where it begins. Another machine may also have the same linked blocks in a
-//! log with other ids. There the next block is found by its own number, and the walk over its records checks its
-//! link to the previous block.
+//! A record has an *id* in the log and a *number* in the store. The two are equal for the log that was sealed first. A
+//! log that continues the store later has other ids, and a timeline note in the store records where it begins.
+//!
+//! If the plan links blocks by their parent hashes, another machine may have the same blockchain in a log with other
+//! ids. In such a log the next block is found by its block number, and its parent hash is checked when it is read.
 
 use chunk_store::{Error, Halt, Join, Manifest, ManifestChain, Origin, compare_log};
 use rtrans::{Reader, Record, TransId};
@@ -28,13 +29,13 @@ impl ResumePoint {
         ResumePoint { in_log, in_store, is_by_block: false }
     }
 
-    /// Returns the resume point for a log with the record numbers of the store.
+    /// Returns the resume point for a log whose ids equal the store's record numbers.
     fn same(head: &Manifest) -> ResumePoint {
         ResumePoint::at(Some(head), TransId::after(TransId::new(head.last_transid)))
     }
 
-    /// Finds the resume point. `None` while the log has no record beyond the sealed ones, and lacks some of
-    /// these. The chain may grow by this.
+    /// Finds the resume point. `None` while the log is behind the store: it lacks some sealed records, and has no later
+    /// ones. May read more manifests into `chain`.
     ///
     /// # Errors
     /// [`Halt::LogDiffers`] when the log has another history, and the plan does not link blocks;
@@ -55,7 +56,7 @@ impl ResumePoint {
         })
     }
 
-    /// Finds the resume point without the store's notes. `None` where these would be needed.
+    /// Finds the resume point without the store's timeline notes. `None` if it cannot be found without them.
     pub(crate) fn by_last_record(
         plan: &Plan,
         head: Option<&Manifest>,
@@ -72,7 +73,7 @@ impl ResumePoint {
         }
     }
 
-    /// Finds the resume point of linked blocks. Any log with the same blocks may continue them.
+    /// Finds the resume point if blocks are linked by their hashes. Any log with the same blocks may continue them.
     fn by_block(
         plan: &Plan,
         head: &Manifest,
@@ -89,6 +90,7 @@ impl ResumePoint {
             Err(Error::Halted(Halt::LogDiffers { .. })) => false,
             Err(error) => return Err(error),
         };
+
         let Some(in_log) = first_after(plan, log, head.last_block)? else { return Ok(None) };
         if is_trimmed && !matches!(link(plan, log, in_log, hash)?, Ok(true)) {
             return Err(Halt::TrimmedUnsealed { next: same.in_log, first }.into());
@@ -96,8 +98,9 @@ impl ResumePoint {
         Ok(Some(ResumePoint { in_log, is_by_block: true, ..same }))
     }
 
-    /// Finds the resume point for a reader. It reports trimmed records when it reaches them, and checks no links
-    /// but the one between the store and another log.
+    /// Like [`ResumePoint::find`], for a reader. Trimmed records are no error here, because the reader reports them
+    /// when
+    /// it reaches them. The only parent hash that is checked is the one between the store and another log.
     ///
     /// # Errors
     /// Those of [`ResumePoint::find`]; [`Halt::ParentDiffers`] when the log is on another fork.
@@ -122,7 +125,7 @@ impl ResumePoint {
         }
     }
 
-    /// Returns the same place in the store for a later record of the log.
+    /// Returns the resume point at a later record of the log, with the same offset between ids and numbers.
     pub(crate) fn moved_to(self, in_log: TransId) -> ResumePoint {
         ResumePoint { in_log, in_store: self.to_store(in_log), ..self }
     }
@@ -156,8 +159,9 @@ pub(crate) fn expect_dataset(plan: &Plan, chain: &ManifestChain) -> Result<(), E
     Err(Error::plan("dataset", what))
 }
 
-/// Compares the chain with the plan, with the log's records, and with the position that the log kept before the
-/// chain was read. Returns where the log continues, if it reaches that far. The chain may grow by this.
+/// Checks the chain against the plan, the log's records, and the sealer's consumer `position`, which must have been
+/// read before the chain. Returns the resume point, or `None` if the log is behind the store. May read more manifests
+/// into `chain`.
 ///
 /// # Errors
 /// [`Error::Plan`] when the store belongs to another dataset; [`Halt::StoreBehind`], [`Halt::LogDiffers`];
@@ -171,11 +175,14 @@ pub(crate) fn check_compatibility(
 ) -> Result<Option<ResumePoint>, Error> {
     expect_dataset(plan, chain)?;
     let resume = ResumePoint::find(plan, chain, origin, log)?;
-    // Without links, the next record of such a log would be taken for a sealed one.
+
+    // Only a log with linked blocks may be behind. In any other log, the next record would be mistaken for a sealed
+    // one.
     if let (None, Some(head), None) = (resume, chain.head(), linked(plan, chain.head())) {
         let sealed = TransId::new(head.last_transid).unwrap_or(TransId::FIRST);
         return Err(Halt::LogDiffers { sealed, last: log.last() }.into());
     }
+
     // A log that was trimmed before its first chunk begins late, and has no position yet.
     let sealed =
         resume.map_or_else(|| log.next_id().previous(), |resume| chain.head().and(resume.in_log.previous()));
@@ -191,8 +198,8 @@ fn moved(id: TransId, from: TransId, to: TransId) -> TransId {
     TransId::new(number).unwrap_or(TransId::FIRST)
 }
 
-/// Checks that the block that begins with this record has the block with this hash as its parent. The inner
-/// result is false if the log does not have that block yet.
+/// Checks that the block that begins with record `first` has the parent `hash`. The inner result is `Ok(false)` if
+/// the log does not have that block yet.
 fn link(plan: &Plan, log: &Reader, first: TransId, hash: &str) -> Result<Result<bool, Halt>, Error> {
     let mut walk = Walk::new(0, Some(hash.to_owned()));
     for batch in log.batches(first..) {
@@ -209,8 +216,8 @@ fn link(plan: &Plan, log: &Reader, first: TransId, hash: &str) -> Result<Result<
     Ok(Ok(false))
 }
 
-/// Returns the first record that names a later block than this one. Block numbers never fall, so a binary
-/// search finds it, unless the plan rejects late records: then all records are read.
+/// Returns the first record whose block number is above `block`. Block numbers never decrease, so a binary search finds
+/// it. If the plan rejects late records, the log may contain some, and is searched linearly.
 fn first_after(plan: &Plan, log: &Reader, block: u64) -> Result<Option<TransId>, Error> {
     let (Some(first), Some(last)) = (log.first(), log.last()) else { return Ok(None) };
     if plan.late == Late::Reject {
@@ -223,6 +230,7 @@ fn first_after(plan: &Plan, log: &Reader, block: u64) -> Result<Option<TransId>,
         }
         return Ok(None);
     }
+
     let mut low = first.get();
     let mut high = last.get() + 1;
     let mut found = None;
@@ -237,7 +245,7 @@ fn first_after(plan: &Plan, log: &Reader, block: u64) -> Result<Option<TransId>,
     Ok(found)
 }
 
-/// Returns the first of these records that names its block, and the block.
+/// Returns the first of these records that has a block number, and that number.
 pub(crate) fn next_named(
     plan: &Plan,
     log: &Reader,
@@ -252,7 +260,7 @@ pub(crate) fn next_named(
     Ok(None)
 }
 
-/// Returns the block that a record names.
+/// Returns the block number of a record, if it has one.
 pub(crate) fn named_block(plan: &Plan, record: &Record) -> Option<u64> {
     let document = document_to_walk(plan, &Keys::All, record.type_no.0, &record.bytes);
     let placed = Walk::new(0, None).step_unlinked(plan, record.id, &document).ok()?;

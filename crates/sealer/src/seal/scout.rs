@@ -1,4 +1,7 @@
-//! `Scout`: reads ahead over the final records of a log, to find where the next chunk ends.
+//! `BoundaryFinder`: scans the unsealed records of a log to find where the next chunk ends.
+//!
+//! A chunk consists of whole blocks, each of which must be final by the plan's rule. It ends when it reaches the plan's
+//! size limit, or when its first record reaches the plan's age limit.
 
 use chunk_store::{Error, is_given_up, record_digest, slowest_relay};
 use std::collections::VecDeque;
@@ -15,48 +18,49 @@ use crate::seal::sealing::{Base, trimmed};
 use crate::values::json::Json;
 use crate::values::json_path::Keys;
 
-/// How many records are read backwards at most to find one that names its block.
+/// After skipping ahead, the most records that are read backwards to find one with a block number.
 const UNNAMED_MAX: usize = 1_000;
 
-/// How far the scout has read.
+/// The state of an incremental scan. Each call continues where the previous one stopped.
 #[derive(Clone, Debug)]
 pub(crate) struct Scout {
     /// The first record of the next chunk.
     pub(crate) first: TransId,
     walk: Walk,
+    /// The JSON keys that are needed to find a record's block and its parent.
     keys: Keys,
-    /// The next record to look at.
+    /// The next record to scan.
     next: TransId,
-    /// The size of the blocks that are complete and final.
+    /// The size of the sealable blocks: those that are complete and final.
     pub(crate) whole: Pending,
-    /// The last record of these blocks.
+    /// The last record of the sealable blocks.
     whole_last: Option<TransId>,
-    /// The size of all records that were read.
+    /// The size of all scanned records.
     read: Pending,
-    /// The other blocks that were read: number, last record, and the size of everything up to that record. The
-    /// newest one may still grow.
+    /// The scanned blocks that are not sealable yet, oldest first. The newest one may still grow.
     blocks: VecDeque<(u64, TransId, Pending)>,
-    /// The last record that was read, and its digest.
+    /// The last scanned record and its digest, by which a rollback is detected.
     seen: Option<(Place, String)>,
-    /// Records that name no block.
+    /// The records that have no block number.
     pub(crate) unplaced: Option<Misfits>,
-    /// The last record, if the log is taken as complete: its last block is complete then, and the chunk need
+    /// The last record, if the log is treated as complete. Its last block then counts as complete, and the chunk need
     /// not be full.
     pub(crate) end: Option<TransId>,
-    /// Whether payloads may be skipped of records that cannot end a chunk. Their mistakes are only found when
-    /// the chunk is made, so no record may be finalized before that.
+    /// Whether to skip parsing the records that cannot end a chunk. Errors in them then appear only when the chunk is
+    /// built, so no record may be finalized before that.
     pub(crate) may_stride: bool,
-    /// The first record that a relay has not confirmed. It is not read, because a take-over would lose it.
+    /// The first record that a relay has not confirmed, or `limit` if that is earlier. The scan stops there, because
+    /// a failover could lose the record.
     unconfirmed: Option<TransId>,
     /// The first record that the sealer's caller holds back.
     pub(crate) limit: Option<TransId>,
-    /// When final records were first seen to wait, by the clock that never jumps.
+    /// When sealable records were first seen, on the monotonic clock.
     waiting_since: Option<Duration>,
 }
 
-/// Returns true if the log still has this record and all records before it. The digest is compared too,
-/// because a program that does not keep timelines may have written to the log. `id` is the record's id in that
-/// digest.
+/// Returns whether the log still has the record at `place`, and therefore the same history up to there. The digest is
+/// compared too, because a program that keeps no timelines may have written to the log. `id` is the id with which
+/// `digest` was computed.
 pub(crate) fn has_record(log: &Reader, place: Place, id: TransId, digest: &str) -> bool {
     let is_same = |record: Record| record_digest(id, record.type_no, &record.bytes) == digest;
     log.look(place).is_ok_and(|likeness| likeness == Likeness::Same)
@@ -86,15 +90,16 @@ impl Scout {
         }
     }
 
-    /// Returns true if the scout can continue: the next chunk still begins with the same record, and the last
-    /// record that was read is unchanged, so nothing before it was rolled back either.
+    /// Returns whether this scan is still valid: the next chunk still begins with `first`, and the last scanned
+    /// record is
+    /// unchanged, so nothing before it was rolled back either.
     pub(crate) fn can_continue(&self, first: TransId, log: &Reader) -> bool {
         self.first == first
             && self.seen.as_ref().is_none_or(|(place, digest)| has_record(log, *place, place.id, digest))
     }
 
-    /// Reads on until a chunk is full or the log ends. Returns the last record of the next chunk, if there is
-    /// one.
+    /// Scans until a chunk is full or the log ends. Returns the last record of the next chunk, or `None` if no chunk
+    /// is due.
     pub(crate) fn find_end(
         &mut self,
         plan: &Plan,
@@ -104,6 +109,7 @@ impl Scout {
     ) -> Result<Option<TransId>, Error> {
         let unrelayed = slowest_relay(log)?.map(|relay| TransId::after(relay.position));
         self.unconfirmed = [unrelayed, self.limit].into_iter().flatten().min();
+
         let has_names = matches!(plan.numbering, Numbering::Fields(_)) && plan.late == Late::Stop;
         if self.may_stride && has_names && self.next == self.first {
             let start = self.clone();
@@ -113,18 +119,19 @@ impl Scout {
             if plan.cut.is_full(&self.whole) {
                 return Ok(self.whole_last.filter(|last| self.is_confirmed(*last)));
             }
-            // There is no full chunk yet, so it matters which blocks are complete: start again, without
-            // skipping.
+            // There is no full chunk yet, so it matters which blocks are complete. Scan again without skipping.
             *self = Scout { may_stride: false, ..start };
         }
+
         self.read_on(plan, log, mark)?;
         let is_chunk = plan.cut.is_full(&self.whole) || self.is_old(plan, clock) || self.end.is_some();
-        // The position of a relay goes back when its servers have lost records.
+        // The end is checked again, because a relay's position moves back when its servers have lost records.
         Ok(self.whole_last.filter(|last| is_chunk && self.is_confirmed(*last)))
     }
 
-    /// Returns whether the final records have waited long enough. Their times may lie in the future after the
-    /// system's clock has jumped, so the time for which they were seen to wait counts too.
+    /// Returns whether the sealable records have reached the plan's age limit. After a jump of the wall clock their
+    /// append
+    /// times may lie in the future, so the time that they have waited on the monotonic clock counts too.
     fn is_old(&mut self, plan: &Plan, clock: &Clock) -> bool {
         let Some(age) = plan.cut.age.filter(|_| self.whole.records > 0) else { return false };
         let now = clock.monotonic();
@@ -132,8 +139,8 @@ impl Scout {
             || now.saturating_sub(*self.waiting_since.get_or_insert(now)) >= age
     }
 
-    /// Counts records by batch, while they are too few for a chunk. Returns true if the block of the last one
-    /// is known.
+    /// Skips whole batches without parsing them, as long as they do not fill a chunk. Returns whether the block of the
+    /// last skipped record was found.
     fn stride(&mut self, plan: &Plan, log: &Reader) -> Result<bool, Error> {
         let first = self.first;
         for batch in log.batches(first..) {
@@ -149,13 +156,14 @@ impl Scout {
             self.read = read;
             self.next = next;
         }
+
         let passed = (first.get()..self.next.get()).rev().filter_map(TransId::new);
         for id in passed.take(UNNAMED_MAX) {
             let Some(record) = log.read(id)? else { break };
             let document = document_to_walk(plan, &self.keys, record.type_no.0, &record.bytes);
             if let Some(block) = self.walk.names(plan, &document) {
                 self.blocks.extend(self.next.previous().map(|last| (block, last, self.read)));
-                // Links are checked from here on.
+                // Parent hashes are checked only from here on.
                 self.walk = Walk::new(block, None);
                 return Ok(true);
             }
@@ -166,12 +174,13 @@ impl Scout {
     /// Reads records until a chunk is full, or until the next record cannot be sealed yet.
     fn read_on(&mut self, plan: &Plan, log: &Reader, mark: Option<TransId>) -> Result<(), Error> {
         self.take_final(plan, mark);
-        // A later rollback separates this timeline from the records that are read below.
+        // Take the timeline before reading, so that a rollback during the scan invalidates `last_scanned`.
         let timeline = log.place(log.next_id()).timeline();
-        // Then each record is a block, and final as soon as it is read.
+        // Fast path: each record is a block of its own, and final as soon as it is read.
         let is_each_final = plan.numbering == Numbering::OnePerBlock
             && plan.finality == Finality::Lag(0)
             && plan.parent.is_none();
+
         let mut batches = stretches((plan, log), log.batches(self.next..).in_passing(), log.next_id());
         while !self.is_over(plan, mark)
             && let Some(batch) = batches.next()
@@ -194,6 +203,7 @@ impl Scout {
                     break;
                 }
             }
+
             if let Some(record) = seen {
                 let digest = record_digest(record.id, record.type_no, record.bytes);
                 self.seen = Some((Place::new(record.id, timeline), digest));
@@ -202,7 +212,7 @@ impl Scout {
         Ok(())
     }
 
-    /// Whether the chunk is full, or the next record cannot be sealed yet.
+    /// Returns whether the chunk is full, or the next record cannot be sealed yet.
     fn is_over(&self, plan: &Plan, mark: Option<TransId>) -> bool {
         plan.cut.is_full(&self.whole)
             || self.end.is_some_and(|end| self.next > end)
@@ -221,6 +231,7 @@ impl Scout {
         if let Some(misfit) = placed.misfit {
             Misfits::count(&mut self.unplaced, record.id, misfit);
         }
+
         self.read.add(record.bytes.len(), record.appended_at);
         match self.blocks.back_mut() {
             Some((block, last, size)) if *block == placed.block => (*last, *size) = (record.id, self.read),
@@ -232,7 +243,7 @@ impl Scout {
         Ok(())
     }
 
-    /// Moves blocks that became final into `whole`, until they fill a chunk.
+    /// Counts the pending blocks that have become final as sealable, until they fill a chunk.
     fn take_final(&mut self, plan: &Plan, mark: Option<TransId>) {
         let Some((newest, newest_last, _)) = self.blocks.back().copied() else { return };
         while !plan.cut.is_full(&self.whole)
@@ -248,6 +259,7 @@ impl Scout {
             if !is_final {
                 break;
             }
+
             self.whole = size;
             self.whole_last = Some(last);
             self.blocks.pop_front();

@@ -1,4 +1,11 @@
-//! `Sealer`: the loop that makes chunks of the final records of a log, and publishes each chunk once.
+//! `Sealer`: the loop that flushes the final records of a log into chunks, and publishes each chunk exactly once.
+//!
+//! A record is *final* once the plan's finality rule allows it to be sealed. Each step does the following:
+//!
+//! 1. It reads the store's new manifests, and finds where the log continues after them ([`ResumePoint`]).
+//! 2. It scans the log for the end of the next chunk ([`BoundaryFinder`]).
+//! 3. It builds the chunk, uploads the files, and writes the manifest. That conditional put is the commit point.
+//! 4. It commits its consumer position in the log.
 
 use chunk_store::{
     Error, Halt, Manifest, ManifestChain, Origin, Role, Store, Summary, is_given_up, open_consumer,
@@ -25,19 +32,20 @@ use crate::seal::scout::Scout;
 use crate::seal::sealing::{Base, Made, make};
 use crate::sharing::{SealedChunk, SharedChain, Sharing};
 
-/// The longest wait for a record. Nothing wakes the sealer when the mark moves or when a record gets old.
+/// The longest wait for a record. Nothing wakes the sealer when the finalization mark moves or a record reaches the
+/// plan's age limit.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// How often a sealer with unsealed records asks the store although no chunk is due.
+/// How often a sealer with unsealed records polls the store although no chunk is due.
 const STEP_EVERY: Duration = Duration::from_mins(1);
 
-/// How often a step begins again because the log was rolled back during it.
+/// The most attempts at a step while the log keeps being rolled back.
 const ROLLBACKS_MAX: usize = 8;
 
 /// The log that is sealed.
 #[derive(Clone, Debug)]
 pub enum Source {
-    /// This process writes the log. The sealer can read marks, finalize what it seals, and trim it.
+    /// This process writes the log. The sealer can read the finalization mark, finalize records, and trim the log.
     Writer(Log),
     /// Another process writes the log, or none does.
     Reader(Reader),
@@ -48,21 +56,21 @@ pub enum Source {
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Step {
-    /// A chunk was sealed, by this sealer or by another one that made the same bytes.
+    /// A chunk was sealed, by this sealer or by another one that built the same bytes.
     Sealed(Box<Manifest>),
     /// Another sealer published a different chunk first. This one continues after it.
     Overtaken,
     /// There are not enough final records for a chunk yet.
     Waiting {
-        /// How many final records wait.
+        /// The number of final records that are waiting.
         records: u64,
     },
 }
 
 /// Seals a log into chunks.
 ///
-/// A step that a crash interrupts is repeated from its beginning. The names of objects depend on their
-/// content alone, a manifest is written once, and only then the position in the log moves.
+/// A step that a crash interrupts is repeated from its beginning. That is safe because object names depend only on
+/// their content, each manifest is written once, and the position in the log is committed only afterwards.
 ///
 /// The methods wait for the log and the store, and block the thread. In async code use
 /// [`AsyncSealer`](crate::AsyncSealer).
@@ -77,30 +85,33 @@ pub struct Sealer {
     clock: Clock,
     /// `None` until the first step.
     field_ids: Option<FieldIds>,
+    /// The scan for the end of the next chunk, kept between steps so that it reads only new records.
     scout: Option<Scout>,
+    /// The next chunk, if a background thread is already building it.
     ahead: Option<Ahead>,
-    /// The log that the last chunk was made of.
+    /// The timeline notes of the last chunk, which identify the log that it was sealed from.
     origin: Origin,
-    /// The state of the log when the step began. The step counts only for records that were not rolled back
-    /// since.
+    /// The log's timeline when the step began. The step is valid only for records that were not rolled back since.
     began: Moment,
     /// Where the log continues after the last sealed record; `None` while the log does not reach that far.
     resume: Option<ResumePoint>,
     /// The resume point that the consumer's position in the log was last moved to.
     caught_up: Option<ResumePoint>,
-    /// When a step last found nothing to seal, by the clock that never jumps.
+    /// When a step last found nothing to seal, on the monotonic clock.
     stepped_at: Option<Duration>,
+    /// Whether the store still has to be checked before the first chunk is written.
     checks_store: bool,
+    /// See [`Sealer::questioning_first_chunk`].
     questions_first: bool,
     pin_guard: Option<Arc<dyn PinGuard>>,
     scratch: Scratch,
-    /// The last record to seal, if the log is taken as complete.
+    /// The last record to seal, if the log is treated as complete.
     end: Option<TransId>,
     /// The first record that must not be sealed yet.
     limit: Option<TransId>,
     /// The records that the last chunk rejected.
     rejected: Option<Misfits>,
-    /// The values that no column of the last chunk took.
+    /// The values in the last chunk's records that matched no column.
     untaken: Option<Untaken>,
 }
 
@@ -131,6 +142,7 @@ impl Sealer {
         if plan.cut.age.is_some() && reader.parameters().format_version == 1 {
             return Err(Error::plan("cut.age", "a format 1 log stores no timestamps"));
         }
+
         let consumer = open_consumer(&reader, &plan.consumer, Role::Sealer)?;
         let chain = ManifestChain::of(store);
         Ok(Sealer {
@@ -167,7 +179,7 @@ impl Sealer {
         self
     }
 
-    /// Takes its memory from this room. The file of a table that shapes itself grows on the room's disk.
+    /// Reserves memory from `scratch`. A large file of a table with an inferred schema spills to its disk.
     #[must_use]
     pub fn with_scratch(mut self, scratch: &Scratch) -> Sealer {
         self.scratch = scratch.clone();
@@ -182,24 +194,24 @@ impl Sealer {
         self
     }
 
-    /// Asks a guard before each chunk that a pin writes again.
+    /// Consults `guard` before each chunk that a pin (a type override) rewrites.
     #[must_use]
     pub fn guarding_pins(mut self, guard: Arc<dyn PinGuard>) -> Sealer {
         self.pin_guard = Some(guard);
         self
     }
 
-    /// Examines the first chunk of a dataset before it is sealed, because a sealed chunk stays. If most of
-    /// its records would be rejected, or if all times of a column lie in 1970, the step fails with
-    /// [`Error::Plan`] and the key [`FIRST_CHUNK`].
+    /// Validates the first chunk of a dataset before it is sealed, because sealing cannot be undone. If most of its
+    /// records would be rejected, or if all timestamps of a column lie in 1970, the step fails with [`Error::Plan`] and
+    /// the key [`FIRST_CHUNK`].
     #[must_use]
     pub fn questioning_first_chunk(mut self) -> Sealer {
         self.questions_first = true;
         self
     }
 
-    /// Takes the log as complete with its current last record: seals the last block too, and does not wait
-    /// for a full chunk. With the finality `mark`, records after the mark still wait.
+    /// Treats the log as complete with its current last record: seals the last block too, and does not wait for a full
+    /// chunk. With the finality `mark`, records after the mark still wait.
     #[must_use]
     pub fn to_end(mut self) -> Sealer {
         self.end = self.reader.last();
@@ -215,7 +227,7 @@ impl Sealer {
         }
     }
 
-    /// Like [`Sealer::seal_all`], and does not wait for a full chunk. Afterwards the plan decides again.
+    /// Like [`Sealer::seal_all`], but does not wait for a full chunk. Later steps follow the plan's limits again.
     ///
     /// # Errors
     /// Those of [`Sealer::step`].
@@ -234,12 +246,12 @@ impl Sealer {
         self.rejected.as_ref()
     }
 
-    /// Returns the values that no column of the last sealed chunk took, if there were any. Only the log has them.
+    /// Returns the values of the last sealed chunk's records that matched no column, if any. Only the log has them.
     pub fn untaken(&self) -> Option<&Untaken> {
         self.untaken.as_ref()
     }
 
-    /// Returns the unsealed records that name no block. If no record names one, nothing is ever sealed.
+    /// Returns the unsealed records that have no block number. If no record has one, nothing is ever sealed.
     pub fn unplaced(&self) -> Option<&Misfits> {
         self.scout.as_ref()?.unplaced.as_ref()
     }
@@ -252,12 +264,13 @@ impl Sealer {
     /// Seals the next chunk, if there is one.
     ///
     /// # Errors
-    /// [`Error::Halted`] when a person has to decide; [`Error::StoreRefused`] before the first chunk; errors
-    /// of the store and the log. After any error the step can be repeated.
+    /// [`Error::Halted`] when an operator has to intervene; [`Error::StoreRefused`] before the first chunk; errors of
+    /// the
+    /// store and the log. The step can be retried after any error.
     pub fn step(&mut self) -> Result<Step, Error> {
         for _ in 1..ROLLBACKS_MAX {
             match self.try_step() {
-                // Whatever was read may belong to two histories, so the error says nothing about the log.
+                // The step may have read records from both sides of the rollback, so its error is meaningless.
                 Err(Error::Halted(_) | Error::Log(_)) if self.was_rolled_back() => self.scout = None,
                 step => return step,
             }
@@ -265,17 +278,18 @@ impl Sealer {
         self.try_step()
     }
 
-    /// Returns whether a step may have something to do. This asks only the log, and not the store, so it can be
-    /// called after every append.
+    /// Returns whether a step may have something to do. This reads only the log, and not the store, so it can be called
+    /// after every append.
     pub fn is_due(&mut self) -> bool {
         let known = self.scout.take().filter(|scout| scout.can_continue(scout.first, &self.reader));
         let Some(mut scout) = known.filter(|_| !self.was_rolled_back()) else { return true };
         let found = self.mark().and_then(|mark| scout.find_end(&self.plan, &self.reader, mark, &self.clock));
-        // The step finds an error again, and reports it.
+        // An error counts as due: the step will hit it again, and report it.
         self.scout = found.is_ok().then_some(scout);
         !matches!(found, Ok(None))
     }
 
+    /// Returns the last record that the log's writer has finalized, if the plan's finality is `mark`.
     fn mark(&self) -> Result<Option<TransId>, Error> {
         Ok(match (&self.source, self.plan.finality) {
             (Source::Writer(log), Finality::Mark) => log.finalized()?,
@@ -291,8 +305,8 @@ impl Sealer {
     fn try_step(&mut self) -> Result<Step, Error> {
         let is_current = self.sharing.begin(&mut self.chain);
         let step = self.seal_next(is_current);
-        // Without a scout, `is_due` would ask for another step only to find that no chunk is due. If this fails, that step
-        // reports the error.
+        // Without a boundary finder, `is_due` would request another step only to find that no chunk is due. If the
+        // resume point cannot be found, that step reports the error.
         if matches!(step, Ok(Step::Sealed(_)))
             && self.sharing.is_enabled()
             && self.find_resume_point().is_ok()
@@ -307,20 +321,21 @@ impl Sealer {
         let mut scout = Scout::new(&self.plan, &Base::of(&self.chain, resume));
         scout.end = self.end;
         scout.limit = self.limit;
-        // A writer finalizes records before it makes their chunk, so each of them has to be checked first.
+        // A writer finalizes records before it builds their chunk, so the finder has to validate each of them.
         scout.may_stride = matches!(self.source, Source::Reader(_));
         scout
     }
 
-    /// `is_current` says that the chain needs no refresh.
+    /// Seals the next chunk if it is due. `is_current` means that the chain needs no refresh.
     fn seal_next(&mut self, is_current: bool) -> Result<Step, Error> {
         let ahead = self.ahead.take();
         if !is_current {
             self.chain.refresh()?;
         }
         self.catch_up()?;
-        // Another machine has sealed more than this log contains.
+        // Without a resume point, another machine has sealed more than this log contains.
         let Some(resume) = self.resume else { return Ok(Step::Waiting { records: 0 }) };
+
         let mut field_ids = self.field_ids.clone().unwrap_or_default();
         let base = Base::of(&self.chain, resume);
         let first = base.next();
@@ -336,6 +351,7 @@ impl Sealer {
             self.stepped_at = Some(self.clock.monotonic());
             return Ok(Step::Waiting { records });
         };
+
         field_ids.begin_shape(&self.chain, &self.plan).map_err(|error| unless_removed(&self.chain, error))?;
         let mut questioned = None;
         if self.chain.last().is_none() {
@@ -354,13 +370,14 @@ impl Sealer {
                 self.checks_store = false;
             }
         }
+
         if let Source::Writer(log) = &self.source
             && log.parameters().format_version > 1
         {
-            // From now on these records cannot be rolled back, so the log cannot come to differ from the
-            // chunk.
+            // Finalized records cannot be rolled back, so the log can no longer diverge from the chunk.
             log.finalize(last)?;
         }
+
         field_ids.add_columns(&self.chain, |types| schemas(&self.plan, types))?;
         let made = match questioned {
             // A writer's records could change until they were final. Only a reader can use the examined chunk.
@@ -379,7 +396,7 @@ impl Sealer {
         self.publish(made, resume)
     }
 
-    /// Returns whether requests to the store cost neither money nor much time.
+    /// Returns whether the store is a directory, where requests are free and fast.
     fn is_store_near(&self) -> bool {
         self.chain.store().url().starts_with("file:")
     }
@@ -399,7 +416,8 @@ impl Sealer {
         }
     }
 
-    /// Returns when the records that wait are old enough for a chunk. `None` if none waits, or the plan has no age.
+    /// Returns the time until the waiting records reach the plan's age limit. `None` if no record waits, or the plan
+    /// has no such limit.
     pub fn due_in(&self) -> Option<Duration> {
         self.plan.cut.due_in(&self.scout.as_ref()?.whole, self.clock.wall())
     }
@@ -418,11 +436,12 @@ impl Sealer {
         }
     }
 
-    /// Seals chunks until `is_over` returns a value, `report` fails, or a person has to decide.
+    /// Seals chunks until `is_over` returns a value, `report` fails, or an operator has to intervene.
     ///
-    /// `report` gets the result of every step, transient errors included. After such an error the step is
-    /// repeated, and also when another machine has sealed a reorganisation that this log does not contain
-    /// yet. `is_over` is called after every step, and a wait between two steps takes one second at most.
+    /// `report` gets the result of every step, including transient errors. The step is retried after such an error, and
+    /// also when another machine has sealed a blockchain reorganisation that this log does not contain yet. `is_over`
+    /// is
+    /// called after every step, and a wait between two steps takes one second at most.
     ///
     /// # Errors
     /// Those of [`Sealer::step`] that are not transient, and those of `report`.
@@ -446,7 +465,7 @@ impl Sealer {
         }
     }
 
-    /// Takes a step, unless that would only ask a bucket for nothing.
+    /// Runs a step, unless no chunk is due and the step would cost a request to a bucket.
     fn step_or_skip(&mut self) -> Result<Step, Error> {
         if self.is_store_near() || self.wants_step() {
             return self.step();
@@ -463,31 +482,32 @@ impl Sealer {
         self.is_due() || (should_poll && self.scout.as_ref().is_some_and(|scout| scout.whole.records > 0))
     }
 
-    /// Returns true if a step that has failed with this error may succeed later, without any change by a person.
+    /// Returns whether a step that failed with this error may succeed on a retry, without an operator's intervention.
     pub fn may_pass(&self, error: &Error) -> bool {
         error.is_transient() || self.is_on_fork(error)
     }
 
-    /// Returns true if the log's next block does not follow the last sealed block, and the log does not
-    /// contain the last sealed record.
+    /// Returns whether the error means that the log is on another fork of the blockchain: the log lacks the last sealed
+    /// record, and its next block has another parent than the last sealed block.
     fn is_on_fork(&self, error: &Error) -> bool {
         let Error::Halted(Halt::ParentDiffers { expected, .. }) = error else { return false };
         let sealed = self.chain.head().and_then(|head| head.last_hash.as_ref());
         self.resume.is_some_and(|resume| resume.is_by_block) && sealed == Some(expected)
     }
 
-    /// Moves the position in the log to the end of the chain.
+    /// Moves the position in the log to the end of the chain. The first call also validates the plan and applies its
+    /// pins.
     fn catch_up(&mut self) -> Result<(), Error> {
         self.reader.refresh()?;
         self.began = self.reader.moment();
         if self.field_ids.is_none() {
             let field_ids = FieldIds::checked(&self.chain)?;
-            // Refuses an unsuitable plan now, and not only when a chunk is full.
+            // Rejects an unsuitable plan now, and not only when a chunk is full.
             field_ids
                 .clone()
                 .foresee(&self.chain, &self.plan)
                 .map_err(|error| unless_removed(&self.chain, error))?;
-            // This happens once, so that two sealers with different pins do not take turns for ever.
+            // Pins are applied only once, so that two sealers with different pins do not undo each other's forever.
             apply_pins(&self.plan, &mut self.chain, (&self.scratch, &self.clock), self.pin_guard.as_deref())
                 .map_err(|error| unless_removed(&self.chain, error))?;
             self.field_ids = Some(field_ids);
@@ -497,11 +517,12 @@ impl Sealer {
 
     /// Finds where the log continues after the chain, and commits that position in the log if it changed.
     fn find_resume_point(&mut self) -> Result<(), Error> {
-        // A rollback sets the position back, which an open consumer only learns when it reads.
+        // A rollback moves the stored position back, which an open consumer notices only when it reads.
         let position = self.reader.consumer_status(&self.plan.consumer)?.and_then(|status| status.position);
         if position < self.consumer.position() {
             self.consumer.reset(position)?;
         }
+
         self.resume =
             check_compatibility(&self.plan, &mut self.chain, &mut self.origin, &self.reader, position)?;
         if self.caught_up != self.resume {
@@ -526,6 +547,7 @@ impl Sealer {
                 return Err(rtrans::Error::RolledBack { after }.into());
             }
         }
+
         if let (Source::Writer(log), Retain::Unsealed) = (&self.source, self.plan.retain) {
             let others = log.consumers()?.into_iter().filter(|consumer| consumer.name != self.plan.consumer);
             let slowest = others.map(|consumer| TransId::after(consumer.position)).min();
@@ -535,12 +557,13 @@ impl Sealer {
         Ok(())
     }
 
-    /// Writes the files, reads them back, and writes the manifest: the commit point.
+    /// Publishes a chunk, and then commits the position in the log.
     fn publish(&mut self, made: Made, resume: ResumePoint) -> Result<Step, Error> {
         let Made { manifest, last, files, front, trial, untaken, .. } = made;
         let time = |id| self.reader.peek(id).and_then(|record| record.appended_at);
         let time_ms = |id| unix_ms(time(id).unwrap_or_else(|| self.clock.wall()));
-        // Recovered records keep their time, so times can go back where a timeline begins. Retention needs the latest.
+        // Recovered records keep their append time, so time can go backwards where a timeline begins. Retention needs
+        // the latest time.
         let starts = self.reader.timelines();
         let within = starts.iter().filter(|start| resume.in_log < start.id && start.id <= last.id);
         let latest = within
@@ -548,6 +571,7 @@ impl Sealer {
             .map(unix_ms)
             .fold(time_ms(last.id), u64::max);
         let appended_ms = [time_ms(resume.in_log), latest];
+
         let mut draft = Draft::new(manifest, files, Some(Summary { appended_ms, ..Summary::default() }))
             .with_front(front);
         let origin = self.commit(&mut draft, last, resume)?;
@@ -559,17 +583,18 @@ impl Sealer {
             let _reported_later = self.find_resume_point();
             return Ok(Step::Overtaken);
         };
+
         if self.sharing.is_enabled() {
-            // Before the position moves, because that makes live tables look for the chunk.
+            // Share before the position is committed, because that commit makes live tables look for the chunk.
             self.share(&draft, &origin)?;
         }
-        // A note that cannot be removed does no harm.
+        // The previous chunk's timeline note is obsolete now, and harmless if its deletion fails.
         let _left = std::mem::replace(&mut self.origin, origin).forget(self.chain.store());
         self.advance(Some(last.id))?;
         Ok(Step::Sealed(Box::new(draft.manifest)))
     }
 
-    /// Shares a published chunk, so that nobody in this process has to read its manifest, its note or its shape.
+    /// Shares a published chunk, so that nothing in this process has to read its manifest, timeline note or schema.
     fn share(&mut self, draft: &Draft, origin: &Origin) -> Result<(), Error> {
         let chunk =
             SealedChunk { id: draft.manifest.chunk.clone(), origin: origin.clone(), shaped: draft.shaped()? };
@@ -580,14 +605,16 @@ impl Sealer {
         Ok(())
     }
 
-    /// Publishes a chunk, also if a merge or an epoch has taken its number. Returns its origin, or `None` if another
-    /// sealer or a pin was first.
+    /// Uploads a chunk and writes its manifest, which is the commit point. Retries if a compaction or a new epoch has
+    /// taken the manifest's sequence number. Returns the chunk's origin, or `None` if another sealer or a pin came
+    /// first.
     fn commit(
         &mut self,
         draft: &mut Draft,
         last: Place,
         resume: ResumePoint,
     ) -> Result<Option<Origin>, Error> {
+        // The chunk stays valid as long as the last sealed chunk and the table's schema file do not change.
         let ground = |chain: &ManifestChain| {
             let files = chain.last_live().into_iter().flat_map(|chunk| &chunk.files);
             let shape =
@@ -595,6 +622,7 @@ impl Sealer {
             (chain.head().map(|head| head.chunk.clone()), shape.collect::<Vec<_>>())
         };
         let made_on = ground(&self.chain);
+
         for _ in 0..RACES_MAX {
             if ground(&self.chain) != made_on {
                 break;

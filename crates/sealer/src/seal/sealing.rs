@@ -1,4 +1,5 @@
-//! Makes one chunk in memory: its files from the records of a log, and its manifest from the files.
+//! `ChunkBuilder`: encodes a range of log records into the files of one chunk, and creates the chunk's manifest.
+//! Nothing here writes a chunk to the store.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,38 +23,39 @@ use crate::seal::encoding::{Files, encode_beside};
 use crate::seal::resume_point::ResumePoint;
 use crate::values::column::TypeSet;
 
-/// The largest size of a claim, in bytes.
+/// The size limit of a claim: the object that reserves a directory for one chunk.
 const CLAIM_BYTES_MAX: u64 = 1024;
 
-/// The memory that the tables of a plan take for each byte of their records.
+/// The memory to reserve for each byte of the records, if the plan defines the columns.
 const PLAN_COST: u64 = 3;
 
-/// The number of chunks in one directory of SQD's layout.
+/// The number of chunks in one top-level directory of SQD's layout.
 const CHUNKS_PER_TOP: usize = 1000;
 
-/// A chunk whose files are made, but not written.
+/// A chunk whose files are encoded, but not uploaded yet.
 #[derive(Clone, Debug)]
 pub(crate) struct Made {
     pub(crate) manifest: Manifest,
-    /// Where its last record was in the log when the chunk was made.
+    /// The id and timeline that the chunk's last record had when the chunk was built.
     pub(crate) last: Place,
-    /// In the order in which they have to be written.
+    /// The files, in the order in which they have to be uploaded.
     pub(crate) files: Files,
-    /// What comes before the bytes of the last file.
+    /// The start of the last file, if that was spilled to disk. `files` has the rest.
     pub(crate) front: Front,
-    /// How the plan treated its records.
+    /// How well the records matched the plan.
     pub(crate) trial: Trial,
-    /// The values of its records that it does not have.
+    /// The values of the records that matched no column, and are therefore not in the chunk.
     pub(crate) untaken: Untaken,
-    /// The walk after its last record.
+    /// The record cursor after the last record.
     pub(crate) walk: Walk,
 }
 
-/// The state that the next chunk builds on.
+/// The state of the store and the log from which the next chunk starts.
 #[derive(Clone, Debug)]
 pub(crate) struct Base<'a> {
+    /// The last sealed chunk.
     pub(crate) head: Option<&'a Manifest>,
-    /// In SQD's layout: the first block of the directory for the next chunk. `None` if the chunk begins a new
+    /// In SQD's layout, the first block of the top-level directory for the next chunk. `None` if the chunk starts a new
     /// directory.
     pub(crate) top: Option<u64>,
     /// Where the log continues.
@@ -68,19 +70,20 @@ impl Base<'_> {
         Base { head: chain.head(), top, resume }
     }
 
-    /// Returns the next record of the log.
+    /// Returns the id of the chunk's first record in the log.
     pub(crate) fn next(&self) -> TransId {
         self.resume.in_log
     }
 
-    /// Returns a walk that continues after the last sealed block.
+    /// Returns a record cursor that continues after the last sealed block.
     pub(crate) fn walk(&self, plan: &Plan) -> Walk {
         let least = self.head.map_or(plan.first_block, |head| head.last_block.saturating_add(1));
         Walk::new(least, self.head.and_then(|head| head.last_hash.clone())).shifted(self.resume.shift())
     }
 
-    /// Returns the same for the records up to `last`. Those before the first one that names a block belong to
-    /// that block.
+    /// Like [`ChunkBase::cursor`], but advanced to the first block number among the records up to `last`. Leading
+    /// records
+    /// without a block number then belong to that block.
     pub(crate) fn walk_to(&self, plan: &Plan, log: &Reader, last: TransId) -> Result<Walk, Error> {
         let mut walk = self.walk(plan);
         let first = self.next();
@@ -88,6 +91,7 @@ impl Base<'_> {
         if plan.numbering == Numbering::OnePerBlock {
             return Ok(walk);
         }
+
         for batch in log.batches(first..=last) {
             for record in batch.map_err(|error| trimmed(first, error))?.records() {
                 let document = document_to_walk(plan, &keys, record.type_no.0, record.bytes);
@@ -169,8 +173,8 @@ pub(crate) fn make_from(
     Ok(Made { manifest, last: place, files, front: Front::default(), trial, untaken, walk })
 }
 
-/// Fills the tables with all records up to `last`, and hands rows over as soon as there are many. Returns the
-/// manifest of the chunk, as far as it follows from the records: without files, id, path and place in the chain.
+/// Converts all records up to `last` into rows, and passes them to `emit` in batches. The returned manifest has only
+/// what follows from the records: no files, id, path or position in the chain.
 pub(crate) fn fill(
     plan: &Plan,
     types: TypeSet,
@@ -180,10 +184,11 @@ pub(crate) fn fill(
     hand_over: &mut dyn FnMut(Filled),
 ) -> Result<(Manifest, Trial, Untaken), Error> {
     if plan.auto_table().is_some() {
-        // Every record fits such a table.
+        // A table with an inferred schema accepts every record, so there is nothing to report.
         return each_row(plan, log, (base, walk), last, &mut |_| Ok(()))
             .map(|made| (made.clone(), trial_of(&made), Untaken::default()));
     }
+
     let keys = keys(plan);
     let mut tables = Tables::new(plan, types, &keys);
     let taken = Taken::new(plan, &keys);
@@ -193,6 +198,7 @@ pub(crate) fn fill(
         times.add(&filled);
         hand_over(filled);
     };
+
     let manifest = each_row(plan, log, (base, walk), last, &mut |row| {
         let fitted = tables.push(row);
         if let (false, Ok(document)) = (fitted.is_empty(), row.document) {
@@ -200,18 +206,20 @@ pub(crate) fn fill(
         }
         tables.take_many(&mut hand_over)
     })?;
+
     let misfits = tables.misfits.take();
     tables.finish()?.into_iter().for_each(&mut hand_over);
     let trial = Trial { misfits, early: times.early(), ..trial_of(&manifest) };
     Ok((manifest, trial, untaken))
 }
 
-/// Returns the trial of a chunk that has nothing to report.
+/// Returns the report for a chunk whose records all matched the plan.
 fn trial_of(manifest: &Manifest) -> Trial {
     Trial { records: manifest.last_transid - manifest.first_transid + 1, misfits: None, early: Vec::new() }
 }
 
-/// Calls a function with each record up to `last`, and returns the manifest that [`fill`] does.
+/// Calls `each` for every readable record up to `last`, and returns the partial manifest that [`fill_tables`]
+/// describes.
 fn each_row(
     plan: &Plan,
     log: &Reader,
@@ -225,12 +233,14 @@ fn each_row(
     let mut gaps = Vec::new();
     let mut last_record = None;
     let mut next = first;
+
     for stretch in stretches((plan, log), log.batches(first..=last).in_passing(), last.next()) {
         let stretch = stretch.map_err(|error| trimmed(first, error))?;
         for record in stretch.records() {
-            // The manifest names only the first and the last record, and the log is trimmed by it.
+            // A manifest stores only the first and the last id, and the log is trimmed up to the last one.
             assert_eq!(record.id, next, "the records of a chunk have ids without holes");
             next = next.next();
+
             let document = document(plan, &keys, record.type_no.0, record.bytes);
             let placed = walk.step(plan, record.id, record.type_no.0, &document)?;
             let (first_block, before) = blocks.unwrap_or((placed.block, placed.block));
@@ -238,6 +248,7 @@ fn each_row(
                 gaps.push([before.saturating_add(1), placed.block.saturating_sub(1)]);
             }
             blocks = Some((first_block, placed.block));
+
             let stored = RecordRef { id: base.resume.to_store(record.id), ..record };
             if let Stretch::Read(_) = stretch {
                 each(Row { placed: &placed, record: stored, document: &document })?;
@@ -247,6 +258,7 @@ fn each_row(
             }
         }
     }
+
     let Some(((first_block, last_block), last_record)) = blocks.zip(last_record) else {
         return Err(Halt::LogDiffers { sealed: last, last: log.last() }.into());
     };
@@ -269,8 +281,8 @@ fn each_row(
     })
 }
 
-/// Enters the rows of a table that shapes itself and their shape into a manifest, and returns the two files. The
-/// bytes of the rows continue `front`.
+/// Lists the two files of a chunk with an inferred schema in its manifest, and returns them: the schema file and the
+/// Parquet file. The Parquet file consists of the spilled prefix and `bytes`.
 pub(crate) fn with_shape(
     manifest: &mut Manifest,
     front: &Front,
@@ -286,7 +298,7 @@ pub(crate) fn with_shape(
     vec![(name, shape), (shaped.file.clone(), bytes)]
 }
 
-/// Checks that a file with every record has a row for each id of its chunk.
+/// Asserts that the chunk's file of raw records, if it has one, has a row for each id.
 fn assert_has_all_records(manifest: &Manifest) {
     if let Some((name, raw)) = manifest.raw_file() {
         let ids = manifest.last_transid - manifest.first_transid + 1;
@@ -303,12 +315,13 @@ pub(crate) fn set_id_and_path(plan: &Plan, manifest: &mut Manifest, top_block: u
     Ok(())
 }
 
-/// Reserves the directory of a chunk. In SQD's layout it is named after the blocks, so two machines can need
-/// the same name for chunks with different bytes. The second machine then takes another name.
+/// Reserves the directory of a chunk. In SQD's layout the directory is named after the blocks, so two machines can
+/// need the same name for chunks with different bytes. The second machine then changes the path in its manifest.
 pub(crate) fn reserve_directory(store: &Store, plan: &Plan, manifest: &mut Manifest) -> Result<(), Error> {
     if plan.layout != Layout::Sqd {
         return Ok(());
     }
+
     let claim = format!("claims/{}", manifest.path);
     let id = Bytes::from(manifest.chunk.clone());
     // A sealer claims a directory before it writes there, so files without a claim are those of another archive.
@@ -324,7 +337,7 @@ pub(crate) fn reserve_directory(store: &Store, plan: &Plan, manifest: &mut Manif
     Ok(())
 }
 
-/// Turns the error for a trimmed record into a [`Halt`], because the record should have been sealed next.
+/// Converts a log error. A trimmed record becomes a [`Halt`], because it was deleted before it was sealed.
 pub(crate) fn trimmed(next: TransId, error: rtrans::Error) -> Error {
     match error {
         rtrans::Error::Trimmed { first } => Halt::TrimmedUnsealed { next, first }.into(),
@@ -334,7 +347,7 @@ pub(crate) fn trimmed(next: TransId, error: rtrans::Error) -> Error {
 
 /// Returns the directory of a chunk, named after its content or as in SQD's archives.
 ///
-/// `top_block` is the first block of the directory's first chunk, in SQD's layout.
+/// `top_block` is the first block of the top-level directory, which only SQD's layout has.
 fn chunk_path(
     plan: &Plan,
     id: ChunkId,

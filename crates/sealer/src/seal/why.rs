@@ -1,5 +1,6 @@
-//! `why`: reports what a sealer would do next and what stops it. It only reads, so a sealer may run at the
-//! same time.
+//! Sealing diagnostics: what a sealer would do next, what blocks it, and a dry run of the next chunk. Everything here
+//! is
+//! read-only, so a sealer may run at the same time.
 
 use chunk_store::{Error, Halt, Manifest, ManifestChain, Origin, Store};
 use host::Clock;
@@ -23,7 +24,7 @@ pub enum SealState {
     },
     /// Wait: there are not enough final records for a chunk.
     Waiting,
-    /// Stop: a person has to decide.
+    /// Stop until an operator intervenes.
     Halted(Halt),
 }
 
@@ -36,15 +37,15 @@ pub struct Why {
     pub last: Option<TransId>,
     /// How many records follow that chunk in the log, final or not.
     pub unsealed: u64,
-    /// The final ones of these records, up to the end of the next chunk. Always empty for a plan with the
+    /// The size of the final unsealed records, up to the end of the next chunk. Always empty for a plan with the
     /// finality `mark`, because only the process that writes the log knows the mark.
     pub pending: Pending,
     /// What a sealer would do next.
     pub state: SealState,
 }
 
-/// Returns the unsealed records that name no block, as far as a sealer looks ahead. If no record names one,
-/// the plan expects a field that the records do not have, and nothing is ever sealed.
+/// Returns the unsealed records that have no block number, up to the end of the next chunk. If no record has one, the
+/// plan expects a field that the records lack, and nothing is ever sealed.
 ///
 /// # Errors
 /// Those of [`why`].
@@ -67,6 +68,7 @@ pub fn why(plan: &Plan, log: &Reader, store: &Store, clock: &Clock) -> Result<Wh
     let mut origin = Origin::default();
     chain.refresh()?;
     let checked = check_compatibility(plan, &mut chain, &mut origin, log, position);
+
     let resume = checked.clone().ok().flatten();
     let first_unsealed = match &checked {
         Ok(resume) => resume.map(|resume| resume.in_log),
@@ -75,6 +77,7 @@ pub fn why(plan: &Plan, log: &Reader, store: &Store, clock: &Clock) -> Result<Wh
         }
         Err(_) => origin.first_unsealed(log),
     };
+
     let mut scout = resume.map(|resume| Scout::new(plan, &Base::of(&chain, resume)));
     let found =
         checked.and_then(|_| scout.as_mut().map_or(Ok(None), |scout| scout.find_end(plan, log, None, clock)));
@@ -84,6 +87,7 @@ pub fn why(plan: &Plan, log: &Reader, store: &Store, clock: &Clock) -> Result<Wh
         Err(Error::Halted(halt)) => SealState::Halted(halt),
         Err(error) => return Err(error),
     };
+
     Ok(Why {
         sealed: chain.head().cloned(),
         last: log.last(),
@@ -93,11 +97,11 @@ pub fn why(plan: &Plan, log: &Reader, store: &Store, clock: &Clock) -> Result<Wh
     })
 }
 
-/// Enough records to show what is wrong with a plan, and few enough to be tried every second.
+/// The most records in a dry run: enough to show what is wrong with a plan, and few enough to run every second.
 const TRIED_MAX: u64 = 10_000;
 
-/// Returns what sealing would do with the next unsealed records: 10,000 at most, and none beyond the next
-/// chunk. Writes nothing. `None` if no record waits.
+/// Does a dry run of sealing the next unsealed records: 10,000 at most, and none beyond the next chunk. Writes nothing.
+/// `None` if there are no unsealed records.
 ///
 /// # Errors
 /// Those of [`why`]; [`Error::Halted`] where sealing would stop.
@@ -105,7 +109,7 @@ pub fn trial(plan: &Plan, log: &Reader, store: &Store, why: &Why) -> Result<Opti
     Ok(trial_with_untaken(plan, log, store, why)?.map(|(trial, _)| trial))
 }
 
-/// Like [`trial`], and also returns the values of these records that no column would take.
+/// Like [`trial`], and also returns the values of these records that match no column.
 ///
 /// # Errors
 /// Those of [`trial`].
@@ -125,6 +129,7 @@ pub fn trial_with_untaken(
     let Some((resume, last)) = resume.zip(last).filter(|(resume, last)| *last >= resume.in_log) else {
         return Ok(None);
     };
+
     let most = TransId::new(resume.in_log.get().saturating_add(TRIED_MAX - 1)).unwrap_or(last);
     let (types, base) = (FieldIds::of(&chain)?.types, Base::of(&chain, resume));
     let last = last.min(most);

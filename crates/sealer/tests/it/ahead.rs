@@ -1,4 +1,4 @@
-//! Tests that a sealer with a backlog makes the next chunk while it publishes one, and that this changes no chunk.
+//! Tests that a sealer with a backlog builds the next chunk while it publishes one, and that this changes no chunk.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};

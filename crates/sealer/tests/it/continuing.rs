@@ -1,5 +1,5 @@
-//! Tests a store that another log continues, where the simulation of the whole joint does not reach: stores of
-//! earlier versions, losses, and logs that must not continue it.
+//! Tests a store that another log continues, in the cases that the end-to-end simulation does not cover: stores of
+//! earlier versions, data loss, and logs that must not continue the store.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Makes random calls of all kinds, and compares the result with a plain list of the appended records.
+//! A model-based test: runs random operations, and compares the result with a plain list of the appended records.
 
 use std::time::Duration;
 

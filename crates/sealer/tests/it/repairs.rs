@@ -1,5 +1,5 @@
-//! Tests what happens to a store that has lost a part, or that a race has ruined: checks name the damage, and no
-//! program writes a substitute.
+//! Tests a store that has lost objects, or that a race has corrupted: checks report the damage, and no program writes
+//! over it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

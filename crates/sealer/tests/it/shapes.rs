@@ -1,4 +1,4 @@
-//! Tests a table that shapes itself in a store: over chunks, compactions, pins and failures.
+//! Tests a table with an inferred schema across chunks, compactions, pins (type overrides) and store failures.
 
 use host::sim::{Random, SimDisk, repetitions};
 use rtrans::{Log, TransId, TypeNo};

@@ -1,4 +1,4 @@
-//! Tests that a store is accepted if it keeps the first version of an object, and refused if it does not.
+//! Tests that a store is accepted only if its conditional put works: it must keep the first version of an object.
 
 use std::sync::Arc;
 

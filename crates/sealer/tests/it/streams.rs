@@ -1,4 +1,4 @@
-//! Tests records as they come in streams: of several kinds, late, repeated, without a block, and with an end.
+//! Tests realistic input: mixed record types, late and duplicate records, missing block numbers, and a log that ends.
 
 use host::sim::Random;
 use rtrans::{Reader, TransId, TypeNo};

@@ -1,5 +1,5 @@
-//! Tests that a plan with named columns loses nothing in silence: it reports the values that no column takes, and
-//! rejects a record in which it finds nothing.
+//! Tests that a plan with named columns loses nothing silently: it reports the values that match no column, and rejects
+//! a record that matches none at all.
 
 use rtrans::TypeNo;
 use sealer::{Line, Plan, Untaken};

@@ -1,4 +1,4 @@
-//! A log on a simulated disk, and a store in memory that fails on command.
+//! The test fixture: a log on a simulated disk, and an in-memory store with fault injection.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
