@@ -109,7 +109,10 @@ impl Sharing {
     /// store.
     pub(crate) fn share(&mut self, chain: &ManifestChain, sealed: Option<SealedChunk>) {
         let sequence = chain.next_sequence();
-        let Some(shared) = self.shared.as_ref().filter(|_| sequence > self.sequence) else { return };
+        let Some(shared) = &self.shared else { return };
+        if sequence <= self.sequence {
+            return;
+        }
         self.sequence = sequence;
         let chain = Arc::new(chain.clone());
 

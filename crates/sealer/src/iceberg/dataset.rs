@@ -190,10 +190,13 @@ impl SealedTables {
         let chain = &self.chain;
         if self.known.sequence != chain.next_sequence() {
             // The first chunk decides which types the store has.
-            let known = self.field_ids.take().filter(|_| self.known.sequence > 1);
-            let known = known.map_or_else(|| FieldIds::checked(chain), Ok)?;
-            let field_ids =
-                self.field_ids.insert(known.refreshed(chain).map_err(|error| unless_removed(chain, error))?);
+            let previous = match self.field_ids.take() {
+                Some(previous) if self.known.sequence > 1 => previous,
+                _ => FieldIds::checked(chain)?,
+            };
+            let field_ids = self
+                .field_ids
+                .insert(previous.refreshed(chain).map_err(|error| unless_removed(chain, error))?);
 
             let chunks = shown_chunks(chain)?;
             let summary = |chunk: &&Manifest| Some((chunk.path.clone(), Arc::clone(chain.summary(chunk)?)));

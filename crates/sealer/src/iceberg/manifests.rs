@@ -59,7 +59,7 @@ impl Description<'_> {
             if let Some(entry) = chunk.files.get(self.file).filter(|entry| entry.rows > 0) {
                 self.write(&mut entries, chunk, entry);
                 files += 1;
-                rows = rows + entry.rows;
+                rows += entry.rows;
             }
         }
 
@@ -96,15 +96,13 @@ impl Description<'_> {
                 write(entries, range);
             });
         };
-        // The sizes of the columns, and below the counts of NaN, are optional. PyIceberg's tables of metadata fail
-        // unless there is an empty map.
-        map(&[], &|_, _| {});
-        // The number of values, and how many of them are null.
-        map(&ranges, &|entries, _| entries.count(entry.rows));
-        map(&ranges, &|entries, range| entries.count(range.nulls));
-        map(&[], &|_, _| {});
-        map(&ranges, &|entries, range| entries.bytes(&range.least));
-        map(&ranges, &|entries, range| entries.bytes(&range.greatest));
+        // `column_sizes` and `nan_value_counts` are optional, but PyIceberg's metadata tables need an empty map.
+        map(&[], &|_, _| {}); // column_sizes
+        map(&ranges, &|entries, _| entries.count(entry.rows)); // value_counts
+        map(&ranges, &|entries, range| entries.count(range.nulls)); // null_value_counts
+        map(&[], &|_, _| {}); // nan_value_counts
+        map(&ranges, &|entries, range| entries.bytes(&range.least)); // lower_bounds
+        map(&ranges, &|entries, range| entries.bytes(&range.greatest)); // upper_bounds
     }
 
     fn known_ranges(&self, chunk: &Manifest) -> Option<&[ColumnRange]> {
@@ -138,7 +136,7 @@ impl Description<'_> {
 }
 
 /// Encodes a snapshot's manifest list from manifests with their URLs. All of them count as added by this snapshot.
-pub(crate) fn list(manifests: &[(String, &Made)], (snapshot, sequence): (i64, u64)) -> Vec<u8> {
+pub(crate) fn list(manifests: &[(String, &Made)], snapshot: i64, sequence: u64) -> Vec<u8> {
     let mut list = Rows::default();
     for (url, made) in manifests {
         list.bytes(url.as_bytes());

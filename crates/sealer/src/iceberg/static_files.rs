@@ -119,7 +119,9 @@ pub(crate) fn remove_old_iceberg(store: &Store, mark: u64) -> Result<(), Error> 
         }
 
         let dir = format!("{FOLDER}/{table}/metadata");
-        let (listed, mut kept, mut newest) = (store.place().list_dated(&dir)?, HashSet::new(), None);
+        let listed = store.place().list_dated(&dir)?;
+        let mut kept = HashSet::new();
+        let mut newest = None;
         for (name, time) in listed.iter().filter(|(name, _)| version(name) > Some(mark)) {
             let bytes = store.place().get(&format!("{dir}/{name}"), METADATA_BYTES_MAX)?.unwrap_or_default();
             let metadata: serde_json::Value = serde_json::from_slice(&bytes).unwrap_or_default();

@@ -68,8 +68,15 @@ pub struct IcebergManifests {
     /// The Iceberg manifests of the sealed chunks. They are valid for `cache_key`.
     sealed: Vec<Made>,
     basis: Option<Basis>,
-    /// The last snapshot, and when it was first seen, in milliseconds since 1970.
-    dated: Option<(i64, i64)>,
+    last_snapshot: Option<SnapshotTime>,
+}
+
+/// The timestamp that was given to a snapshot, so that the same snapshot keeps it.
+#[derive(Clone, Copy, Debug)]
+struct SnapshotTime {
+    id: i64,
+    /// When the snapshot was first seen, less [`BACKDATING_MS`], in milliseconds since the Unix epoch.
+    time_ms: i64,
 }
 
 /// The inputs from which the cached manifests were generated.
@@ -104,7 +111,7 @@ impl Dataset {
         let file = format!("{table}.parquet");
         let columns = &*self.columns(&file)?;
         let schema = self.shape().map_or_else(|| Schema::of(columns), Schema::of_shape);
-        let made = manifests.of(self, &file, location, (columns, &schema));
+        let made = manifests.of(self, &file, location, columns, &schema);
 
         // The sequence number grows with each record and with each manifest of the store.
         let sequence = self.sequence + self.last_record();
@@ -119,26 +126,29 @@ impl Dataset {
         let seen_at = self.seen_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
         let seen_ms = seen_at.and_then(|since| i64::try_from(since.as_millis()).ok()).unwrap_or(0);
         let now_ms = (seen_ms - DATED_BACK_MS).max(LONG_AGO_MS + 1);
-        // An earlier date may lie ahead, if the clock was set back.
-        let dated = manifests.dated.filter(|&(known, time_ms)| known == id && time_ms <= now_ms);
-        let (_, time_ms) = *manifests.dated.insert(dated.unwrap_or((id, now_ms)));
+        let time_ms = match manifests.last_snapshot {
+            // The earlier timestamp is not reused if it lies ahead, because the clock was set back.
+            Some(last) if last.id == id && last.time_ms <= now_ms => last.time_ms,
+            _ => now_ms,
+        };
+        manifests.last_snapshot = Some(SnapshotTime { id, time_ms });
 
         let dir = format!("iceberg/{table}/metadata");
         // Engines cache which snapshot added a manifest by the manifest's name, so each snapshot uses other names.
         let name = |made: &Made| format!("{dir}/m-{}.{id}.avro", made.digest);
         let urls: Vec<_> = made.iter().map(|made| (format!("{location}/{}", name(made)), made)).collect();
         let list_name = format!("{dir}/snap-{id}.avro");
-        let (files, rows) =
-            made.iter().fold((0, 0), |(files, rows), made| (files + made.files, rows + made.rows));
+        let files = made.iter().map(|made| made.files).sum();
+        let rows = made.iter().map(|made| made.rows).sum();
         let snapshot =
             Snapshot { id, sequence, time_ms, list_url: format!("{location}/{list_name}"), files, rows };
-        let metadata = metadata((table, location), &schema, &snapshot);
+        let metadata = metadata(table, location, &schema, &snapshot);
         let text = metadata.to_string();
         let metadata_name = format!("{dir}/{sequence:05}-{}.metadata.json", uuid(&text));
 
         let mut objects: Vec<(String, Bytes)> =
             made.iter().map(|made| (name(made), made.bytes.clone())).collect();
-        objects.push((list_name.clone(), list(&urls, (id, sequence)).into()));
+        objects.push((list_name.clone(), list(&urls, id, sequence).into()));
         objects.push((format!("{dir}/{LIST_OF_THE_PAST}"), list_of_the_past().into()));
         objects.push((metadata_name.clone(), text.into()));
         Some(IcebergTable { snapshot: id, files, rows, metadata, metadata_name, list_name, objects })
@@ -152,7 +162,8 @@ impl IcebergManifests {
         dataset: &Dataset,
         file: &str,
         location: &str,
-        (columns, schema): (&[TableColumn], &Schema),
+        columns: &[TableColumn],
+        schema: &Schema,
     ) -> Vec<Made> {
         let description = Description { file, location, columns, schema, footers: &self.footers, dataset };
         let now = Basis {
@@ -181,7 +192,7 @@ impl IcebergManifests {
     }
 }
 
-fn metadata((table, location): (&str, &str), schema: &Schema, snapshot: &Snapshot) -> Value {
+fn metadata(table: &str, location: &str, schema: &Schema, snapshot: &Snapshot) -> Value {
     let summary = json!({
         "operation": "append",
         "added-records": snapshot.rows.to_string(),

@@ -99,7 +99,10 @@ fn check_footer(
         store.read_file(chunk, file)?;
         return Err(misstated(chunk, file, &counted(rows, "row")));
     }
-    field_ids.map_or(Ok(()), |field_ids| field_ids.expect_known(store, chunk, file, &schema))
+    match field_ids {
+        Some(field_ids) => field_ids.expect_known(store, chunk, file, &schema),
+        None => Ok(()),
+    }
 }
 
 /// Returns the error for a manifest that is wrong about a file, although that file matches its BLAKE3.

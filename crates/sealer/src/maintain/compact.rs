@@ -74,12 +74,12 @@ pub fn compact_each(
             let Some((first, last)) = run.chunks.first().zip(run.chunks.last()) else { continue };
             if run.chunks.len() >= compaction.chunks_min.max(2) {
                 let summary = Appended::default().of_merge(&chain, &run.chunks)?;
-                report(
-                    match run.rewrite((plan, &Scratch::default()), &mut chain, Without::Nothing, summary)? {
-                        Rewritten::As(manifest) => Compacted::Merged(manifest),
-                        _ => Compacted::Overtaken(first.first_block..=last.last_block),
-                    },
-                );
+                let outcome =
+                    run.rewrite(plan, &Scratch::default(), &mut chain, Without::Nothing, summary)?;
+                report(match outcome {
+                    Rewritten::As(manifest) => Compacted::Merged(manifest),
+                    _ => Compacted::Overtaken(first.first_block..=last.last_block),
+                });
             }
         }
     }
@@ -98,7 +98,8 @@ fn groups(chain: &ManifestChain, compaction: Compaction) -> Result<Vec<Group>, E
     let limits = if chain.epoch() > 0 { Limits::read(chain.store())? } else { Limits::NONE };
     let Limits { bytes_max, span_ms_max } = limits.at_most(compaction.bytes_max);
 
-    let (mut runs, mut appended) = (Vec::<Vec<&Manifest>>::new(), Appended::default());
+    let mut runs = Vec::<Vec<&Manifest>>::new();
+    let mut appended = Appended::default();
     let mut bytes = 0_u64;
     let mut start_ms = 0;
     for chunk in chain.live() {

@@ -39,7 +39,9 @@ pub fn copy_table(from: &Store, to: &Store) -> Result<(ManifestChain, Option<Err
             .filter(|path| !needed.contains(path.as_str()))
             .try_for_each(|path| to.place().remove_folder(&path))?;
         for name in ["clock", "limits"].map(|note| format!("{FOLDER}/{note}.json")) {
-            from.place().get(&name, u64::MAX)?.map_or(Ok(()), |bytes| to.place().put(&name, bytes))?;
+            if let Some(bytes) = from.place().get(&name, u64::MAX)? {
+                to.place().put(&name, bytes)?;
+            }
         }
         return Ok((chain, loss));
     }

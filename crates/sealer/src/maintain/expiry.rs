@@ -41,7 +41,8 @@ impl Expirer {
     pub(crate) fn count(
         &mut self,
         chain: &ManifestChain,
-        (upkeep, clock): (&Upkeep, &Clock),
+        upkeep: &Upkeep,
+        clock: &Clock,
         appended: &mut Appended,
     ) -> Result<usize, Error> {
         let limits = Limits::of(upkeep);
@@ -60,10 +61,10 @@ impl Expirer {
         let pause_max = (age / 10).max(PAUSE_MIN);
 
         // Collect the expiry time of each chunk, up to the first one that has not expired by the wall clock.
-        let (mut ends, mut in_future) = (Vec::new(), 0);
-        for chunk in
-            live.iter().take(live.len() - usize::from(live.last().is_some_and(|last| rows_in([*last]) == 0)))
-        {
+        let mut ends = Vec::new();
+        let mut in_future = 0;
+        let is_last_empty = live.last().is_some_and(|last| rows_in([*last]) == 0);
+        for chunk in live.iter().take(live.len() - usize::from(is_last_empty)) {
             let last = appended.of(chain, chunk)?.map(|[_, last]| last);
             // An append time in the future is wrong. Such a chunk expires with the next one that has a plausible time.
             if last.is_some_and(|last| last > wall_ms.saturating_add(millis(AHEAD_MAX))) {
@@ -112,15 +113,18 @@ impl Expirer {
 /// Returns the number of rows in the chunks that exceed the size limit, or whose first row exceeds the age limit.
 pub(crate) fn rows_beyond(
     chain: &ManifestChain,
-    (upkeep, clock): (&Upkeep, &Clock),
+    upkeep: &Upkeep,
+    clock: &Clock,
     appended: &mut Appended,
 ) -> Result<u64, Error> {
     let live = chain.live();
     let mut count = beyond_size(&live, upkeep);
-    let oldest = upkeep.age_max().map(|age| unix_ms(clock.wall()).saturating_sub(millis(age)));
-    for (place, chunk) in live.iter().enumerate().filter(|_| oldest.is_some()) {
-        if appended.of(chain, chunk)?.is_some_and(|[first, last]| Some(first.min(last)) <= oldest) {
-            count = count.max(place + 1);
+    if let Some(age) = upkeep.age_max() {
+        let oldest = unix_ms(clock.wall()).saturating_sub(millis(age));
+        for (index, chunk) in live.iter().enumerate() {
+            if appended.of(chain, chunk)?.is_some_and(|[first, last]| first.min(last) <= oldest) {
+                count = count.max(index + 1);
+            }
         }
     }
     Ok(rows_in(live.into_iter().take(count)))

@@ -51,18 +51,20 @@ impl Graces {
 
         let was_stale = renew_iceberg(chain.store(), chain.mark())?;
         let mut found = VecDeque::new();
-        // A daemon may be started more often than the grace lasts, so the time before its start counts too.
-        for epoch in (1..=epoch).rev().take_while(|_| self.newest.is_none() && !was_stale) {
-            let read = match Epoch::read(chain.store(), epoch) {
-                Ok(Some(read)) => read,
-                // The obsolete files of a damaged epoch are deleted with those of the next epoch.
-                Ok(None) | Err(Error::Damaged { .. }) => break,
-                Err(error) => return Err(error),
-            };
-            let age = Duration::from_millis(unix_ms(clock.wall()).saturating_sub(read.began_ms()));
-            found.push_front(Began { epoch, seen_at: clock.monotonic(), age });
-            if age >= grace {
-                break;
+        // A server may restart more often than the grace period lasts, so the time before its start counts too.
+        if self.newest.is_none() && !was_stale {
+            for epoch in (1..=epoch).rev() {
+                let read = match Epoch::read(chain.store(), epoch) {
+                    Ok(Some(read)) => read,
+                    // The obsolete files of a damaged epoch are deleted with those of the next epoch.
+                    Ok(None) | Err(Error::Damaged { .. }) => break,
+                    Err(error) => return Err(error),
+                };
+                let age = Duration::from_millis(unix_ms(clock.wall()).saturating_sub(read.began_ms()));
+                found.push_front(Began { epoch, seen_at: clock.monotonic(), age });
+                if age >= grace {
+                    break;
+                }
             }
         }
 

@@ -29,14 +29,17 @@ use crate::sharing::{SharedChain, Sharing};
 /// The largest total size of the chunks in one merge.
 const CHUNK_BYTES_MAX: u64 = 128 << 20;
 
-/// The least and the most time between two epochs while there is a reason for one.
-const EPOCH_EVERY: [Duration; 2] = [Duration::from_secs(1), Duration::from_hours(1)];
+/// The limits of the time between two epochs, while there is a reason to start one.
+const EPOCH_INTERVAL_MIN: Duration = Duration::from_secs(1);
+const EPOCH_INTERVAL_MAX: Duration = Duration::from_hours(1);
 
 /// An epoch ends early when it has this many manifests, because a new reader has to request each of them.
 const MANIFESTS_MAX: u64 = 256;
 
-/// How often the keeper looks whether a pin is finished, and after how long without progress it takes the pin back.
+/// How often the keeper checks whether a pin has finished.
 const PIN_EVERY: Duration = Duration::from_secs(5);
+
+/// The keeper undoes a pin that has made no progress for this long.
 const PIN_STILL_MAX: Duration = Duration::from_mins(30);
 
 /// The compactor of a store, which also runs retention, erasure and garbage collection. Sealers, readers and other
@@ -63,8 +66,7 @@ pub struct Keeper {
     /// The first records of the chunks in which a column has another type than in the previous chunk. No merge
     /// crosses them.
     apart: HashSet<u64>,
-    /// The newest chunk that an unfinished pin has made, and since when it has been that.
-    pin: Option<(Option<u64>, Duration)>,
+    pin_progress: Option<PinProgress>,
     /// The records that an unfinished erasure has confirmed as absent, by chunk id. A retry skips those chunks, so
     /// that the
     /// erasure finishes even on a store that fails now and then.
@@ -73,6 +75,15 @@ pub struct Keeper {
     write_budget: u64,
     /// The size of the rewrite that did not fit into the budget.
     deferred_bytes: Option<u64>,
+}
+
+/// The last observed progress of an unfinished pin.
+#[derive(Clone, Copy, Debug)]
+struct PinProgress {
+    /// The sequence number of the last chunk that the pin has rewritten.
+    sequence: Option<u64>,
+    /// When that chunk was first seen, on the monotonic clock.
+    seen_at: Duration,
 }
 
 /// The result of a [`Keeper::step`].
@@ -102,25 +113,21 @@ pub struct Erased {
 impl Keeper {
     /// Returns the keeper of a plan's store. Nothing is read yet.
     pub fn new(plan: Plan, upkeep: Upkeep, store: &Store, clock: &Clock) -> Keeper {
-        let (scratch, is_checked, graces, expirer, expired_at, appended, apart, pin, gone) =
-            Default::default();
-        let chain = ManifestChain::of(store);
-        let clock = clock.clone();
         Keeper {
             plan,
             upkeep,
-            chain,
+            chain: ManifestChain::of(store),
             sharing: Sharing::default(),
-            clock,
-            scratch,
-            is_checked,
-            graces,
-            expirer,
-            expired_at,
-            appended,
-            apart,
-            pin,
-            gone,
+            clock: clock.clone(),
+            scratch: Scratch::default(),
+            is_checked: false,
+            graces: Graces::default(),
+            expirer: Expirer::default(),
+            expired_at: None,
+            appended: Appended::default(),
+            apart: HashSet::new(),
+            pin_progress: None,
+            gone: HashMap::new(),
             write_budget: u64::MAX,
             deferred_bytes: None,
         }
@@ -190,7 +197,7 @@ impl Keeper {
         let is_idle = self.is_checked
             && self.sharing.catch_up(&mut self.chain)
             && self.graces.has_noted(self.chain.epoch())
-            && self.pin.is_none()
+            && self.pin_progress.is_none()
             && !is_pin_under_way(&self.chain)
             && matches!(self.due_merge(), Ok(None));
         let next_at = self.next_epoch_at().into_iter().chain(self.graces.end_of(0, self.upkeep.grace)).min();
@@ -222,7 +229,7 @@ impl Keeper {
     /// # Errors
     /// Those of [`Keeper::step`].
     pub fn rows_beyond(&mut self, upkeep: &Upkeep) -> Result<u64, Error> {
-        self.guarded(|keeper| rows_beyond(&keeper.chain, (upkeep, &keeper.clock), &mut keeper.appended))
+        self.guarded(|keeper| rows_beyond(&keeper.chain, upkeep, &keeper.clock, &mut keeper.appended))
     }
 
     /// Returns the time until the files that were obsolete at the start of `epoch` are deleted. `None` once they are.
@@ -312,15 +319,20 @@ impl Keeper {
     /// Returns whether a pin is in progress. Undoes a pin that has stalled, because it would block maintenance forever.
     fn waits_for_pin(&mut self) -> Result<bool, Error> {
         let now = self.clock.monotonic();
-        let known = self.pin.take();
+        let previous = self.pin_progress.take();
         if !is_pin_under_way(&self.chain) {
             return Ok(false);
         }
+
         let newest = self.chain.live().into_iter().map(|chunk| (generation(chunk), chunk.sequence)).max();
-        let newest = newest.map(|(_, sequence)| sequence);
-        let (_, since) =
-            *self.pin.insert(known.filter(|(before, _)| *before == newest).unwrap_or((newest, now)));
-        if now.saturating_sub(since) >= PIN_STILL_MAX && !abandon(&mut self.chain, &self.clock)? {
+        let sequence = newest.map(|(_, sequence)| sequence);
+        let progress = match previous {
+            Some(previous) if previous.sequence == sequence => previous,
+            _ => PinProgress { sequence, seen_at: now },
+        };
+        self.pin_progress = Some(progress);
+
+        if now.saturating_sub(progress.seen_at) >= PIN_STILL_MAX && !abandon(&mut self.chain, &self.clock)? {
             take_back_pin(&self.plan, &mut self.chain, &self.scratch)?;
         }
         Ok(is_pin_under_way(&self.chain))
@@ -329,7 +341,7 @@ impl Keeper {
     /// Returns the time between two epochs: the grace period, or a tenth of the retention age if that is shorter.
     fn pace(&self) -> Duration {
         let part = self.upkeep.age_max().map_or(Duration::MAX, |age| age / PARTS_OF_KEPT);
-        self.upkeep.grace.min(part).clamp(EPOCH_EVERY[0], EPOCH_EVERY[1])
+        self.upkeep.grace.min(part).clamp(EPOCH_INTERVAL_MIN, EPOCH_INTERVAL_MAX)
     }
 
     /// Returns when the next epoch may be due, on the monotonic clock: either to apply retention, or because
@@ -354,7 +366,7 @@ impl Keeper {
             return Ok(0);
         }
 
-        let count = self.expirer.count(&self.chain, (&self.upkeep, &self.clock), &mut self.appended)?;
+        let count = self.expirer.count(&self.chain, &self.upkeep, &self.clock, &mut self.appended)?;
         let mut expired: Vec<Manifest> = self.chain.live().into_iter().take(count).cloned().collect();
         let mut rows = 0;
         // The last chunk carries the table's schema, so it is emptied instead of dropped.
@@ -414,8 +426,12 @@ impl Keeper {
             });
 
         // Before the first epoch, manifests cannot store the tier of the result.
-        let merge = next_merge(pieces, limits).filter(|_| chain.epoch() > 0);
-        failure.map_or(Ok(merge), Err)
+        let merge = next_merge(pieces, limits);
+        match failure {
+            Some(error) => Err(error),
+            None if chain.epoch() == 0 => Ok(None),
+            None => Ok(merge),
+        }
     }
 
     /// Runs the next merge. Returns `None` if none is due or it exceeds the write budget, and `Some(None)` if it was
@@ -443,9 +459,9 @@ impl Keeper {
         run.is_bounded = true;
         loop {
             let summary = self.appended.of_merge(&self.chain, &run.chunks)?;
-            let summary =
-                summary.map(|own| Summary { tier: if is_last { LAST_TIER } else { own.tier }, ..own });
-            match run.rewrite((&self.plan, &self.scratch), &mut self.chain, Without::Nothing, summary)? {
+            let summary = summary
+                .map(|summary| Summary { tier: if is_last { LAST_TIER } else { summary.tier }, ..summary });
+            match run.rewrite(&self.plan, &self.scratch, &mut self.chain, Without::Nothing, summary)? {
                 Rewritten::As(merged) => return Ok(Some(Some(*merged))),
                 Rewritten::Needless | Rewritten::Overtaken => return Ok(Some(None)),
                 Rewritten::TooLong(taken) => {
@@ -469,11 +485,17 @@ impl Keeper {
             let (own, later) = rest.split_at(rest.partition_point(|record| *record <= chunk.last_transid));
             let is_gone = self.gone.get(&chunk.chunk).is_some_and(|gone| gone == own);
             let is_hit = own.last() >= Some(&chunk.first_transid) && !is_gone;
-            if is_hit {
+            let erased = if is_hit {
                 self.ensure_room_for(&chunk)?;
-            }
-            match if is_hit { self.rewrite(chunk, Without::Records(own))? } else { Some(0) } {
-                Some(erased) => (rest, rows) = (later, rows + erased),
+                self.rewrite(chunk, Without::Records(own))?
+            } else {
+                Some(0)
+            };
+            match erased {
+                Some(erased) => {
+                    rest = later;
+                    rows += erased;
+                }
                 None if races == RACES_MAX => return Err(too_many_conflicts("erasing rows")),
                 None => races += 1,
             }
@@ -497,10 +519,13 @@ impl Keeper {
             let chunks = vec![chunk];
             let summary = self.appended.of_merge(&self.chain, &chunks)?;
             for run in Run::split(&self.chain, chunks)? {
-                let job = (&self.plan, &self.scratch);
-                if let Rewritten::As(indexed) =
-                    run.rewrite(job, &mut self.chain, Without::Nothing, summary.clone())?
-                {
+                if let Rewritten::As(indexed) = run.rewrite(
+                    &self.plan,
+                    &self.scratch,
+                    &mut self.chain,
+                    Without::Nothing,
+                    summary.clone(),
+                )? {
                     return Ok(Some(*indexed));
                 }
             }
@@ -535,7 +560,7 @@ impl Keeper {
         let summary = self.appended.of_merge(&self.chain, &chunks)?;
         let Some(run) = Run::split(&self.chain, chunks)?.pop() else { return Ok(None) };
 
-        let (id, rows) = match run.rewrite((&self.plan, &self.scratch), &mut self.chain, without, summary)? {
+        let (id, rows) = match run.rewrite(&self.plan, &self.scratch, &mut self.chain, without, summary)? {
             Rewritten::As(left) => (left.chunk.clone(), rows.saturating_sub(rows_in([&*left]))),
             Rewritten::Needless => (id, 0),
             Rewritten::Overtaken | Rewritten::TooLong(_) => return Ok(None),

@@ -172,14 +172,11 @@ impl<'a> Mender<'a> {
         }
 
         let job = (&self.scratch, Job::Mend(first.first_transid));
-        let ((front, rows), mut after, ()) =
+        let ((front, (bytes, rows)), mut after, ()) =
             shaped.encode(job, |filling| pieces.iter().try_for_each(|piece| self.add(piece, filling)))?;
         if !is_final && !self.erased.is_empty() {
-            Arc::make_mut(&mut after.shape).take_offsets_of(&self.count_offsets(
-                &shaped.shape,
-                first,
-                last,
-            )?);
+            let counted = self.count_offsets(&shaped.shape, first, last)?;
+            Arc::make_mut(&mut after.shape).take_offsets_of(&counted);
         }
         // A new column would get a field id that a later chunk already uses for another column.
         if is_final && after.shape.file_schema() != shaped.shape.file_schema() {
@@ -188,7 +185,7 @@ impl<'a> Mender<'a> {
 
         let mut manifest =
             Manifest { first_block: first.first_block, first_transid: first.first_transid, ..last.clone() };
-        let files = with_shape(&mut manifest, &front, rows, if is_final { &shaped } else { &after });
+        let files = with_shape(&mut manifest, &front, bytes, rows, if is_final { &shaped } else { &after });
         set_id_and_path(self.plan, &mut manifest, 0)?;
         if manifest.chunk == last.chunk {
             // The result is byte-identical to the lost chunk, so its files are restored without a new manifest.

@@ -42,8 +42,8 @@ pub fn skip_lost_numbers(plan: &Plan, log: &Reader, store: &Store, clock: &Clock
             ..head.clone()
         };
         let job = (&Scratch::default(), Job::Mend(manifest.first_transid));
-        let ((front, rows), shaped, ()) = shaped.encode(job, |_| Ok(()))?;
-        let files = with_shape(&mut manifest, &front, rows, &shaped);
+        let ((front, (bytes, rows)), shaped, ()) = shaped.encode(job, |_| Ok(()))?;
+        let files = with_shape(&mut manifest, &front, bytes, rows, &shaped);
         set_id_and_path(plan, &mut manifest, 0)?;
 
         let summary = Summary { appended_ms: [unix_ms(clock.wall()); 2], ..Summary::default() };

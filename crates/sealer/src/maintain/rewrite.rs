@@ -140,14 +140,14 @@ impl Run {
     /// Builds the new chunk, and publishes it. Column ranges are added to `summary` when it is published.
     pub(crate) fn rewrite(
         &self,
-        (plan, scratch): (&Plan, &Scratch),
+        plan: &Plan,
+        scratch: &Scratch,
         chain: &mut ManifestChain,
         without: Without<'_>,
         summary: Option<Summary>,
     ) -> Result<Rewritten, Error> {
-        let (Some(first), Some(last), true) =
-            (self.chunks.first(), self.chunks.last(), is_still_live(chain, &self.chunks)?)
-        else {
+        let is_live = is_still_live(chain, &self.chunks)?;
+        let (Some(first), Some(last), true) = (self.chunks.first(), self.chunks.last(), is_live) else {
             return Ok(Rewritten::Overtaken);
         };
         let first_block = first.first_block;
@@ -222,10 +222,12 @@ impl Run {
 
         // The encoder chooses column encodings from its first batch, so the rows of small chunks are buffered and
         // joined.
-        let (mut waiting, mut size) = (Vec::<RecordBatch>::new(), (0, 0));
-        let hand_over = |encoder: &mut Encoder, waiting: Vec<RecordBatch>| {
-            let own = waiting.first().map_or(&schema, RecordBatch::schema_ref);
-            encoder.add(&join_batches(own, &waiting).map_err(|error| unread(file, error))?)
+        let mut buffer = Vec::<RecordBatch>::new();
+        let mut buffered_rows = 0;
+        let mut buffered_bytes = 0;
+        let flush = |encoder: &mut Encoder, buffer: Vec<RecordBatch>| {
+            let buffer_schema = buffer.first().map_or(&schema, RecordBatch::schema_ref);
+            encoder.add(&join_batches(buffer_schema, &buffer).map_err(|error| unread(file, error))?)
         };
 
         let mut downloaded = VecDeque::new();
@@ -236,36 +238,42 @@ impl Run {
             if downloaded.is_empty() {
                 let next = downloaded_together(self.chunks.get(taken..).unwrap_or_default());
                 let bytes: u64 = next.iter().map(Manifest::bytes).sum();
-                work.need(encoder.memory_bytes() + size.1 + usize::try_from(bytes).unwrap_or(0))?;
+                work.need(encoder.memory_bytes() + buffered_bytes + usize::try_from(bytes).unwrap_or(0))?;
                 downloaded = chain.store().read_files(next, file)?.into();
             }
 
             let (reader, reading) = reader_of_shape(file, downloaded.pop_front().unwrap_or_default())?;
             let reading = reading + downloaded.iter().map(Bytes::len).sum::<usize>();
-            work.need(encoder.memory_bytes() + size.1 + reading)?;
+            work.need(encoder.memory_bytes() + buffered_bytes + reading)?;
             for rows in reader {
                 let rows = rows.and_then(|rows| {
                     sieve.sift(if is_wide { rows } else { conform(&rows, &schema)? }, RECORD)
                 });
                 let rows = rows.map_err(|error| unread(&chunk.object_name(file), error))?;
-                work.need(encoder.memory_bytes() + reading + 3 * (size.1 + rows.get_array_memory_size()))?;
-                if waiting.first().is_some_and(|first| first.schema_ref() != rows.schema_ref()) {
-                    size = (0, 0);
-                    hand_over(&mut encoder, mem::take(&mut waiting))?;
+                work.need(
+                    encoder.memory_bytes() + reading + 3 * (buffered_bytes + rows.get_array_memory_size()),
+                )?;
+
+                if buffer.first().is_some_and(|first| first.schema_ref() != rows.schema_ref()) {
+                    buffered_rows = 0;
+                    buffered_bytes = 0;
+                    flush(&mut encoder, mem::take(&mut buffer))?;
                 }
-                size = (size.0 + rows.num_rows(), size.1 + rows.get_array_memory_size());
-                waiting.push(rows);
-                if size.0 >= PORTION_ROWS || size.1 >= PORTION_BYTES {
-                    size = (0, 0);
-                    hand_over(&mut encoder, mem::take(&mut waiting))?;
+                buffered_rows += rows.num_rows();
+                buffered_bytes += rows.get_array_memory_size();
+                buffer.push(rows);
+                if buffered_rows >= PORTION_ROWS || buffered_bytes >= PORTION_BYTES {
+                    buffered_rows = 0;
+                    buffered_bytes = 0;
+                    flush(&mut encoder, mem::take(&mut buffer))?;
                 }
             }
         }
 
-        hand_over(&mut encoder, waiting)?;
+        flush(&mut encoder, buffer)?;
         work.need(encoder.memory_bytes())?;
-        let (front, rest) = encoder.finish_after_front()?;
-        let files = with_shape(manifest, &front, rest, &shaped);
+        let (front, (bytes, rows)) = encoder.finish_after_front()?;
+        let files = with_shape(manifest, &front, bytes, rows, &shaped);
         Ok(Ok((front, files)))
     }
 

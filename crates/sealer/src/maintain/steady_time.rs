@@ -28,8 +28,16 @@ struct Note {
 
 #[derive(Debug, Default)]
 pub(crate) struct SteadyTime {
-    /// The last steady time, and when that was by the clock that never jumps.
-    last: Option<(u64, Duration)>,
+    last: Option<LastAdvance>,
+}
+
+/// The last time that this process advanced the clock.
+#[derive(Clone, Copy, Debug)]
+struct LastAdvance {
+    /// The retention time that it reached.
+    steady_ms: u64,
+    /// When that was, on the monotonic clock.
+    at: Duration,
 }
 
 /// Accepts a jump of the wall clock. Retention normally ignores a sudden jump; after this call, the rows that are too
@@ -63,8 +71,8 @@ impl SteadyTime {
             None => wall_ms,
             Some(note) => {
                 let most = match self.last {
-                    Some((steady_ms, at)) => steady_ms.saturating_add(2 * millis(now.saturating_sub(at))),
-                    // A process that is started again and again gains no more than one that runs.
+                    Some(last) => last.steady_ms.saturating_add(2 * millis(now.saturating_sub(last.at))),
+                    // A process that restarts repeatedly must not advance faster than one that keeps running.
                     None => note
                         .steady_ms
                         .saturating_add(millis(pause_max).min(wall_ms.saturating_sub(note.wall_ms) * 2)),
@@ -75,7 +83,7 @@ impl SteadyTime {
 
         let note = serde_json::to_vec(&Note { steady_ms, wall_ms }).expect("numbers become JSON");
         store.place().put(NOTE, note.into())?;
-        self.last = Some((steady_ms, now));
+        self.last = Some(LastAdvance { steady_ms, at: now });
         // The modification time of the file just written shows the store's own clock.
         let of_store = store.place().list_dated(FOLDER)?.into_iter().filter_map(|(_, time)| time).max();
         Ok(steady_ms.min(wall_ms).min(of_store.map_or(u64::MAX, unix_ms)))
@@ -83,7 +91,7 @@ impl SteadyTime {
 
     /// Returns when this process last advanced the clock, in monotonic time.
     pub(crate) fn advanced_at(&self) -> Option<Duration> {
-        self.last.map(|(_, at)| at)
+        self.last.map(|last| last.at)
     }
 }
 

@@ -39,7 +39,9 @@ pub(crate) struct Merge {
 /// Returns the next merge, if one is due. Consumes `chunks` only as far as needed.
 pub(crate) fn next_merge(pieces: impl Iterator<Item = Piece>, limits: Limits) -> Option<Merge> {
     // Group the chunks that will end up in the same chunk of the last tier. A complete group is merged at once.
-    let (mut start, mut group, mut bytes) = (0, Vec::<Piece>::new(), 0_u64);
+    let mut start = 0;
+    let mut group = Vec::<Piece>::new();
+    let mut bytes = 0_u64;
     for (place, piece) in pieces.enumerate() {
         let is_finished = piece.tier >= LAST_TIER || piece.bytes > limits.bytes_max / 2;
         let span = group.first().map_or(0, |first| piece.appended_ms[1].saturating_sub(first.appended_ms[0]));
@@ -48,7 +50,9 @@ pub(crate) fn next_merge(pieces: impl Iterator<Item = Piece>, limits: Limits) ->
             if group.len() > 1 {
                 return Some(Merge { places: start..place, is_last: true });
             }
-            (start, group, bytes) = (place + usize::from(is_finished), Vec::new(), 0);
+            start = place + usize::from(is_finished);
+            group.clear();
+            bytes = 0;
         }
         if !is_finished {
             group.push(piece);
@@ -81,7 +85,9 @@ mod tests {
 
     /// Simulates sealing a chunk each minute. Returns the peak number of chunks, and the most merges of any row.
     fn play(days: u64, limits: Limits, mut size: impl FnMut() -> u64) -> (usize, u8) {
-        let (mut live, mut most, mut merged_max) = (Vec::<(Piece, u8)>::new(), 0, 0);
+        let mut live = Vec::<(Piece, u8)>::new();
+        let mut most = 0;
+        let mut merged_max = 0;
         for now in (0..days * DAY_MS).step_by(60_000) {
             live.push((Piece { bytes: size(), tier: 0, appended_ms: [now; 2], follows: true }, 0));
             while let Some(Merge { places, is_last }) =

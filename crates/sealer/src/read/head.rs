@@ -20,7 +20,7 @@ use crate::rows::stretches::stretches;
 use crate::rows::trial::Misfits;
 use crate::rows::walk::Walk;
 use crate::seal::resume_point::ResumePoint;
-use crate::seal::sealing::{Base, Made, make_from, set_id_and_path, trimmed};
+use crate::seal::sealing::{Base, ChunkBuilder, Made, set_id_and_path, trimmed};
 
 /// A part ends when its records reach this size. Parts are built in memory, and the part in which a new chunk ends has
 /// to be rebuilt.
@@ -37,10 +37,12 @@ const RECORD_BYTES: u64 = 32;
 /// record's part at least four times as large.
 const MERGED_MIN: usize = 8;
 
-/// With more parts than the first number, a query waits for a merge of up to so many bytes. With more than the second,
-/// it waits for any merge, because then nobody else seems to merge.
-const PARTS_MAX: [usize; 2] = [64, 256];
+/// With more parts than this, a query merges some itself, if they have at most [`INLINE_MERGE_BYTES_MAX`].
+const PARTS_SOFT_MAX: usize = 64;
 const AT_ONCE_BYTES_MAX: u64 = 1 << 20;
+
+/// With more parts than this, a query runs a merge of any size, because no background task seems to merge.
+const PARTS_HARD_MAX: usize = 256;
 
 /// The inputs that all parts of a head are built with. They change when the manifest chain does.
 #[derive(Debug)]
@@ -84,7 +86,7 @@ pub(crate) struct Head {
 impl Head {
     /// Returns the head that follows the last chunk of `context`. Reuses the parts of the previous head where possible.
     pub(crate) fn new(ground: Arc<Ground>, before: Option<Head>) -> Head {
-        let (parts, mut earlier) = (Vec::new(), Vec::new());
+        let mut earlier = Vec::new();
         let is_alike = |old: &Head| {
             let old = &old.ground;
             (old.resume.shift(), &old.field_ids.tables) == (ground.resume.shift(), &ground.field_ids.tables)
@@ -98,7 +100,7 @@ impl Head {
             earlier = [old.parts, old.earlier].concat();
             earlier.retain(|part| part.first > ground.resume.in_log);
         }
-        Head { ground, parts, earlier }
+        Head { ground, parts: Vec::new(), earlier }
     }
 
     /// A new chunk usually ends inside a part. This rebuilds the rest of that part as the first part of the next
@@ -141,7 +143,7 @@ impl Head {
         let last =
             self.earlier.first().and_then(|part| part.first.previous()).map_or(last, |end| end.min(last));
         let (last, bytes) = measure(&self.ground.plan, log, first, last)?;
-        let part = self.ground.make(log, (first, walk), (last, bytes), scratch)?;
+        let part = self.ground.make(log, first, last, bytes, walk, scratch)?;
 
         self.parts.truncate(self.parts.len() - usize::from(open.is_some()));
         self.push(Arc::new(part));
@@ -168,14 +170,17 @@ impl Head {
 
     /// Like [`Head::to_merge`], but only if a query would soon be forced to merge the parts.
     pub(crate) fn to_merge_if_many(&self) -> Option<Vec<Arc<Part>>> {
-        (self.parts.len() > PARTS_MAX[1] / 4 * 3).then(|| self.to_merge())?
+        if self.parts.len() > PARTS_HARD_MAX / 4 * 3 { self.to_merge() } else { None }
     }
 
     /// Like [`Head::to_merge`], but only if a query should merge the parts itself.
     pub(crate) fn to_merge_at_once(&self) -> Option<Vec<Arc<Part>>> {
-        let run = (self.parts.len() > PARTS_MAX[0]).then(|| self.to_merge())??;
+        if self.parts.len() <= PARTS_SOFT_MAX {
+            return None;
+        }
+        let run = self.to_merge()?;
         let is_quick = run.iter().map(|part| part.bytes).sum::<u64>() <= AT_ONCE_BYTES_MAX;
-        (is_quick || self.parts.len() > PARTS_MAX[1]).then_some(run)
+        (is_quick || self.parts.len() > PARTS_HARD_MAX).then_some(run)
     }
 
     /// Replaces a run of parts with their merged part, if the head still has that run.
@@ -203,8 +208,7 @@ impl Ground {
     ) -> Result<Option<Part>, Error> {
         let Some((first, last)) = run.first().zip(run.last()) else { return Ok(None) };
         let bytes = run.iter().map(|part| part.bytes).sum();
-        let merged =
-            self.make(log, (first.first, first.walk_before.clone()), (last.last.id, bytes), scratch)?;
+        let merged = self.make(log, first.first, last.last.id, bytes, first.walk_before.clone(), scratch)?;
         // The next part was built from the run's final cursor, so the merged part must end with the same one.
         Ok(Some(merged).filter(|merged| (&merged.walk, merged.last) == (&last.walk, last.last)))
     }
@@ -212,15 +216,20 @@ impl Ground {
     fn make(
         &self,
         log: &Reader,
-        (first, walk_before): (TransId, Option<Walk>),
-        (last, bytes): (TransId, u64),
+        first: TransId,
+        last: TransId,
+        bytes: u64,
+        walk_before: Option<Walk>,
         scratch: &Scratch,
     ) -> Result<Part, Error> {
         let base = Base { resume: self.resume.moved_to(first), ..self.base() };
-        let walk =
-            walk_before.clone().map_or_else(|| base.walk_to(&self.plan, log, last).map(Walk::lenient), Ok)?;
+        let walk = match &walk_before {
+            Some(walk) => walk.clone(),
+            None => base.walk_to(&self.plan, log, last)?.lenient(),
+        };
+        let builder = ChunkBuilder { plan: &self.plan, field_ids: &self.field_ids, log, scratch };
         let Made { mut manifest, last, files, trial, walk, front: _memory, .. } =
-            make_from(&self.plan, &self.field_ids, log, (&base, walk), last, (scratch, Job::Part))?;
+            builder.build_from(&base, walk, last, Job::Part)?;
 
         // SQD's layout would name the part after its last block's hash, which does not change with each record. Without
         // the hash, the name depends on the content.
@@ -279,7 +288,9 @@ mod tests {
 
     #[test]
     fn small_parts_stay_few_and_each_byte_is_merged_a_few_times() {
-        let (mut sizes, mut merged, mut most) = (Vec::new(), 0, 0);
+        let mut sizes = Vec::new();
+        let mut merged = 0;
+        let mut most = 0;
         let parts = (500 << 20) / OPEN_BYTES_MAX;
         for _ in 0..parts {
             sizes.push(OPEN_BYTES_MAX);

@@ -133,7 +133,7 @@ fn scan_file(
             let (start, len) = group.column(leaf).byte_range();
             memory = memory.saturating_add(usize::try_from(len).unwrap_or(0));
             work.need(memory)?;
-            columns.push(RowGroup(start, read(start..start.saturating_add(len))?));
+            columns.push(RowGroup { offset: start, bytes: read(start..start.saturating_add(len))? });
         }
 
         let reader = ParquetRecordBatchReaderBuilder::new_with_metadata(Columns(columns), metadata.clone())
@@ -164,7 +164,7 @@ fn visit_rows(rows: &RecordBatch, key_json: &str, visit: &mut dyn FnMut(KeyedRow
 
 impl Columns {
     fn at(&self, offset: u64) -> Result<&RowGroup, ParquetError> {
-        self.0.iter().find(|column| (column.0..column.len()).contains(&offset)).ok_or_else(outside)
+        self.0.iter().find(|column| (column.offset..column.len()).contains(&offset)).ok_or_else(outside)
     }
 }
 

@@ -210,7 +210,8 @@ impl ObjectStore for LiveStore {
             return Ok(listed);
         }
 
-        let (mut folders, mut objects) = (BTreeSet::new(), Vec::new());
+        let mut folders = BTreeSet::new();
+        let mut objects = Vec::new();
         let mut found = self.list(prefix);
         while let Some(meta) = found.try_next().await? {
             let parts: Vec<_> = meta.location.prefix_match(&above).into_iter().flatten().take(2).collect();

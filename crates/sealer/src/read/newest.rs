@@ -38,8 +38,12 @@ pub struct NewestRows {
     pub rows: Vec<Vec<Option<String>>>,
 }
 
-/// The bytes of one row group or of a part of it, and where they begin in their file.
-pub(super) struct RowGroup(pub(super) u64, pub(super) Bytes);
+/// A byte range of a Parquet file, which the Parquet reader addresses by offsets in the whole file.
+pub(super) struct RowGroup {
+    /// Where `bytes` begins in the file.
+    pub(super) offset: u64,
+    pub(super) bytes: Bytes,
+}
 
 impl Dataset {
     /// Returns the last `count` rows of the dataset's table with an inferred schema, or no rows if there is no such
@@ -70,8 +74,8 @@ impl Dataset {
         let file = &shaped.file;
         let schema = Arc::new(Schema::new(shaped.shape.table_fields()));
         let has_rows = |chunk: &&Manifest| chunk.files.get(file).is_some_and(|entry| entry.rows > 0);
-        let unsealed = self.head.iter().rev().flat_map(|part| &part.files).filter(|(name, _)| name == file);
-        let mut unsealed = unsealed;
+        let mut unsealed =
+            self.head.iter().rev().flat_map(|part| &part.files).filter(|(name, _)| name == file);
         let mut chunks = self.chunks.iter().rev().filter(has_rows);
 
         let mut newest = NewestRows::default();
@@ -82,18 +86,23 @@ impl Dataset {
                 let footer = ParquetMetaDataReader::new()
                     .parse_and_finish(&bytes)
                     .map_err(|error| unread(file, error))?;
-                last_rows(work, (file, footer), (&schema, wanted), |_| Ok(RowGroup(0, bytes.clone())))?
+                last_rows(work, file, footer, &schema, wanted, |_| {
+                    Ok(RowGroup { offset: 0, bytes: bytes.clone() })
+                })?
             } else if let Some(chunk) = chunks.next() {
                 let name = chunk.object_name(file);
-                last_rows(work, (&name, footer(store, chunk, file)?), (&schema, wanted), |range| {
+                last_rows(work, &name, footer(store, chunk, file)?, &schema, wanted, |range| {
                     let bytes = store.place().get_part(&name, range.clone())?;
-                    Ok(RowGroup(range.start, bytes.ok_or_else(|| Error::damaged(&name, "it is missing"))?))
+                    let bytes = bytes.ok_or_else(|| Error::damaged(&name, "it is missing"))?;
+                    Ok(RowGroup { offset: range.start, bytes })
                 })?
             } else {
                 break;
             };
             newest.rows.append(&mut earlier.rows);
-            newest.columns = if earlier.columns.is_empty() { newest.columns } else { earlier.columns };
+            if !earlier.columns.is_empty() {
+                newest.columns = earlier.columns;
+            }
         }
         Ok(newest)
     }
@@ -102,8 +111,10 @@ impl Dataset {
 /// Returns the last `wanted` rows of a file, converted to `schema`. `read` fetches a byte range of the file.
 fn last_rows(
     work: &mut Work<'_>,
-    (name, footer): (&str, ParquetMetaData),
-    (schema, wanted): (&SchemaRef, usize),
+    name: &str,
+    footer: ParquetMetaData,
+    schema: &SchemaRef,
+    wanted: usize,
     read: impl Fn(Range<u64>) -> Result<RowGroup, Error>,
 ) -> Result<NewestRows, Error> {
     let at_a_time = batch_rows(&footer).min(wanted);
@@ -152,7 +163,7 @@ impl NewestRows {
         let columns = rows.columns().iter().map(shortened).collect::<Result<_, _>>()?;
         let rows = conform(&RecordBatch::try_new(rows.schema(), columns)?, schema)?;
         let mut leaves = Vec::new();
-        find_leaves("", (rows.schema_ref().fields(), rows.columns()), &mut leaves);
+        find_leaves("", rows.schema_ref().fields(), rows.columns(), &mut leaves);
         let cells = |row| leaves.iter().map(|(_, column)| cell(column, row)).collect();
         self.rows.splice(place..place, (0..rows.num_rows()).rev().map(cells));
         self.columns = leaves.into_iter().map(|(name, _)| name).collect();
@@ -195,15 +206,11 @@ fn shortened(column: &ArrayRef) -> Result<ArrayRef, ArrowError> {
 }
 
 /// Flattens structs, and appends each leaf column with its dotted name to `leaves`.
-fn find_leaves(
-    prefix: &str,
-    (fields, columns): (&Fields, &[ArrayRef]),
-    leaves: &mut Vec<(String, ArrayRef)>,
-) {
+fn find_leaves(prefix: &str, fields: &Fields, columns: &[ArrayRef], leaves: &mut Vec<(String, ArrayRef)>) {
     for (field, column) in fields.iter().zip(columns) {
         let name = format!("{prefix}{}", field.name());
         match column.as_struct_opt() {
-            Some(inner) => find_leaves(&format!("{name}."), (inner.fields(), inner.columns()), leaves),
+            Some(inner) => find_leaves(&format!("{name}."), inner.fields(), inner.columns(), leaves),
             None => leaves.push((name, ArrayRef::clone(column))),
         }
     }
@@ -226,10 +233,10 @@ fn cell(column: &ArrayRef, row: usize) -> Option<String> {
 impl RowGroup {
     /// Returns the bytes from the file offset `start` to the end of the slice.
     fn rest(&self, start: u64) -> Result<Bytes, ParquetError> {
-        let skipped = start.checked_sub(self.0).and_then(|skipped| usize::try_from(skipped).ok());
+        let skipped = start.checked_sub(self.offset).and_then(|skipped| usize::try_from(skipped).ok());
         skipped
-            .filter(|skipped| *skipped <= self.1.len())
-            .map(|skipped| self.1.slice(skipped..))
+            .filter(|skipped| *skipped <= self.bytes.len())
+            .map(|skipped| self.bytes.slice(skipped..))
             .ok_or_else(outside)
     }
 }
@@ -240,7 +247,7 @@ pub(super) fn outside() -> ParquetError {
 
 impl Length for RowGroup {
     fn len(&self) -> u64 {
-        self.0.saturating_add(self.1.len() as u64)
+        self.offset.saturating_add(self.bytes.len() as u64)
     }
 }
 

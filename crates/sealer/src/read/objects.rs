@@ -75,11 +75,11 @@ impl Objects {
     pub fn keep_table(&self, location: &str, table: &IcebergTable) -> Result<(), Error> {
         for (name, bytes) in &table.objects {
             let url = format!("{location}/{}", shared_name(name));
-            let known = self.find(&url).map(|kept| kept.blob);
-            self.keep(
-                url,
-                known.map_or_else(|| self.scratch.keep(bytes), Ok).map_err(|error| unkept(&error))?,
-            );
+            let blob = match self.find(&url) {
+                Some(existing) => existing.blob,
+                None => self.scratch.keep(bytes).map_err(|error| unkept(&error))?,
+            };
+            self.keep(url, blob);
         }
         Ok(())
     }
@@ -153,8 +153,10 @@ impl Kept {
         let failed = |source| object_store::Error::Generic { store: "scratch", source };
         let meta = self.meta(location);
         options.check_preconditions(&meta)?;
-        let range = options.range.as_ref().map_or(Ok(0..meta.size), |range| range.as_range(meta.size));
-        let range = range.map_err(|error| failed(error.into()))?;
+        let range = match &options.range {
+            Some(range) => range.as_range(meta.size).map_err(|error| failed(error.into()))?,
+            None => 0..meta.size,
+        };
 
         let blob = self.blob;
         let wanted = if options.head { 0..0 } else { range.clone() };
@@ -170,7 +172,8 @@ impl Kept {
         } else {
             stream::iter([blob.read(wanted).map_err(|error| failed(error.into()))]).boxed()
         });
-        let (attributes, extensions) = Default::default();
+        let attributes = object_store::Attributes::default();
+        let extensions = object_store::Extensions::default();
         Ok(GetResult { payload, meta, range, attributes, extensions })
     }
 }

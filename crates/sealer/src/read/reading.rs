@@ -119,7 +119,8 @@ impl Covered {
 pub struct Reading {
     chain: ManifestChain,
     origin: Origin,
-    head: Option<(Plan, Reader)>,
+    /// The log whose unsealed records follow the chunks, and the plan by which it is sealed.
+    log: Option<(Plan, Reader)>,
     /// The requested blocks.
     wanted: Range<u64>,
     /// The store's number for the next record to return.
@@ -168,7 +169,7 @@ impl Reading {
         Reading {
             chain,
             origin,
-            head,
+            log: head,
             wanted: blocks,
             next: TransId::FIRST,
             phase,
@@ -261,7 +262,7 @@ impl Reading {
         if let Some(head) = sealed.and_then(|head| TransId::new(head.last_transid)) {
             self.next = self.next.max(head.next());
         }
-        let Some((plan, log)) = &self.head else {
+        let Some((plan, log)) = &self.log else {
             let known = self.chain.next_sequence();
             Origin::expect_all_manifests(&mut self.chain)?;
             return Ok(self.chain.next_sequence() != known);
@@ -301,25 +302,25 @@ impl Reading {
         if let Err(rtrans::Error::RolledBack { .. }) = log.expect_kept(resume.to_log(self.next), began) {
             return Ok(true);
         }
-        let head = Head { resume, follow, walk, types, rows: VecDeque::new() };
-        self.phase = Phase::Log(Box::new(head));
+        let tail = Head { resume, follow, walk, types, rows: VecDeque::new() };
+        self.phase = Phase::Log(Box::new(tail));
         Ok(true)
     }
 
     /// Returns the next line from the log. After a trim or a rollback, the phase goes back to [`Phase::Seek`].
     fn next_of_log(&mut self, timeout: Duration) -> Result<Option<Line>, Error> {
-        let (Phase::Log(head), Some((plan, _))) = (&mut self.phase, &self.head) else { return Ok(None) };
+        let (Phase::Log(tail), Some((plan, _))) = (&mut self.phase, &self.log) else { return Ok(None) };
         loop {
-            if let Some(line) = head.rows.pop_front() {
+            if let Some(line) = tail.rows.pop_front() {
                 return Ok(Some(line));
             }
 
-            match head.follow.next_within(timeout) {
+            match tail.follow.next_within(timeout) {
                 Ok(None) => return Ok(None),
                 Ok(Some(record)) => {
-                    let id = head.resume.to_store(record.id);
-                    match rows_of(plan, head.types, &mut head.walk, record, id) {
-                        Ok(rows) => head.rows.extend(rows),
+                    let id = tail.resume.to_store(record.id);
+                    match rows_of(plan, tail.types, &mut tail.walk, record, id) {
+                        Ok(rows) => tail.rows.extend(rows),
                         Err(error) => {
                             // The next call reads this record again.
                             self.phase = Phase::Between;
@@ -330,11 +331,11 @@ impl Reading {
                     self.next = id.next();
                 }
                 Err(rtrans::Error::Trimmed { first }) => {
-                    let first = head.resume.to_store(first);
+                    let first = tail.resume.to_store(first);
                     return self.trimmed(first).map(|()| None);
                 }
                 Err(rtrans::Error::RolledBack { after }) => {
-                    let resume = head.resume;
+                    let resume = tail.resume;
                     return Ok(self.rolled_back(after, resume));
                 }
                 Err(error) => return Err(error.into()),
@@ -366,7 +367,7 @@ impl Reading {
         self.next = self.next.min(again);
         self.phase = Phase::Between;
 
-        if let Some((plan, log)) = &self.head {
+        if let Some((plan, log)) = &self.log {
             let from = match (&plan.numbering, in_log) {
                 (Numbering::OnePerBlock, _) => plan.first_block.saturating_add(again.get().saturating_sub(1)),
                 (Numbering::Fields(_), Some(after)) => {

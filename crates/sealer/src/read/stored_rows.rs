@@ -95,7 +95,7 @@ impl ChunkRows {
     }
 }
 
-/// Some thousand rows.
+/// The result of reading one batch of rows.
 type Batch = Result<RecordBatch, ArrowError>;
 
 impl FileRows {

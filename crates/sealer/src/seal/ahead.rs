@@ -11,12 +11,11 @@ use host::Clock;
 use rtrans::{Moment, Reader, TransId};
 
 use crate::files::field_ids::FieldIds;
-use crate::files::scratch::Scratch;
 use crate::files::shaped::Shaped;
-use crate::plan::{Pending, Plan};
+use crate::plan::Pending;
 use crate::seal::resume_point::ResumePoint;
 use crate::seal::scout::Scout;
-use crate::seal::sealing::{Base, Made, make};
+use crate::seal::sealing::{Base, ChunkBuilder, Made};
 
 /// The smallest chunk for which pipelining pays. A smaller one is built in less time than one request takes.
 const BYTES_MIN: u64 = 4 << 20;
@@ -31,45 +30,65 @@ pub(crate) struct Ahead {
     thread: JoinHandle<Option<Made>>,
 }
 
-/// The id of the chunk before, where the log continues, and the shape of the table there.
-type Ground = (Option<String>, ResumePoint, Option<Shaped>);
+/// Everything besides its records that determines a chunk's bytes.
+#[derive(Debug, PartialEq)]
+struct Ground {
+    previous_chunk_id: Option<String>,
+    resume: ResumePoint,
+    /// The inferred schema after the previous chunk.
+    schema: Option<Shaped>,
+}
 
-fn ground_of(base: &Base<'_>, field_ids: &FieldIds) -> Ground {
-    (base.head.map(|head| head.chunk.clone()), base.resume, field_ids.shaped.clone())
+impl Ground {
+    fn of(base: &Base<'_>, field_ids: &FieldIds) -> Ground {
+        Ground {
+            previous_chunk_id: base.head.map(|head| head.chunk.clone()),
+            resume: base.resume,
+            schema: field_ids.shaped.clone(),
+        }
+    }
 }
 
 impl Ahead {
-    /// Begins the chunk after one of this size, if its table shapes itself and as many records wait again.
-    pub(crate) fn after(
-        (made, size): (&Made, Pending),
-        (plan, field_ids, resume): (&Plan, &FieldIds, ResumePoint),
-        (log, began): (&Reader, Moment),
-        (scratch, clock): (&Scratch, &Clock),
+    /// Starts to build the chunk after `previous`, which began at `resume` and has `previous_size`. Returns `None`
+    /// unless the table has an inferred schema, `previous` is large, and at least as many records are waiting again.
+    pub(crate) fn start(
+        builder: ChunkBuilder<'_>,
+        previous: &Made,
+        previous_size: Pending,
+        resume: ResumePoint,
+        began: Moment,
+        clock: &Clock,
     ) -> Option<Ahead> {
-        let resume = resume.moved_to(made.last.id.next());
-        let waiting = log.next_id().get().saturating_sub(resume.in_log.get());
-        // The next one would probably hold memory too.
-        if size.bytes < BYTES_MIN || waiting < size.records || made.front.holds_memory() {
+        let resume = resume.moved_to(previous.last.id.next());
+        let waiting = builder.log.next_id().get().saturating_sub(resume.in_log.get());
+        // If the previous chunk holds a memory reservation, the next one probably would too, and be discarded below.
+        if previous_size.bytes < BYTES_MIN || waiting < previous_size.records || previous.front.holds_memory()
+        {
             return None;
         }
-        let mut field_ids = field_ids.clone();
-        field_ids.shaped.as_mut()?.shape = Arc::clone(made.walk.shape.as_ref()?);
-        let head = made.manifest.clone();
-        let plan = plan.clone();
-        let log = log.clone();
-        let scratch = scratch.clone();
+
+        let mut field_ids = builder.field_ids.clone();
+        field_ids.shaped.as_mut()?.shape = Arc::clone(previous.walk.shape.as_ref()?);
+        let head = previous.manifest.clone();
+        let plan = builder.plan.clone();
+        let log = builder.log.clone();
+        let scratch = builder.scratch.clone();
         let clock = clock.clone();
-        let ground = ground_of(&Base { head: Some(&head), top: None, resume }, &field_ids);
+        let ground = Ground::of(&Base { head: Some(&head), top: None, resume }, &field_ids);
+
         let work = move || {
             let base = Base { head: Some(&head), top: None, resume };
             let mut scout = Scout::new(&plan, &base);
-            // The step finds an error again, and reports it.
-            let last =
-                scout.find_end(&plan, &log, None, &clock).ok()?.filter(|_| plan.cut.is_full(&scout.whole))?;
-            // The upload of the chunk before may wait for memory, so this one must not keep any until that has ended.
-            make(&plan, &field_ids, &log, &base, last, &scratch)
-                .ok()
-                .filter(|made| !made.front.holds_memory())
+            // Errors are ignored here: the next step will hit them again, and report them.
+            let last = scout.find_end(&plan, &log, None, &clock).ok()??;
+            if !plan.cut.is_full(&scout.whole) {
+                return None;
+            }
+
+            let builder = ChunkBuilder { plan: &plan, field_ids: &field_ids, log: &log, scratch: &scratch };
+            // The previous chunk's upload may be waiting for memory, so this chunk must not hold a reservation.
+            builder.build(&base, last).ok().filter(|made| !made.front.holds_memory())
         };
         let thread = Builder::new().name("sealer-ahead".to_owned()).spawn(work).ok()?;
         Some(Ahead { ground, began, thread })
@@ -84,7 +103,7 @@ impl Ahead {
         last: TransId,
     ) -> Option<Made> {
         let made = self.thread.join().ok()??;
-        let is_same = self.ground == ground_of(base, field_ids) && made.last.id == last;
+        let is_same = self.ground == Ground::of(base, field_ids) && made.last.id == last;
         (is_same && log.expect_kept(last, self.began).is_ok()).then_some(made)
     }
 }

@@ -38,8 +38,12 @@ pub struct AsyncSealer {
     work: Option<JoinHandle<Worked>>,
 }
 
-/// The sealer and the result of its step.
-type Worked = (Box<Sealer>, Result<Step, Error>);
+/// What the blocking task returns.
+#[derive(Debug)]
+struct Worked {
+    sealer: Box<Sealer>,
+    step: Result<Step, Error>,
+}
 
 impl AsyncSealer {
     /// Wraps a sealer.
@@ -75,11 +79,11 @@ impl AsyncSealer {
                     Ok(Step::Waiting { records }) => sealer.wait().map(|()| Step::Waiting { records }),
                     step => step,
                 };
-                (sealer, step)
+                Worked { sealer, step }
             }));
         }
         let work = self.work.as_mut().expect("a sealer is idle or at work");
-        let (sealer, step) = work.await.unwrap_or_else(|error| resume_unwind(error.into_panic()));
+        let Worked { sealer, step } = work.await.unwrap_or_else(|error| resume_unwind(error.into_panic()));
         self.idle = Some(sealer);
         step
     }

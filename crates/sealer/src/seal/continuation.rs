@@ -96,7 +96,7 @@ pub fn continue_store(
 
         // Decide at which record the log should continue the store.
         let head = chain.head();
-        let from = how.from.filter(|_| !is_noted);
+        let from = if is_noted { None } else { how.from };
         let proved = proof(&origin, joined, head, log)?;
         let unsealed = first_unsealed(proved, Continuation { from, ..how }, log)?;
         if let Some(joined) = joined.filter(|joined| *joined > unsealed) {

@@ -40,7 +40,8 @@ impl Encoding {
     /// Returns the files and their entries for a manifest. `blocks.parquet` is the last file, because in
     /// SQD's layout it shows that the chunk is complete.
     pub(crate) fn finish(self) -> Result<(Files, BTreeMap<String, FileEntry>), Error> {
-        let (mut files, mut entries) = (Vec::new(), BTreeMap::new());
+        let mut files = Vec::new();
+        let mut entries = BTreeMap::new();
         for (name, (kind, encoder)) in self.files {
             let (bytes, rows) = encoder.finish()?;
             entries.insert(name.clone(), Front::default().entry(&bytes, kind, rows));
@@ -58,7 +59,9 @@ pub(super) fn encode_beside<T>(
     fill: impl FnOnce(&mut dyn FnMut(Filled)) -> Result<T, Error>,
 ) -> Result<(T, Encoding), Error> {
     thread::scope(|scope| {
-        let (mut first, mut bytes, mut second_thread) = (Vec::new(), 0, None);
+        let mut first = Vec::new();
+        let mut bytes = 0;
+        let mut second_thread = None;
         let filled = fill(&mut |rows| {
             bytes += rows.batch.get_array_memory_size();
             if bytes < THREAD_BYTES_MIN {

@@ -56,10 +56,10 @@ pub(crate) fn abandon(chain: &mut ManifestChain, clock: &Clock) -> Result<bool, 
 
         if chain.take_back(made.iter().map(|chunk| chunk.chunk.clone()).collect(), clock)? {
             // No query has seen these chunks, so they need no grace period. Their directories belong to a past epoch.
-            return made
-                .iter()
-                .try_for_each(|chunk| chain.store().place().remove_folder(&chunk.path))
-                .map(|()| true);
+            for chunk in &made {
+                chain.store().place().remove_folder(&chunk.path)?;
+            }
+            return Ok(true);
         }
     }
     Err(overtaken())
@@ -70,7 +70,8 @@ pub(crate) fn abandon(chain: &mut ManifestChain, clock: &Clock) -> Result<bool, 
 pub(crate) fn apply_pins(
     plan: &Plan,
     chain: &mut ManifestChain,
-    (scratch, clock): (&Scratch, &Clock),
+    scratch: &Scratch,
+    clock: &Clock,
     guard: Option<&dyn PinGuard>,
 ) -> Result<(), Error> {
     if is_torn(chain) {
@@ -80,10 +81,10 @@ pub(crate) fn apply_pins(
     let pins = plan.pins();
     let past_drops = plan.past_drops();
     for _ in 0..RACES_MAX {
-        let Some(last) = chain.last_live().filter(|_| !pins.is_empty() || !past_drops.is_empty()).cloned()
-        else {
+        if pins.is_empty() && past_drops.is_empty() {
             return Ok(());
-        };
+        }
+        let Some(last) = chain.last_live().cloned() else { return Ok(()) };
         let Some(mut shaped) = Shaped::of(chain.store(), &last)? else { return Ok(()) };
 
         // Cancel an unfinished column drop that the plan has withdrawn. A rewrite reads the live chunks, and the ones
@@ -122,8 +123,8 @@ pub(crate) fn apply_pins(
                 work.need(usize::try_from(last.bytes()).unwrap_or(0))?;
                 chain.store().read_file(&last, &shaped.file)
             })?;
-            let rows = (Front::default(), (bytes, rows_in(&last, &shaped)));
-            draft(plan, chain, &last, (rows, &shaped))?.replace(plan, chain, slice::from_ref(&last))?;
+            let encoded = (Front::default(), (bytes, rows_in(&last, &shaped)));
+            draft(plan, chain, &last, encoded, &shaped)?.replace(plan, chain, slice::from_ref(&last))?;
         }
     }
     Err(overtaken())
@@ -139,8 +140,9 @@ fn shape_under_way(chain: &ManifestChain) -> Result<Option<Arc<Shape>>, Error> {
 
 /// Undoes a pin that cannot be [abandoned](abandon_pin), by rewriting all rows with the schema that queries see.
 pub(crate) fn take_back_pin(plan: &Plan, chain: &mut ManifestChain, scratch: &Scratch) -> Result<(), Error> {
-    let shown = chain.last_live().map(|last| Shaped::of(chain.store(), last)).transpose()?.flatten();
-    shown.map_or(Ok(()), |shaped| rewrite(plan, chain, shaped, scratch, None))
+    let Some(last) = chain.last_live() else { return Ok(()) };
+    let Some(shaped) = Shaped::of(chain.store(), last)? else { return Ok(()) };
+    rewrite(plan, chain, shaped, scratch, None)
 }
 
 /// Rewrites all rows into a new generation, with the pins of the given schema. Returns early if another process is
@@ -176,10 +178,13 @@ fn rewrite(
         let Some(own) = Shaped::of(store, &chunk)? else { break };
         Arc::make_mut(&mut shaped.shape).inherit_drops(&own.shape, chunk.last_transid);
         let job = (scratch, Job::Pin(chunk.first_transid));
-        let (rows, after, ()) = shaped.encode(job, |filling| filling.add_chunk(store, &chunk, &own))?;
-        let (front, (rest, _)) = &rows;
-        guard.map_or(Ok(()), |guard| guard.expect_may_write(front.len() + rest.len() as u64))?;
-        let mut draft = draft(plan, chain, &chunk, (rows, &after))?;
+        let (encoded, after, ()) = shaped.encode(job, |filling| filling.add_chunk(store, &chunk, &own))?;
+        if let Some(guard) = guard {
+            let (front, (rest, _)) = &encoded;
+            guard.expect_may_write(front.len() + rest.len() as u64)?;
+        }
+
+        let mut draft = draft(plan, chain, &chunk, encoded, &after)?;
         // A new epoch may mean that the chunks rewritten so far were abandoned.
         draft.only_in_epoch = epoch;
         if draft.replace(plan, chain, slice::from_ref(&chunk))?.is_some() {
@@ -214,12 +219,15 @@ fn draft(
     plan: &Plan,
     chain: &ManifestChain,
     chunk: &Manifest,
-    ((front, rows), shaped): (Encoded, &Shaped),
+    encoded: Encoded,
+    shaped: &Shaped,
 ) -> Result<Draft, Error> {
-    assert_eq!(rows.1, rows_in(chunk, shaped), "a pin keeps every row");
+    let (front, (bytes, rows)) = encoded;
+    assert_eq!(rows, rows_in(chunk, shaped), "a pin keeps every row");
+
     let mut manifest = chunk.clone();
     let summary = chain.summary(chunk).map(|summary| Summary::clone(summary));
-    let files = with_shape(&mut manifest, &front, rows, shaped);
+    let files = with_shape(&mut manifest, &front, bytes, rows, shaped);
     set_id_and_path(plan, &mut manifest, 0)?;
     Ok(Draft::new(manifest, files, summary).with_front(front))
 }

@@ -75,7 +75,9 @@ impl Draft {
 
     /// Writes the manifest, which is the commit point. Returns false if another writer has taken its sequence number.
     pub(crate) fn publish(&mut self, chain: &mut ManifestChain) -> Result<bool, Error> {
-        if let Some(summary) = self.summary.as_mut().filter(|_| chain.epoch() > 0) {
+        if chain.epoch() > 0
+            && let Some(summary) = &mut self.summary
+        {
             summary.ranges = ranges_of(&self.files)?;
         }
         chain.publish_with(&self.manifest, self.summary.as_ref())
@@ -108,14 +110,15 @@ impl Draft {
 /// Uploads the files of a chunk. The last file starts with the spilled prefix.
 pub(crate) fn put_files(store: &Store, chunk: &Manifest, files: &Files, front: &Front) -> Result<(), Error> {
     let _memory = (!store.url().starts_with("file:")).then(|| front.room_for_whole());
-    files.iter().enumerate().try_for_each(|(place, (file, bytes))| {
+    for (index, (file, bytes)) in files.iter().enumerate() {
         let name = chunk.object_name(file);
-        if front.len() > 0 && place + 1 == files.len() {
-            store.place().put_pieces(&name, &mut front.pieces().chain([Ok(bytes.clone())]))
+        if front.len() > 0 && index + 1 == files.len() {
+            store.place().put_pieces(&name, &mut front.pieces().chain([Ok(bytes.clone())]))?;
         } else {
-            store.place().put(&name, bytes.clone())
+            store.place().put(&name, bytes.clone())?;
         }
-    })
+    }
+    Ok(())
 }
 
 /// Reads the chain to its end, and returns true if these chunks are still part of the dataset.

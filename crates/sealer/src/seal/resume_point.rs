@@ -148,7 +148,8 @@ impl ResumePoint {
 
 /// Returns the last chunk and its last hash, if blocks are linked.
 fn linked<'a>(plan: &Plan, head: Option<&'a Manifest>) -> Option<(&'a Manifest, &'a str)> {
-    let head = head.filter(|_| plan.parent.is_some())?;
+    plan.parent.as_ref()?;
+    let head = head?;
     Some((head, head.last_hash.as_deref()?))
 }
 
@@ -238,7 +239,10 @@ fn first_after(plan: &Plan, log: &Reader, block: u64) -> Result<Option<TransId>,
         let middle = low + (high - low) / 2;
         match next_named(plan, log, middle..high)? {
             Some((id, named)) if named <= block => low = id.get() + 1,
-            Some((id, _)) => (high, found) = (middle, Some(id)),
+            Some((id, _)) => {
+                high = middle;
+                found = Some(id);
+            }
             None => high = middle,
         }
     }

@@ -38,7 +38,7 @@ pub(crate) struct Scout {
     /// The size of all scanned records.
     read: Pending,
     /// The scanned blocks that are not sealable yet, oldest first. The newest one may still grow.
-    blocks: VecDeque<(u64, TransId, Pending)>,
+    blocks: VecDeque<PendingBlock>,
     /// The last scanned record and its digest, by which a rollback is detected.
     seen: Option<(Place, String)>,
     /// The records that have no block number.
@@ -56,6 +56,16 @@ pub(crate) struct Scout {
     pub(crate) limit: Option<TransId>,
     /// When sealable records were first seen, on the monotonic clock.
     waiting_since: Option<Duration>,
+}
+
+/// A scanned block that is not sealable yet.
+#[derive(Clone, Copy, Debug)]
+struct PendingBlock {
+    number: u64,
+    /// The last record of the block so far.
+    last: TransId,
+    /// The size of all records from the start of the chunk up to `last`.
+    total_size: Pending,
 }
 
 /// Returns whether the log still has the record at `place`, and therefore the same history up to there. The digest is
@@ -162,7 +172,9 @@ impl Scout {
             let Some(record) = log.read(id)? else { break };
             let document = document_to_walk(plan, &self.keys, record.type_no.0, &record.bytes);
             if let Some(block) = self.walk.names(plan, &document) {
-                self.blocks.extend(self.next.previous().map(|last| (block, last, self.read)));
+                if let Some(last) = self.next.previous() {
+                    self.blocks.push_back(PendingBlock { number: block, last, total_size: self.read });
+                }
                 // Parent hashes are checked only from here on.
                 self.walk = Walk::new(block, None);
                 return Ok(true);
@@ -233,11 +245,12 @@ impl Scout {
         }
 
         self.read.add(record.bytes.len(), record.appended_at);
+        let block = PendingBlock { number: placed.block, last: record.id, total_size: self.read };
         match self.blocks.back_mut() {
-            Some((block, last, size)) if *block == placed.block => (*last, *size) = (record.id, self.read),
-            // Records before the first one that names a block belong to that block.
+            Some(newest) if newest.number == block.number => *newest = block,
+            // Leading records without a block number belong to the first block that follows.
             None if is_misfit && self.whole_last.is_none() => {}
-            _ => self.blocks.push_back((placed.block, record.id, self.read)),
+            _ => self.blocks.push_back(block),
         }
         self.next = record.id.next();
         Ok(())
@@ -245,14 +258,14 @@ impl Scout {
 
     /// Counts the pending blocks that have become final as sealable, until they fill a chunk.
     fn take_final(&mut self, plan: &Plan, mark: Option<TransId>) {
-        let Some((newest, newest_last, _)) = self.blocks.back().copied() else { return };
+        let Some(newest) = self.blocks.back().copied() else { return };
         while !plan.cut.is_full(&self.whole)
-            && let Some((block, last, size)) = self.blocks.front().copied()
+            && let Some(PendingBlock { number, last, total_size }) = self.blocks.front().copied()
         {
             let is_complete = self.blocks.len() > 1 || plan.numbering == Numbering::OnePerBlock;
             let is_final = match plan.finality {
-                Finality::Lag(_) if self.end == Some(newest_last) => true,
-                Finality::Lag(lag) => is_complete && block.saturating_add(lag) <= newest,
+                Finality::Lag(_) if self.end == Some(newest.last) => true,
+                Finality::Lag(lag) => is_complete && number.saturating_add(lag) <= newest.number,
                 // Marks are set between blocks, so the newest block is complete if the mark is at its end.
                 Finality::Mark => mark == Some(last) || (is_complete && Some(last) <= mark),
             };
@@ -260,7 +273,7 @@ impl Scout {
                 break;
             }
 
-            self.whole = size;
+            self.whole = total_size;
             self.whole_last = Some(last);
             self.blocks.pop_front();
         }

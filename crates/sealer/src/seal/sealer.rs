@@ -29,7 +29,7 @@ use crate::seal::pinning::{PinGuard, apply_pins};
 use crate::seal::publishing::{Draft, RACES_MAX, unix_ms};
 use crate::seal::resume_point::{ResumePoint, check_compatibility};
 use crate::seal::scout::Scout;
-use crate::seal::sealing::{Base, Made, make};
+use crate::seal::sealing::{Base, ChunkBuilder, Made};
 use crate::sharing::{SealedChunk, SharedChain, Sharing};
 
 /// The longest wait for a record. Nothing wakes the sealer when the finalization mark moves or a record reaches the
@@ -358,8 +358,8 @@ impl Sealer {
             if self.questions_first && field_ids.shaped.is_none() {
                 let mut foreseen = field_ids.clone();
                 foreseen.foresee(&self.chain, &self.plan)?;
-                // Nothing is written yet.
-                let made = make(&self.plan, &foreseen, &self.reader, &base, last, &self.scratch)?;
+                // This build writes nothing to the store.
+                let made = self.builder(&foreseen).build(&base, last)?;
                 if let Some(doubt) = made.trial.doubt() {
                     return Err(Error::plan(FIRST_CHUNK, doubt));
                 }
@@ -379,21 +379,26 @@ impl Sealer {
         }
 
         field_ids.add_columns(&self.chain, |types| schemas(&self.plan, types))?;
-        let made = match questioned {
-            // A writer's records could change until they were final. Only a reader can use the examined chunk.
+        let prebuilt = match questioned {
+            // Only a reader can reuse the validated chunk: a writer's records could change until it finalized them.
             Some((tables, made)) if is_reader && tables == field_ids.tables => Some(made),
             _ => ahead.and_then(|ahead| ahead.take(&field_ids, &self.reader, &base, last)),
         };
-        let made =
-            made.map_or_else(|| make(&self.plan, &field_ids, &self.reader, &base, last, &self.scratch), Ok)?;
-        let ahead = (is_reader && !self.is_store_near()).then(|| {
-            let log = (&self.reader, self.began);
-            let host = (&self.scratch, &self.clock);
-            Ahead::after((&made, scout.whole), (&self.plan, &field_ids, resume), log, host)
-        });
+        let made = match prebuilt {
+            Some(made) => made,
+            None => self.builder(&field_ids).build(&base, last)?,
+        };
+
+        if is_reader && !self.is_store_near() {
+            let builder = self.builder(&field_ids);
+            self.ahead = Ahead::start(builder, &made, scout.whole, resume, self.began, &self.clock);
+        }
         self.field_ids = Some(field_ids);
-        self.ahead = ahead.flatten();
         self.publish(made, resume)
+    }
+
+    fn builder<'a>(&'a self, field_ids: &'a FieldIds) -> ChunkBuilder<'a> {
+        ChunkBuilder { plan: &self.plan, field_ids, log: &self.reader, scratch: &self.scratch }
     }
 
     /// Returns whether the store is a directory, where requests are free and fast.
@@ -508,7 +513,7 @@ impl Sealer {
                 .foresee(&self.chain, &self.plan)
                 .map_err(|error| unless_removed(&self.chain, error))?;
             // Pins are applied only once, so that two sealers with different pins do not undo each other's forever.
-            apply_pins(&self.plan, &mut self.chain, (&self.scratch, &self.clock), self.pin_guard.as_deref())
+            apply_pins(&self.plan, &mut self.chain, &self.scratch, &self.clock, self.pin_guard.as_deref())
                 .map_err(|error| unless_removed(&self.chain, error))?;
             self.field_ids = Some(field_ids);
         }

@@ -2,6 +2,7 @@
 //! Nothing here writes a chunk to the store.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -105,72 +106,95 @@ impl Base<'_> {
     }
 }
 
-/// Makes the chunk with all records up to `last`.
-///
-/// # Errors
-/// [`Error::Halted`] when the records do not fit the sealed chunks; [`Error::Log`] when a record cannot be
-/// read.
-pub(crate) fn make(
-    plan: &Plan,
-    field_ids: &FieldIds,
-    log: &Reader,
-    base: &Base<'_>,
-    last: TransId,
-    scratch: &Scratch,
-) -> Result<Made, Error> {
-    make_from(plan, field_ids, log, (base, base.walk_to(plan, log, last)?), last, (scratch, Job::Seal))
+/// Builds chunks from the records of one log.
+#[derive(Clone, Copy)]
+pub(crate) struct ChunkBuilder<'a> {
+    pub(crate) plan: &'a Plan,
+    pub(crate) field_ids: &'a FieldIds,
+    pub(crate) log: &'a Reader,
+    pub(crate) scratch: &'a Scratch,
 }
 
-/// Like [`make`], for records that continue a walk.
-pub(crate) fn make_from(
-    plan: &Plan,
-    field_ids: &FieldIds,
-    log: &Reader,
-    (base, mut walk): (&Base<'_>, Walk),
-    last: TransId,
-    (scratch, job): (&Scratch, fn(u64) -> Job),
-) -> Result<Made, Error> {
-    let place = log.place(last);
-    let first = base.resume.to_store(base.next()).get();
-    if let Some(shaped) = &field_ids.shaped {
-        let mut shape = walk.shape.take().unwrap_or_else(|| Arc::clone(&shaped.shape));
-        if !shape.has_newest_rule() {
-            Arc::make_mut(&mut shape).move_on_at(first);
-        }
-        let shaped = Shaped { shape, ..shaped.clone() };
-        let ((front, rows), shaped, (mut manifest, mut walk)) =
-            shaped.encode((scratch, job(first)), |filling| {
-                let mut walk = walk.clone();
-                Ok((each_row(plan, log, (base, &mut walk), last, &mut |row| filling.add(row.record))?, walk))
-            })?;
-        let trial = trial_of(&manifest);
-        assert!(
-            rows.1 == trial.records || !log.gaps()?.is_empty(),
-            "a table that shapes itself has one row for each record"
-        );
-        let files = with_shape(&mut manifest, &front, rows, &shaped);
-        walk.shape = Some(shaped.shape);
-        set_id_and_path(plan, &mut manifest, 0)?;
-        return Ok(Made { manifest, last: place, files, front, trial, untaken: Untaken::default(), walk });
+impl ChunkBuilder<'_> {
+    /// Builds the chunk that starts at `base` and ends with record `last`.
+    ///
+    /// # Errors
+    /// [`Error::Halted`] when the records do not continue the sealed chunks; [`Error::Log`] when a record cannot be
+    /// read.
+    pub(crate) fn build(self, base: &Base<'_>, last: TransId) -> Result<Made, Error> {
+        self.build_from(base, base.walk_to(self.plan, self.log, last)?, last, Job::Seal)
     }
-    let (((mut manifest, trial, untaken), (files, entries)), _) = scratch.work(job(first), |work| {
-        // The files of a plan are made in memory, and its first record stands for the others.
-        let each = log.peek(base.next()).map_or(0, |record| record.len as u64);
-        let bytes = each
-            .saturating_mul(last.next().get().saturating_sub(base.next().get()))
-            .min(plan.cut.bytes)
-            .max(each);
-        work.need(usize::try_from(bytes.saturating_mul(PLAN_COST)).unwrap_or(usize::MAX))?;
-        let (filled, encoding) = encode_beside(field_ids, |hand_over| {
-            fill(plan, field_ids.types, log, (base, &mut walk), last, hand_over)
+
+    /// Like [`ChunkBuilder::build`], but continues an existing record cursor. `job` gets the number of the first
+    /// record, and names the work for the memory budget.
+    pub(crate) fn build_from(
+        self,
+        base: &Base<'_>,
+        mut walk: Walk,
+        last: TransId,
+        job: fn(u64) -> Job,
+    ) -> Result<Made, Error> {
+        let ChunkBuilder { plan, field_ids, log, scratch } = self;
+        let place = log.place(last);
+        let first = base.resume.to_store(base.next()).get();
+
+        // A table with an inferred schema.
+        if let Some(shaped) = &field_ids.shaped {
+            let mut shape = walk.shape.take().unwrap_or_else(|| Arc::clone(&shaped.shape));
+            if !shape.has_newest_rule() {
+                Arc::make_mut(&mut shape).move_on_at(first);
+            }
+            let shaped = Shaped { shape, ..shaped.clone() };
+
+            let ((front, (bytes, rows)), shaped, (mut manifest, mut walk)) =
+                shaped.encode((scratch, job(first)), |filling| {
+                    let mut walk = walk.clone();
+                    let manifest =
+                        each_row(plan, log, base, &mut walk, last, &mut |row| filling.add(row.record))?;
+                    Ok((manifest, walk))
+                })?;
+            let trial = trial_of(&manifest);
+            assert!(
+                rows == trial.records || !log.gaps()?.is_empty(),
+                "a table that shapes itself has one row for each record"
+            );
+
+            let files = with_shape(&mut manifest, &front, bytes, rows, &shaped);
+            walk.shape = Some(shaped.shape);
+            set_id_and_path(plan, &mut manifest, 0)?;
+            return Ok(Made {
+                manifest,
+                last: place,
+                files,
+                front,
+                trial,
+                untaken: Untaken::default(),
+                walk,
+            });
+        }
+
+        // Tables whose columns the plan defines.
+        let (((mut manifest, trial, untaken), (files, entries)), _) = scratch.work(job(first), |work| {
+            // These files are built in memory. Their size is estimated from the first record.
+            let record_bytes = log.peek(base.next()).map_or(0, |record| record.len as u64);
+            let bytes = record_bytes
+                .saturating_mul(last.next().get().saturating_sub(base.next().get()))
+                .min(plan.cut.bytes)
+                .max(record_bytes);
+            work.need(usize::try_from(bytes.saturating_mul(PLAN_COST)).unwrap_or(usize::MAX))?;
+
+            let (filled, encoding) = encode_beside(field_ids, |hand_over| {
+                fill(plan, field_ids.types, log, base, &mut walk, last, hand_over)
+            })?;
+            Ok((filled, encoding.finish()?))
         })?;
-        Ok((filled, encoding.finish()?))
-    })?;
-    manifest.files = entries;
-    assert_has_all_records(&manifest);
-    let top_block = base.top.unwrap_or(manifest.first_block);
-    set_id_and_path(plan, &mut manifest, top_block)?;
-    Ok(Made { manifest, last: place, files, front: Front::default(), trial, untaken, walk })
+
+        manifest.files = entries;
+        assert_has_all_records(&manifest);
+        let top_block = base.top.unwrap_or(manifest.first_block);
+        set_id_and_path(plan, &mut manifest, top_block)?;
+        Ok(Made { manifest, last: place, files, front: Front::default(), trial, untaken, walk })
+    }
 }
 
 /// Converts all records up to `last` into rows, and passes them to `emit` in batches. The returned manifest has only
@@ -179,14 +203,15 @@ pub(crate) fn fill(
     plan: &Plan,
     types: TypeSet,
     log: &Reader,
-    (base, walk): (&Base<'_>, &mut Walk),
+    base: &Base<'_>,
+    walk: &mut Walk,
     last: TransId,
     hand_over: &mut dyn FnMut(Filled),
 ) -> Result<(Manifest, Trial, Untaken), Error> {
     if plan.auto_table().is_some() {
         // A table with an inferred schema accepts every record, so there is nothing to report.
-        return each_row(plan, log, (base, walk), last, &mut |_| Ok(()))
-            .map(|made| (made.clone(), trial_of(&made), Untaken::default()));
+        return each_row(plan, log, base, walk, last, &mut |_| Ok(()))
+            .map(|manifest| (manifest.clone(), trial_of(&manifest), Untaken::default()));
     }
 
     let keys = keys(plan);
@@ -199,7 +224,7 @@ pub(crate) fn fill(
         hand_over(filled);
     };
 
-    let manifest = each_row(plan, log, (base, walk), last, &mut |row| {
+    let manifest = each_row(plan, log, base, walk, last, &mut |row| {
         let fitted = tables.push(row);
         if let (false, Ok(document)) = (fitted.is_empty(), row.document) {
             taken.count(&mut untaken, row.record.id, document, fitted);
@@ -223,7 +248,8 @@ fn trial_of(manifest: &Manifest) -> Trial {
 fn each_row(
     plan: &Plan,
     log: &Reader,
-    (base, walk): (&Base<'_>, &mut Walk),
+    base: &Base<'_>,
+    walk: &mut Walk,
     last: TransId,
     each: &mut dyn FnMut(Row<'_>) -> Result<(), Error>,
 ) -> Result<Manifest, Error> {
@@ -286,7 +312,8 @@ fn each_row(
 pub(crate) fn with_shape(
     manifest: &mut Manifest,
     front: &Front,
-    (bytes, rows): (Bytes, u64),
+    bytes: Bytes,
+    rows: u64,
     shaped: &Shaped,
 ) -> Files {
     let (name, shape) = shaped.shape_file();
@@ -310,7 +337,7 @@ fn assert_has_all_records(manifest: &Manifest) {
 pub(crate) fn set_id_and_path(plan: &Plan, manifest: &mut Manifest, top_block: u64) -> Result<(), Error> {
     let id = manifest.computed_id().ok_or_else(|| Error::damaged("manifest", "a digest is malformed"))?;
     manifest.chunk = id.to_hex();
-    let blocks = (manifest.first_block, manifest.last_block);
+    let blocks = manifest.first_block..=manifest.last_block;
     manifest.path = chunk_path(plan, id, blocks, top_block, manifest.last_hash.as_deref());
     Ok(())
 }
@@ -330,9 +357,9 @@ pub(crate) fn reserve_directory(store: &Store, plan: &Plan, manifest: &mut Manif
     let is_taken = is_foreign
         || (store.place().put_new(&claim, id.clone())? == Created::Before
             && store.place().get(&claim, CLAIM_BYTES_MAX)?.is_some_and(|taken| taken != id));
-    if let Some((blocks, _)) = manifest.path.rsplit_once('-').filter(|_| is_taken) {
-        let own = manifest.chunk.get(..8).unwrap_or(&manifest.chunk);
-        manifest.path = format!("{blocks}-{own}");
+    if is_taken && let Some((blocks, _)) = manifest.path.rsplit_once('-') {
+        let short_id = manifest.chunk.get(..8).unwrap_or(&manifest.chunk);
+        manifest.path = format!("{blocks}-{short_id}");
     }
     Ok(())
 }
@@ -351,10 +378,11 @@ pub(crate) fn trimmed(next: TransId, error: rtrans::Error) -> Error {
 fn chunk_path(
     plan: &Plan,
     id: ChunkId,
-    (first, last): (u64, u64),
+    blocks: RangeInclusive<u64>,
     top_block: u64,
     last_hash: Option<&str>,
 ) -> String {
+    let (first, last) = blocks.into_inner();
     match plan.layout {
         Layout::Loghold => format!("chunks/{first}-{last}-{}", id.short()),
         Layout::Sqd => {
@@ -378,10 +406,10 @@ mod tests {
         let text = "dataset='a'\nstore='file:///a'\nnumbering='one-per-block'\nfinality={lag=0}\n";
         let table = "[[table]]\nfile='blocks.parquet'\ncolumns='raw'\n";
         let own = Plan::parse(&format!("{text}{table}")).unwrap();
-        assert_eq!(chunk_path(&own, id, (1, 20), 0, None), "chunks/1-20-abababababababab");
+        assert_eq!(chunk_path(&own, id, 1..=20, 0, None), "chunks/1-20-abababababababab");
         let sqd = Plan::parse(&format!("{text}layout='sqd'\n{table}")).unwrap();
         let hash = Some("0x1234567890abcdef");
-        assert_eq!(chunk_path(&sqd, id, (1, 20), 0, hash), "0000000000/0000000001-0000000020-90abcdef");
-        assert_eq!(chunk_path(&sqd, id, (1, 20), 1, None), "0000000001/0000000001-0000000020-abababab");
+        assert_eq!(chunk_path(&sqd, id, 1..=20, 0, hash), "0000000000/0000000001-0000000020-90abcdef");
+        assert_eq!(chunk_path(&sqd, id, 1..=20, 1, None), "0000000001/0000000001-0000000020-abababab");
     }
 }

@@ -79,8 +79,10 @@ pub fn why(plan: &Plan, log: &Reader, store: &Store, clock: &Clock) -> Result<Wh
     };
 
     let mut scout = resume.map(|resume| Scout::new(plan, &Base::of(&chain, resume)));
-    let found =
-        checked.and_then(|_| scout.as_mut().map_or(Ok(None), |scout| scout.find_end(plan, log, None, clock)));
+    let found = checked.and_then(|_| match &mut scout {
+        Some(scout) => scout.find_end(plan, log, None, clock),
+        None => Ok(None),
+    });
     let state = match found {
         Ok(Some(last)) => SealState::Ready { last },
         Ok(None) => SealState::Waiting,
@@ -131,8 +133,9 @@ pub fn trial_with_untaken(
     };
 
     let most = TransId::new(resume.in_log.get().saturating_add(TRIED_MAX - 1)).unwrap_or(last);
-    let (types, base) = (FieldIds::of(&chain)?.types, Base::of(&chain, resume));
+    let types = FieldIds::of(&chain)?.types;
+    let base = Base::of(&chain, resume);
     let last = last.min(most);
-    fill(plan, types, log, (&base, &mut base.walk_to(plan, log, last)?), last, &mut drop)
+    fill(plan, types, log, &base, &mut base.walk_to(plan, log, last)?, last, &mut drop)
         .map(|(_, trial, untaken)| Some((trial, untaken)))
 }

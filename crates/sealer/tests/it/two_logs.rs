@@ -169,7 +169,8 @@ fn two_machines_never_write_into_one_directory_of_sqds_layout() {
             break;
         }
     }
-    let (name, written) = (files().unwrap(), one.memory.object(&files().unwrap()));
+    let name = files().unwrap();
+    let written = one.memory.object(&name);
     assert!(name.ends_with("-12345671/blocks.parquet"), "{name}");
     let sealed = other.sealer(&plan, &logs[1]).seal_all().unwrap();
     assert!(sealed[0].path.ends_with(&format!("-{}", &sealed[0].chunk[..8])), "{}", sealed[0].path);
