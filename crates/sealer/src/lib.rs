@@ -100,9 +100,9 @@ pub use maintain::copy::copy_table;
 pub use maintain::keeper::{Erased, Keeper, Kept};
 pub use maintain::limits::last_bounds;
 pub use maintain::loss::{Loss, accept_loss};
-pub use maintain::mending::Mender;
 pub use maintain::numbers::{first_in_step, skip_lost_numbers};
-pub use maintain::steady_time::accept_clock;
+pub use maintain::repair::Mender;
+pub use maintain::retention_clock::accept_clock;
 pub use plan::upkeep::{Expiry, Upkeep};
 pub use plan::{
     Columns, Cut, Filter, Finality, Late, Layout, Numbering, Parent, Pending, Plan, Retain, Table,

@@ -123,7 +123,7 @@ impl Sharing {
             shared.invalidate();
             return;
         }
-        if state.chain.as_ref().is_none_or(|known| known.next_sequence() < sequence) {
+        if state.chain.as_ref().is_none_or(|newest| newest.next_sequence() < sequence) {
             state.chain = Some(chain);
         }
         if let Some(sealed) = sealed {

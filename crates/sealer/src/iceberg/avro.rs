@@ -2,11 +2,11 @@
 
 /// A buffer of records in Avro's binary encoding, which the caller writes field by field.
 #[derive(Debug, Default)]
-pub(crate) struct Rows {
+pub(crate) struct AvroWriter {
     bytes: Vec<u8>,
 }
 
-impl Rows {
+impl AvroWriter {
     /// Writes an `int` or a `long`, as a zigzag varint.
     pub(crate) fn number(&mut self, value: i64) {
         let mut rest = ((value << 1) ^ (value >> 63)).cast_unsigned();
@@ -39,7 +39,7 @@ impl Rows {
     }
 
     /// Writes an `array`, each item with `write`.
-    pub(crate) fn list<T>(&mut self, items: &[T], write: impl Fn(&mut Rows, &T)) {
+    pub(crate) fn list<T>(&mut self, items: &[T], write: impl Fn(&mut AvroWriter, &T)) {
         if !items.is_empty() {
             self.count(items.len() as u64);
             for item in items {
@@ -54,9 +54,9 @@ impl Rows {
         // The sync marker may be any 16 bytes that are unlikely to occur in the data. A digest keeps the file
         // deterministic.
         let digest = blake3::hash(&self.bytes);
-        let mark = digest.as_bytes().first_chunk::<16>().unwrap_or(&[0; 16]);
+        let sync_marker = digest.as_bytes().first_chunk::<16>().unwrap_or(&[0; 16]);
 
-        let mut file = Rows { bytes: b"Obj\x01".to_vec() };
+        let mut file = AvroWriter { bytes: b"Obj\x01".to_vec() };
         let all = [("avro.schema", schema), ("avro.codec", "null")];
         let is_given = |name| metadata.iter().any(|(given, _)| *given == name);
         let all: Vec<_> = all.iter().filter(|(name, _)| !is_given(*name)).chain(metadata).collect();
@@ -64,12 +64,12 @@ impl Rows {
             file.bytes(name.as_bytes());
             file.bytes(value.as_bytes());
         });
-        file.bytes.extend_from_slice(mark);
+        file.bytes.extend_from_slice(sync_marker);
 
         if count > 0 {
             file.count(count);
             file.bytes(&self.bytes);
-            file.bytes.extend_from_slice(mark);
+            file.bytes.extend_from_slice(sync_marker);
         }
         file.bytes
     }
@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn numbers_and_texts_are_as_the_specification_has_them() {
-        let mut rows = Rows::default();
+        let mut rows = AvroWriter::default();
         for value in [0, -1, 1, -64, 64, i64::MIN] {
             rows.number(value);
         }

@@ -142,13 +142,13 @@ pub struct SealedTables {
     pub(crate) chain: ManifestChain,
     field_ids: Option<FieldIds>,
     /// The last snapshot.
-    known: Dataset,
+    last_snapshot: Dataset,
 }
 
 impl SealedTables {
     /// Opens the tables of a store. Nothing is read yet.
     pub fn of(store: &Store) -> SealedTables {
-        SealedTables { chain: ManifestChain::of(store), field_ids: None, known: Dataset::default() }
+        SealedTables { chain: ManifestChain::of(store), field_ids: None, last_snapshot: Dataset::default() }
     }
 
     /// Returns a current snapshot of the tables. Waits for the store, and blocks the thread.
@@ -166,11 +166,11 @@ impl SealedTables {
     /// Reads the new manifests. Returns true if it had to start over, because the store was removed or restored and no
     /// longer has the last cached manifest.
     pub(crate) fn refresh(&mut self) -> Result<bool, Error> {
-        let is_anew = !self.chain.is_intact()?;
-        if is_anew {
+        let is_reset = !self.chain.is_intact()?;
+        if is_reset {
             *self = SealedTables::of(&self.chain.store().clone());
         }
-        self.chain.refresh().map(|()| is_anew)
+        self.chain.refresh().map(|()| is_reset)
     }
 
     /// Caches the inferred schema of the chunk with this id, so that [`SealedTables::dataset`] need not read it.
@@ -188,10 +188,10 @@ impl SealedTables {
     /// Returns a snapshot of the chain, which the caller must have read to its end.
     pub(crate) fn dataset(&mut self) -> Result<Dataset, Error> {
         let chain = &self.chain;
-        if self.known.sequence != chain.next_sequence() {
+        if self.last_snapshot.sequence != chain.next_sequence() {
             // The first chunk decides which types the store has.
             let previous = match self.field_ids.take() {
-                Some(previous) if self.known.sequence > 1 => previous,
+                Some(previous) if self.last_snapshot.sequence > 1 => previous,
                 _ => FieldIds::checked(chain)?,
             };
             let field_ids = self
@@ -200,7 +200,7 @@ impl SealedTables {
 
             let chunks = shown_chunks(chain)?;
             let summary = |chunk: &&Manifest| Some((chunk.path.clone(), Arc::clone(chain.summary(chunk)?)));
-            self.known = Dataset {
+            self.last_snapshot = Dataset {
                 name: chain.last().map(|last| last.dataset.as_str().into()),
                 tables: Arc::new(field_ids.tables.clone()),
                 shaped: field_ids.shaped.clone(),
@@ -211,6 +211,6 @@ impl SealedTables {
                 ..Dataset::default()
             };
         }
-        Ok(self.known.clone())
+        Ok(self.last_snapshot.clone())
     }
 }

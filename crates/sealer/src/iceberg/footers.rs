@@ -18,11 +18,11 @@ const FILES_MAX: usize = 1 << 20;
 #[derive(Debug, Default)]
 pub struct Footers {
     /// The ranges, by chunk directory.
-    known: HashMap<String, Vec<ColumnRange>>,
+    ranges: HashMap<String, Vec<ColumnRange>>,
     /// Grows with each addition.
     pub(crate) version: u64,
     /// The list of chunks for which no footer is missing.
-    asked: Option<Arc<Vec<Manifest>>>,
+    complete_for: Option<Arc<Vec<Manifest>>>,
 }
 
 /// Footers that were just read, by the paths of their chunks.
@@ -32,37 +32,37 @@ pub struct ReadFooters(Vec<(String, Vec<ColumnRange>)>);
 impl Footers {
     /// Returns the ranges for a chunk's file; `None` if its footer was not read.
     pub(crate) fn of(&self, chunk: &Manifest) -> Option<&[ColumnRange]> {
-        self.known.get(&chunk.path).map(Vec::as_slice)
+        self.ranges.get(&chunk.path).map(Vec::as_slice)
     }
 
     /// Returns the chunks whose footers are still to be read, as indices into the dataset, the newest first.
     pub fn missing(&self, table: &str, dataset: &Dataset) -> Vec<usize> {
-        if self.asked.as_ref().is_some_and(|asked| Arc::ptr_eq(asked, &dataset.chunks)) {
+        if self.complete_for.as_ref().is_some_and(|complete_for| Arc::ptr_eq(complete_for, &dataset.chunks)) {
             return Vec::new();
         }
         let file = format!("{table}.parquet");
         let is_missing = |chunk: &Manifest| {
             chunk.files.get(&file).is_some_and(|entry| entry.rows > 0)
-                && !self.known.contains_key(&chunk.path)
+                && !self.ranges.contains_key(&chunk.path)
                 && dataset.ranges(chunk, &file).is_none()
         };
         let chunks = dataset.chunks.iter().enumerate().rev();
-        chunks.filter(|(_, chunk)| is_missing(chunk)).map(|(place, _)| place).take(FILES_MAX).collect()
+        chunks.filter(|(_, chunk)| is_missing(chunk)).map(|(index, _)| index).take(FILES_MAX).collect()
     }
 
     /// Adds footers that were read.
     pub fn add(&mut self, read: ReadFooters) {
-        self.known.extend(read.0);
+        self.ranges.extend(read.0);
         self.version += 1;
     }
 
     /// Records that no footer is missing for this dataset, and evicts the footers of replaced chunks.
     pub fn finish(&mut self, dataset: &Dataset) {
-        if self.known.len() > dataset.chunks.len() {
-            let counted: HashSet<&str> = dataset.chunks.iter().map(|chunk| chunk.path.as_str()).collect();
-            self.known.retain(|path, _| counted.contains(path.as_str()));
+        if self.ranges.len() > dataset.chunks.len() {
+            let live: HashSet<&str> = dataset.chunks.iter().map(|chunk| chunk.path.as_str()).collect();
+            self.ranges.retain(|path, _| live.contains(path.as_str()));
         }
-        self.asked = Some(Arc::clone(&dataset.chunks));
+        self.complete_for = Some(Arc::clone(&dataset.chunks));
     }
 }
 
@@ -71,14 +71,14 @@ impl Dataset {
     ///
     /// # Errors
     /// [`Error::Store`]; [`Error::Damaged`] for a file that differs from what was sealed.
-    pub fn footers(&self, table: &str, store: &Store, places: &[usize]) -> Result<ReadFooters, Error> {
+    pub fn footers(&self, table: &str, store: &Store, indices: &[usize]) -> Result<ReadFooters, Error> {
         let file = format!("{table}.parquet");
         let columns = self.tables.get(&file).map(Vec::as_slice).unwrap_or_default();
-        let chunks = places.iter().filter_map(|place| self.chunks.get(*place));
+        let chunks = indices.iter().filter_map(|index| self.chunks.get(*index));
         let read = chunks.map(|chunk| {
             let footer = footer(store, chunk, &file)?;
-            let own = self.shaped.as_ref().map(|_| numbered_columns(&footer));
-            Ok((chunk.path.clone(), column_ranges(&footer, own.as_deref().unwrap_or(columns))))
+            let file_columns = self.shaped.as_ref().map(|_| numbered_columns(&footer));
+            Ok((chunk.path.clone(), column_ranges(&footer, file_columns.as_deref().unwrap_or(columns))))
         });
         read.collect::<Result<_, Error>>().map(ReadFooters)
     }

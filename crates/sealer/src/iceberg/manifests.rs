@@ -10,7 +10,7 @@ use chunk_store::{ColumnRange, FileEntry, Manifest};
 
 use crate::files::field_ids::TableColumn;
 use crate::files::shaped::generation;
-use crate::iceberg::avro::Rows;
+use crate::iceberg::avro::AvroWriter;
 use crate::iceberg::dataset::Dataset;
 use crate::iceberg::footers::Footers;
 use crate::iceberg::schema::Schema;
@@ -18,7 +18,7 @@ use crate::shape::RECORD;
 
 /// An Iceberg manifest. It names no snapshot, so all snapshots with these files share its bytes.
 #[derive(Clone, Debug)]
-pub(crate) struct Made {
+pub(crate) struct EncodedManifest {
     /// The result of [`ManifestWriter::digest`], which identifies the content.
     pub(crate) digest: String,
     pub(crate) bytes: Bytes,
@@ -27,7 +27,7 @@ pub(crate) struct Made {
 }
 
 /// Encodes the Iceberg manifests of one table.
-pub(crate) struct Description<'a> {
+pub(crate) struct ManifestWriter<'a> {
     pub(crate) file: &'a str,
     pub(crate) location: &'a str,
     pub(crate) columns: &'a [TableColumn],
@@ -36,14 +36,14 @@ pub(crate) struct Description<'a> {
     pub(crate) dataset: &'a Dataset,
 }
 
-impl Description<'_> {
+impl ManifestWriter<'_> {
     /// Returns a digest of the inputs of the manifest for these chunks, without encoding the manifest.
-    pub(crate) fn digest(&self, block: &[&Manifest]) -> String {
+    pub(crate) fn digest(&self, chunks: &[&Manifest]) -> String {
         let mut hasher = Hasher::new();
         for part in [self.location, &self.schema.json.to_string()] {
             hasher.update(&(part.len() as u64).to_le_bytes()).update(part.as_bytes());
         }
-        for chunk in block {
+        for chunk in chunks {
             let has_footer = self.known_ranges(chunk).is_some();
             hasher.update(chunk.path.as_bytes()).update(chunk.chunk.as_bytes()).update(&[has_footer.into()]);
         }
@@ -51,13 +51,13 @@ impl Description<'_> {
     }
 
     /// Encodes the manifest that lists the table's non-empty files in these chunks.
-    pub(crate) fn manifest(&self, block: &[&Manifest], digest: String) -> Made {
-        let mut entries = Rows::default();
+    pub(crate) fn manifest(&self, chunks: &[&Manifest], digest: String) -> EncodedManifest {
+        let mut entries = AvroWriter::default();
         let mut files = 0;
         let mut rows = 0;
-        for chunk in block {
+        for chunk in chunks {
             if let Some(entry) = chunk.files.get(self.file).filter(|entry| entry.rows > 0) {
-                self.write(&mut entries, chunk, entry);
+                self.write_entry(&mut entries, chunk, entry);
                 files += 1;
                 rows += entry.rows;
             }
@@ -73,10 +73,10 @@ impl Description<'_> {
             ("format-version", "2"),
             ("content", "data"),
         ];
-        Made { digest, bytes: entries.file(ENTRY_SCHEMA, &metadata, files).into(), files, rows }
+        EncodedManifest { digest, bytes: entries.file(ENTRY_SCHEMA, &metadata, files).into(), files, rows }
     }
 
-    fn write(&self, entries: &mut Rows, chunk: &Manifest, entry: &FileEntry) {
+    fn write_entry(&self, entries: &mut AvroWriter, chunk: &Manifest, entry: &FileEntry) {
         const ADDED: i64 = 1;
         const DATA: i64 = 0;
         entries.number(ADDED);
@@ -89,11 +89,11 @@ impl Description<'_> {
         entries.count(entry.bytes);
 
         let ranges = self.column_ranges(chunk);
-        let mut map = |ranges: &[ColumnRange], write: &dyn Fn(&mut Rows, &ColumnRange)| {
+        let mut map = |ranges: &[ColumnRange], write_entry: &dyn Fn(&mut AvroWriter, &ColumnRange)| {
             entries.some();
             entries.list(ranges, |entries, range| {
                 entries.count(range.column.into());
-                write(entries, range);
+                write_entry(entries, range);
             });
         };
         // `column_sizes` and `nan_value_counts` are optional, but PyIceberg's metadata tables need an empty map.
@@ -136,11 +136,15 @@ impl Description<'_> {
 }
 
 /// Encodes a snapshot's manifest list from manifests with their URLs. All of them count as added by this snapshot.
-pub(crate) fn list(manifests: &[(String, &Made)], snapshot: i64, sequence: u64) -> Vec<u8> {
-    let mut list = Rows::default();
-    for (url, made) in manifests {
+pub(crate) fn manifest_list(
+    manifests: &[(String, &EncodedManifest)],
+    snapshot: i64,
+    sequence: u64,
+) -> Vec<u8> {
+    let mut list = AvroWriter::default();
+    for (url, manifest) in manifests {
         list.bytes(url.as_bytes());
-        list.count(made.bytes.len() as u64);
+        list.count(manifest.bytes.len() as u64);
         // The partition spec, and the content type for data.
         list.number(0);
         list.number(0);
@@ -148,7 +152,7 @@ pub(crate) fn list(manifests: &[(String, &Made)], snapshot: i64, sequence: u64) 
         list.count(sequence);
         list.number(snapshot);
         // The number of files that were added, that existed and that were deleted, then the same for rows.
-        for count in [made.files, 0, 0, made.rows, 0, 0] {
+        for count in [manifest.files, 0, 0, manifest.rows, 0, 0] {
             list.count(count);
         }
         // No partitions.
@@ -170,8 +174,8 @@ pub(crate) fn list(manifests: &[(String, &Made)], snapshot: i64, sequence: u64) 
 ///
 /// The file has no data block, so its codec is never used. But `DuckDB` does not support this codec, and fails where it
 /// would otherwise show an empty table for an earlier time. Tools that scan all snapshots can still read the file.
-pub(crate) fn list_of_the_past() -> Vec<u8> {
-    Rows::default().file(LIST_SCHEMA, &[("avro.codec", "bzip2"), ("format-version", "2")], 0)
+pub(crate) fn placeholder_list() -> Vec<u8> {
+    AvroWriter::default().file(LIST_SCHEMA, &[("avro.codec", "bzip2"), ("format-version", "2")], 0)
 }
 
 const ENTRY_SCHEMA: &str = r#"{"type":"record","name":"manifest_entry","fields":[

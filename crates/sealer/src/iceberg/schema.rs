@@ -15,7 +15,7 @@ pub(crate) struct Schema {
     pub(crate) last_column: u32,
     pub(crate) json: Value,
     /// Iceberg's name mapping from column names to field ids, for files of the first releases, which contain no ids.
-    pub(crate) names: Option<String>,
+    pub(crate) name_mapping: Option<String>,
 }
 
 impl Schema {
@@ -24,11 +24,16 @@ impl Schema {
         let last_column = columns.iter().map(|column| column.element.unwrap_or(column.id)).max().unwrap_or(0);
         let fields = columns.iter().map(|column| {
             let is_required = ["block_number", "transid"].contains(&column.name.as_str());
-            json!({"id": column.id, "name": column.name, "required": is_required, "type": kind(&column.kind, column.element)})
+            json!({"id": column.id, "name": column.name, "required": is_required, "type": iceberg_type(&column.kind, column.element)})
         });
         let json = json!({"type": "struct", "schema-id": last_column, "fields": fields.collect::<Vec<_>>()});
         let names = columns.iter().map(|column| json!({"field-id": column.id, "names": [column.name]}));
-        Schema { id: last_column, last_column, json, names: Some(names.collect::<Value>().to_string()) }
+        Schema {
+            id: last_column,
+            last_column,
+            json,
+            name_mapping: Some(names.collect::<Value>().to_string()),
+        }
     }
 
     /// Converts an inferred schema.
@@ -36,7 +41,7 @@ impl Schema {
         let shape = shape.with_unused_pins();
         let json =
             json!({"type": "struct", "schema-id": shape.version(), "fields": fields(&shape.table_fields())});
-        Schema { id: shape.version(), last_column: shape.last_field_id(), json, names: None }
+        Schema { id: shape.version(), last_column: shape.last_field_id(), json, name_mapping: None }
     }
 }
 
@@ -52,15 +57,15 @@ fn type_of(field: &Field) -> Value {
             json!({"type": "list", "element-id": id_of(items), "element": type_of(items), "element-required": false})
         }
         DataType::Timestamp(_, None) => "timestamp".into(),
-        single => kind(&type_name(single), None),
+        single => iceberg_type(&type_name(single), None),
     }
 }
 
 /// Returns the Iceberg type for a type in `columns-<n>.json`. Iceberg has no unsigned integers, and no timestamps finer
 /// than microseconds.
-fn kind(name: &str, element: Option<u32>) -> Value {
+fn iceberg_type(name: &str, element: Option<u32>) -> Value {
     if let Some(items) = name.strip_prefix("list(").and_then(|rest| rest.strip_suffix(')')) {
-        let items = kind(items, None);
+        let items = iceberg_type(items, None);
         return json!({"type": "list", "element-id": element.unwrap_or(0), "element": items, "element-required": false});
     }
     match name {

@@ -57,15 +57,15 @@ pub fn write_iceberg(store: &Store) -> Result<Vec<IcebergFiles>, Error> {
         let mut manifests = IcebergManifests::default();
         let missing = manifests.footers.missing(table, &dataset);
         manifests.footers.add(dataset.footers(table, store, &missing)?);
-        let Some(mut described) = dataset.iceberg(table, location, &mut manifests) else { continue };
+        let Some(mut generated) = dataset.iceberg(table, location, &mut manifests) else { continue };
         let dir = format!("{FOLDER}/{table}");
         // ClickHouse looks for the metadata below the table's location.
-        if let Some(own) = described.metadata.get_mut("location") {
-            *own = format!("{location}/{dir}").into();
+        if let Some(location_field) = generated.metadata.get_mut("location") {
+            *location_field = format!("{location}/{dir}").into();
         }
 
-        described.objects.retain(|(name, _)| *name != described.metadata_name);
-        for (name, bytes) in described.objects {
+        generated.objects.retain(|(name, _)| *name != generated.metadata_name);
+        for (name, bytes) in generated.objects {
             if store.url().contains('%') {
                 // Earlier releases wrote these files with the encoded location.
                 store.place().put(&name, bytes)?;
@@ -76,12 +76,12 @@ pub fn write_iceberg(store: &Store) -> Result<Vec<IcebergFiles>, Error> {
 
         let version = dataset.sequence;
         let metadata = format!("{dir}/metadata/v{version}.metadata.json");
-        store.place().put(&metadata, described.metadata.to_string().into())?;
+        store.place().put(&metadata, generated.metadata.to_string().into())?;
         store.place().put(&format!("{dir}/metadata/{HINT}"), version.to_string().into())?;
         written.push(IcebergFiles {
             table: table.to_owned(),
-            rows: described.rows,
-            files: described.files,
+            rows: generated.rows,
+            files: generated.files,
             url: format!("{location}/{dir}"),
             metadata: format!("{location}/{metadata}"),
         });

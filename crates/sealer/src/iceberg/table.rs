@@ -19,26 +19,26 @@ use serde_json::{Value, json};
 use crate::files::field_ids::TableColumn;
 use crate::iceberg::dataset::Dataset;
 use crate::iceberg::footers::Footers;
-use crate::iceberg::manifests::{Description, Made, list, list_of_the_past};
+use crate::iceberg::manifests::{EncodedManifest, ManifestWriter, manifest_list, placeholder_list};
 use crate::iceberg::schema::Schema;
 
 /// How many chunks share an Iceberg manifest: groups of 4,096 as far as possible, then groups of 256, then the rest.
 /// The manifest of a full group stays the same until some of its chunks are compacted.
-const LONG_BLOCK: usize = 4_096;
-const SHORT_BLOCK: usize = 256;
+const LARGE_GROUP_CHUNKS: usize = 4_096;
+const SMALL_GROUP_CHUNKS: usize = 256;
 
 /// The table's `last-updated-ms`, fixed at 2010-01-01. `DuckDB` rejects a table that was updated after its
 /// transaction began.
-const LONG_AGO_MS: i64 = 1_262_304_000_000;
+const LAST_UPDATED_MS: i64 = 1_262_304_000_000;
 
 /// A snapshot is dated this much earlier than it was first seen. `DuckDB` reads each table as of the time at which
 /// its transaction began, by its own clock, and the catalog cannot tell that from a query for an earlier time.
-const DATED_BACK_MS: i64 = 60_000;
+const BACKDATING_MS: i64 = 60_000;
 
 /// The id of a placeholder snapshot that stands for all earlier times, so that time travel fails. No real snapshot
 /// has this id.
-const THE_PAST: i64 = 1;
-const LIST_OF_THE_PAST: &str = "earlier-states-are-not-kept.avro";
+const PLACEHOLDER_SNAPSHOT_ID: i64 = 1;
+const PLACEHOLDER_LIST_NAME: &str = "earlier-states-are-not-kept.avro";
 
 /// The Iceberg metadata of a table at one snapshot.
 #[derive(Debug)]
@@ -66,8 +66,8 @@ pub struct IcebergManifests {
     /// and records.
     pub footers: Footers,
     /// The Iceberg manifests of the sealed chunks. They are valid for `cache_key`.
-    sealed: Vec<Made>,
-    basis: Option<Basis>,
+    sealed: Vec<EncodedManifest>,
+    cache_key: Option<CacheKey>,
     last_snapshot: Option<SnapshotTime>,
 }
 
@@ -81,7 +81,7 @@ struct SnapshotTime {
 
 /// The inputs from which the cached manifests were generated.
 #[derive(Debug, PartialEq)]
-struct Basis {
+struct CacheKey {
     chunks: Arc<Vec<Manifest>>,
     schema: Value,
     location: String,
@@ -111,21 +111,21 @@ impl Dataset {
         let file = format!("{table}.parquet");
         let columns = &*self.columns(&file)?;
         let schema = self.shape().map_or_else(|| Schema::of(columns), Schema::of_shape);
-        let made = manifests.of(self, &file, location, columns, &schema);
+        let encoded = manifests.of(self, &file, location, columns, &schema);
 
         // The sequence number grows with each record and with each manifest of the store.
         let sequence = self.sequence + self.last_record();
-        let digests: Vec<&str> = made.iter().map(|made| made.digest.as_str()).collect();
+        let digests: Vec<&str> = encoded.iter().map(|manifest| manifest.digest.as_str()).collect();
         let digest = blake3::hash(format!("{location} {sequence} {digests:?} {}", schema.json).as_bytes());
         let id = digest
             .as_bytes()
             .first_chunk()
             .map_or(0, |bytes| i64::from_le_bytes(*bytes) & i64::MAX)
-            .max(THE_PAST + 1);
+            .max(PLACEHOLDER_SNAPSHOT_ID + 1);
 
         let seen_at = self.seen_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
         let seen_ms = seen_at.and_then(|since| i64::try_from(since.as_millis()).ok()).unwrap_or(0);
-        let now_ms = (seen_ms - DATED_BACK_MS).max(LONG_AGO_MS + 1);
+        let now_ms = (seen_ms - BACKDATING_MS).max(LAST_UPDATED_MS + 1);
         let time_ms = match manifests.last_snapshot {
             // The earlier timestamp is not reused if it lies ahead, because the clock was set back.
             Some(last) if last.id == id && last.time_ms <= now_ms => last.time_ms,
@@ -135,11 +135,12 @@ impl Dataset {
 
         let dir = format!("iceberg/{table}/metadata");
         // Engines cache which snapshot added a manifest by the manifest's name, so each snapshot uses other names.
-        let name = |made: &Made| format!("{dir}/m-{}.{id}.avro", made.digest);
-        let urls: Vec<_> = made.iter().map(|made| (format!("{location}/{}", name(made)), made)).collect();
+        let name = |manifest: &EncodedManifest| format!("{dir}/m-{}.{id}.avro", manifest.digest);
+        let urls: Vec<_> =
+            encoded.iter().map(|manifest| (format!("{location}/{}", name(manifest)), manifest)).collect();
         let list_name = format!("{dir}/snap-{id}.avro");
-        let files = made.iter().map(|made| made.files).sum();
-        let rows = made.iter().map(|made| made.rows).sum();
+        let files = encoded.iter().map(|manifest| manifest.files).sum();
+        let rows = encoded.iter().map(|manifest| manifest.rows).sum();
         let snapshot =
             Snapshot { id, sequence, time_ms, list_url: format!("{location}/{list_name}"), files, rows };
         let metadata = metadata(table, location, &schema, &snapshot);
@@ -147,9 +148,9 @@ impl Dataset {
         let metadata_name = format!("{dir}/{sequence:05}-{}.metadata.json", uuid(&text));
 
         let mut objects: Vec<(String, Bytes)> =
-            made.iter().map(|made| (name(made), made.bytes.clone())).collect();
-        objects.push((list_name.clone(), list(&urls, id, sequence).into()));
-        objects.push((format!("{dir}/{LIST_OF_THE_PAST}"), list_of_the_past().into()));
+            encoded.iter().map(|manifest| (name(manifest), manifest.bytes.clone())).collect();
+        objects.push((list_name.clone(), manifest_list(&urls, id, sequence).into()));
+        objects.push((format!("{dir}/{PLACEHOLDER_LIST_NAME}"), placeholder_list().into()));
         objects.push((metadata_name.clone(), text.into()));
         Some(IcebergTable { snapshot: id, files, rows, metadata, metadata_name, list_name, objects })
     }
@@ -164,31 +165,31 @@ impl IcebergManifests {
         location: &str,
         columns: &[TableColumn],
         schema: &Schema,
-    ) -> Vec<Made> {
-        let description = Description { file, location, columns, schema, footers: &self.footers, dataset };
-        let now = Basis {
+    ) -> Vec<EncodedManifest> {
+        let writer = ManifestWriter { file, location, columns, schema, footers: &self.footers, dataset };
+        let cache_key = CacheKey {
             chunks: Arc::clone(&dataset.chunks),
             schema: schema.json.clone(),
             location: location.to_owned(),
             footers: self.footers.version,
         };
 
-        if self.basis.as_ref() != Some(&now) {
-            let known = mem::take(&mut self.sealed).into_iter().map(|made| (made.digest.clone(), made));
-            let mut known: HashMap<String, Made> = known.collect();
+        if self.cache_key.as_ref() != Some(&cache_key) {
+            let cache =
+                mem::take(&mut self.sealed).into_iter().map(|manifest| (manifest.digest.clone(), manifest));
+            let mut cache: HashMap<String, EncodedManifest> = cache.collect();
             let chunks: Vec<&Manifest> = dataset.chunks.iter().collect();
-            let (long, rest) = chunks.split_at(chunks.len() / LONG_BLOCK * LONG_BLOCK);
-            for block in long.chunks(LONG_BLOCK).chain(rest.chunks(SHORT_BLOCK)) {
-                let digest = description.digest(block);
-                self.sealed
-                    .push(known.remove(&digest).unwrap_or_else(|| description.manifest(block, digest)));
+            let (large, rest) = chunks.split_at(chunks.len() / LARGE_GROUP_CHUNKS * LARGE_GROUP_CHUNKS);
+            for group in large.chunks(LARGE_GROUP_CHUNKS).chain(rest.chunks(SMALL_GROUP_CHUNKS)) {
+                let digest = writer.digest(group);
+                self.sealed.push(cache.remove(&digest).unwrap_or_else(|| writer.manifest(group, digest)));
             }
         }
-        self.basis = Some(now);
+        self.cache_key = Some(cache_key);
 
         let head: Vec<&Manifest> = dataset.head.iter().map(|part| &part.manifest).collect();
-        let head = description.manifest(&head, description.digest(&head));
-        self.sealed.iter().cloned().chain([head]).filter(|made| made.files > 0).collect()
+        let head = writer.manifest(&head, writer.digest(&head));
+        self.sealed.iter().cloned().chain([head]).filter(|manifest| manifest.files > 0).collect()
     }
 }
 
@@ -205,7 +206,7 @@ fn metadata(table: &str, location: &str, schema: &Schema, snapshot: &Snapshot) -
         "table-uuid": uuid(&format!("{location}/{table}")),
         "location": location,
         "last-sequence-number": snapshot.sequence,
-        "last-updated-ms": LONG_AGO_MS,
+        "last-updated-ms": LAST_UPDATED_MS,
         "last-column-id": schema.last_column,
         "current-schema-id": schema.id,
         "schemas": [schema.json],
@@ -214,7 +215,7 @@ fn metadata(table: &str, location: &str, schema: &Schema, snapshot: &Snapshot) -
         "last-partition-id": 999,
         "default-sort-order-id": 0,
         "sort-orders": [{"order-id": 0, "fields": []}],
-        "properties": schema.names.as_ref().map_or(json!({}), |names| json!({"schema.name-mapping.default": names})),
+        "properties": schema.name_mapping.as_ref().map_or(json!({}), |names| json!({"schema.name-mapping.default": names})),
         "current-snapshot-id": snapshot.id,
         "snapshots": [
             {
@@ -227,10 +228,10 @@ fn metadata(table: &str, location: &str, schema: &Schema, snapshot: &Snapshot) -
             },
             // For a time before all snapshots, DuckDB would show an empty table. This snapshot's list makes it fail.
             {
-                "snapshot-id": THE_PAST,
+                "snapshot-id": PLACEHOLDER_SNAPSHOT_ID,
                 "sequence-number": 0,
                 "timestamp-ms": 0,
-                "manifest-list": format!("{location}/iceberg/{table}/metadata/{LIST_OF_THE_PAST}"),
+                "manifest-list": format!("{location}/iceberg/{table}/metadata/{PLACEHOLDER_LIST_NAME}"),
                 "schema-id": schema.id,
                 "summary": {"operation": "append"}
             }
@@ -327,24 +328,24 @@ mod tests {
 
     #[test]
     fn one_content_has_one_name() {
-        let mut known = IcebergManifests::default();
-        let first = table(300, &mut known);
-        for again in [table(300, &mut known), table(300, &mut IcebergManifests::default())] {
+        let mut cache = IcebergManifests::default();
+        let first = table(300, &mut cache);
+        for again in [table(300, &mut cache), table(300, &mut IcebergManifests::default())] {
             assert_eq!(again.objects, first.objects);
             assert_eq!(again.snapshot, first.snapshot);
         }
         let names: HashMap<&String, &Bytes> =
             first.objects.iter().map(|(name, bytes)| (name, bytes)).collect();
-        for (name, bytes) in &table(301, &mut known).objects {
+        for (name, bytes) in &table(301, &mut cache).objects {
             assert!(names.get(name).is_none_or(|before| *before == bytes), "{name} has other bytes now");
         }
     }
 
     #[test]
     fn a_new_chunk_leaves_the_blocks_before_it_as_they_were() {
-        let mut known = IcebergManifests::default();
-        let before = table(4_096 + 256 + 3, &mut known);
-        let after = table(4_096 + 256 + 4, &mut known);
+        let mut cache = IcebergManifests::default();
+        let before = table(4_096 + 256 + 3, &mut cache);
+        let after = table(4_096 + 256 + 4, &mut cache);
         assert_eq!(manifests(&before).len(), 3);
         let stayed = manifests(&after).into_iter().filter(|name| manifests(&before).contains(name)).count();
         assert_eq!(stayed, 2);
@@ -353,7 +354,7 @@ mod tests {
 
     #[test]
     fn what_is_not_sealed_is_in_the_last_manifest() {
-        let mut known = IcebergManifests::default();
+        let mut cache = IcebergManifests::default();
         let sealed = dataset(3);
         let with_head = Dataset {
             chunks: Arc::new(sealed.chunks.iter().take(2).cloned().collect()),
@@ -364,7 +365,7 @@ mod tests {
             })],
             ..sealed
         };
-        let table = with_head.iceberg("readings", LOCATION, &mut known).expect("the table is there");
+        let table = with_head.iceberg("readings", LOCATION, &mut cache).expect("the table is there");
         let summary = table.metadata.pointer("/snapshots/0/summary/total-records");
         assert_eq!(summary, Some(&json!("30")));
         assert_eq!(manifests(&table).len(), 2);

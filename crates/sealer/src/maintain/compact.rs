@@ -6,11 +6,11 @@ use std::ops::RangeInclusive;
 use chunk_store::{Error, Manifest, ManifestChain, Origin, Store};
 
 use crate::files::scratch::Scratch;
-use crate::maintain::appended::Appended;
+use crate::maintain::append_times::AppendTimes;
 use crate::maintain::limits::Limits;
-use crate::maintain::rewrite::{Rewritten, Run, Without, are_alike};
+use crate::maintain::rewrite::{Exclude, RewriteOutcome, Run, are_mergeable};
 use crate::plan::Plan;
-use crate::seal::resume_point::expect_dataset;
+use crate::seal::resume_point::ensure_same_dataset;
 
 /// The limits of a compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,23 +61,24 @@ pub fn compact_each(
 ) -> Result<(), Error> {
     let mut chain = ManifestChain::of(store);
     chain.refresh()?;
-    expect_dataset(plan, &chain)?;
+    ensure_same_dataset(plan, &chain)?;
     Origin::of(&mut chain)?.expect_whole()?;
 
-    for Group { blocks, numbers } in groups(&chain, compaction)? {
+    for Group { blocks, sequences } in groups(&chain, compaction)? {
         // With a new epoch, the chain forgets the chunks that are no longer live.
-        let Some(chunks) = numbers.into_iter().map(|number| chain.numbered(number).cloned()).collect() else {
+        let Some(chunks) = sequences.into_iter().map(|sequence| chain.numbered(sequence).cloned()).collect()
+        else {
             report(Compacted::Overtaken(blocks));
             continue;
         };
         for run in Run::split(&chain, chunks)? {
             let Some((first, last)) = run.chunks.first().zip(run.chunks.last()) else { continue };
             if run.chunks.len() >= compaction.chunks_min.max(2) {
-                let summary = Appended::default().of_merge(&chain, &run.chunks)?;
+                let summary = AppendTimes::default().merged_summary(&chain, &run.chunks)?;
                 let outcome =
-                    run.rewrite(plan, &Scratch::default(), &mut chain, Without::Nothing, summary)?;
+                    run.rewrite(plan, &Scratch::default(), &mut chain, Exclude::Nothing, summary)?;
                 report(match outcome {
-                    Rewritten::As(manifest) => Compacted::Merged(manifest),
+                    RewriteOutcome::Published(manifest) => Compacted::Merged(manifest),
                     _ => Compacted::Overtaken(first.first_block..=last.last_block),
                 });
             }
@@ -89,7 +90,7 @@ pub fn compact_each(
 /// Chunks to merge. They are identified by sequence number, because copies of the manifests would double the memory.
 struct Group {
     blocks: RangeInclusive<u64>,
-    numbers: Vec<u64>,
+    sequences: Vec<u64>,
 }
 
 /// Groups consecutive chunks that are mergeable, and together within the limits.
@@ -99,14 +100,14 @@ fn groups(chain: &ManifestChain, compaction: Compaction) -> Result<Vec<Group>, E
     let Limits { bytes_max, span_ms_max } = limits.at_most(compaction.bytes_max);
 
     let mut runs = Vec::<Vec<&Manifest>>::new();
-    let mut appended = Appended::default();
+    let mut append_times = AppendTimes::default();
     let mut bytes = 0_u64;
     let mut start_ms = 0;
     for chunk in chain.live() {
-        let times = if span_ms_max < u64::MAX { appended.of(chain, chunk)? } else { None };
+        let times = if span_ms_max < u64::MAX { append_times.of(chain, chunk)? } else { None };
         let [first_ms, last_ms] = times.unwrap_or_default();
         let fits = |run: &&mut Vec<&Manifest>| {
-            run.last().is_some_and(|before| are_alike(before, chunk))
+            run.last().is_some_and(|before| are_mergeable(before, chunk))
                 && bytes.saturating_add(chunk.bytes()) <= bytes_max
                 && last_ms.saturating_sub(start_ms) <= span_ms_max
         };
@@ -122,7 +123,7 @@ fn groups(chain: &ManifestChain, compaction: Compaction) -> Result<Vec<Group>, E
 
     let group = |run: &Vec<&Manifest>| {
         let blocks = run.first()?.first_block..=run.last()?.last_block;
-        Some(Group { blocks, numbers: run.iter().map(|chunk| chunk.sequence).collect() })
+        Some(Group { blocks, sequences: run.iter().map(|chunk| chunk.sequence).collect() })
     };
     Ok(runs.iter().filter(|run| run.len() >= compaction.chunks_min.max(2)).filter_map(group).collect())
 }

@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use chunk_store::{Error, Manifest, ManifestChain, Store};
 
 use crate::files::shaped::shown_chunks;
-use crate::maintain::steady_time::FOLDER;
+use crate::maintain::retention_clock::FOLDER;
 use crate::seal::publishing::RACES_MAX;
 
 /// Copies the store of a table with an inferred schema. Returns the copied chain, and the error for the first file that
@@ -19,14 +19,14 @@ use crate::seal::publishing::RACES_MAX;
 /// [`Error::Damaged`] if its manifests cannot be read; those of both stores.
 pub fn copy_table(from: &Store, to: &Store) -> Result<(ManifestChain, Option<Error>), Error> {
     let mut chain = ManifestChain::of(from);
-    'anew: for _ in 0..RACES_MAX {
+    'restart: for _ in 0..RACES_MAX {
         chain.copy_to(to)?;
         let needed: Vec<&Manifest> = chain.live().into_iter().chain(shown_chunks(&chain)?).collect();
         let mut loss = None;
         for chunk in &needed {
             match copy_chunk(chunk, from, to) {
                 // The copy has outlasted the grace period, and garbage collection has deleted the file.
-                Err(Error::Damaged { name, .. }) if is_dead(&name, &chain)? => continue 'anew,
+                Err(Error::Damaged { name, .. }) if is_obsolete(&name, &chain)? => continue 'restart,
                 Err(damaged @ Error::Damaged { .. }) => loss = loss.or(Some(damaged)),
                 copied => copied?,
             }
@@ -50,13 +50,13 @@ pub fn copy_table(from: &Store, to: &Store) -> Result<(ManifestChain, Option<Err
 }
 
 fn copy_chunk(chunk: &Manifest, from: &Store, to: &Store) -> Result<(), Error> {
-    let there = to.place().list(&chunk.path, "")?;
-    let mut missing = chunk.files.keys().filter(|file| !there.contains(file));
+    let copied = to.place().list(&chunk.path, "")?;
+    let mut missing = chunk.files.keys().filter(|file| !copied.contains(file));
     missing.try_for_each(|file| to.place().put(&chunk.object_name(file), from.read_file(chunk, file)?))
 }
 
 /// Returns whether a file that the chain `before` needed has become obsolete since.
-fn is_dead(name: &str, before: &ManifestChain) -> Result<bool, Error> {
+fn is_obsolete(name: &str, before: &ManifestChain) -> Result<bool, Error> {
     let mut chain = before.clone();
     chain.refresh()?;
     Ok(!chain.live().into_iter().chain(shown_chunks(&chain)?).any(|chunk| name.starts_with(&chunk.path)))

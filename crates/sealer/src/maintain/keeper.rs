@@ -12,18 +12,18 @@ use host::Clock;
 
 use crate::files::scratch::Scratch;
 use crate::files::shaped::{generation, is_pin_under_way};
-use crate::maintain::appended::Appended;
+use crate::maintain::append_times::AppendTimes;
 use crate::maintain::expiry::{Expirer, rows_beyond};
-use crate::maintain::graces::Graces;
+use crate::maintain::grace_periods::GracePeriods;
 use crate::maintain::indexing::next_without_filter;
-use crate::maintain::limits::{Limits, PARTS_OF_KEPT};
-use crate::maintain::rewrite::{Rewritten, Run, Without, are_alike, rows_in};
-use crate::maintain::tiers::{LAST_TIER, Merge, Piece, next_merge};
+use crate::maintain::limits::{Limits, RETENTION_DIVISOR};
+use crate::maintain::rewrite::{Exclude, RewriteOutcome, Run, are_mergeable, rows_in};
+use crate::maintain::tiers::{ChunkInfo, LAST_TIER, Merge, next_merge};
 use crate::plan::Plan;
 use crate::plan::upkeep::Upkeep;
-use crate::seal::pinning::{abandon, take_back_pin};
+use crate::seal::pinning::{abandon, revert_pin};
 use crate::seal::publishing::RACES_MAX;
-use crate::seal::resume_point::expect_dataset;
+use crate::seal::resume_point::ensure_same_dataset;
 use crate::sharing::{SharedChain, Sharing};
 
 /// The largest total size of the chunks in one merge.
@@ -37,10 +37,10 @@ const EPOCH_INTERVAL_MAX: Duration = Duration::from_hours(1);
 const MANIFESTS_MAX: u64 = 256;
 
 /// How often the keeper checks whether a pin has finished.
-const PIN_EVERY: Duration = Duration::from_secs(5);
+const PIN_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The keeper undoes a pin that has made no progress for this long.
-const PIN_STILL_MAX: Duration = Duration::from_mins(30);
+const PIN_STALL_MAX: Duration = Duration::from_mins(30);
 
 /// The compactor of a store, which also runs retention, erasure and garbage collection. Sealers, readers and other
 /// keepers may run concurrently, and it may be killed at any moment.
@@ -58,19 +58,19 @@ pub struct Keeper {
     scratch: Scratch,
     /// Whether the store was verified to have the plan's dataset and all its manifests.
     is_checked: bool,
-    graces: Graces,
+    grace_periods: GracePeriods,
     expirer: Expirer,
     /// When retention last ran, on the monotonic clock. `None` if it is due now.
-    expired_at: Option<Duration>,
-    appended: Appended,
+    retention_ran_at: Option<Duration>,
+    append_times: AppendTimes,
     /// The first records of the chunks in which a column has another type than in the previous chunk. No merge
     /// crosses them.
-    apart: HashSet<u64>,
+    type_change_starts: HashSet<u64>,
     pin_progress: Option<PinProgress>,
     /// The records that an unfinished erasure has confirmed as absent, by chunk id. A retry skips those chunks, so
     /// that the
     /// erasure finishes even on a store that fails now and then.
-    gone: HashMap<String, Vec<u64>>,
+    confirmed_erased: HashMap<String, Vec<u64>>,
     /// How many bytes merges and erasures may still write.
     write_budget: u64,
     /// The size of the rewrite that did not fit into the budget.
@@ -121,13 +121,13 @@ impl Keeper {
             clock: clock.clone(),
             scratch: Scratch::default(),
             is_checked: false,
-            graces: Graces::default(),
+            grace_periods: GracePeriods::default(),
             expirer: Expirer::default(),
-            expired_at: None,
-            appended: Appended::default(),
-            apart: HashSet::new(),
+            retention_ran_at: None,
+            append_times: AppendTimes::default(),
+            type_change_starts: HashSet::new(),
             pin_progress: None,
-            gone: HashMap::new(),
+            confirmed_erased: HashMap::new(),
             write_budget: u64::MAX,
             deferred_bytes: None,
         }
@@ -149,7 +149,7 @@ impl Keeper {
     pub fn configure(&mut self, upkeep: &Upkeep) {
         if self.upkeep != *upkeep {
             self.upkeep = upkeep.clone();
-            self.expired_at = None;
+            self.retention_ran_at = None;
         }
     }
 
@@ -172,12 +172,12 @@ impl Keeper {
     /// # Errors
     /// Those of [`Keeper::step`].
     pub fn delete_dead_files(&mut self) -> Result<(), Error> {
-        self.guarded(|keeper| {
+        self.with_fresh_chain(|keeper| {
             if keeper.chain.next_sequence() - 1 > keeper.chain.mark() {
                 keeper.begin_epoch(&[])?;
             }
-            keeper.graces.note(&mut keeper.chain, &keeper.clock, Duration::ZERO)?;
-            keeper.graces.sweep(&keeper.chain, keeper.clock.monotonic(), Duration::ZERO).map(drop)
+            keeper.grace_periods.start_current(&mut keeper.chain, &keeper.clock, Duration::ZERO)?;
+            keeper.grace_periods.sweep(&keeper.chain, keeper.clock.monotonic(), Duration::ZERO).map(drop)
         })
     }
 
@@ -188,7 +188,7 @@ impl Keeper {
     /// [`Error::Damaged`] when a part of the store is missing or damaged; [`Error::Store`]. After any error the step
     /// can be repeated.
     pub fn step(&mut self) -> Result<Kept, Error> {
-        self.guarded(Keeper::try_step)
+        self.with_fresh_chain(Keeper::try_step)
     }
 
     /// Returns the result of a step that has nothing to do, if the [`SharedChain`] shows that nothing is due. Otherwise
@@ -196,11 +196,15 @@ impl Keeper {
     pub fn skip_step(&mut self) -> Option<Kept> {
         let is_idle = self.is_checked
             && self.sharing.catch_up(&mut self.chain)
-            && self.graces.has_noted(self.chain.epoch())
+            && self.grace_periods.has_started(self.chain.epoch())
             && self.pin_progress.is_none()
             && !is_pin_under_way(&self.chain)
             && matches!(self.due_merge(), Ok(None));
-        let next_at = self.next_epoch_at().into_iter().chain(self.graces.end_of(0, self.upkeep.grace)).min();
+        let next_at = self
+            .next_epoch_at()
+            .into_iter()
+            .chain(self.grace_periods.deadline_of(0, self.upkeep.grace))
+            .min();
         let next_in = next_at.map(|at| at.saturating_sub(self.clock.monotonic()));
         (is_idle && next_in != Some(Duration::ZERO)).then(|| Kept { next_in, ..Kept::default() })
     }
@@ -210,7 +214,7 @@ impl Keeper {
     /// # Errors
     /// [`Error::Plan`] if a record is not sealed; those of [`Keeper::step`]. The call can be repeated.
     pub fn erase(&mut self, records: &[u64]) -> Result<Erased, Error> {
-        self.guarded(|keeper| keeper.try_erase(records))
+        self.with_fresh_chain(|keeper| keeper.try_erase(records))
     }
 
     /// Rewrites the first chunk after the record `after` that lacks the n-gram filter for searches, as those from before
@@ -219,7 +223,7 @@ impl Keeper {
     /// # Errors
     /// Those of [`Keeper::step`]. The call can be repeated.
     pub fn index_next(&mut self, after: u64) -> Result<Option<Manifest>, Error> {
-        self.guarded(|keeper| keeper.try_index_next(after))
+        self.with_fresh_chain(|keeper| keeper.try_index_next(after))
     }
 
     /// Returns how many sealed rows exceed the retention limits of `upkeep` now, and changes nothing. All rows of a
@@ -229,14 +233,16 @@ impl Keeper {
     /// # Errors
     /// Those of [`Keeper::step`].
     pub fn rows_beyond(&mut self, upkeep: &Upkeep) -> Result<u64, Error> {
-        self.guarded(|keeper| rows_beyond(&keeper.chain, upkeep, &keeper.clock, &mut keeper.appended))
+        self.with_fresh_chain(|keeper| {
+            rows_beyond(&keeper.chain, upkeep, &keeper.clock, &mut keeper.append_times)
+        })
     }
 
     /// Returns the time until the files that were obsolete at the start of `epoch` are deleted. `None` once they are.
     pub fn files_stay_for(&self, epoch: u64) -> Option<Duration> {
         let left = |end: Duration| end.saturating_sub(self.clock.monotonic());
-        (self.graces.swept < epoch)
-            .then(|| self.graces.end_of(epoch, self.upkeep.grace).map_or(self.upkeep.grace, left))
+        (self.grace_periods.swept_epoch < epoch)
+            .then(|| self.grace_periods.deadline_of(epoch, self.upkeep.grace).map_or(self.upkeep.grace, left))
     }
 
     /// Returns the [version](crate::Dataset::version) of the store, as far as the keeper has read it.
@@ -249,7 +255,7 @@ impl Keeper {
     /// # Errors
     /// Those of [`Keeper::step`].
     pub fn last_sealed(&mut self) -> Result<u64, Error> {
-        self.guarded(|keeper| Ok(keeper.chain.head().map_or(0, |head| head.last_transid)))
+        self.with_fresh_chain(|keeper| Ok(keeper.chain.head().map_or(0, |head| head.last_transid)))
     }
 
     /// Returns how far the wall clock has jumped ahead, if retention therefore keeps rows that are too old by that
@@ -260,7 +266,10 @@ impl Keeper {
     }
 
     /// Refreshes the chain, and runs `work`. If the store turns out to be damaged or replaced, resets all cached state.
-    fn guarded<T>(&mut self, work: impl FnOnce(&mut Keeper) -> Result<T, Error>) -> Result<T, Error> {
+    fn with_fresh_chain<T>(
+        &mut self,
+        work: impl FnOnce(&mut Keeper) -> Result<T, Error>,
+    ) -> Result<T, Error> {
         // Always read the store, even if the shared chain is current, because the work may delete files.
         self.sharing.begin(&mut self.chain);
         let done = self.catch_up().and_then(|()| work(self));
@@ -277,7 +286,7 @@ impl Keeper {
     fn catch_up(&mut self) -> Result<(), Error> {
         self.chain.refresh()?;
         if !self.is_checked && self.chain.last().is_some() {
-            expect_dataset(&self.plan, &self.chain)?;
+            ensure_same_dataset(&self.plan, &self.chain)?;
             // Stop if manifests are missing, because a new manifest would take the sequence number of a lost one.
             Origin::of(&mut self.chain)?.expect_whole()?;
             self.is_checked = true;
@@ -293,10 +302,10 @@ impl Keeper {
         }
 
         // Errors are propagated late, so that one failing kind of work does not block the others.
-        self.graces.note(&mut self.chain, &self.clock, grace)?;
-        let swept = self.graces.sweep(&self.chain, self.clock.monotonic(), grace);
+        self.grace_periods.start_current(&mut self.chain, &self.clock, grace)?;
+        let swept = self.grace_periods.sweep(&self.chain, self.clock.monotonic(), grace);
 
-        let mut next_at = Some(self.clock.monotonic() + PIN_EVERY);
+        let mut next_at = Some(self.clock.monotonic() + PIN_POLL_INTERVAL);
         if !self.waits_for_pin()? {
             let expired = self.end_epoch_if_due();
             let merged = self.merge();
@@ -308,7 +317,7 @@ impl Keeper {
             }
         }
 
-        let next_at = next_at.into_iter().chain(self.graces.end_of(0, grace)).min();
+        let next_at = next_at.into_iter().chain(self.grace_periods.deadline_of(0, grace)).min();
         Ok(Kept {
             has_swept: swept?,
             next_in: next_at.map(|at| at.saturating_sub(self.clock.monotonic())),
@@ -332,29 +341,29 @@ impl Keeper {
         };
         self.pin_progress = Some(progress);
 
-        if now.saturating_sub(progress.seen_at) >= PIN_STILL_MAX && !abandon(&mut self.chain, &self.clock)? {
-            take_back_pin(&self.plan, &mut self.chain, &self.scratch)?;
+        if now.saturating_sub(progress.seen_at) >= PIN_STALL_MAX && !abandon(&mut self.chain, &self.clock)? {
+            revert_pin(&self.plan, &mut self.chain, &self.scratch)?;
         }
         Ok(is_pin_under_way(&self.chain))
     }
 
     /// Returns the time between two epochs: the grace period, or a tenth of the retention age if that is shorter.
-    fn pace(&self) -> Duration {
-        let part = self.upkeep.age_max().map_or(Duration::MAX, |age| age / PARTS_OF_KEPT);
+    fn epoch_interval(&self) -> Duration {
+        let part = self.upkeep.age_max().map_or(Duration::MAX, |age| age / RETENTION_DIVISOR);
         self.upkeep.grace.min(part).clamp(EPOCH_INTERVAL_MIN, EPOCH_INTERVAL_MAX)
     }
 
     /// Returns when the next epoch may be due, on the monotonic clock: either to apply retention, or because
     /// manifests were added.
     fn next_epoch_at(&self) -> Option<Duration> {
-        let for_expiry = match self.expired_at {
-            Some(at) => self.expirer.look_at.map(|look_at| look_at.max(at + self.pace())),
+        let for_expiry = match self.retention_ran_at {
+            Some(at) => self.expirer.next_check_at.map(|next| next.max(at + self.epoch_interval())),
             None => Some(Duration::ZERO),
         };
         let for_manifests = match self.chain.next_sequence() - 1 - self.chain.mark() {
             0 => None,
             MANIFESTS_MAX.. => Some(Duration::ZERO),
-            _ => Some(self.graces.reaches(self.pace())),
+            _ => Some(self.grace_periods.reaches(self.epoch_interval())),
         };
         for_expiry.into_iter().chain(for_manifests).min()
     }
@@ -366,19 +375,19 @@ impl Keeper {
             return Ok(0);
         }
 
-        let count = self.expirer.count(&self.chain, &self.upkeep, &self.clock, &mut self.appended)?;
+        let count = self.expirer.count(&self.chain, &self.upkeep, &self.clock, &mut self.append_times)?;
         let mut expired: Vec<Manifest> = self.chain.live().into_iter().take(count).cloned().collect();
         let mut rows = 0;
         // The last chunk carries the table's schema, so it is emptied instead of dropped.
         if let Some(last) = expired.pop_if(|chunk| Some(&*chunk) == self.chain.last_live()) {
-            rows += self.rewrite(last, Without::Everything)?.unwrap_or(0);
+            rows += self.rewrite(last, Exclude::Everything)?.unwrap_or(0);
         }
 
         let has_manifests = self.chain.next_sequence() - 1 > self.chain.mark();
         if !expired.is_empty() || has_manifests {
             rows += self.begin_epoch(&expired)?.unwrap_or(0);
         }
-        self.expired_at = Some(now);
+        self.retention_ran_at = Some(now);
         Ok(rows)
     }
 
@@ -398,8 +407,8 @@ impl Keeper {
                     .chain
                     .begin_epoch(drops.iter().map(|chunk| chunk.chunk.clone()).collect(), &self.clock)?
             {
-                self.appended.forget_dead(&self.chain);
-                self.graces.note(&mut self.chain, &self.clock, self.upkeep.grace)?;
+                self.append_times.forget_dead(&self.chain);
+                self.grace_periods.start_current(&mut self.chain, &self.clock, self.upkeep.grace)?;
                 return Ok(Some(rows_in(drops)));
             }
         }
@@ -412,21 +421,21 @@ impl Keeper {
         let chain = &self.chain;
         let live = self.chain.live();
         let mut failure = None;
-        let pieces =
+        let chunks =
             live.iter().zip([None].into_iter().chain(live.iter().map(Some))).map_while(|(chunk, before)| {
                 let times =
-                    if limits.span_ms_max < u64::MAX { self.appended.of(chain, chunk) } else { Ok(None) };
-                Some(Piece {
+                    if limits.span_ms_max < u64::MAX { self.append_times.of(chain, chunk) } else { Ok(None) };
+                Some(ChunkInfo {
                     bytes: chunk.bytes(),
                     tier: chain.summary(chunk).map_or(0, |summary| summary.tier),
                     appended_ms: times.map_err(|error| failure = Some(error)).ok()?.unwrap_or([0; 2]),
-                    follows: before.is_some_and(|before| are_alike(before, chunk))
-                        && !self.apart.contains(&chunk.first_transid),
+                    can_join_previous: before.is_some_and(|before| are_mergeable(before, chunk))
+                        && !self.type_change_starts.contains(&chunk.first_transid),
                 })
             });
 
         // Before the first epoch, manifests cannot store the tier of the result.
-        let merge = next_merge(pieces, limits);
+        let merge = next_merge(chunks, limits);
         match failure {
             Some(error) => Err(error),
             None if chain.epoch() == 0 => Ok(None),
@@ -444,29 +453,30 @@ impl Keeper {
         let Some(merge) = self.due_merge()? else { return Ok(None) };
         let live = self.chain.live();
         let chunks: Vec<_> =
-            live.into_iter().take(merge.places.end).skip(merge.places.start).cloned().collect();
+            live.into_iter().take(merge.indices.end).skip(merge.indices.start).cloned().collect();
         if !self.take_from_budget(chunks.iter().map(Manifest::bytes).sum()) {
             return Ok(None);
         }
 
         let mut runs = Run::split(&self.chain, chunks)?;
         let [run] = runs.as_mut_slice() else {
-            self.apart.extend(runs.iter().skip(1).filter_map(|run| Some(run.chunks.first()?.first_transid)));
+            self.type_change_starts
+                .extend(runs.iter().skip(1).filter_map(|run| Some(run.chunks.first()?.first_transid)));
             return Ok(Some(None));
         };
 
-        let mut is_last = merge.is_last;
-        run.is_bounded = true;
+        let mut is_final = merge.is_final;
+        run.limits_footer_size = true;
         loop {
-            let summary = self.appended.of_merge(&self.chain, &run.chunks)?;
+            let summary = self.append_times.merged_summary(&self.chain, &run.chunks)?;
             let summary = summary
-                .map(|summary| Summary { tier: if is_last { LAST_TIER } else { summary.tier }, ..summary });
-            match run.rewrite(&self.plan, &self.scratch, &mut self.chain, Without::Nothing, summary)? {
-                Rewritten::As(merged) => return Ok(Some(Some(*merged))),
-                Rewritten::Needless | Rewritten::Overtaken => return Ok(Some(None)),
-                Rewritten::TooLong(taken) => {
+                .map(|summary| Summary { tier: if is_final { LAST_TIER } else { summary.tier }, ..summary });
+            match run.rewrite(&self.plan, &self.scratch, &mut self.chain, Exclude::Nothing, summary)? {
+                RewriteOutcome::Published(merged) => return Ok(Some(Some(*merged))),
+                RewriteOutcome::Unchanged | RewriteOutcome::Overtaken => return Ok(Some(None)),
+                RewriteOutcome::FooterFull(taken) => {
                     run.chunks.truncate(taken);
-                    is_last = true;
+                    is_final = true;
                 }
             }
         }
@@ -482,12 +492,13 @@ impl Keeper {
         let mut rows = 0;
         let mut races = 0;
         while let Some(chunk) = rest.first().and_then(|first| self.chain.live_from(*first, 0)).cloned() {
-            let (own, later) = rest.split_at(rest.partition_point(|record| *record <= chunk.last_transid));
-            let is_gone = self.gone.get(&chunk.chunk).is_some_and(|gone| gone == own);
-            let is_hit = own.last() >= Some(&chunk.first_transid) && !is_gone;
-            let erased = if is_hit {
-                self.ensure_room_for(&chunk)?;
-                self.rewrite(chunk, Without::Records(own))?
+            let (in_chunk, later) =
+                rest.split_at(rest.partition_point(|record| *record <= chunk.last_transid));
+            let is_erased = self.confirmed_erased.get(&chunk.chunk).is_some_and(|erased| erased == in_chunk);
+            let needs_rewrite = in_chunk.last() >= Some(&chunk.first_transid) && !is_erased;
+            let erased = if needs_rewrite {
+                self.ensure_budget_for(&chunk)?;
+                self.rewrite(chunk, Exclude::Records(in_chunk))?
             } else {
                 Some(0)
             };
@@ -503,7 +514,7 @@ impl Keeper {
 
         let what = "a pin is being applied, and the rows will be erased when it finishes".to_owned();
         self.begin_epoch(&[])?.ok_or(Error::Store { what, is_transient: true })?;
-        self.gone.clear();
+        self.confirmed_erased.clear();
         Ok(Erased { rows, epoch: self.chain.epoch() })
     }
 
@@ -514,16 +525,16 @@ impl Keeper {
                 return Err(Error::Store { what, is_transient: true });
             }
             let Some(chunk) = next_without_filter(&self.chain, after)? else { return Ok(None) };
-            self.ensure_room_for(&chunk)?;
+            self.ensure_budget_for(&chunk)?;
 
             let chunks = vec![chunk];
-            let summary = self.appended.of_merge(&self.chain, &chunks)?;
+            let summary = self.append_times.merged_summary(&self.chain, &chunks)?;
             for run in Run::split(&self.chain, chunks)? {
-                if let Rewritten::As(indexed) = run.rewrite(
+                if let RewriteOutcome::Published(indexed) = run.rewrite(
                     &self.plan,
                     &self.scratch,
                     &mut self.chain,
-                    Without::Nothing,
+                    Exclude::Nothing,
                     summary.clone(),
                 )? {
                     return Ok(Some(*indexed));
@@ -534,7 +545,7 @@ impl Keeper {
     }
 
     /// Charges the rewrite of a chunk to the write budget, or fails if the budget is too small.
-    fn ensure_room_for(&mut self, chunk: &Manifest) -> Result<(), Error> {
+    fn ensure_budget_for(&mut self, chunk: &Manifest) -> Result<(), Error> {
         if self.take_from_budget(chunk.bytes()) {
             return Ok(());
         }
@@ -553,20 +564,20 @@ impl Keeper {
     }
 
     /// Rewrites a chunk without some rows, and returns how many it has removed. `None` if another writer came first.
-    fn rewrite(&mut self, chunk: Manifest, without: Without<'_>) -> Result<Option<u64>, Error> {
+    fn rewrite(&mut self, chunk: Manifest, exclude: Exclude<'_>) -> Result<Option<u64>, Error> {
         let id = chunk.chunk.clone();
         let rows = rows_in([&chunk]);
         let chunks = vec![chunk];
-        let summary = self.appended.of_merge(&self.chain, &chunks)?;
+        let summary = self.append_times.merged_summary(&self.chain, &chunks)?;
         let Some(run) = Run::split(&self.chain, chunks)?.pop() else { return Ok(None) };
 
-        let (id, rows) = match run.rewrite(&self.plan, &self.scratch, &mut self.chain, without, summary)? {
-            Rewritten::As(left) => (left.chunk.clone(), rows.saturating_sub(rows_in([&*left]))),
-            Rewritten::Needless => (id, 0),
-            Rewritten::Overtaken | Rewritten::TooLong(_) => return Ok(None),
+        let (id, rows) = match run.rewrite(&self.plan, &self.scratch, &mut self.chain, exclude, summary)? {
+            RewriteOutcome::Published(left) => (left.chunk.clone(), rows.saturating_sub(rows_in([&*left]))),
+            RewriteOutcome::Unchanged => (id, 0),
+            RewriteOutcome::Overtaken | RewriteOutcome::FooterFull(_) => return Ok(None),
         };
-        if let Without::Records(records) = without {
-            self.gone.insert(id, records.to_vec());
+        if let Exclude::Records(records) = exclude {
+            self.confirmed_erased.insert(id, records.to_vec());
         }
         Ok(Some(rows))
     }

@@ -10,14 +10,14 @@ use std::time::Duration;
 use chunk_store::{Error, Store};
 use serde::{Deserialize, Serialize};
 
-use crate::maintain::steady_time::millis;
+use crate::maintain::retention_clock::millis;
 use crate::plan::upkeep::{Expiry, Upkeep};
 
 /// A merged chunk may have at most the retention size and age, divided by this.
-pub(crate) const PARTS_OF_KEPT: u32 = 10;
+pub(crate) const RETENTION_DIVISOR: u32 = 10;
 
-const NOTE: &str = "upkeep/limits.json";
-const NOTE_BYTES_MAX: u64 = 1024;
+const LIMITS_FILE: &str = "upkeep/limits.json";
+const LIMITS_FILE_BYTES_MAX: u64 = 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Limits {
@@ -32,9 +32,9 @@ pub(crate) struct Limits {
 /// [`Error::Store`], [`Error::Damaged`].
 pub fn last_bounds(store: &Store) -> Result<Vec<Expiry>, Error> {
     let Limits { bytes_max, span_ms_max } = Limits::read(store)?;
-    let whole = |part: u64| part.checked_mul(PARTS_OF_KEPT.into()).filter(|whole| *whole > 0);
-    let age = whole(span_ms_max).map(|ms| Expiry::Age(Duration::from_millis(ms)));
-    Ok(age.into_iter().chain(whole(bytes_max).map(Expiry::Bytes)).collect())
+    let total = |part: u64| part.checked_mul(RETENTION_DIVISOR.into()).filter(|total| *total > 0);
+    let age = total(span_ms_max).map(|ms| Expiry::Age(Duration::from_millis(ms)));
+    Ok(age.into_iter().chain(total(bytes_max).map(Expiry::Bytes)).collect())
 }
 
 impl Limits {
@@ -42,8 +42,8 @@ impl Limits {
 
     pub(crate) fn of(upkeep: &Upkeep) -> Limits {
         Limits {
-            bytes_max: upkeep.bytes_max().map_or(u64::MAX, |bytes| bytes / u64::from(PARTS_OF_KEPT)),
-            span_ms_max: upkeep.age_max().map_or(u64::MAX, |age| millis(age / PARTS_OF_KEPT)),
+            bytes_max: upkeep.bytes_max().map_or(u64::MAX, |bytes| bytes / u64::from(RETENTION_DIVISOR)),
+            span_ms_max: upkeep.age_max().map_or(u64::MAX, |age| millis(age / RETENTION_DIVISOR)),
         }
     }
 
@@ -52,16 +52,18 @@ impl Limits {
     }
 
     pub(crate) fn read(store: &Store) -> Result<Limits, Error> {
-        let Some(bytes) = store.place().get(NOTE, NOTE_BYTES_MAX)? else { return Ok(Limits::NONE) };
+        let Some(bytes) = store.place().get(LIMITS_FILE, LIMITS_FILE_BYTES_MAX)? else {
+            return Ok(Limits::NONE);
+        };
         serde_json::from_slice(&bytes).map_err(|error| {
-            Error::damaged(NOTE, format!("{error}; maintenance rewrites it at its next start"))
+            Error::damaged(LIMITS_FILE, format!("{error}; maintenance rewrites it at its next start"))
         })
     }
 
     pub(crate) fn write(self, store: &Store) -> Result<(), Error> {
         if self == Limits::NONE {
-            return store.place().remove(NOTE);
+            return store.place().remove(LIMITS_FILE);
         }
-        store.place().put(NOTE, serde_json::to_vec(&self).expect("numbers become JSON").into())
+        store.place().put(LIMITS_FILE, serde_json::to_vec(&self).expect("numbers become JSON").into())
     }
 }

@@ -9,8 +9,8 @@ use crate::files::scratch::Scratch;
 use crate::files::shaped::{Shaped, shown_chunks};
 use crate::files::work::Job;
 use crate::plan::Plan;
+use crate::seal::chunk_builder::{add_inferred_files, set_id_and_path};
 use crate::seal::publishing::{Draft, RACES_MAX, unix_ms};
-use crate::seal::sealing::{set_id_and_path, with_shape};
 
 /// Publishes an empty chunk for the records that the log has trimmed and the table has lost. The log's first record
 /// then
@@ -43,7 +43,7 @@ pub fn skip_lost_numbers(plan: &Plan, log: &Reader, store: &Store, clock: &Clock
         };
         let job = (&Scratch::default(), Job::Mend(manifest.first_transid));
         let ((front, (bytes, rows)), shaped, ()) = shaped.encode(job, |_| Ok(()))?;
-        let files = with_shape(&mut manifest, &front, bytes, rows, &shaped);
+        let files = add_inferred_files(&mut manifest, &front, bytes, rows, &shaped);
         set_id_and_path(plan, &mut manifest, 0)?;
 
         let summary = Summary { appended_ms: [unix_ms(clock.wall()); 2], ..Summary::default() };
@@ -80,18 +80,18 @@ pub fn first_in_step(
 
     for chunk in shown_chunks(&chain)?.into_iter().rev() {
         let Some(shaped) = Shaped::of(store, chunk)? else { break };
-        let mut in_step_from = None;
-        let mut is_whole = true;
+        let mut aligned_from = None;
+        let mut are_all_matched = true;
         for rows in shaped.records(store.read_file(chunk, &shaped.file)?)? {
             for row in rows?.iter().filter(|row| row.id < in_store) {
                 let record = id_of(row.id).and_then(|id| log.read(id).ok()?);
-                let same = record.filter(|record| record.appended_at == row.appended_at);
-                is_whole &= same.is_some();
-                in_step_from = same.map(|record| in_step_from.unwrap_or(record.id));
+                let matched = record.filter(|record| record.appended_at == row.appended_at);
+                are_all_matched &= matched.is_some();
+                aligned_from = matched.map(|record| aligned_from.unwrap_or(record.id));
             }
         }
-        first = in_step_from.unwrap_or(first);
-        if !is_whole {
+        first = aligned_from.unwrap_or(first);
+        if !are_all_matched {
             break;
         }
     }

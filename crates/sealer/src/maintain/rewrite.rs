@@ -26,9 +26,9 @@ use crate::files::shaped::{Shaped, generation, tables_of};
 use crate::files::work::{Job, Work};
 use crate::plan::{Plan, TRANSID};
 use crate::rows::tables::Filled;
-use crate::seal::encoding::{Encoding, Files};
+use crate::seal::chunk_builder::{add_inferred_files, set_id_and_path};
+use crate::seal::encoding::{ChunkEncoder, ChunkFiles};
 use crate::seal::publishing::{Draft, is_still_live};
-use crate::seal::sealing::{set_id_and_path, with_shape};
 use crate::shape::{RECORD, conform};
 
 /// Consecutive live chunks with compatible columns, which can be rewritten as one chunk.
@@ -40,7 +40,7 @@ pub(crate) struct Run {
     /// Read after the chunks were published, so it has the field ids of all their columns.
     field_ids: FieldIds,
     /// Whether the rewrite stops with [`RewriteOutcome::FooterFull`] at [`COLUMN_CHUNKS_MAX`].
-    pub(crate) is_bounded: bool,
+    pub(crate) limits_footer_size: bool,
 }
 
 /// A merged file takes no further chunk once its Parquet footer lists this many column chunks, because the writer and
@@ -57,7 +57,7 @@ type Columns = BTreeMap<String, SchemaRef>;
 
 /// The rows that a rewrite excludes.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Without<'a> {
+pub(crate) enum Exclude<'a> {
     Nothing,
     /// The rows of these records, which must be sorted.
     Records(&'a [u64]),
@@ -66,20 +66,20 @@ pub(crate) enum Without<'a> {
 }
 
 #[derive(Debug)]
-pub(crate) enum Rewritten {
+pub(crate) enum RewriteOutcome {
     /// The new chunk is published.
-    As(Box<Manifest>),
+    Published(Box<Manifest>),
     /// Nothing was published, because the run is a single chunk that has none of the rows to exclude.
-    Needless,
+    Unchanged,
     /// Nothing was published, because this many of the chunks already fill the Parquet footer.
-    TooLong(usize),
+    FooterFull(usize),
     /// Another writer has replaced or dropped one of the chunks first.
     Overtaken,
 }
 
 /// Returns whether two chunks have the same generation and the same kinds of files. One chunk may lack a file of the
 /// other, if the plan has changed between them.
-pub(crate) fn are_alike(one: &Manifest, other: &Manifest) -> bool {
+pub(crate) fn are_mergeable(one: &Manifest, other: &Manifest) -> bool {
     one.raw_file().map(|(name, _)| name) == other.raw_file().map(|(name, _)| name)
         && generation(one) == generation(other)
         && one
@@ -103,14 +103,14 @@ impl Run {
                 chunks,
                 columns: Columns::new(),
                 field_ids: FieldIds::default(),
-                is_bounded: false,
+                limits_footer_size: false,
             }]);
         }
 
         let field_ids = FieldIds::of(chain)?;
         let mut runs = Vec::<Run>::new();
         for chunk in chunks {
-            let mut own = Columns::new();
+            let mut chunk_columns = Columns::new();
             for name in chunk.files.keys() {
                 let schema = parquet_file::stored_schema(chain.store(), &chunk, name);
                 let schema = schema.map_err(|error| unless_removed(chain, error))?;
@@ -118,19 +118,19 @@ impl Run {
                 // Drop the field ids: older files have none, and the new file gets its own.
                 let fields =
                     schema.fields().iter().map(|field| Field::clone(field).with_metadata(HashMap::new()));
-                own.insert(name.clone(), Arc::new(Schema::new(fields.collect::<Vec<_>>())));
+                chunk_columns.insert(name.clone(), Arc::new(Schema::new(fields.collect::<Vec<_>>())));
             }
 
-            match runs.last_mut().and_then(|run| Some((joined(&run.columns, &own)?, run))) {
+            match runs.last_mut().and_then(|run| Some((union_columns(&run.columns, &chunk_columns)?, run))) {
                 Some((all, run)) => {
                     run.chunks.push(chunk);
                     run.columns = all;
                 }
                 None => runs.push(Run {
                     chunks: vec![chunk],
-                    columns: own,
+                    columns: chunk_columns,
                     field_ids: field_ids.clone(),
-                    is_bounded: false,
+                    limits_footer_size: false,
                 }),
             }
         }
@@ -143,45 +143,45 @@ impl Run {
         plan: &Plan,
         scratch: &Scratch,
         chain: &mut ManifestChain,
-        without: Without<'_>,
+        exclude: Exclude<'_>,
         summary: Option<Summary>,
-    ) -> Result<Rewritten, Error> {
+    ) -> Result<RewriteOutcome, Error> {
         let is_live = is_still_live(chain, &self.chunks)?;
         let (Some(first), Some(last), true) = (self.chunks.first(), self.chunks.last(), is_live) else {
-            return Ok(Rewritten::Overtaken);
+            return Ok(RewriteOutcome::Overtaken);
         };
         let first_block = first.first_block;
         let first_transid = first.first_transid;
         let mut manifest = Manifest { first_block, first_transid, gaps: gaps(&self.chunks), ..last.clone() };
 
-        let mut sieve = Sieve { without, left_out: 0 };
+        let mut filter = RowFilter { exclude, excluded_rows: 0 };
         let files = scratch.work(Job::Merge(first_transid), |work| {
-            sieve.left_out = 0;
+            filter.excluded_rows = 0;
             if generation(last).is_some() {
-                return self.encode_shaped(chain, &mut sieve, &mut manifest, work);
+                return self.encode_inferred(chain, &mut filter, &mut manifest, work);
             }
             // If the plan defines the columns, files are read whole, and built in memory.
             let bytes: u64 = self.chunks.iter().map(Manifest::bytes).sum();
             work.need(usize::try_from(2 * bytes).unwrap_or(usize::MAX).saturating_add(4 * PORTION_BYTES))?;
-            self.encode(chain, &mut sieve, &mut manifest).map(|files| Ok((Front::default(), files)))
+            self.encode_planned(chain, &mut filter, &mut manifest).map(|files| Ok((Front::default(), files)))
         });
-        let ((mut front, files), share) = match files {
+        let ((mut front, files), reservation) = match files {
             Err(Error::Damaged { .. }) if !is_still_live(chain, &self.chunks)? => {
-                return Ok(Rewritten::Overtaken);
+                return Ok(RewriteOutcome::Overtaken);
             }
             Err(error) => return Err(error),
-            Ok((Err(taken), _)) => return Ok(Rewritten::TooLong(taken)),
-            Ok((Ok(files), share)) => (files, share),
+            Ok((Err(taken), _)) => return Ok(RewriteOutcome::FooterFull(taken)),
+            Ok((Ok(files), reservation)) => (files, reservation),
         };
-        front.hold(share, files.iter().map(|(_, bytes)| bytes.len()).sum());
+        front.hold(reservation, files.iter().map(|(_, bytes)| bytes.len()).sum());
 
-        let rows = rows_in([&manifest]) + sieve.left_out;
+        let rows = rows_in([&manifest]) + filter.excluded_rows;
         if rows != rows_in(&self.chunks) {
             // A manifest's row count may be corrupt. The files have matched their digests, so their footers decide.
             assert_eq!(rows, self.rows_in_files(chain)?, "every other row is kept");
         }
-        if self.chunks.len() == 1 && sieve.left_out == 0 && !matches!(without, Without::Nothing) {
-            return Ok(Rewritten::Needless);
+        if self.chunks.len() == 1 && filter.excluded_rows == 0 && !matches!(exclude, Exclude::Nothing) {
+            return Ok(RewriteOutcome::Unchanged);
         }
 
         // In SQD's layout the new chunk goes into the top-level directory of the first chunk.
@@ -189,7 +189,8 @@ impl Run {
         set_id_and_path(plan, &mut manifest, top)?;
         let published =
             Draft::new(manifest, files, summary).with_front(front).replace(plan, chain, &self.chunks)?;
-        Ok(published.map_or(Rewritten::Overtaken, |manifest| Rewritten::As(Box::new(manifest))))
+        Ok(published
+            .map_or(RewriteOutcome::Overtaken, |manifest| RewriteOutcome::Published(Box::new(manifest))))
     }
 
     fn rows_in_files(&self, chain: &ManifestChain) -> Result<u64, Error> {
@@ -200,13 +201,13 @@ impl Run {
     /// Encodes the rows of a table with an inferred schema. Columns are matched by field id, and shadow columns are
     /// kept.
     /// The inner error is the number of chunks that already fill the footer.
-    fn encode_shaped(
+    fn encode_inferred(
         &self,
         chain: &ManifestChain,
-        sieve: &mut Sieve<'_>,
+        filter: &mut RowFilter<'_>,
         manifest: &mut Manifest,
         work: &mut Work<'_>,
-    ) -> Result<Result<(Front, Files), usize>, Error> {
+    ) -> Result<Result<(Front, ChunkFiles), usize>, Error> {
         let shaped = Shaped::of(chain.store(), manifest)?;
         let shaped = shaped.ok_or_else(|| {
             Error::damaged(&manifest.path, "it has an inferred schema, but a manifest of version 1")
@@ -232,26 +233,28 @@ impl Run {
 
         let mut downloaded = VecDeque::new();
         for (taken, chunk) in self.chunks.iter().enumerate() {
-            if self.is_bounded && taken >= 2 && encoder.column_chunks() >= COLUMN_CHUNKS_MAX {
+            if self.limits_footer_size && taken >= 2 && encoder.column_chunks() >= COLUMN_CHUNKS_MAX {
                 return Ok(Err(taken));
             }
             if downloaded.is_empty() {
-                let next = downloaded_together(self.chunks.get(taken..).unwrap_or_default());
+                let next = next_download_batch(self.chunks.get(taken..).unwrap_or_default());
                 let bytes: u64 = next.iter().map(Manifest::bytes).sum();
                 work.need(encoder.memory_bytes() + buffered_bytes + usize::try_from(bytes).unwrap_or(0))?;
                 downloaded = chain.store().read_files(next, file)?.into();
             }
 
-            let (reader, reading) = reader_of_shape(file, downloaded.pop_front().unwrap_or_default())?;
-            let reading = reading + downloaded.iter().map(Bytes::len).sum::<usize>();
-            work.need(encoder.memory_bytes() + buffered_bytes + reading)?;
+            let (reader, reader_bytes) = reader_of_shape(file, downloaded.pop_front().unwrap_or_default())?;
+            let reader_bytes = reader_bytes + downloaded.iter().map(Bytes::len).sum::<usize>();
+            work.need(encoder.memory_bytes() + buffered_bytes + reader_bytes)?;
             for rows in reader {
                 let rows = rows.and_then(|rows| {
-                    sieve.sift(if is_wide { rows } else { conform(&rows, &schema)? }, RECORD)
+                    filter.apply(if is_wide { rows } else { conform(&rows, &schema)? }, RECORD)
                 });
                 let rows = rows.map_err(|error| unread(&chunk.object_name(file), error))?;
                 work.need(
-                    encoder.memory_bytes() + reading + 3 * (buffered_bytes + rows.get_array_memory_size()),
+                    encoder.memory_bytes()
+                        + reader_bytes
+                        + 3 * (buffered_bytes + rows.get_array_memory_size()),
                 )?;
 
                 if buffer.first().is_some_and(|first| first.schema_ref() != rows.schema_ref()) {
@@ -273,19 +276,19 @@ impl Run {
         flush(&mut encoder, buffer)?;
         work.need(encoder.memory_bytes())?;
         let (front, (bytes, rows)) = encoder.finish_after_front()?;
-        let files = with_shape(manifest, &front, bytes, rows, &shaped);
+        let files = add_inferred_files(manifest, &front, bytes, rows, &shaped);
         Ok(Ok((front, files)))
     }
 
     /// Encodes the rows of tables whose columns the plan defines. Each file gets the union of its columns in all
     /// chunks.
-    fn encode(
+    fn encode_planned(
         &self,
         chain: &ManifestChain,
-        sieve: &mut Sieve<'_>,
+        filter: &mut RowFilter<'_>,
         manifest: &mut Manifest,
-    ) -> Result<Files, Error> {
-        let mut encoding = Encoding::default();
+    ) -> Result<ChunkFiles, Error> {
+        let mut encoder = ChunkEncoder::default();
         let mut field_ids = self.field_ids.clone();
         field_ids.add_columns(chain, |_| self.columns.clone().into_iter().collect())?;
 
@@ -293,7 +296,7 @@ impl Run {
             for (name, entry) in &chunk.files {
                 let Some(schema) = self.columns.get(name) else { continue };
                 let mut add =
-                    |batch| encoding.add(&Filled { file: name.clone(), kind: entry.kind, batch }, &field_ids);
+                    |batch| encoder.add(&Filled { file: name.clone(), kind: entry.kind, batch }, &field_ids);
                 let mut batches =
                     parquet_file::reader(name, chain.store().read_file(chunk, name)?)?.peekable();
                 // A file without rows still has its columns.
@@ -301,20 +304,21 @@ impl Run {
                     add(RecordBatch::new_empty(SchemaRef::clone(schema)))?;
                 }
                 for batch in batches {
-                    let batch = batch.and_then(|batch| sieve.sift(widened(&batch, schema)?, TRANSID));
+                    let batch =
+                        batch.and_then(|batch| filter.apply(with_missing_columns(&batch, schema)?, TRANSID));
                     add(batch.map_err(|error| unread(name, error))?)?;
                 }
             }
         }
 
-        let (files, entries) = encoding.finish()?;
+        let (files, entries) = encoder.finish()?;
         manifest.files = entries;
         Ok(files)
     }
 }
 
 /// Returns the first chunk, and the following ones that are downloaded with it.
-fn downloaded_together(chunks: &[Manifest]) -> &[Manifest] {
+fn next_download_batch(chunks: &[Manifest]) -> &[Manifest] {
     let mut bytes = 0;
     let fitting = chunks.iter().take(DOWNLOADS_MAX).take_while(|chunk| {
         bytes += chunk.bytes();
@@ -324,58 +328,58 @@ fn downloaded_together(chunks: &[Manifest]) -> &[Manifest] {
 }
 
 /// Removes the excluded rows from batches, and counts them.
-struct Sieve<'a> {
-    without: Without<'a>,
-    left_out: u64,
+struct RowFilter<'a> {
+    exclude: Exclude<'a>,
+    excluded_rows: u64,
 }
 
-impl Sieve<'_> {
+impl RowFilter<'_> {
     /// Returns the remaining rows. `column` is the name of the column with the record numbers.
-    fn sift(&mut self, rows: RecordBatch, column: &str) -> Result<RecordBatch, ArrowError> {
+    fn apply(&mut self, rows: RecordBatch, column: &str) -> Result<RecordBatch, ArrowError> {
         let all = rows.num_rows();
-        let kept = match self.without {
-            Without::Nothing => rows,
-            Without::Everything => RecordBatch::new_empty(rows.schema()),
-            Without::Records(records) => {
-                let stays = |record: u64| records.binary_search(&record).is_err();
+        let kept = match self.exclude {
+            Exclude::Nothing => rows,
+            Exclude::Everything => RecordBatch::new_empty(rows.schema()),
+            Exclude::Records(records) => {
+                let is_kept = |record: u64| records.binary_search(&record).is_err();
                 let ids = rows.column(rows.schema().index_of(column)?);
                 let mask = match ids.as_primitive_opt::<Int64Type>() {
-                    Some(ids) => BooleanArray::from_unary(ids, |id| stays(id.cast_unsigned())),
+                    Some(ids) => BooleanArray::from_unary(ids, |id| is_kept(id.cast_unsigned())),
                     // Stores of the first releases have unsigned numbers.
-                    None => BooleanArray::from_unary(ids.as_primitive::<UInt64Type>(), stays),
+                    None => BooleanArray::from_unary(ids.as_primitive::<UInt64Type>(), is_kept),
                 };
                 filter_record_batch(&rows, &mask)?
             }
         };
-        self.left_out += (all - kept.num_rows()) as u64;
+        self.excluded_rows += (all - kept.num_rows()) as u64;
         Ok(kept)
     }
 }
 
 /// Returns the union of two sets of columns, or `None` if a column has two types. A column that only one side has
 /// becomes nullable.
-fn joined(one: &Columns, other: &Columns) -> Option<Columns> {
+fn union_columns(one: &Columns, other: &Columns) -> Option<Columns> {
     let mut all = one.clone();
     for (name, schema) in other {
-        let known = all.entry(name.clone()).or_insert_with(|| SchemaRef::clone(schema));
-        if known == schema {
+        let existing = all.entry(name.clone()).or_insert_with(|| SchemaRef::clone(schema));
+        if existing == schema {
             continue;
         }
 
-        let both = [Schema::clone(known), Schema::clone(schema)];
+        let both = [Schema::clone(existing), Schema::clone(schema)];
         let merged = Schema::try_merge(both.clone()).ok()?;
         let is_in_both = |field: &Field| both.iter().all(|one| one.field_with_name(field.name()).is_ok());
         let fields = merged
             .fields()
             .iter()
             .map(|field| Field::clone(field).with_nullable(field.is_nullable() || !is_in_both(field)));
-        *known = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
+        *existing = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
     }
     Some(all)
 }
 
 /// Converts a batch to `schema`, and fills the columns that it lacks with nulls.
-fn widened(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch, ArrowError> {
+fn with_missing_columns(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch, ArrowError> {
     let column = |field: &Arc<Field>| match batch.column_by_name(field.name()) {
         Some(column) => ArrayRef::clone(column),
         None => new_null_array(field.data_type(), batch.num_rows()),

@@ -15,12 +15,12 @@ use crate::files::work::Job;
 use crate::iceberg::dataset::PartFiles;
 use crate::iceberg::large_integers::wide_columns;
 use crate::plan::Plan;
-use crate::read::objects::unkept;
+use crate::read::objects::scratch_error;
 use crate::rows::stretches::stretches;
 use crate::rows::trial::Misfits;
 use crate::rows::walk::Walk;
+use crate::seal::chunk_builder::{ChunkBase, ChunkBuilder, EncodedChunk, halt_if_trimmed, set_id_and_path};
 use crate::seal::resume_point::ResumePoint;
-use crate::seal::sealing::{Base, ChunkBuilder, Made, set_id_and_path, trimmed};
 
 /// A part ends when its records reach this size. Parts are built in memory, and the part in which a new chunk ends has
 /// to be rebuilt.
@@ -31,29 +31,29 @@ const PART_BYTES_MAX: u64 = 16 << 20;
 const OPEN_BYTES_MAX: u64 = 16 << 10;
 
 /// The size that a record counts besides its payload, so that many empty records fill a part too.
-const RECORD_BYTES: u64 = 32;
+const RECORD_OVERHEAD_BYTES: u64 = 32;
 
 /// The fewest parts in a merge. None of them may have more than a quarter of their total size, so each merge makes a
 /// record's part at least four times as large.
-const MERGED_MIN: usize = 8;
+const MERGE_PARTS_MIN: usize = 8;
 
 /// With more parts than this, a query merges some itself, if they have at most [`INLINE_MERGE_BYTES_MAX`].
 const PARTS_SOFT_MAX: usize = 64;
-const AT_ONCE_BYTES_MAX: u64 = 1 << 20;
+const INLINE_MERGE_BYTES_MAX: u64 = 1 << 20;
 
 /// With more parts than this, a query runs a merge of any size, because no background task seems to merge.
 const PARTS_HARD_MAX: usize = 256;
 
 /// The inputs that all parts of a head are built with. They change when the manifest chain does.
 #[derive(Debug)]
-pub(crate) struct Ground {
+pub(crate) struct HeadContext {
     pub(crate) plan: Arc<Plan>,
     /// The field ids, including those of the columns that sealing the records now would add.
     pub(crate) field_ids: FieldIds,
     /// The last sealed chunk.
     pub(crate) sealed: Option<Manifest>,
     /// See [`ChunkBase::top_block`].
-    pub(crate) top: Option<u64>,
+    pub(crate) top_block: Option<u64>,
     pub(crate) resume: ResumePoint,
 }
 
@@ -66,41 +66,41 @@ pub(crate) struct Part {
     /// The size of the records, including [`RECORD_OVERHEAD_BYTES`] for each.
     bytes: u64,
     /// The record cursor before the first record. `None` for the first part, which begins after the last chunk.
-    walk_before: Option<Walk>,
+    cursor_before: Option<Walk>,
     /// The record cursor after the last record.
-    pub(crate) walk: Walk,
+    pub(crate) cursor: Walk,
     pub(crate) misfits: Option<Misfits>,
 }
 
 /// The unsealed records as parts, in order. The parts begin after the last sealed record, and have no gaps.
 #[derive(Clone, Debug)]
 pub(crate) struct Head {
-    pub(crate) ground: Arc<Ground>,
+    pub(crate) context: Arc<HeadContext>,
     pub(crate) parts: Vec<Arc<Part>>,
     /// Parts that were built before the last chunk was sealed, and lie after it. They are reused once the records
     /// before
     /// them are rebuilt, provided that the rebuilt part ends with the same cursor state as they began with.
-    earlier: Vec<Arc<Part>>,
+    carried_over: Vec<Arc<Part>>,
 }
 
 impl Head {
     /// Returns the head that follows the last chunk of `context`. Reuses the parts of the previous head where possible.
-    pub(crate) fn new(ground: Arc<Ground>, before: Option<Head>) -> Head {
-        let mut earlier = Vec::new();
-        let is_alike = |old: &Head| {
-            let old = &old.ground;
-            (old.resume.shift(), &old.field_ids.tables) == (ground.resume.shift(), &ground.field_ids.tables)
-                && (old.resume != ground.resume || old.field_ids.shaped == ground.field_ids.shaped)
+    pub(crate) fn new(context: Arc<HeadContext>, before: Option<Head>) -> Head {
+        let mut carried_over = Vec::new();
+        let is_compatible = |old: &Head| {
+            let old = &old.context;
+            (old.resume.shift(), &old.field_ids.tables) == (context.resume.shift(), &context.field_ids.tables)
+                && (old.resume != context.resume || old.field_ids.shaped == context.field_ids.shaped)
         };
 
-        if let Some(old) = before.filter(is_alike) {
-            if old.ground.resume == ground.resume {
-                return Head { ground, ..old };
+        if let Some(old) = before.filter(is_compatible) {
+            if old.context.resume == context.resume {
+                return Head { context, ..old };
             }
-            earlier = [old.parts, old.earlier].concat();
-            earlier.retain(|part| part.first > ground.resume.in_log);
+            carried_over = [old.parts, old.carried_over].concat();
+            carried_over.retain(|part| part.first > context.resume.in_log);
         }
-        Head { ground, parts: Vec::new(), earlier }
+        Head { context, parts: Vec::new(), carried_over }
     }
 
     /// A new chunk usually ends inside a part. This rebuilds the rest of that part as the first part of the next
@@ -108,9 +108,14 @@ impl Head {
     /// queries continue with the current head. Returns `None` if there is nothing to rebuild, or on an error, in
     /// which case
     /// the next query builds the part.
-    pub(crate) fn bridge(self, ground: &Arc<Ground>, log: &Reader, scratch: &Scratch) -> Option<Arc<Part>> {
+    pub(crate) fn build_remainder(
+        self,
+        context: &Arc<HeadContext>,
+        log: &Reader,
+        scratch: &Scratch,
+    ) -> Option<Arc<Part>> {
         let end = self.parts.last()?.last.id;
-        let mut newer = Head::new(Arc::clone(ground), Some(self));
+        let mut newer = Head::new(Arc::clone(context), Some(self));
         if !newer.parts.is_empty() || newer.next() > end {
             return None;
         }
@@ -119,31 +124,34 @@ impl Head {
     }
 
     /// Adds the result of [`Head::build_remainder`] as the first part, unless this head already has parts.
-    pub(crate) fn begin_with(&mut self, bridge: Arc<Part>) {
+    pub(crate) fn begin_with_remainder(&mut self, remainder: Arc<Part>) {
         if self.parts.is_empty() {
-            self.earlier.retain(|part| part.first > bridge.last.id);
-            self.push(bridge);
+            self.carried_over.retain(|part| part.first > remainder.last.id);
+            self.push(remainder);
         }
     }
 
     /// Returns the first record that is in no part.
     pub(crate) fn next(&self) -> TransId {
-        self.parts.last().map_or(self.ground.resume.in_log, |part| part.last.id.next())
+        self.parts.last().map_or(self.context.resume.in_log, |part| part.last.id.next())
     }
 
     /// Adds one part, or extends the open one, with records up to `last` at most.
     pub(crate) fn grow(&mut self, log: &Reader, last: TransId, scratch: &Scratch) -> Result<(), Error> {
         let is_open = |part: &&Arc<Part>| part.bytes < OPEN_BYTES_MAX && part.first >= log.first_id();
         let open = self.parts.last().filter(is_open);
-        let (first, walk) = match open {
-            Some(open) => (open.first, open.walk_before.clone()),
-            None => (self.next(), self.parts.last().map(|part| part.walk.clone())),
+        let (first, cursor) = match open {
+            Some(open) => (open.first, open.cursor_before.clone()),
+            None => (self.next(), self.parts.last().map(|part| part.cursor.clone())),
         };
 
-        let last =
-            self.earlier.first().and_then(|part| part.first.previous()).map_or(last, |end| end.min(last));
-        let (last, bytes) = measure(&self.ground.plan, log, first, last)?;
-        let part = self.ground.make(log, first, last, bytes, walk, scratch)?;
+        let last = self
+            .carried_over
+            .first()
+            .and_then(|part| part.first.previous())
+            .map_or(last, |end| end.min(last));
+        let (last, bytes) = measure(&self.context.plan, log, first, last)?;
+        let part = self.context.build_part(log, first, last, bytes, cursor, scratch)?;
 
         self.parts.truncate(self.parts.len() - usize::from(open.is_some()));
         self.push(Arc::new(part));
@@ -152,12 +160,12 @@ impl Head {
 
     /// Adds a part, followed by the carried-over parts if they continue it.
     fn push(&mut self, part: Arc<Part>) {
-        let next = self.earlier.first().filter(|next| next.first == part.last.id.next());
-        let fits = next.map(|next| next.walk_before.as_ref() == Some(&part.walk));
+        let next = self.carried_over.first().filter(|next| next.first == part.last.id.next());
+        let fits = next.map(|next| next.cursor_before.as_ref() == Some(&part.cursor));
         self.parts.push(part);
         match fits {
-            Some(true) => self.parts.append(&mut self.earlier),
-            Some(false) => self.earlier.clear(),
+            Some(true) => self.parts.append(&mut self.carried_over),
+            Some(false) => self.carried_over.clear(),
             None => {}
         }
     }
@@ -174,12 +182,12 @@ impl Head {
     }
 
     /// Like [`Head::to_merge`], but only if a query should merge the parts itself.
-    pub(crate) fn to_merge_at_once(&self) -> Option<Vec<Arc<Part>>> {
+    pub(crate) fn to_merge_inline(&self) -> Option<Vec<Arc<Part>>> {
         if self.parts.len() <= PARTS_SOFT_MAX {
             return None;
         }
         let run = self.to_merge()?;
-        let is_quick = run.iter().map(|part| part.bytes).sum::<u64>() <= AT_ONCE_BYTES_MAX;
+        let is_quick = run.iter().map(|part| part.bytes).sum::<u64>() <= INLINE_MERGE_BYTES_MAX;
         (is_quick || self.parts.len() > PARTS_HARD_MAX).then_some(run)
     }
 
@@ -192,10 +200,10 @@ impl Head {
     }
 }
 
-impl Ground {
+impl HeadContext {
     /// Returns the state after the last chunk.
-    pub(crate) fn base(&self) -> Base<'_> {
-        Base { head: self.sealed.as_ref(), top: self.top, resume: self.resume }
+    pub(crate) fn base(&self) -> ChunkBase<'_> {
+        ChunkBase { head: self.sealed.as_ref(), top_block: self.top_block, resume: self.resume }
     }
 
     /// Builds one part from the log records of a run of parts. `None` if the result does not end in the same state as
@@ -208,43 +216,44 @@ impl Ground {
     ) -> Result<Option<Part>, Error> {
         let Some((first, last)) = run.first().zip(run.last()) else { return Ok(None) };
         let bytes = run.iter().map(|part| part.bytes).sum();
-        let merged = self.make(log, first.first, last.last.id, bytes, first.walk_before.clone(), scratch)?;
+        let merged =
+            self.build_part(log, first.first, last.last.id, bytes, first.cursor_before.clone(), scratch)?;
         // The next part was built from the run's final cursor, so the merged part must end with the same one.
-        Ok(Some(merged).filter(|merged| (&merged.walk, merged.last) == (&last.walk, last.last)))
+        Ok(Some(merged).filter(|merged| (&merged.cursor, merged.last) == (&last.cursor, last.last)))
     }
 
-    fn make(
+    fn build_part(
         &self,
         log: &Reader,
         first: TransId,
         last: TransId,
         bytes: u64,
-        walk_before: Option<Walk>,
+        cursor_before: Option<Walk>,
         scratch: &Scratch,
     ) -> Result<Part, Error> {
-        let base = Base { resume: self.resume.moved_to(first), ..self.base() };
-        let walk = match &walk_before {
-            Some(walk) => walk.clone(),
-            None => base.walk_to(&self.plan, log, last)?.lenient(),
+        let base = ChunkBase { resume: self.resume.moved_to(first), ..self.base() };
+        let cursor = match &cursor_before {
+            Some(cursor) => cursor.clone(),
+            None => base.cursor_to(&self.plan, log, last)?.lenient(),
         };
         let builder = ChunkBuilder { plan: &self.plan, field_ids: &self.field_ids, log, scratch };
-        let Made { mut manifest, last, files, trial, walk, front: _memory, .. } =
-            builder.build_from(&base, walk, last, Job::Part)?;
+        let EncodedChunk { mut manifest, last, files, trial, cursor, front: _memory, .. } =
+            builder.build_from(&base, cursor, last, Job::Part)?;
 
         // SQD's layout would name the part after its last block's hash, which does not change with each record. Without
         // the hash, the name depends on the content.
         manifest.last_hash = None;
-        let top = self.top.unwrap_or(manifest.first_block);
-        set_id_and_path(&self.plan, &mut manifest, top)?;
+        let top_block = self.top_block.unwrap_or(manifest.first_block);
+        set_id_and_path(&self.plan, &mut manifest, top_block)?;
         manifest.path += "-head";
 
         let wide_columns = ranges_of(&files)?.values().flat_map(|ranges| wide_columns(ranges)).collect();
         // The schema file is not kept: the cursor has the schema, and no engine reads that file.
         let files = files.into_iter().filter(|(name, _)| name.ends_with(".parquet"));
         let files = files.map(|(name, bytes)| Ok((name, scratch.keep(&bytes)?)));
-        let files = files.collect::<std::io::Result<_>>().map_err(|error| unkept(&error))?;
+        let files = files.collect::<std::io::Result<_>>().map_err(|error| scratch_error(&error))?;
         let files = Arc::new(PartFiles { manifest, files, wide_columns });
-        Ok(Part { files, first, last, bytes, walk_before, walk, misfits: trial.misfits })
+        Ok(Part { files, first, last, bytes, cursor_before, cursor, misfits: trial.misfits })
     }
 }
 
@@ -252,8 +261,8 @@ impl Ground {
 fn measure(plan: &Plan, log: &Reader, first: TransId, last: TransId) -> Result<(TransId, u64), Error> {
     let mut bytes = 0;
     for batch in stretches((plan, log), log.batches(first..=last), last.next()) {
-        for record in batch.map_err(|error| trimmed(first, error))?.records() {
-            bytes += record.bytes.len() as u64 + RECORD_BYTES;
+        for record in batch.map_err(|error| halt_if_trimmed(first, error))?.records() {
+            bytes += record.bytes.len() as u64 + RECORD_OVERHEAD_BYTES;
             if bytes >= PART_BYTES_MAX {
                 return Ok((record.id, bytes));
             }
@@ -264,7 +273,7 @@ fn measure(plan: &Plan, log: &Reader, first: TransId, last: TransId) -> Result<(
 
 /// Given the sizes of all parts, returns the indices of the newest run that is worth merging.
 fn run_to_merge(sizes: &[u64]) -> Option<Range<usize>> {
-    (MERGED_MIN..=sizes.len()).rev().find_map(|end| {
+    (MERGE_PARTS_MIN..=sizes.len()).rev().find_map(|end| {
         let mut all = 0;
         let mut largest = 0;
         let mut found = None;
@@ -274,7 +283,7 @@ fn run_to_merge(sizes: &[u64]) -> Option<Range<usize>> {
             if all > PART_BYTES_MAX {
                 break;
             }
-            if end - start >= MERGED_MIN && 4 * largest <= all {
+            if end - start >= MERGE_PARTS_MIN && 4 * largest <= all {
                 found = Some(start..end);
             }
         }

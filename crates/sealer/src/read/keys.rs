@@ -23,8 +23,8 @@ use crate::files::parquet_file::{batch_rows, footer, pages_bytes, unread};
 use crate::files::scratch::Scratch;
 use crate::files::work::{Job, Work};
 use crate::iceberg::dataset::Dataset;
-use crate::read::newest::{RowGroup, outside};
-use crate::read::objects::unkept;
+use crate::read::newest::{FileSlice, out_of_range};
+use crate::read::objects::scratch_error;
 use crate::shape::{KEY, RECORD, TOMBSTONE};
 
 /// A row that has a Kafka key. A server needs these to tell what an erasure does to each key's latest value.
@@ -40,7 +40,7 @@ pub struct KeyedRow<'a> {
 }
 
 /// The byte ranges of the projected columns in one row group, for the Parquet reader.
-struct Columns(Vec<RowGroup>);
+struct ColumnSlices(Vec<FileSlice>);
 
 impl<'a> KeyedRow<'a> {
     /// Returns the row of a record with this key and value.
@@ -90,7 +90,7 @@ impl Dataset {
 
         let parts = self.head.iter().filter(|part| overlaps(&part.manifest));
         for (_, blob) in parts.flat_map(|part| &part.files).filter(|(name, _)| name == file) {
-            let read = |range| blob.read(range).map_err(|error| unkept(&error));
+            let read = |range| blob.read(range).map_err(|error| scratch_error(&error));
             scratch.work(Job::Peek, |work| {
                 work.need(usize::try_from(blob.len()).unwrap_or(0))?;
                 let footer = ParquetMetaDataReader::new().parse_and_finish(&read(0..blob.len())?);
@@ -133,14 +133,15 @@ fn scan_file(
             let (start, len) = group.column(leaf).byte_range();
             memory = memory.saturating_add(usize::try_from(len).unwrap_or(0));
             work.need(memory)?;
-            columns.push(RowGroup { offset: start, bytes: read(start..start.saturating_add(len))? });
+            columns.push(FileSlice { offset: start, bytes: read(start..start.saturating_add(len))? });
         }
 
-        let reader = ParquetRecordBatchReaderBuilder::new_with_metadata(Columns(columns), metadata.clone())
-            .with_projection(ProjectionMask::leaves(schema, leaves.iter().copied()))
-            .with_row_groups(vec![number])
-            .with_batch_size(batch_rows(footer))
-            .build();
+        let reader =
+            ParquetRecordBatchReaderBuilder::new_with_metadata(ColumnSlices(columns), metadata.clone())
+                .with_projection(ProjectionMask::leaves(schema, leaves.iter().copied()))
+                .with_row_groups(vec![number])
+                .with_batch_size(batch_rows(footer))
+                .build();
         for rows in reader.map_err(|error| unread(name, error))? {
             visit_rows(&rows.map_err(|error| unread(name, error))?, key_json, visit)
                 .ok_or_else(|| Error::damaged(name, "its system columns are invalid"))?;
@@ -162,19 +163,19 @@ fn visit_rows(rows: &RecordBatch, key_json: &str, visit: &mut dyn FnMut(KeyedRow
     Some(())
 }
 
-impl Columns {
-    fn at(&self, offset: u64) -> Result<&RowGroup, ParquetError> {
-        self.0.iter().find(|column| (column.offset..column.len()).contains(&offset)).ok_or_else(outside)
+impl ColumnSlices {
+    fn at(&self, offset: u64) -> Result<&FileSlice, ParquetError> {
+        self.0.iter().find(|column| (column.offset..column.len()).contains(&offset)).ok_or_else(out_of_range)
     }
 }
 
-impl Length for Columns {
+impl Length for ColumnSlices {
     fn len(&self) -> u64 {
         self.0.iter().map(Length::len).max().unwrap_or(0)
     }
 }
 
-impl ChunkReader for Columns {
+impl ChunkReader for ColumnSlices {
     type T = Cursor<Bytes>;
 
     fn get_read(&self, start: u64) -> Result<Cursor<Bytes>, ParquetError> {

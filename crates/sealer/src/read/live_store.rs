@@ -101,13 +101,13 @@ impl LiveStore {
     /// # Errors
     /// Errors of the store and the log, wrapped.
     pub async fn dataset(&self) -> object_store::Result<Dataset> {
-        Ok(self.look().await?.0)
+        Ok(self.snapshot_with_files().await?.0)
     }
 
     /// Takes a snapshot, and returns it with the files of its unsealed records, which are readable from now on.
-    async fn look(&self) -> object_store::Result<(Dataset, Vec<ObjectMeta>)> {
+    async fn snapshot_with_files(&self) -> object_store::Result<(Dataset, Vec<ObjectMeta>)> {
         let live = self.clone();
-        let look = move || {
+        let snapshot_with_files = move || {
             let dataset = (live.snapshots)()?;
             let location = format!("{}/{}", live.url, live.prefix);
             let urls = live.objects.keep_head(location.trim_end_matches('/'), &dataset);
@@ -116,8 +116,9 @@ impl LiveStore {
                 .filter_map(|url| live.objects.meta(url, &Path::parse(url.strip_prefix(&*live.url)?).ok()?));
             Ok((dataset, files.collect()))
         };
-        let unread = |error: Error| object_store::Error::Generic { store: "log", source: Box::new(error) };
-        spawn_blocking(look).await?.map_err(unread)
+        let read_error =
+            |error: Error| object_store::Error::Generic { store: "log", source: Box::new(error) };
+        spawn_blocking(snapshot_with_files).await?.map_err(read_error)
     }
 
     /// Lists the store. The snapshot is taken first, so that each of its chunks is among the listed objects.
@@ -125,7 +126,7 @@ impl LiveStore {
         self,
         prefix: Path,
     ) -> object_store::Result<BoxStream<'static, object_store::Result<ObjectMeta>>> {
-        let (dataset, mut files) = self.look().await?;
+        let (dataset, mut files) = self.snapshot_with_files().await?;
         // An engine that lists folder by folder may reach a part after a newer snapshot has replaced it.
         if prefix.filename().is_some_and(|folder| folder.ends_with("-head")) {
             let locations = dataset.files().map(|file| prefix.clone().join(file));
@@ -135,10 +136,10 @@ impl LiveStore {
 
         let chunks: HashSet<String> = dataset.chunks.iter().map(|chunk| chunk.path.clone()).collect();
         let stored = self.store.list(Some(&prefix).filter(|prefix| !prefix.as_ref().is_empty()));
-        let counts = move |meta: &ObjectMeta| {
+        let is_visible = move |meta: &ObjectMeta| {
             ready(self.chunk_of(&meta.location).is_none_or(|chunk| chunks.contains(&chunk)))
         };
-        Ok(stored.try_filter(counts).chain(stream::iter(files).map(Ok)).boxed())
+        Ok(stored.try_filter(is_visible).chain(stream::iter(files).map(Ok)).boxed())
     }
 
     /// Returns the directory of the chunk that an object belongs to, if it belongs to one.

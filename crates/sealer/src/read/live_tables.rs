@@ -10,11 +10,11 @@ use crate::files::field_ids::FieldIds;
 use crate::files::scratch::Scratch;
 use crate::iceberg::dataset::{Dataset, SealedTables};
 use crate::plan::Plan;
-use crate::read::head::{Ground, Head, Part};
+use crate::read::head::{Head, HeadContext, Part};
 use crate::rows::trial::Misfits;
+use crate::seal::boundary_finder::{BoundaryFinder, has_record};
+use crate::seal::chunk_builder::ChunkBase;
 use crate::seal::resume_point::ResumePoint;
-use crate::seal::scout::{Scout, has_record};
-use crate::seal::sealing::Base;
 use crate::sharing::{SharedChain, Sharing};
 
 /// The most attempts at a snapshot while its records keep being sealed and trimmed, or rolled back.
@@ -37,9 +37,9 @@ pub struct LiveTables {
     scratch: Scratch,
     clock: Clock,
     /// Locked during requests to the store. Lock order: `store_state` before `view`.
-    sealed: Mutex<Sealed>,
+    store_state: Mutex<StoreState>,
     /// Locked while records are encoded, so that waiting queries share the work.
-    joined: Mutex<Option<Joined>>,
+    view: Mutex<Option<View>>,
 }
 
 /// The status of a dataset: how far it is sealed, and which problems its unsealed records have.
@@ -58,7 +58,7 @@ pub struct Outlook {
 
 /// The cached state of the store.
 #[derive(Debug)]
-struct Sealed {
+struct StoreState {
     tables: SealedTables,
     origin: Origin,
     sharing: Sharing,
@@ -66,19 +66,19 @@ struct Sealed {
 
 /// A manifest chain together with the log that was verified to continue it.
 #[derive(Debug)]
-struct Joined {
+struct View {
     /// The dataset without the head.
     sealed: Dataset,
     /// `None` while the log is behind the store: it lacks some sealed records, and has no later ones.
     head: Option<Head>,
     /// The scan of [`LiveTables::is_due`], kept between calls.
-    scout: Option<Scout>,
+    finder: Option<BoundaryFinder>,
     /// The log's timeline when it was compared with the chain.
     since: Moment,
     /// The log's next id at that time.
     next: TransId,
     /// The last sealed record and its digest, which reveal a rollback by a program that keeps no timelines.
-    witness: Option<(Place, String)>,
+    last_sealed: Option<(Place, String)>,
 }
 
 impl LiveTables {
@@ -88,19 +88,19 @@ impl LiveTables {
             plan: Arc::new(plan),
             scratch: scratch.clone(),
             clock: clock.clone(),
-            sealed: Mutex::new(Sealed {
+            store_state: Mutex::new(StoreState {
                 tables: SealedTables::of(store),
                 origin: Origin::default(),
                 sharing: Sharing::default(),
             }),
-            joined: Mutex::default(),
+            view: Mutex::default(),
         }
     }
 
     /// Learns of new chunks from the other users of `shared`, and tells them what a refresh finds in the store.
     #[must_use]
     pub fn sharing(self, shared: &SharedChain) -> LiveTables {
-        locked(&self.sealed).sharing = Sharing::new(shared);
+        locked(&self.store_state).sharing = Sharing::new(shared);
         self
     }
 
@@ -116,11 +116,11 @@ impl LiveTables {
         let wanted = log.next_id();
         let mut failure = None;
         for _ in 0..RACES_MAX {
-            let mut joined = locked(&self.joined);
-            if let Some(known) = Joined::still(&mut joined, log) {
-                let grown = self.grow(known, log, wanted);
-                match (grown, Joined::still(&mut joined, log)) {
-                    (Ok(()), Some(known)) => return Ok(known.dataset(&self.clock)),
+            let mut view = locked(&self.view);
+            if let Some(current) = View::if_valid(&mut view, log) {
+                let grown = self.grow(current, log, wanted);
+                match (grown, View::if_valid(&mut view, log)) {
+                    (Ok(()), Some(current)) => return Ok(current.dataset(&self.clock)),
                     // A sealer may have published and trimmed these records.
                     (Err(error @ Error::Halted(_)), Some(_)) => failure = Some(error),
                     (Err(error), Some(_)) => return Err(error),
@@ -128,7 +128,7 @@ impl LiveTables {
                     (_, None) => {}
                 }
             }
-            drop(joined);
+            drop(view);
             self.refresh(log)?;
         }
 
@@ -137,17 +137,17 @@ impl LiveTables {
     }
 
     /// Extends the head with the records before `wanted`, and merges parts if there are too many.
-    fn grow(&self, known: &mut Joined, log: &Reader, wanted: TransId) -> Result<(), Error> {
+    fn grow(&self, current: &mut View, log: &Reader, wanted: TransId) -> Result<(), Error> {
         // After a rollback the log may end earlier than it did.
-        let Some((head, last)) = known.head.as_mut().zip(wanted.min(log.next_id()).previous()) else {
+        let Some((head, last)) = current.head.as_mut().zip(wanted.min(log.next_id()).previous()) else {
             return Ok(());
         };
         while head.next() <= last {
             head.grow(log, last, &self.scratch)?;
         }
 
-        if let Some(run) = head.to_merge_at_once()
-            && let Ok(Some(merged)) = head.ground.merge(log, &run, &self.scratch)
+        if let Some(run) = head.to_merge_inline()
+            && let Ok(Some(merged)) = head.context.merge(log, &run, &self.scratch)
         {
             head.replace(&run, merged);
         }
@@ -159,7 +159,7 @@ impl LiveTables {
     /// # Errors
     /// Those of [`LiveTables::snapshot`]. If only the store has failed, snapshots continue with the cached chunks.
     pub fn refresh(&self, log: &Reader) -> Result<(), Error> {
-        self.update(&mut locked(&self.sealed), log, true)
+        self.update(&mut locked(&self.store_state), log, true)
     }
 
     /// Like [`LiveTables::refresh`], but takes the new manifests from the [`SharedChain`] if it can. So it notices
@@ -168,32 +168,32 @@ impl LiveTables {
     /// # Errors
     /// Those of [`LiveTables::refresh`].
     pub fn catch_up(&self, log: &Reader) -> Result<(), Error> {
-        self.update(&mut locked(&self.sealed), log, false)
+        self.update(&mut locked(&self.store_state), log, false)
     }
 
-    fn update(&self, sealed: &mut Sealed, log: &Reader, must_poll: bool) -> Result<(), Error> {
-        let is_current = sealed.sharing.begin(&mut sealed.tables.chain);
-        let result = self.rejoin(sealed, log, must_poll || !is_current);
-        sealed.sharing.finish(&sealed.tables.chain, result.is_ok());
+    fn update(&self, state: &mut StoreState, log: &Reader, must_poll: bool) -> Result<(), Error> {
+        let is_current = state.sharing.begin(&mut state.tables.chain);
+        let result = self.rebuild_view(state, log, must_poll || !is_current);
+        state.sharing.finish(&state.tables.chain, result.is_ok());
         result
     }
 
     /// Replaces the view with one for the current chain. Reads the store's new manifests first if `should_poll`.
-    fn rejoin(&self, sealed: &mut Sealed, log: &Reader, should_poll: bool) -> Result<(), Error> {
+    fn rebuild_view(&self, state: &mut StoreState, log: &Reader, should_poll: bool) -> Result<(), Error> {
         // Retry a mismatch between log and chain if either has changed during the comparison.
         let mut races = 0;
         let found = loop {
             let since = log.moment();
-            let polled = if should_poll || races > 0 { sealed.poll() } else { Ok(()) };
+            let polled = if should_poll || races > 0 { state.poll() } else { Ok(()) };
             let found = polled.and_then(|()| {
-                sealed.adopt_last_chunk();
-                let Sealed { tables, origin, .. } = &mut *sealed;
-                let known = tables.chain.next_sequence();
+                state.adopt_last_chunk();
+                let StoreState { tables, origin, .. } = &mut *state;
+                let sequence_before = tables.chain.next_sequence();
                 let found = self.join(tables, origin, log, since);
                 if matches!(found, Err(Error::Halted(Halt::TrimmedUnsealed { .. }))) {
                     tables.chain.refresh()?;
                 }
-                Ok((found, known != tables.chain.next_sequence()))
+                Ok((found, sequence_before != tables.chain.next_sequence()))
             });
             races += 1;
             match found {
@@ -203,29 +203,30 @@ impl LiveTables {
             }
         };
 
-        let (mut newer, ground) = found.inspect_err(|error| {
+        let (mut newer, context) = found.inspect_err(|error| {
             if matches!(error, Error::Halted(_) | Error::Plan { .. }) {
-                *locked(&self.joined) = None;
+                *locked(&self.view) = None;
             }
         })?;
 
         // Rebuild the first part without holding the view's lock, so that queries continue meanwhile.
-        let before = Joined::still(&mut locked(&self.joined), log).and_then(|known| known.head.clone());
-        let ground = ground.map(Arc::new);
-        let bridge =
-            before.zip(ground.as_ref()).and_then(|(head, ground)| head.bridge(ground, log, &self.scratch));
+        let before = View::if_valid(&mut locked(&self.view), log).and_then(|current| current.head.clone());
+        let context = context.map(Arc::new);
+        let remainder = before
+            .zip(context.as_ref())
+            .and_then(|(head, context)| head.build_remainder(context, log, &self.scratch));
 
-        let mut joined = locked(&self.joined);
-        Joined::still(&mut joined, log);
-        let (head, scout) = joined.take().map_or((None, None), |old| (old.head, old.scout));
-        newer.scout = scout.filter(|_| {
-            head.as_ref().map(|head| head.ground.resume) == ground.as_ref().map(|new| new.resume)
+        let mut view = locked(&self.view);
+        View::if_valid(&mut view, log);
+        let (head, finder) = view.take().map_or((None, None), |old| (old.head, old.finder));
+        newer.finder = finder.filter(|_| {
+            head.as_ref().map(|head| head.context.resume) == context.as_ref().map(|new| new.resume)
         });
-        newer.head = ground.map(|ground| Head::new(ground, head));
-        if let Some((head, bridge)) = newer.head.as_mut().zip(bridge) {
-            head.begin_with(bridge);
+        newer.head = context.map(|context| Head::new(context, head));
+        if let Some((head, remainder)) = newer.head.as_mut().zip(remainder) {
+            head.begin_with_remainder(remainder);
         }
-        *joined = Some(newer);
+        *view = Some(newer);
         Ok(())
     }
 
@@ -237,10 +238,10 @@ impl LiveTables {
         origin: &mut Origin,
         log: &Reader,
         since: Moment,
-    ) -> Result<(Joined, Option<Ground>), Error> {
+    ) -> Result<(View, Option<HeadContext>), Error> {
         log.refresh()?;
         let next = log.next_id();
-        let resume = ResumePoint::to_read(&self.plan, &mut tables.chain, origin, log)?;
+        let resume = ResumePoint::for_reader(&self.plan, &mut tables.chain, origin, log)?;
         let chain = &tables.chain;
         let first = log.first_id();
         if let Some(resume) = resume.filter(|resume| resume.in_log < first) {
@@ -248,7 +249,8 @@ impl LiveTables {
         }
         if chain.head().is_none()
             && first > TransId::FIRST
-            && let Some(position) = log.consumer_status(&self.plan.consumer)?.and_then(|own| own.position)
+            && let Some(position) =
+                log.consumer_status(&self.plan.consumer)?.and_then(|status| status.position)
             && chain.store().manifest(1)?.is_none()
         {
             return Err(Halt::StoreBehind { position, sealed: None }.into());
@@ -261,14 +263,14 @@ impl LiveTables {
         sealed.name = Some(self.plan.dataset.as_str().into());
         sealed.shaped.clone_from(&field_ids.shaped);
 
-        let witness = resume.and_then(|resume| log.read(resume.in_log.previous()?).ok()?);
-        let witness =
-            witness.map(|last| (log.place(last.id), record_digest(last.id, last.type_no, &last.bytes)));
-        let ground = resume.map(|resume| {
-            let Base { head, top, .. } = Base::of(&tables.chain, resume);
-            Ground { plan: Arc::clone(&self.plan), field_ids, sealed: head.cloned(), top, resume }
+        let last_sealed = resume.and_then(|resume| log.read(resume.in_log.previous()?).ok()?);
+        let last_sealed =
+            last_sealed.map(|last| (log.place(last.id), record_digest(last.id, last.type_no, &last.bytes)));
+        let context = resume.map(|resume| {
+            let ChunkBase { head, top_block, .. } = ChunkBase::of(&tables.chain, resume);
+            HeadContext { plan: Arc::clone(&self.plan), field_ids, sealed: head.cloned(), top_block, resume }
         });
-        Ok((Joined { sealed, head: None, scout: None, since, next, witness }, ground))
+        Ok((View { sealed, head: None, finder: None, since, next, last_sealed }, context))
     }
 
     /// Does background work: encodes new records ahead of the next query, and merges small parts. Never reads the
@@ -279,7 +281,7 @@ impl LiveTables {
     pub fn tend(&self, log: &Reader) -> Result<(), Error> {
         let last = log.last();
         if let Some(head) =
-            Joined::still(&mut locked(&self.joined), log).and_then(|known| known.head.as_mut())
+            View::if_valid(&mut locked(&self.view), log).and_then(|current| current.head.as_mut())
             && let Some(last) = last.filter(|last| head.next() <= *last)
         {
             head.grow(log, last, &self.scratch)?;
@@ -300,12 +302,12 @@ impl LiveTables {
     /// Merges the parts that `choose` selects. The view is not locked during a merge, so queries do not wait for it.
     fn merge(&self, log: &Reader, choose: fn(&Head) -> Option<Vec<Arc<Part>>>) -> Result<(), Error> {
         for _ in 0..MERGES_MAX {
-            let next = |head: &Head| Some((Arc::clone(&head.ground), choose(head)?));
-            let found = locked(&self.joined).as_ref().and_then(|known| next(known.head.as_ref()?));
-            let Some((ground, run)) = found else { break };
-            let Some(merged) = ground.merge(log, &run, &self.scratch)? else { break };
+            let next = |head: &Head| Some((Arc::clone(&head.context), choose(head)?));
+            let found = locked(&self.view).as_ref().and_then(|current| next(current.head.as_ref()?));
+            let Some((context, run)) = found else { break };
+            let Some(merged) = context.merge(log, &run, &self.scratch)? else { break };
             if let Some(head) =
-                Joined::still(&mut locked(&self.joined), log).and_then(|known| known.head.as_mut())
+                View::if_valid(&mut locked(&self.view), log).and_then(|current| current.head.as_mut())
             {
                 head.replace(&run, merged);
             }
@@ -315,40 +317,41 @@ impl LiveTables {
 
     /// Returns the dataset's status, as far as it was read. `None` if the store has to be read first.
     pub fn outlook(&self, log: &Reader) -> Option<Outlook> {
-        let mut joined = locked(&self.joined);
-        let known = Joined::still(&mut joined, log)?;
-        let parts = known.head.as_ref().map_or(&[][..], |head| &head.parts);
+        let mut view = locked(&self.view);
+        let current = View::if_valid(&mut view, log)?;
+        let parts = current.head.as_ref().map_or(&[][..], |head| &head.parts);
         Some(Outlook {
-            dataset: known.dataset(&self.clock),
-            first_unsealed: known.head.as_ref().map(|head| head.ground.resume.in_log),
+            dataset: current.dataset(&self.clock),
+            first_unsealed: current.head.as_ref().map(|head| head.context.resume.in_log),
             misfits: parts.iter().rev().find_map(|part| part.misfits.clone()),
-            halt: parts.last().and_then(|part| part.walk.halt.clone()),
+            halt: parts.last().and_then(|part| part.cursor.halt.clone()),
         })
     }
 
     /// Returns whether the next snapshot has to read the store first. Never blocks.
     pub fn needs_store(&self) -> bool {
-        self.joined.try_lock().is_ok_and(|joined| joined.is_none())
+        self.view.try_lock().is_ok_and(|view| view.is_none())
     }
 
     /// Returns whether a sealer would seal a chunk of the unsealed records now. Never reads the store.
     pub fn is_due(&self, log: &Reader) -> bool {
-        let taken = |known: &mut Joined| Some((Arc::clone(&known.head.as_ref()?.ground), known.scout.take()));
-        let Some((ground, scout)) = Joined::still(&mut locked(&self.joined), log).and_then(taken) else {
+        let taken =
+            |current: &mut View| Some((Arc::clone(&current.head.as_ref()?.context), current.finder.take()));
+        let Some((context, finder)) = View::if_valid(&mut locked(&self.view), log).and_then(taken) else {
             return false;
         };
 
-        let scout = scout.filter(|scout| scout.can_continue(ground.resume.in_log, log));
-        let mut scout = scout.unwrap_or_else(|| Scout::new(&self.plan, &ground.base()));
-        let found = scout.find_end(&self.plan, log, None, &self.clock);
-        if let Some(known) = locked(&self.joined).as_mut() {
-            known.scout = Some(scout);
+        let finder = finder.filter(|finder| finder.can_continue(context.resume.in_log, log));
+        let mut finder = finder.unwrap_or_else(|| BoundaryFinder::new(&self.plan, &context.base()));
+        let found = finder.find_end(&self.plan, log, None, &self.clock);
+        if let Some(current) = locked(&self.view).as_mut() {
+            current.finder = Some(finder);
         }
         matches!(found, Ok(Some(_)))
     }
 }
 
-impl Sealed {
+impl StoreState {
     /// Reads the store's new manifests, and starts over if the store no longer has the last cached one.
     fn poll(&mut self) -> Result<(), Error> {
         if self.tables.refresh()? {
@@ -368,28 +371,28 @@ impl Sealed {
     }
 }
 
-impl Joined {
+impl View {
     /// Returns the view if it is still valid, and discards it otherwise.
-    fn still<'a>(joined: &'a mut Option<Joined>, log: &Reader) -> Option<&'a mut Joined> {
-        joined.take_if(|known| !known.holds(log));
-        joined.as_mut()
+    fn if_valid<'a>(view: &'a mut Option<View>, log: &Reader) -> Option<&'a mut View> {
+        view.take_if(|current| !current.is_valid(log));
+        view.as_mut()
     }
 
     /// Returns whether the log still continues the chain and the head: it was not rolled back, and its last known
     /// record is unchanged or trimmed. Without a head, any append makes the view invalid too.
-    fn holds(&self, log: &Reader) -> bool {
-        let is_there =
+    fn is_valid(&self, log: &Reader) -> bool {
+        let is_unchanged =
             |place: Place, id, digest: &str| has_record(log, place, id, digest) || place.id < log.first_id();
         let Some(head) = &self.head else {
             return log.next_id() == self.next && !is_rolled_back(log, self.since);
         };
-        let has_last = match (head.parts.last(), &self.witness) {
-            (Some(part), _) => is_there(
+        let has_last = match (head.parts.last(), &self.last_sealed) {
+            (Some(part), _) => is_unchanged(
                 part.last,
-                head.ground.resume.to_store(part.last.id),
+                head.context.resume.to_store(part.last.id),
                 &part.files.manifest.last_record,
             ),
-            (None, Some((place, digest))) => is_there(*place, place.id, digest),
+            (None, Some((place, digest))) => is_unchanged(*place, place.id, digest),
             (None, None) => true,
         };
         has_last && !is_rolled_back(log, self.since)
@@ -399,7 +402,7 @@ impl Joined {
         let head = self.head.iter().flat_map(|head| &head.parts).map(|part| Arc::clone(&part.files));
         let mut dataset =
             Dataset { head: head.collect(), seen_at: Some(clock.wall()), ..self.sealed.clone() };
-        let newest = self.head.as_ref().and_then(|head| head.parts.last()?.walk.shape.clone());
+        let newest = self.head.as_ref().and_then(|head| head.parts.last()?.cursor.shape.clone());
         if let Some((shaped, newest)) = dataset.shaped.as_mut().zip(newest) {
             shaped.shape = newest;
         }
@@ -408,6 +411,6 @@ impl Joined {
 }
 
 fn is_rolled_back(log: &Reader, since: Moment) -> bool {
-    let any = TransId::new(u64::MAX).unwrap_or(TransId::FIRST);
-    matches!(log.expect_kept(any, since), Err(rtrans::Error::RolledBack { .. }))
+    let any_id = TransId::new(u64::MAX).unwrap_or(TransId::FIRST);
+    matches!(log.expect_kept(any_id, since), Err(rtrans::Error::RolledBack { .. }))
 }

@@ -21,8 +21,8 @@ use crate::files::parquet_file::{batch_rows, footer, pages_bytes, unread};
 use crate::files::scratch::Scratch;
 use crate::files::work::{Job, Work};
 use crate::iceberg::dataset::Dataset;
-use crate::read::objects::unkept;
-use crate::read::stored_rows::value;
+use crate::read::objects::scratch_error;
+use crate::read::stored_rows::cell_as_json;
 use crate::shape::conform;
 
 /// A longer cell is truncated after this many characters, and ends with an ellipsis.
@@ -39,7 +39,7 @@ pub struct NewestRows {
 }
 
 /// A byte range of a Parquet file, which the Parquet reader addresses by offsets in the whole file.
-pub(super) struct RowGroup {
+pub(super) struct FileSlice {
     /// Where `bytes` begins in the file.
     pub(super) offset: u64,
     pub(super) bytes: Bytes,
@@ -82,19 +82,19 @@ impl Dataset {
         while let Some(wanted) = count.checked_sub(newest.rows.len()).filter(|wanted| *wanted > 0) {
             let mut earlier = if let Some((_, blob)) = unsealed.next() {
                 work.need(usize::try_from(blob.len()).unwrap_or(0))?;
-                let bytes = blob.read(0..blob.len()).map_err(|error| unkept(&error))?;
+                let bytes = blob.read(0..blob.len()).map_err(|error| scratch_error(&error))?;
                 let footer = ParquetMetaDataReader::new()
                     .parse_and_finish(&bytes)
                     .map_err(|error| unread(file, error))?;
                 last_rows(work, file, footer, &schema, wanted, |_| {
-                    Ok(RowGroup { offset: 0, bytes: bytes.clone() })
+                    Ok(FileSlice { offset: 0, bytes: bytes.clone() })
                 })?
             } else if let Some(chunk) = chunks.next() {
                 let name = chunk.object_name(file);
                 last_rows(work, &name, footer(store, chunk, file)?, &schema, wanted, |range| {
                     let bytes = store.place().get_part(&name, range.clone())?;
                     let bytes = bytes.ok_or_else(|| Error::damaged(&name, "it is missing"))?;
-                    Ok(RowGroup { offset: range.start, bytes })
+                    Ok(FileSlice { offset: range.start, bytes })
                 })?
             } else {
                 break;
@@ -115,9 +115,9 @@ fn last_rows(
     footer: ParquetMetaData,
     schema: &SchemaRef,
     wanted: usize,
-    read: impl Fn(Range<u64>) -> Result<RowGroup, Error>,
+    read: impl Fn(Range<u64>) -> Result<FileSlice, Error>,
 ) -> Result<NewestRows, Error> {
-    let at_a_time = batch_rows(&footer).min(wanted);
+    let batch_size = batch_rows(&footer).min(wanted);
     let footer = Arc::new(footer);
     let mut newest = NewestRows::default();
     for (number, group) in footer.row_groups().iter().enumerate().rev() {
@@ -130,22 +130,22 @@ fn last_rows(
         let ranges = || group.columns().iter().map(ColumnChunkMetaData::byte_range);
         let start = ranges().map(|(start, _)| start).min().unwrap_or(0);
         let end = ranges().map(|(start, len)| start.saturating_add(len)).max().unwrap_or(0);
-        let reading =
+        let reader_bytes =
             footer.memory_size() + usize::try_from(end - start).unwrap_or(0) + 2 * pages_bytes(group);
-        work.need(reading)?;
+        work.need(reader_bytes)?;
 
         let last = RowSelection::from(vec![RowSelector::skip(all - count), RowSelector::select(count)]);
         let reader = pages::reader(
             read(start..end)?,
             (Arc::clone(&footer), number..number + 1),
-            at_a_time,
+            batch_size,
             Some(last),
         );
-        let place = newest.rows.len();
+        let index = newest.rows.len();
         for rows in reader.map_err(|error| unread(name, error))? {
             let rows = rows.map_err(|error| unread(name, error))?;
-            work.need(reading + 2 * rows.get_array_memory_size())?;
-            newest.insert(place, &rows, schema).map_err(|error| unread(name, error))?;
+            work.need(reader_bytes + 2 * rows.get_array_memory_size())?;
+            newest.insert(index, &rows, schema).map_err(|error| unread(name, error))?;
         }
     }
     Ok(newest)
@@ -153,39 +153,40 @@ fn last_rows(
 
 impl NewestRows {
     /// Formats a batch, and inserts its rows at `index` in reverse order.
-    fn insert(&mut self, place: usize, rows: &RecordBatch, schema: &SchemaRef) -> Result<(), ArrowError> {
+    fn insert(&mut self, index: usize, rows: &RecordBatch, schema: &SchemaRef) -> Result<(), ArrowError> {
         // Long lists are truncated before formatting, which works only for one row at a time.
-        let items = |column: &ArrayRef| items_in(column.as_ref());
+        let items = |column: &ArrayRef| max_list_items(column.as_ref());
         if rows.num_rows() > 1 && rows.columns().iter().map(items).any(|items| items > CELL_CHARACTERS_MAX) {
-            return (0..rows.num_rows()).try_for_each(|row| self.insert(place, &rows.slice(row, 1), schema));
+            return (0..rows.num_rows()).try_for_each(|row| self.insert(index, &rows.slice(row, 1), schema));
         }
 
-        let columns = rows.columns().iter().map(shortened).collect::<Result<_, _>>()?;
+        let columns = rows.columns().iter().map(truncate_lists).collect::<Result<_, _>>()?;
         let rows = conform(&RecordBatch::try_new(rows.schema(), columns)?, schema)?;
         let mut leaves = Vec::new();
         find_leaves("", rows.schema_ref().fields(), rows.columns(), &mut leaves);
         let cells = |row| leaves.iter().map(|(_, column)| cell(column, row)).collect();
-        self.rows.splice(place..place, (0..rows.num_rows()).rev().map(cells));
+        self.rows.splice(index..index, (0..rows.num_rows()).rev().map(cells));
         self.columns = leaves.into_iter().map(|(name, _)| name).collect();
         Ok(())
     }
 }
 
 /// Returns the largest total number of list items at any nesting level of a column.
-fn items_in(column: &dyn Array) -> usize {
+fn max_list_items(column: &dyn Array) -> usize {
     match (column.as_struct_opt(), column.as_list_opt::<i32>()) {
-        (Some(all), _) => all.columns().iter().map(|field| items_in(field.as_ref())).max().unwrap_or(0),
-        (_, Some(list)) => list.values().len().max(items_in(list.values().as_ref())),
+        (Some(all), _) => all.columns().iter().map(|field| max_list_items(field.as_ref())).max().unwrap_or(0),
+        (_, Some(list)) => list.values().len().max(max_list_items(list.values().as_ref())),
         _ => 0,
     }
 }
 
 /// Drops the list items that would be cut from a cell's text anyway. The column must have one row, or few items.
-fn shortened(column: &ArrayRef) -> Result<ArrayRef, ArrowError> {
+fn truncate_lists(column: &ArrayRef) -> Result<ArrayRef, ArrowError> {
     let nulls = column.nulls().cloned();
     Ok(match column.data_type() {
         DataType::Struct(fields) => {
-            let columns = column.as_struct().columns().iter().map(shortened).collect::<Result<_, _>>()?;
+            let columns =
+                column.as_struct().columns().iter().map(truncate_lists).collect::<Result<_, _>>()?;
             Arc::new(StructArray::try_new(fields.clone(), columns, nulls)?)
         }
         DataType::List(field) => {
@@ -198,7 +199,7 @@ fn shortened(column: &ArrayRef) -> Result<ArrayRef, ArrowError> {
             });
             let offsets = OffsetBuffer::from_lengths(lengths.collect::<Vec<_>>());
             let first = list.value_offsets().first().map_or(0, |first| first.as_usize());
-            let items = shortened(&list.values().slice(first, CELL_CHARACTERS_MAX - left))?;
+            let items = truncate_lists(&list.values().slice(first, CELL_CHARACTERS_MAX - left))?;
             Arc::new(ListArray::try_new(Arc::clone(field), offsets, items, nulls)?)
         }
         _ => ArrayRef::clone(column),
@@ -217,7 +218,7 @@ fn find_leaves(prefix: &str, fields: &Fields, columns: &[ArrayRef], leaves: &mut
 }
 
 fn cell(column: &ArrayRef, row: usize) -> Option<String> {
-    let text = match (column.data_type(), value(column.as_ref(), row)?) {
+    let text = match (column.data_type(), cell_as_json(column.as_ref(), row)?) {
         (_, Value::Null) => return None,
         // A binary column holds the records that are not JSON, and most of those are lines of text.
         (DataType::Binary, _) => String::from_utf8_lossy(column.as_binary::<i32>().value(row)).into_owned(),
@@ -230,28 +231,28 @@ fn cell(column: &ArrayRef, row: usize) -> Option<String> {
     })
 }
 
-impl RowGroup {
+impl FileSlice {
     /// Returns the bytes from the file offset `start` to the end of the slice.
     fn rest(&self, start: u64) -> Result<Bytes, ParquetError> {
         let skipped = start.checked_sub(self.offset).and_then(|skipped| usize::try_from(skipped).ok());
         skipped
             .filter(|skipped| *skipped <= self.bytes.len())
             .map(|skipped| self.bytes.slice(skipped..))
-            .ok_or_else(outside)
+            .ok_or_else(out_of_range)
     }
 }
 
-pub(super) fn outside() -> ParquetError {
+pub(super) fn out_of_range() -> ParquetError {
     ParquetError::General("a page lies outside of its row group".to_owned())
 }
 
-impl Length for RowGroup {
+impl Length for FileSlice {
     fn len(&self) -> u64 {
         self.offset.saturating_add(self.bytes.len() as u64)
     }
 }
 
-impl ChunkReader for RowGroup {
+impl ChunkReader for FileSlice {
     type T = Cursor<Bytes>;
 
     fn get_read(&self, start: u64) -> Result<Cursor<Bytes>, ParquetError> {
@@ -260,6 +261,6 @@ impl ChunkReader for RowGroup {
 
     fn get_bytes(&self, start: u64, length: usize) -> Result<Bytes, ParquetError> {
         let rest = self.rest(start)?;
-        (length <= rest.len()).then(|| rest.slice(..length)).ok_or_else(outside)
+        (length <= rest.len()).then(|| rest.slice(..length)).ok_or_else(out_of_range)
     }
 }

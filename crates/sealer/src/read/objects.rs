@@ -25,16 +25,16 @@ const PIECE_BYTES: usize = 64 << 10;
 pub struct Objects {
     scratch: Scratch,
     clock: Clock,
-    kept: Arc<Mutex<HashMap<String, Kept>>>,
+    entries: Arc<Mutex<HashMap<String, Entry>>>,
 }
 
 /// One file. Its URL depends only on its content, so adding the same URL again only renews `referenced_at`.
 #[derive(Clone, Debug)]
-struct Kept {
+struct Entry {
     blob: Blob,
-    made_at: SystemTime,
+    created_at: SystemTime,
     /// When a snapshot last referred to the file, on the monotonic clock.
-    named_at: Duration,
+    referenced_at: Duration,
 }
 
 impl Objects {
@@ -46,7 +46,7 @@ impl Objects {
 
     /// Returns an empty set of files.
     pub fn new(scratch: &Scratch, clock: &Clock) -> Objects {
-        Objects { scratch: scratch.clone(), clock: clock.clone(), kept: Arc::default() }
+        Objects { scratch: scratch.clone(), clock: clock.clone(), entries: Arc::default() }
     }
 
     /// Returns the scratch space that holds the files.
@@ -77,7 +77,7 @@ impl Objects {
             let url = format!("{location}/{}", shared_name(name));
             let blob = match self.find(&url) {
                 Some(existing) => existing.blob,
-                None => self.scratch.keep(bytes).map_err(|error| unkept(&error))?,
+                None => self.scratch.keep(bytes).map_err(|error| scratch_error(&error))?,
             };
             self.keep(url, blob);
         }
@@ -85,23 +85,23 @@ impl Objects {
     }
 
     fn keep(&self, url: String, blob: Blob) {
-        let made_at = self.clock.wall();
-        let named_at = self.clock.monotonic();
-        let new = Kept { blob, made_at, named_at };
-        locked(&self.kept).entry(url).or_insert_with(|| new.clone()).named_at = named_at;
+        let created_at = self.clock.wall();
+        let referenced_at = self.clock.monotonic();
+        let new = Entry { blob, created_at, referenced_at };
+        locked(&self.entries).entry(url).or_insert_with(|| new.clone()).referenced_at = referenced_at;
     }
 
-    fn find(&self, url: &str) -> Option<Kept> {
-        locked(&self.kept).get(&*shared_name(url)).cloned()
+    fn find(&self, url: &str) -> Option<Entry> {
+        locked(&self.entries).get(&*shared_name(url)).cloned()
     }
 
     /// Removes the files that no snapshot has referred to for [`Objects::KEPT_FOR`]. May wait for the disk.
     pub fn sweep(&self) {
         let age_max = if self.scratch.is_overfull() { Objects::KEPT_AT_LEAST } else { Objects::KEPT_FOR };
         let now = self.clock.monotonic();
-        let is_old = |_: &String, kept: &mut Kept| now.saturating_sub(kept.named_at) > age_max;
+        let is_old = |_: &String, entry: &mut Entry| now.saturating_sub(entry.referenced_at) > age_max;
         // Drop the files after the lock is released, because that may wait for the disk.
-        let old: Vec<_> = locked(&self.kept).extract_if(is_old).collect();
+        let old: Vec<_> = locked(&self.entries).extract_if(is_old).collect();
         drop(old);
     }
 
@@ -114,15 +114,16 @@ impl Objects {
                 .and_then(|key| key.strip_prefix(folder))
                 .is_some_and(|rest| rest.starts_with('/'))
         };
-        let is_old =
-            |url: &String, kept: &mut Kept| is_in_folder(url) && now.saturating_sub(kept.named_at) >= age_max;
-        let old: Vec<_> = locked(&self.kept).extract_if(is_old).collect();
+        let is_old = |url: &String, entry: &mut Entry| {
+            is_in_folder(url) && now.saturating_sub(entry.referenced_at) >= age_max
+        };
+        let old: Vec<_> = locked(&self.entries).extract_if(is_old).collect();
         drop(old);
     }
 
     /// Returns the metadata of the file at `url`, under the object name `location`.
     pub(crate) fn meta(&self, url: &str, location: &Path) -> Option<ObjectMeta> {
-        self.find(url).map(|kept| kept.meta(location))
+        self.find(url).map(|entry| entry.meta(location))
     }
 
     /// Serves a GET request for the object `location`, if there is a file at `url`.
@@ -137,12 +138,12 @@ impl Objects {
     }
 }
 
-impl Kept {
+impl Entry {
     fn meta(&self, location: &Path) -> ObjectMeta {
         let digest = blake3::hash(location.as_ref().as_bytes()).to_hex();
         ObjectMeta {
             location: location.clone(),
-            last_modified: self.made_at.into(),
+            last_modified: self.created_at.into(),
             size: self.blob.len(),
             e_tag: digest.get(..32).map(|tag| format!("\"{tag}\"")),
             version: None,
@@ -179,6 +180,6 @@ impl Kept {
 }
 
 /// Converts an I/O error of the scratch space into a transient error.
-pub(crate) fn unkept(error: &io::Error) -> Error {
+pub(crate) fn scratch_error(error: &io::Error) -> Error {
     Error::Store { what: format!("storing the files of a snapshot: {error}"), is_transient: true }
 }

@@ -16,8 +16,8 @@ use crate::plan::{Numbering, Plan};
 use crate::read::stored_rows::ChunkRows;
 use crate::rows::tables::{Row, Tables};
 use crate::rows::walk::{Walk, document};
-use crate::seal::resume_point::{ResumePoint, named_block};
-use crate::seal::sealing::Base;
+use crate::seal::chunk_builder::ChunkBase;
+use crate::seal::resume_point::{ResumePoint, block_number_of};
 use crate::values::column::TypeSet;
 use crate::values::json_path::Keys;
 
@@ -88,9 +88,9 @@ pub struct Covered {
 impl Covered {
     /// Counts a line. Block numbers never decrease, except after a rollback.
     pub(crate) fn add(&mut self, wanted: &Range<u64>, block: u64) {
-        let free = self.last.map_or(wanted.start, |last| last.saturating_add(1));
-        if block > free {
-            self.gaps.push(free..block);
+        let expected = self.last.map_or(wanted.start, |last| last.saturating_add(1));
+        if block > expected {
+            self.gaps.push(expected..block);
         }
         self.first.get_or_insert(block);
         self.last = self.last.max(Some(block));
@@ -98,7 +98,7 @@ impl Covered {
     }
 
     /// Forgets the blocks from `from` on, after a rollback.
-    pub(crate) fn take_back(&mut self, from: u64) {
+    pub(crate) fn truncate(&mut self, from: u64) {
         self.gaps.retain_mut(|gap| {
             gap.end = gap.end.min(from);
             gap.start < gap.end
@@ -131,20 +131,20 @@ pub struct Reading {
 
 enum Phase {
     /// The next record has to be found in a chunk or in the log.
-    Between,
+    Seek,
     /// Reading a chunk, which ends with the given record.
     Chunk(Box<ChunkRows>, TransId),
     /// Following the log.
-    Log(Box<Head>),
+    Log(Box<LogTail>),
     Done,
 }
 
 /// The state of a scan that has passed the last chunk, and follows the log.
-struct Head {
+struct LogTail {
     /// Where the log continues after the chunks.
     resume: ResumePoint,
     follow: Follow,
-    walk: Walk,
+    cursor: Walk,
     types: TypeSet,
     /// The lines of the last record that are not returned yet.
     rows: VecDeque<Line>,
@@ -163,7 +163,7 @@ impl Reading {
     /// Creates a reading of these blocks from the chunks of a store. If a log is given, with the plan by
     /// which it is sealed, its unsealed records follow.
     pub fn new(store: &Store, head: Option<(Plan, Reader)>, blocks: Range<u64>) -> Reading {
-        let phase = if blocks.is_empty() { Phase::Done } else { Phase::Between };
+        let phase = if blocks.is_empty() { Phase::Done } else { Phase::Seek };
         let chain = ManifestChain::of(store);
         let origin = Origin::default();
         Reading {
@@ -198,8 +198,8 @@ impl Reading {
         loop {
             let line = match &mut self.phase {
                 Phase::Done => return Ok(None),
-                Phase::Between => {
-                    if self.look_up(timeout)? {
+                Phase::Seek => {
+                    if self.seek(timeout)? {
                         continue;
                     }
                     return Ok(None);
@@ -207,14 +207,14 @@ impl Reading {
                 Phase::Chunk(rows, last) => {
                     let Some(line) = rows.next()? else {
                         self.next = last.next();
-                        self.phase = Phase::Between;
+                        self.phase = Phase::Seek;
                         continue;
                     };
                     line
                 }
-                Phase::Log(_) => match self.next_of_log(timeout)? {
+                Phase::Log(_) => match self.next_from_log(timeout)? {
                     Some(line) => line,
-                    None if matches!(self.phase, Phase::Between) => continue,
+                    None if matches!(self.phase, Phase::Seek) => continue,
                     None => return Ok(None),
                 },
             };
@@ -236,7 +236,7 @@ impl Reading {
     /// Finds the next record in a chunk or in the log, and enters the phase that reads it. Returns `false` if the
     /// record
     /// does not exist yet, or is beyond the range.
-    fn look_up(&mut self, timeout: Duration) -> Result<bool, Error> {
+    fn seek(&mut self, timeout: Duration) -> Result<bool, Error> {
         let start = self.wanted.start;
         let next = self.next.get();
         // The store is polled for new chunks only after the cached ones were read.
@@ -276,7 +276,7 @@ impl Reading {
         log.refresh()?;
         let known = self.chain.next_sequence();
         let began = log.moment();
-        let resume = ResumePoint::to_read(plan, &mut self.chain, &mut self.origin, log)?;
+        let resume = ResumePoint::for_reader(plan, &mut self.chain, &mut self.origin, log)?;
         if self.chain.next_sequence() != known {
             // The next record may be in one of the new chunks.
             return Ok(true);
@@ -290,25 +290,25 @@ impl Reading {
         };
 
         let types = FieldIds::of(&self.chain)?.types;
-        let base = Base::of(&self.chain, resume);
+        let base = ChunkBase::of(&self.chain, resume);
         let last = log.last().filter(|last| *last >= resume.in_log);
-        let walk = match last.map(|last| base.walk_to(plan, log, last)) {
+        let cursor = match last.map(|last| base.cursor_to(plan, log, last)) {
             // The follower finds out whether trimmed records were sealed in the meantime.
-            None | Some(Err(Error::Halted(Halt::TrimmedUnsealed { .. }))) => base.walk(plan),
-            Some(walk) => walk?,
+            None | Some(Err(Error::Halted(Halt::TrimmedUnsealed { .. }))) => base.cursor(plan),
+            Some(cursor) => cursor?,
         };
         let follow = log.follow(resume.to_log(self.next));
         // The follower reports only later rollbacks, so start over if one has just happened.
         if let Err(rtrans::Error::RolledBack { .. }) = log.expect_kept(resume.to_log(self.next), began) {
             return Ok(true);
         }
-        let tail = Head { resume, follow, walk, types, rows: VecDeque::new() };
+        let tail = LogTail { resume, follow, cursor, types, rows: VecDeque::new() };
         self.phase = Phase::Log(Box::new(tail));
         Ok(true)
     }
 
     /// Returns the next line from the log. After a trim or a rollback, the phase goes back to [`Phase::Seek`].
-    fn next_of_log(&mut self, timeout: Duration) -> Result<Option<Line>, Error> {
+    fn next_from_log(&mut self, timeout: Duration) -> Result<Option<Line>, Error> {
         let (Phase::Log(tail), Some((plan, _))) = (&mut self.phase, &self.log) else { return Ok(None) };
         loop {
             if let Some(line) = tail.rows.pop_front() {
@@ -319,11 +319,11 @@ impl Reading {
                 Ok(None) => return Ok(None),
                 Ok(Some(record)) => {
                     let id = tail.resume.to_store(record.id);
-                    match rows_of(plan, tail.types, &mut tail.walk, record, id) {
+                    match lines_of(plan, tail.types, &mut tail.cursor, record, id) {
                         Ok(rows) => tail.rows.extend(rows),
                         Err(error) => {
                             // The next call reads this record again.
-                            self.phase = Phase::Between;
+                            self.phase = Phase::Seek;
                             return Err(error);
                         }
                     }
@@ -332,11 +332,11 @@ impl Reading {
                 }
                 Err(rtrans::Error::Trimmed { first }) => {
                     let first = tail.resume.to_store(first);
-                    return self.trimmed(first).map(|()| None);
+                    return self.handle_trim(first).map(|()| None);
                 }
                 Err(rtrans::Error::RolledBack { after }) => {
                     let resume = tail.resume;
-                    return Ok(self.rolled_back(after, resume));
+                    return Ok(self.handle_rollback(after, resume));
                 }
                 Err(error) => return Err(error.into()),
             }
@@ -344,7 +344,7 @@ impl Reading {
     }
 
     /// Continues after the next record was trimmed from the log: it is in a chunk by now, or it is lost.
-    fn trimmed(&mut self, first: TransId) -> Result<(), Error> {
+    fn handle_trim(&mut self, first: TransId) -> Result<(), Error> {
         self.chain.refresh()?;
         let sealed = self.chain.head().map_or(0, |head| head.last_transid);
         if sealed < self.next.get() {
@@ -353,47 +353,49 @@ impl Reading {
             }
             self.next = self.next.max(first);
         }
-        self.phase = Phase::Between;
+        self.phase = Phase::Seek;
         Ok(())
     }
 
     /// Rewinds after the log was rolled back to the record `in_log`. Returns the notice for the caller, if it needs
     /// one.
-    fn rolled_back(&mut self, in_log: Option<TransId>, resume: ResumePoint) -> Option<Line> {
+    fn handle_rollback(&mut self, in_log: Option<TransId>, resume: ResumePoint) -> Option<Line> {
         let after = in_log.map(|id| resume.to_store(id));
-        let again = TransId::after(after);
+        let restart_at = TransId::after(after);
         // If nothing after that record was returned, the caller need not know of the rollback.
-        let is_given = self.next > again && self.covered.lines > 0;
-        self.next = self.next.min(again);
-        self.phase = Phase::Between;
+        let was_returned = self.next > restart_at && self.covered.lines > 0;
+        self.next = self.next.min(restart_at);
+        self.phase = Phase::Seek;
 
         if let Some((plan, log)) = &self.log {
             let from = match (&plan.numbering, in_log) {
-                (Numbering::OnePerBlock, _) => plan.first_block.saturating_add(again.get().saturating_sub(1)),
+                (Numbering::OnePerBlock, _) => {
+                    plan.first_block.saturating_add(restart_at.get().saturating_sub(1))
+                }
                 (Numbering::Fields(_), Some(after)) => {
                     // 0 if the record cannot be read any more.
                     let record = log.read(after).ok().flatten();
-                    record.and_then(|record| named_block(plan, &record)).map_or(0, |block| block + 1)
+                    record.and_then(|record| block_number_of(plan, &record)).map_or(0, |block| block + 1)
                 }
                 (Numbering::Fields(_), None) => plan.first_block,
             };
-            self.covered.take_back(from);
+            self.covered.truncate(from);
         }
-        is_given.then_some(Line::RolledBack { after })
+        was_returned.then_some(Line::RolledBack { after })
     }
 }
 
 /// Converts a log record into the lines that it would have in a chunk. `id` is its number in the store.
-fn rows_of(
+fn lines_of(
     plan: &Plan,
     types: TypeSet,
-    walk: &mut Walk,
+    cursor: &mut Walk,
     record: Record,
     id: TransId,
 ) -> Result<Vec<Line>, Error> {
     let document = document(plan, &Keys::All, record.type_no.0, &record.bytes);
     // Only the sealer checks parent hashes. A reader returns whatever the log contains.
-    let placed = walk.step_unlinked(plan, record.id, &document)?;
+    let placed = cursor.step_unlinked(plan, record.id, &document)?;
     if plan.keeps_records() {
         return Ok(vec![Line::Record { block: placed.block, record: Record { id, ..record } }]);
     }
@@ -419,9 +421,9 @@ mod tests {
         }
         assert_eq!((covered.first, covered.last, covered.lines), (Some(7), Some(20), 4));
         assert_eq!(covered.gaps, [5..7, 9..20]);
-        covered.take_back(10);
+        covered.truncate(10);
         assert_eq!((covered.last, covered.gaps.as_slice()), (Some(9), [5..7, 9..10].as_slice()));
-        covered.take_back(5);
+        covered.truncate(5);
         assert_eq!((covered.first, covered.last), (None, None));
     }
 }

@@ -85,7 +85,7 @@ impl ChunkRows {
         }
         let mut earliest: Option<(u64, &mut FileRows)> = None;
         for file in &mut self.files {
-            if let Some(transid) = file.transid()?
+            if let Some(transid) = file.peek_id()?
                 && earliest.as_ref().is_none_or(|(least, _)| transid < *least)
             {
                 earliest = Some((transid, file));
@@ -104,10 +104,12 @@ impl FileRows {
     }
 
     /// Returns the record id of the next row without consuming the row; `None` after the last.
-    fn transid(&mut self) -> Result<Option<u64>, Error> {
+    fn peek_id(&mut self) -> Result<Option<u64>, Error> {
         loop {
             if let Some(batch) = self.batch.as_ref().filter(|batch| self.row < batch.num_rows()) {
-                return number(batch, TRANSID, self.row).map(Some).ok_or_else(|| self.odd(TRANSID));
+                return read_u64(batch, TRANSID, self.row)
+                    .map(Some)
+                    .ok_or_else(|| self.invalid_column(TRANSID));
             }
             let Some(batch) = self.batches.next() else { return Ok(None) };
             self.batch = Some(batch.map_err(|error| unread(&self.name, error))?);
@@ -119,29 +121,32 @@ impl FileRows {
     fn take(&mut self) -> Result<Line, Error> {
         let row = self.row;
         self.row = row.saturating_add(1);
-        let Some(batch) = &self.batch else { return Err(self.odd(TRANSID)) };
-        let block = number(batch, BLOCK_NUMBER, row).ok_or_else(|| self.odd(BLOCK_NUMBER))?;
-        let id = number(batch, TRANSID, row).and_then(TransId::new).ok_or_else(|| self.odd(TRANSID))?;
+        let Some(batch) = &self.batch else { return Err(self.invalid_column(TRANSID)) };
+        let block = read_u64(batch, BLOCK_NUMBER, row).ok_or_else(|| self.invalid_column(BLOCK_NUMBER))?;
+        let id = read_u64(batch, TRANSID, row)
+            .and_then(TransId::new)
+            .ok_or_else(|| self.invalid_column(TRANSID))?;
         if self.kind == FileKind::Raw {
-            let record = record(batch, row, id).ok_or_else(|| self.odd("bytes"))?;
+            let record = read_record(batch, row, id).ok_or_else(|| self.invalid_column("bytes"))?;
             return Ok(Line::Record { block, record });
         }
 
         let mut values = Map::new();
         for (field, column) in batch.schema().fields().iter().zip(batch.columns()) {
-            let value = value(column.as_ref(), row).ok_or_else(|| self.odd(field.name()))?;
+            let value =
+                cell_as_json(column.as_ref(), row).ok_or_else(|| self.invalid_column(field.name()))?;
             values.insert(field.name().clone(), value);
         }
         let table = self.name.strip_suffix(".parquet").unwrap_or(&self.name).to_owned();
         Ok(Line::Row { block, id, table, values })
     }
 
-    fn odd(&self, column: &str) -> Error {
+    fn invalid_column(&self, column: &str) -> Error {
         Error::damaged(&self.name, format!("its column {column} has changed since it was written"))
     }
 }
 
-fn number(batch: &RecordBatch, name: &str, row: usize) -> Option<u64> {
+fn read_u64(batch: &RecordBatch, name: &str, row: usize) -> Option<u64> {
     let column = batch.column_by_name(name)?;
     if column.is_null(row) {
         return None;
@@ -153,7 +158,7 @@ fn number(batch: &RecordBatch, name: &str, row: usize) -> Option<u64> {
     }
 }
 
-fn record(batch: &RecordBatch, row: usize, id: TransId) -> Option<Record> {
+fn read_record(batch: &RecordBatch, row: usize, id: TransId) -> Option<Record> {
     let type_no = batch.column_by_name("type")?.as_primitive_opt::<UInt32Type>()?;
     let times = batch.column_by_name("appended_at")?.as_primitive_opt::<TimestampMicrosecondType>()?;
     let bytes = batch.column_by_name("bytes")?.as_binary_opt::<i64>()?;
@@ -167,7 +172,7 @@ fn record(batch: &RecordBatch, row: usize, id: TransId) -> Option<Record> {
 }
 
 /// Returns a timestamp as RFC 3339 text. A value beyond the range of dates stays a number.
-fn time<T: ArrowTimestampType>(column: &dyn Array, row: usize) -> Option<Value> {
+fn timestamp_as_json<T: ArrowTimestampType>(column: &dyn Array, row: usize) -> Option<Value> {
     let times = column.as_primitive_opt::<T>()?;
     let mut text = times.value_as_datetime(row).map(|time| rfc3339(time.and_utc()));
     // Only a table with an inferred schema has timestamps without a time zone.
@@ -178,7 +183,7 @@ fn time<T: ArrowTimestampType>(column: &dyn Array, row: usize) -> Option<Value> 
 }
 
 /// Returns a cell as JSON: bytes as hexadecimal with `0x`, and timestamps as RFC 3339. `None` for an unsupported type.
-pub(super) fn value(column: &dyn Array, row: usize) -> Option<Value> {
+pub(super) fn cell_as_json(column: &dyn Array, row: usize) -> Option<Value> {
     if column.is_null(row) {
         return Some(Value::Null);
     }
@@ -204,11 +209,15 @@ pub(super) fn value(column: &dyn Array, row: usize) -> Option<Value> {
         }
         DataType::List(_) => {
             let items = column.as_list_opt::<i32>()?.value(row);
-            (0..items.len()).map(|item| value(items.as_ref(), item)).collect::<Option<Vec<_>>>()?.into()
+            (0..items.len())
+                .map(|item| cell_as_json(items.as_ref(), item))
+                .collect::<Option<Vec<_>>>()?
+                .into()
         }
         DataType::Struct(fields) => {
             let cells = fields.iter().zip(column.as_struct_opt()?.columns());
-            let cells = cells.map(|(field, cells)| Some((field.name().clone(), value(cells.as_ref(), row)?)));
+            let cells =
+                cells.map(|(field, cells)| Some((field.name().clone(), cell_as_json(cells.as_ref(), row)?)));
             cells.collect::<Option<Map<_, _>>>()?.into()
         }
         DataType::Utf8 => Value::from(column.as_string_opt::<i32>()?.value(row)),
@@ -218,9 +227,15 @@ pub(super) fn value(column: &dyn Array, row: usize) -> Option<Value> {
         DataType::LargeBinary => {
             Value::from(format!("0x{}", hex::encode(column.as_binary_opt::<i64>()?.value(row))))
         }
-        DataType::Timestamp(TimeUnit::Millisecond, _) => time::<TimestampMillisecondType>(column, row)?,
-        DataType::Timestamp(TimeUnit::Microsecond, _) => time::<TimestampMicrosecondType>(column, row)?,
-        DataType::Timestamp(TimeUnit::Nanosecond, _) => time::<TimestampNanosecondType>(column, row)?,
+        DataType::Timestamp(TimeUnit::Millisecond, _) => {
+            timestamp_as_json::<TimestampMillisecondType>(column, row)?
+        }
+        DataType::Timestamp(TimeUnit::Microsecond, _) => {
+            timestamp_as_json::<TimestampMicrosecondType>(column, row)?
+        }
+        DataType::Timestamp(TimeUnit::Nanosecond, _) => {
+            timestamp_as_json::<TimestampNanosecondType>(column, row)?
+        }
         _ => return None,
     })
 }

@@ -35,12 +35,12 @@ use crate::seal::sealer::{Sealer, Step};
 pub struct AsyncSealer {
     /// `None` while a step runs.
     idle: Option<Box<Sealer>>,
-    work: Option<JoinHandle<Worked>>,
+    task: Option<JoinHandle<TaskOutput>>,
 }
 
 /// What the blocking task returns.
 #[derive(Debug)]
-struct Worked {
+struct TaskOutput {
     sealer: Box<Sealer>,
     step: Result<Step, Error>,
 }
@@ -48,7 +48,7 @@ struct Worked {
 impl AsyncSealer {
     /// Wraps a sealer.
     pub fn new(sealer: Sealer) -> AsyncSealer {
-        AsyncSealer { idle: Some(Box::new(sealer)), work: None }
+        AsyncSealer { idle: Some(Box::new(sealer)), task: None }
     }
 
     /// Waits until a chunk is sealed, and returns it. If the future is dropped earlier, the current step
@@ -74,16 +74,17 @@ impl AsyncSealer {
     /// Runs one step, and waits for new records if there is nothing to seal.
     async fn step(&mut self) -> Result<Step, Error> {
         if let Some(mut sealer) = self.idle.take() {
-            self.work = Some(spawn_blocking(|| {
+            self.task = Some(spawn_blocking(|| {
                 let step = match sealer.step() {
                     Ok(Step::Waiting { records }) => sealer.wait().map(|()| Step::Waiting { records }),
                     step => step,
                 };
-                Worked { sealer, step }
+                TaskOutput { sealer, step }
             }));
         }
-        let work = self.work.as_mut().expect("a sealer is idle or at work");
-        let Worked { sealer, step } = work.await.unwrap_or_else(|error| resume_unwind(error.into_panic()));
+        let task = self.task.as_mut().expect("a sealer is idle or at work");
+        let TaskOutput { sealer, step } =
+            task.await.unwrap_or_else(|error| resume_unwind(error.into_panic()));
         self.idle = Some(sealer);
         step
     }

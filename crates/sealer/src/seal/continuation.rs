@@ -6,13 +6,13 @@ use chunk_store::{
 use rtrans::{Reader, TransId};
 
 use crate::plan::{Late, Numbering, Plan};
-use crate::seal::resume_point::{expect_dataset, next_named};
+use crate::seal::resume_point::{ensure_same_dataset, first_with_block_number};
 
 /// The most attempts while a sealer of the old log keeps adding chunks.
 const RACES_MAX: usize = 8;
 
 /// The reasons why a store may be unable to prove which records of a log it has.
-const UNKNOWN: &str =
+const NO_PROOF_REASONS: &str =
     "an earlier version sealed it, its files in timelines/ are missing, or the log keeps no timelines";
 
 /// The options of [`continue_store`]: decisions that only an operator can make.
@@ -57,7 +57,7 @@ pub fn continue_store(
     plan: &Plan,
     log: &Reader,
     store: &Store,
-    how: Continuation,
+    options: Continuation,
 ) -> Result<Continued, Error> {
     if plan.parent.is_some() {
         return Err(Error::plan(
@@ -68,11 +68,11 @@ pub fn continue_store(
 
     let mut chain = ManifestChain::of(store);
     chain.refresh()?;
-    expect_dataset(plan, &chain)?;
+    ensure_same_dataset(plan, &chain)?;
     register(log, &plan.consumer, Role::Sealer)?;
 
     let mut is_changed = false;
-    let mut is_noted = false;
+    let mut has_written_note = false;
     let mut lost = None;
     for _ in 0..RACES_MAX {
         // The position is read first, so that a sealer that runs does not seem to be ahead of the store.
@@ -87,7 +87,7 @@ pub fn continue_store(
             Err(error) => return Err(error),
         };
         if let Err(missing) = origin.expect_whole() {
-            if !how.accepts_loss {
+            if !options.accepts_loss {
                 return Err(missing);
             }
             origin.forget_missing(store)?;
@@ -96,9 +96,9 @@ pub fn continue_store(
 
         // Decide at which record the log should continue the store.
         let head = chain.head();
-        let from = if is_noted { None } else { how.from };
-        let proved = proof(&origin, joined, head, log)?;
-        let unsealed = first_unsealed(proved, Continuation { from, ..how }, log)?;
+        let from = if has_written_note { None } else { options.from };
+        let proved = prove_first_unsealed(&origin, joined, head, log)?;
+        let unsealed = first_unsealed(proved, Continuation { from, ..options }, log)?;
         if let Some(joined) = joined.filter(|joined| *joined > unsealed) {
             let what = format!(
                 "this log already continues the store at record {joined}, and that position cannot move back"
@@ -107,7 +107,7 @@ pub fn continue_store(
         }
         let next = unsealed.max(log.first_id());
         if next > unsealed {
-            if !how.accepts_loss {
+            if !options.accepts_loss {
                 return Err(Halt::TrimmedUnsealed { next: unsealed, first: next }.into());
             }
             lost = next.previous().map(|last| (unsealed, last));
@@ -117,7 +117,7 @@ pub fn continue_store(
         let first_late = first_late(plan, head, log, next)?;
         let sealed = head.and(next.previous());
         if let Some(position) = position.filter(|position| Some(*position) > sealed) {
-            if joined.is_some() && !how.accepts_loss {
+            if joined.is_some() && !options.accepts_loss {
                 return Err(Halt::StoreBehind { position, sealed }.into());
             }
             open_consumer(log, &plan.consumer, Role::Sealer)?.reset(sealed)?;
@@ -132,14 +132,14 @@ pub fn continue_store(
             }
         }
         is_changed = true;
-        is_noted = true;
+        has_written_note = true;
     }
     let what = "a sealer of another log is still adding chunks to the store: stop it first".to_owned();
     Err(Error::Store { what, is_transient: true })
 }
 
 /// Returns the first record of the log that the store does not have, or why the store cannot prove which it is.
-fn proof(
+fn prove_first_unsealed(
     origin: &Origin,
     joined: Option<TransId>,
     head: Option<&Manifest>,
@@ -147,18 +147,18 @@ fn proof(
 ) -> Result<Result<TransId, String>, Error> {
     let first = joined.or_else(|| origin.first_unsealed(log));
     if let (None, Some(TransId::FIRST), Some(head)) = (joined, first, head)
-        && let Some(id) = copy_of_last(head, log)?
+        && let Some(id) = find_copy_of_last_sealed(head, log)?
     {
         return Ok(Err(format!(
             "the log was written separately, but its record {id} equals the last sealed one"
         )));
     }
-    Ok(first.ok_or_else(|| UNKNOWN.to_owned()))
+    Ok(first.ok_or_else(|| NO_PROOF_REASONS.to_owned()))
 }
 
 /// Returns the first record of another log that equals the last sealed one. Producers may have written the same
 /// records to both logs, or an import may have given them new ids.
-fn copy_of_last(head: &Manifest, log: &Reader) -> Result<Option<TransId>, Error> {
+fn find_copy_of_last_sealed(head: &Manifest, log: &Reader) -> Result<Option<TransId>, Error> {
     let sealed = TransId::new(head.last_transid).unwrap_or(TransId::FIRST);
     for batch in log.batches(..) {
         let batch = match batch {
@@ -167,7 +167,7 @@ fn copy_of_last(head: &Manifest, log: &Reader) -> Result<Option<TransId>, Error>
         };
         let mut records = batch.records();
         if let Some(copy) =
-            records.find(|one| record_digest(sealed, one.type_no, one.bytes) == head.last_record)
+            records.find(|record| record_digest(sealed, record.type_no, record.bytes) == head.last_record)
         {
             return Ok(Some(copy.id));
         }
@@ -183,7 +183,7 @@ fn first_late(
     next: TransId,
 ) -> Result<Option<TransId>, Error> {
     let Some(head) = head.filter(|_| plan.numbering != Numbering::OnePerBlock) else { return Ok(None) };
-    let first = next_named(plan, log, next.get()..log.next_id().get())?;
+    let first = first_with_block_number(plan, log, next.get()..log.next_id().get())?;
     let sealed = head.last_block;
     match first.filter(|(_, block)| *block <= sealed) {
         Some((id, block)) if plan.late == Late::Stop => {
@@ -198,20 +198,20 @@ fn first_late(
 /// Returns the first unsealed record: the one that the operator names if that is allowed, or else the proved one.
 fn first_unsealed(
     proved: Result<TransId, String>,
-    how: Continuation,
+    options: Continuation,
     log: &Reader,
 ) -> Result<TransId, Error> {
-    let wrong = |what: String| Err(Error::plan("from", what));
-    match (proved, how.from) {
-        (Ok(proved), Some(named)) if proved != named && !how.accepts_loss => {
-            wrong(format!("the log's first unsealed record is {proved}, not {named}"))
+    let invalid_from = |what: String| Err(Error::plan("from", what));
+    match (proved, options.from) {
+        (Ok(proved), Some(named)) if proved != named && !options.accepts_loss => {
+            invalid_from(format!("the log's first unsealed record is {proved}, not {named}"))
         }
         (_, Some(named)) if named > log.next_id() => {
-            wrong(format!("the log's next record is {}, not {named}", log.next_id()))
+            invalid_from(format!("the log's next record is {}, not {named}", log.next_id()))
         }
         (_, Some(first)) | (Ok(first), None) => Ok(first),
         (Err(why), None) => {
-            wrong(format!("the store does not record which records of this log it has: {why}"))
+            invalid_from(format!("the store does not record which records of this log it has: {why}"))
         }
     }
 }

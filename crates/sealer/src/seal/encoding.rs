@@ -20,14 +20,14 @@ const THREAD_BYTES_MIN: usize = 64 << 10;
 
 /// The files of one chunk while they are encoded.
 #[derive(Default)]
-pub(crate) struct Encoding {
+pub(crate) struct ChunkEncoder {
     files: BTreeMap<String, (FileKind, Encoder)>,
 }
 
 /// The names and bytes of files, in the order in which they are written.
-pub(crate) type Files = Vec<(String, Bytes)>;
+pub(crate) type ChunkFiles = Vec<(String, Bytes)>;
 
-impl Encoding {
+impl ChunkEncoder {
     /// Adds rows to their file, whose columns get their Parquet field ids from `field_ids`.
     pub(crate) fn add(&mut self, rows: &Filled, field_ids: &FieldIds) -> Result<(), Error> {
         let (_, encoder) = self.files.entry(rows.file.clone()).or_insert_with(|| {
@@ -39,7 +39,7 @@ impl Encoding {
 
     /// Returns the files and their entries for a manifest. `blocks.parquet` is the last file, because in
     /// SQD's layout it shows that the chunk is complete.
-    pub(crate) fn finish(self) -> Result<(Files, BTreeMap<String, FileEntry>), Error> {
+    pub(crate) fn finish(self) -> Result<(ChunkFiles, BTreeMap<String, FileEntry>), Error> {
         let mut files = Vec::new();
         let mut entries = BTreeMap::new();
         for (name, (kind, encoder)) in self.files {
@@ -54,42 +54,44 @@ impl Encoding {
 
 /// Encodes the rows that `fill` emits. Once they reach [`THREAD_BYTES_MIN`], a second thread encodes them while
 /// `fill` continues.
-pub(super) fn encode_beside<T>(
+pub(super) fn encode_concurrently<T>(
     field_ids: &FieldIds,
     fill: impl FnOnce(&mut dyn FnMut(Filled)) -> Result<T, Error>,
-) -> Result<(T, Encoding), Error> {
+) -> Result<(T, ChunkEncoder), Error> {
     thread::scope(|scope| {
-        let mut first = Vec::new();
+        let mut buffered = Vec::new();
         let mut bytes = 0;
         let mut second_thread = None;
         let filled = fill(&mut |rows| {
             bytes += rows.batch.get_array_memory_size();
             if bytes < THREAD_BYTES_MIN {
-                return first.push(rows);
+                return buffered.push(rows);
             }
             let (sender, _) = second_thread.get_or_insert_with(|| {
                 let (sender, receiver) = sync_channel(BATCHES_AHEAD);
-                let all = mem::take(&mut first).into_iter().chain(receiver);
+                let batches = mem::take(&mut buffered).into_iter().chain(receiver);
                 let thread = thread::Builder::new().name("sealer-encode".to_owned());
-                (sender, thread.spawn_scoped(scope, || encode(all, field_ids)))
+                (sender, thread.spawn_scoped(scope, || encode(batches, field_ids)))
             });
             // Sending fails only if the encoder has failed. Its error is returned below.
             drop(sender.send(rows));
         });
 
-        let Some((sender, thread)) = second_thread else { return Ok((filled?, encode(first, field_ids)?)) };
+        let Some((sender, thread)) = second_thread else {
+            return Ok((filled?, encode(buffered, field_ids)?));
+        };
         drop(sender);
         let what = |error| format!("starting a thread: {error}");
         let thread = thread.map_err(|error| Error::Store { what: what(error), is_transient: true })?;
-        let encoding = thread.join().unwrap_or_else(|panicked| panic::resume_unwind(panicked));
-        Ok((filled?, encoding?))
+        let chunk_encoder = thread.join().unwrap_or_else(|panicked| panic::resume_unwind(panicked));
+        Ok((filled?, chunk_encoder?))
     })
 }
 
-fn encode(all: impl IntoIterator<Item = Filled>, field_ids: &FieldIds) -> Result<Encoding, Error> {
-    let mut encoding = Encoding::default();
-    all.into_iter().try_for_each(|rows| encoding.add(&rows, field_ids))?;
-    Ok(encoding)
+fn encode(batches: impl IntoIterator<Item = Filled>, field_ids: &FieldIds) -> Result<ChunkEncoder, Error> {
+    let mut chunk_encoder = ChunkEncoder::default();
+    batches.into_iter().try_for_each(|rows| chunk_encoder.add(&rows, field_ids))?;
+    Ok(chunk_encoder)
 }
 
 #[cfg(test)]
@@ -109,10 +111,10 @@ mod tests {
         };
         let field_ids = FieldIds::default();
         for lens in [[1, 2, 3], [10_000, 2, 3], [1, 10_000, 3], [1, 2, 10_000]] {
-            let (_, beside) =
-                encode_beside(&field_ids, |hand_over| Ok(lens.map(rows).map(hand_over))).unwrap();
-            let alone = encode(lens.map(rows), &field_ids).unwrap();
-            assert!(beside.finish().unwrap() == alone.finish().unwrap(), "{lens:?}");
+            let (_, concurrent) =
+                encode_concurrently(&field_ids, |emit| Ok(lens.map(rows).map(emit))).unwrap();
+            let sequential = encode(lens.map(rows), &field_ids).unwrap();
+            assert!(concurrent.finish().unwrap() == sequential.finish().unwrap(), "{lens:?}");
         }
     }
 }

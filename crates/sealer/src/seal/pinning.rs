@@ -17,8 +17,8 @@ use crate::files::scratch::Scratch;
 use crate::files::shaped::{Encoded, Shaped, generation, is_pin_under_way, is_torn, made_by_pin};
 use crate::files::work::Job;
 use crate::plan::Plan;
+use crate::seal::chunk_builder::{add_inferred_files, set_id_and_path};
 use crate::seal::publishing::{Draft, RACES_MAX};
-use crate::seal::sealing::{set_id_and_path, with_shape};
 use crate::shape::{Pin, Shape};
 
 /// A hook that can stop a pin (a type override) while it rewrites the table.
@@ -49,20 +49,20 @@ pub(crate) fn abandon(chain: &mut ManifestChain, clock: &Clock) -> Result<bool, 
         if !is_pin_under_way(chain) || is_torn(chain) {
             return Ok(false);
         }
-        let made: Vec<Manifest> = made_by_pin(chain).into_iter().cloned().collect();
-        if made.iter().any(|chunk| chunk.sequence < chain.mark()) {
+        let rewritten: Vec<Manifest> = made_by_pin(chain).into_iter().cloned().collect();
+        if rewritten.iter().any(|chunk| chunk.sequence < chain.mark()) {
             return Ok(false);
         }
 
-        if chain.take_back(made.iter().map(|chunk| chunk.chunk.clone()).collect(), clock)? {
+        if chain.take_back(rewritten.iter().map(|chunk| chunk.chunk.clone()).collect(), clock)? {
             // No query has seen these chunks, so they need no grace period. Their directories belong to a past epoch.
-            for chunk in &made {
+            for chunk in &rewritten {
                 chain.store().place().remove_folder(&chunk.path)?;
             }
             return Ok(true);
         }
     }
-    Err(overtaken())
+    Err(too_many_conflicts())
 }
 
 /// Applies each pin of the plan that the table lacks. Pins that only the table has are kept. A [torn](is_torn) table,
@@ -75,7 +75,7 @@ pub(crate) fn apply_pins(
     guard: Option<&dyn PinGuard>,
 ) -> Result<(), Error> {
     if is_torn(chain) {
-        take_back_pin(plan, chain, scratch)?;
+        revert_pin(plan, chain, scratch)?;
     }
 
     let pins = plan.pins();
@@ -92,31 +92,31 @@ pub(crate) fn apply_pins(
         // the drop has already rewritten lack values that the table still shows.
         let is_withdrawn =
             |begun: &Pin| begun.is_dropped() && !pins.contains(begun) && !shaped.shape.has_pin(begun);
-        if shape_under_way(chain)?.is_some_and(|made| made.pins().iter().any(is_withdrawn))
+        if schema_in_progress(chain)?.is_some_and(|rewritten| rewritten.pins().iter().any(is_withdrawn))
             && abandon(chain, clock)?
         {
             continue;
         }
 
-        let lacking: Vec<_> = pins.iter().filter(|pin| !shaped.shape.has_pin(pin)).collect();
-        if lacking.is_empty() && past_drops.iter().all(|past| shaped.shape.has_past_drop(past)) {
+        let missing_pins: Vec<_> = pins.iter().filter(|pin| !shaped.shape.has_pin(pin)).collect();
+        if missing_pins.is_empty() && past_drops.iter().all(|past| shaped.shape.has_past_drop(past)) {
             // Undo a pin in progress that the plan has replaced. No sealer would finish it, and it blocks epochs,
             // compaction
             // and erasure.
-            let is_replaced = |made: Arc<Shape>| pins.iter().any(|pin| !made.has_pin(pin));
-            if shape_under_way(chain)?.is_some_and(is_replaced) && !abandon(chain, clock)? {
-                take_back_pin(plan, chain, scratch)?;
+            let is_replaced = |rewritten: Arc<Shape>| pins.iter().any(|pin| !rewritten.has_pin(pin));
+            if schema_in_progress(chain)?.is_some_and(is_replaced) && !abandon(chain, clock)? {
+                revert_pin(plan, chain, scratch)?;
             }
             return Ok(());
         }
 
         let shape = Arc::make_mut(&mut shaped.shape);
-        let mut concerns_rows = shape.add_past_drops(&past_drops, last.last_transid);
-        for pin in lacking {
-            concerns_rows |= shape.pin_after(pin, last.last_transid);
+        let mut affects_rows = shape.add_past_drops(&past_drops, last.last_transid);
+        for pin in missing_pins {
+            affects_rows |= shape.pin_after(pin, last.last_transid);
         }
-        if concerns_rows {
-            rewrite(plan, chain, shaped, scratch, guard)?;
+        if affects_rows {
+            rewrite_table(plan, chain, shaped, scratch, guard)?;
         } else {
             // Only the schema changes, so the last chunk is published again with the same Parquet file.
             let (bytes, _memory) = scratch.work(Job::Pin(last.first_transid), |work| {
@@ -124,30 +124,34 @@ pub(crate) fn apply_pins(
                 chain.store().read_file(&last, &shaped.file)
             })?;
             let encoded = (Front::default(), (bytes, rows_in(&last, &shaped)));
-            draft(plan, chain, &last, encoded, &shaped)?.replace(plan, chain, slice::from_ref(&last))?;
+            replacement_draft(plan, chain, &last, encoded, &shaped)?.replace(
+                plan,
+                chain,
+                slice::from_ref(&last),
+            )?;
         }
     }
-    Err(overtaken())
+    Err(too_many_conflicts())
 }
 
 /// Returns the schema of the last chunk that an unfinished pin has rewritten.
-fn shape_under_way(chain: &ManifestChain) -> Result<Option<Arc<Shape>>, Error> {
-    let made = if is_pin_under_way(chain) { made_by_pin(chain) } else { Vec::new() };
-    let newest = made.into_iter().max_by_key(|chunk| chunk.sequence);
+fn schema_in_progress(chain: &ManifestChain) -> Result<Option<Arc<Shape>>, Error> {
+    let rewritten = if is_pin_under_way(chain) { made_by_pin(chain) } else { Vec::new() };
+    let newest = rewritten.into_iter().max_by_key(|chunk| chunk.sequence);
     let shaped = newest.map(|chunk| Shaped::of(chain.store(), chunk)).transpose()?.flatten();
     Ok(shaped.map(|shaped| shaped.shape))
 }
 
 /// Undoes a pin that cannot be [abandoned](abandon_pin), by rewriting all rows with the schema that queries see.
-pub(crate) fn take_back_pin(plan: &Plan, chain: &mut ManifestChain, scratch: &Scratch) -> Result<(), Error> {
+pub(crate) fn revert_pin(plan: &Plan, chain: &mut ManifestChain, scratch: &Scratch) -> Result<(), Error> {
     let Some(last) = chain.last_live() else { return Ok(()) };
     let Some(shaped) = Shaped::of(chain.store(), last)? else { return Ok(()) };
-    rewrite(plan, chain, shaped, scratch, None)
+    rewrite_table(plan, chain, shaped, scratch, None)
 }
 
 /// Rewrites all rows into a new generation, with the pins of the given schema. Returns early if another process is
 /// applying pins too, or has abandoned this rewrite.
-fn rewrite(
+fn rewrite_table(
     plan: &Plan,
     chain: &mut ManifestChain,
     mut shaped: Shaped,
@@ -161,11 +165,11 @@ fn rewrite(
     let mut races = 0;
     let mut epoch = None;
     // Resume an interrupted rewrite with the same pins.
-    if let Some(made) = last_made(chain)
-        && let Some(after) = Shaped::of(chain.store(), made)?
+    if let Some(rewritten) = last_rewritten(chain)
+        && let Some(after) = Shaped::of(chain.store(), rewritten)?
         && after.shape.pins() == shaped.shape.pins()
     {
-        next = made.last_transid + 1;
+        next = rewritten.last_transid + 1;
         shaped = after;
         epoch = Some(chain.epoch());
     }
@@ -175,16 +179,17 @@ fn rewrite(
     {
         let chunk = chunk.clone();
         let store = chain.store();
-        let Some(own) = Shaped::of(store, &chunk)? else { break };
-        Arc::make_mut(&mut shaped.shape).inherit_drops(&own.shape, chunk.last_transid);
+        let Some(chunk_schema) = Shaped::of(store, &chunk)? else { break };
+        Arc::make_mut(&mut shaped.shape).inherit_drops(&chunk_schema.shape, chunk.last_transid);
         let job = (scratch, Job::Pin(chunk.first_transid));
-        let (encoded, after, ()) = shaped.encode(job, |filling| filling.add_chunk(store, &chunk, &own))?;
+        let (encoded, after, ()) =
+            shaped.encode(job, |filling| filling.add_chunk(store, &chunk, &chunk_schema))?;
         if let Some(guard) = guard {
             let (front, (rest, _)) = &encoded;
             guard.expect_may_write(front.len() + rest.len() as u64)?;
         }
 
-        let mut draft = draft(plan, chain, &chunk, encoded, &after)?;
+        let mut draft = replacement_draft(plan, chain, &chunk, encoded, &after)?;
         // A new epoch may mean that the chunks rewritten so far were abandoned.
         draft.only_in_epoch = epoch;
         if draft.replace(plan, chain, slice::from_ref(&chunk))?.is_some() {
@@ -194,7 +199,7 @@ fn rewrite(
         } else if epoch.is_some_and(|epoch| epoch != chain.epoch()) {
             break;
         } else if races == RACES_MAX {
-            return Err(overtaken());
+            return Err(too_many_conflicts());
         } else {
             // A compaction has merged the chunk with later ones.
             races += 1;
@@ -205,17 +210,20 @@ fn rewrite(
 
 /// Returns the last chunk that an interrupted pin has rewritten. `None` if an epoch has begun since the pin's first
 /// chunk, because chunks of its generation may then be missing, or belong to another attempt.
-fn last_made(chain: &ManifestChain) -> Option<&Manifest> {
+fn last_rewritten(chain: &ManifestChain) -> Option<&Manifest> {
     let live = chain.live();
     let newest = live.iter().copied().filter_map(generation).max();
     let count = live.iter().take_while(|chunk| generation(chunk) == newest).count();
-    let (made, rest) = live.split_at(count);
+    let (rewritten, rest) = live.split_at(count);
     let is_interrupted = !rest.is_empty() && rest.iter().all(|chunk| generation(chunk) < newest);
-    made.last().copied().filter(|_| is_interrupted && made.iter().all(|chunk| chunk.sequence > chain.mark()))
+    rewritten
+        .last()
+        .copied()
+        .filter(|_| is_interrupted && rewritten.iter().all(|chunk| chunk.sequence > chain.mark()))
 }
 
 /// Returns the draft that replaces `chunk`, with a new schema and the Parquet file `encoded`.
-fn draft(
+fn replacement_draft(
     plan: &Plan,
     chain: &ManifestChain,
     chunk: &Manifest,
@@ -227,7 +235,7 @@ fn draft(
 
     let mut manifest = chunk.clone();
     let summary = chain.summary(chunk).map(|summary| Summary::clone(summary));
-    let files = with_shape(&mut manifest, &front, bytes, rows, shaped);
+    let files = add_inferred_files(&mut manifest, &front, bytes, rows, shaped);
     set_id_and_path(plan, &mut manifest, 0)?;
     Ok(Draft::new(manifest, files, summary).with_front(front))
 }
@@ -236,7 +244,7 @@ fn rows_in(chunk: &Manifest, shaped: &Shaped) -> u64 {
     chunk.files.get(&shaped.file).map_or(0, |file| file.rows)
 }
 
-fn overtaken() -> Error {
+fn too_many_conflicts() -> Error {
     let what = format!("pinning a column failed after {RACES_MAX} conflicts with other writers");
     Error::Store { what, is_transient: true }
 }

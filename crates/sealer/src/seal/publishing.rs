@@ -9,8 +9,8 @@ use crate::files::front::Front;
 use crate::files::ranges::ranges_of;
 use crate::files::shaped::Shaped;
 use crate::plan::Plan;
-use crate::seal::encoding::Files;
-use crate::seal::sealing::reserve_directory;
+use crate::seal::chunk_builder::reserve_directory;
+use crate::seal::encoding::ChunkFiles;
 
 /// The most attempts at publishing a manifest while other writers keep publishing theirs first.
 pub(crate) const RACES_MAX: usize = 64;
@@ -19,7 +19,7 @@ pub(crate) const RACES_MAX: usize = 64;
 #[derive(Debug)]
 pub(crate) struct Draft {
     pub(crate) manifest: Manifest,
-    files: Files,
+    files: ChunkFiles,
     /// The start of the last file, if that was spilled to disk. `files` has the rest.
     front: Front,
     /// The chunk's statistics. Column ranges are added when it is published, and only in a store with epochs.
@@ -31,7 +31,7 @@ pub(crate) struct Draft {
 }
 
 impl Draft {
-    pub(crate) fn new(manifest: Manifest, files: Files, summary: Option<Summary>) -> Draft {
+    pub(crate) fn new(manifest: Manifest, files: ChunkFiles, summary: Option<Summary>) -> Draft {
         Draft { manifest, files, front: Front::default(), summary, written: None, only_in_epoch: None }
     }
 
@@ -108,7 +108,12 @@ impl Draft {
 }
 
 /// Uploads the files of a chunk. The last file starts with the spilled prefix.
-pub(crate) fn put_files(store: &Store, chunk: &Manifest, files: &Files, front: &Front) -> Result<(), Error> {
+pub(crate) fn put_files(
+    store: &Store,
+    chunk: &Manifest,
+    files: &ChunkFiles,
+    front: &Front,
+) -> Result<(), Error> {
     let _memory = (!store.url().starts_with("file:")).then(|| front.room_for_whole());
     for (index, (file, bytes)) in files.iter().enumerate() {
         let name = chunk.object_name(file);

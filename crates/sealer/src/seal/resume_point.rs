@@ -30,7 +30,7 @@ impl ResumePoint {
     }
 
     /// Returns the resume point for a log whose ids equal the store's record numbers.
-    fn same(head: &Manifest) -> ResumePoint {
+    fn with_same_ids(head: &Manifest) -> ResumePoint {
         ResumePoint::at(Some(head), TransId::after(TransId::new(head.last_transid)))
     }
 
@@ -47,7 +47,7 @@ impl ResumePoint {
         origin: &mut Origin,
         log: &Reader,
     ) -> Result<Option<ResumePoint>, Error> {
-        if let Some((head, hash)) = linked(plan, chain.head()) {
+        if let Some((head, hash)) = linked_head(plan, chain.head()) {
             return ResumePoint::by_block(plan, head, hash, log);
         }
         Ok(match origin.join(chain, log)? {
@@ -62,9 +62,9 @@ impl ResumePoint {
         head: Option<&Manifest>,
         log: &Reader,
     ) -> Result<Option<ResumePoint>, Error> {
-        let found = match (linked(plan, head), head) {
+        let found = match (linked_head(plan, head), head) {
             (Some((head, hash)), _) => ResumePoint::by_block(plan, head, hash, log),
-            (None, Some(head)) => compare_log(head, log).map(|()| Some(ResumePoint::same(head))),
+            (None, Some(head)) => compare_log(head, log).map(|()| Some(ResumePoint::with_same_ids(head))),
             (None, None) => Ok(Some(ResumePoint::at(None, log.first_id()))),
         };
         match found {
@@ -80,22 +80,22 @@ impl ResumePoint {
         hash: &str,
         log: &Reader,
     ) -> Result<Option<ResumePoint>, Error> {
-        let same = ResumePoint::same(head);
+        let same_ids = ResumePoint::with_same_ids(head);
         let compared = compare_log(head, log);
         let first = log.first_id();
         let is_trimmed = match compared {
-            Ok(()) if first <= same.in_log => return Ok(Some(same)),
+            Ok(()) if first <= same_ids.in_log => return Ok(Some(same_ids)),
             // Nothing was compared, because the log begins later.
             Ok(()) => true,
             Err(Error::Halted(Halt::LogDiffers { .. })) => false,
             Err(error) => return Err(error),
         };
 
-        let Some(in_log) = first_after(plan, log, head.last_block)? else { return Ok(None) };
-        if is_trimmed && !matches!(link(plan, log, in_log, hash)?, Ok(true)) {
-            return Err(Halt::TrimmedUnsealed { next: same.in_log, first }.into());
+        let Some(in_log) = first_after_block(plan, log, head.last_block)? else { return Ok(None) };
+        if is_trimmed && !matches!(check_parent_link(plan, log, in_log, hash)?, Ok(true)) {
+            return Err(Halt::TrimmedUnsealed { next: same_ids.in_log, first }.into());
         }
-        Ok(Some(ResumePoint { in_log, is_by_block: true, ..same }))
+        Ok(Some(ResumePoint { in_log, is_by_block: true, ..same_ids }))
     }
 
     /// Like [`ResumePoint::find`], for a reader. Trimmed records are no error here, because the reader reports them
@@ -104,21 +104,21 @@ impl ResumePoint {
     ///
     /// # Errors
     /// Those of [`ResumePoint::find`]; [`Halt::ParentDiffers`] when the log is on another fork.
-    pub(crate) fn to_read(
+    pub(crate) fn for_reader(
         plan: &Plan,
         chain: &mut ManifestChain,
         origin: &mut Origin,
         log: &Reader,
     ) -> Result<Option<ResumePoint>, Error> {
-        expect_dataset(plan, chain)?;
+        ensure_same_dataset(plan, chain)?;
         let found = ResumePoint::find(plan, chain, origin, log);
         origin.expect_whole()?;
-        match (found, linked(plan, chain.head())) {
+        match (found, linked_head(plan, chain.head())) {
             (Err(Error::Halted(Halt::TrimmedUnsealed { .. })), Some((head, _))) => {
-                Ok(Some(ResumePoint::same(head)))
+                Ok(Some(ResumePoint::with_same_ids(head)))
             }
             (Ok(Some(resume)), Some((_, hash))) if resume.is_by_block => {
-                link(plan, log, resume.in_log, hash)??;
+                check_parent_link(plan, log, resume.in_log, hash)??;
                 Ok(Some(resume))
             }
             (found, _) => found,
@@ -137,24 +137,24 @@ impl ResumePoint {
 
     /// Returns the number that a record of the log has in the store.
     pub(crate) fn to_store(self, id: TransId) -> TransId {
-        moved(id, self.in_log, self.in_store)
+        shift_id(id, self.in_log, self.in_store)
     }
 
     /// Returns the record of the log that has this number in the store.
     pub(crate) fn to_log(self, id: TransId) -> TransId {
-        moved(id, self.in_store, self.in_log)
+        shift_id(id, self.in_store, self.in_log)
     }
 }
 
 /// Returns the last chunk and its last hash, if blocks are linked.
-fn linked<'a>(plan: &Plan, head: Option<&'a Manifest>) -> Option<(&'a Manifest, &'a str)> {
+fn linked_head<'a>(plan: &Plan, head: Option<&'a Manifest>) -> Option<(&'a Manifest, &'a str)> {
     plan.parent.as_ref()?;
     let head = head?;
     Some((head, head.last_hash.as_deref()?))
 }
 
 /// Checks that a store is empty, or has the plan's dataset.
-pub(crate) fn expect_dataset(plan: &Plan, chain: &ManifestChain) -> Result<(), Error> {
+pub(crate) fn ensure_same_dataset(plan: &Plan, chain: &ManifestChain) -> Result<(), Error> {
     let Some(other) = chain.last().filter(|last| last.dataset != plan.dataset) else { return Ok(()) };
     let what = format!("the store holds {:?}, but the plan specifies {:?}", other.dataset, plan.dataset);
     Err(Error::plan("dataset", what))
@@ -174,12 +174,12 @@ pub(crate) fn check_compatibility(
     log: &Reader,
     position: Option<TransId>,
 ) -> Result<Option<ResumePoint>, Error> {
-    expect_dataset(plan, chain)?;
+    ensure_same_dataset(plan, chain)?;
     let resume = ResumePoint::find(plan, chain, origin, log)?;
 
     // Only a log with linked blocks may be behind. In any other log, the next record would be mistaken for a sealed
     // one.
-    if let (None, Some(head), None) = (resume, chain.head(), linked(plan, chain.head())) {
+    if let (None, Some(head), None) = (resume, chain.head(), linked_head(plan, chain.head())) {
         let sealed = TransId::new(head.last_transid).unwrap_or(TransId::FIRST);
         return Err(Halt::LogDiffers { sealed, last: log.last() }.into());
     }
@@ -194,22 +194,27 @@ pub(crate) fn check_compatibility(
 }
 
 /// Shifts an id by the distance from `from` to `to`.
-fn moved(id: TransId, from: TransId, to: TransId) -> TransId {
+fn shift_id(id: TransId, from: TransId, to: TransId) -> TransId {
     let number = to.get().saturating_add(id.get()).saturating_sub(from.get());
     TransId::new(number).unwrap_or(TransId::FIRST)
 }
 
 /// Checks that the block that begins with record `first` has the parent `hash`. The inner result is `Ok(false)` if
 /// the log does not have that block yet.
-fn link(plan: &Plan, log: &Reader, first: TransId, hash: &str) -> Result<Result<bool, Halt>, Error> {
-    let mut walk = Walk::new(0, Some(hash.to_owned()));
+fn check_parent_link(
+    plan: &Plan,
+    log: &Reader,
+    first: TransId,
+    hash: &str,
+) -> Result<Result<bool, Halt>, Error> {
+    let mut cursor = Walk::new(0, Some(hash.to_owned()));
     for batch in log.batches(first..) {
         for record in batch?.records() {
             let document = document_to_walk(plan, &Keys::All, record.type_no.0, record.bytes);
-            if let Err(halt) = walk.step(plan, record.id, record.type_no.0, &document) {
+            if let Err(halt) = cursor.step(plan, record.id, record.type_no.0, &document) {
                 return Ok(Err(halt));
             }
-            if walk.last_hash.as_deref() != Some(hash) {
+            if cursor.last_hash.as_deref() != Some(hash) {
                 return Ok(Ok(true));
             }
         }
@@ -219,12 +224,12 @@ fn link(plan: &Plan, log: &Reader, first: TransId, hash: &str) -> Result<Result<
 
 /// Returns the first record whose block number is above `block`. Block numbers never decrease, so a binary search finds
 /// it. If the plan rejects late records, the log may contain some, and is searched linearly.
-fn first_after(plan: &Plan, log: &Reader, block: u64) -> Result<Option<TransId>, Error> {
+fn first_after_block(plan: &Plan, log: &Reader, block: u64) -> Result<Option<TransId>, Error> {
     let (Some(first), Some(last)) = (log.first(), log.last()) else { return Ok(None) };
     if plan.late == Late::Reject {
         let mut next = first.get();
-        while let Some((id, named)) = next_named(plan, log, next..last.get() + 1)? {
-            if named > block {
+        while let Some((id, number)) = first_with_block_number(plan, log, next..last.get() + 1)? {
+            if number > block {
                 return Ok(Some(id));
             }
             next = id.get() + 1;
@@ -237,8 +242,8 @@ fn first_after(plan: &Plan, log: &Reader, block: u64) -> Result<Option<TransId>,
     let mut found = None;
     while low < high {
         let middle = low + (high - low) / 2;
-        match next_named(plan, log, middle..high)? {
-            Some((id, named)) if named <= block => low = id.get() + 1,
+        match first_with_block_number(plan, log, middle..high)? {
+            Some((id, number)) if number <= block => low = id.get() + 1,
             Some((id, _)) => {
                 high = middle;
                 found = Some(id);
@@ -250,14 +255,14 @@ fn first_after(plan: &Plan, log: &Reader, block: u64) -> Result<Option<TransId>,
 }
 
 /// Returns the first of these records that has a block number, and that number.
-pub(crate) fn next_named(
+pub(crate) fn first_with_block_number(
     plan: &Plan,
     log: &Reader,
     ids: std::ops::Range<u64>,
 ) -> Result<Option<(TransId, u64)>, Error> {
     for id in ids.filter_map(TransId::new) {
         let Some(record) = log.read(id)? else { return Ok(None) };
-        if let Some(block) = named_block(plan, &record) {
+        if let Some(block) = block_number_of(plan, &record) {
             return Ok(Some((id, block)));
         }
     }
@@ -265,7 +270,7 @@ pub(crate) fn next_named(
 }
 
 /// Returns the block number of a record, if it has one.
-pub(crate) fn named_block(plan: &Plan, record: &Record) -> Option<u64> {
+pub(crate) fn block_number_of(plan: &Plan, record: &Record) -> Option<u64> {
     let document = document_to_walk(plan, &Keys::All, record.type_no.0, &record.bytes);
     let placed = Walk::new(0, None).step_unlinked(plan, record.id, &document).ok()?;
     placed.misfit.is_none().then_some(placed.block)

@@ -24,12 +24,12 @@ use crate::plan::{Finality, Plan, Retain};
 use crate::rows::tables::schemas;
 use crate::rows::trial::{FIRST_CHUNK, Misfits};
 use crate::rows::untaken::Untaken;
-use crate::seal::ahead::Ahead;
+use crate::seal::boundary_finder::BoundaryFinder;
+use crate::seal::chunk_builder::{ChunkBase, ChunkBuilder, EncodedChunk};
+use crate::seal::next_chunk::NextChunkBuilder;
 use crate::seal::pinning::{PinGuard, apply_pins};
 use crate::seal::publishing::{Draft, RACES_MAX, unix_ms};
 use crate::seal::resume_point::{ResumePoint, check_compatibility};
-use crate::seal::scout::Scout;
-use crate::seal::sealing::{Base, ChunkBuilder, Made};
 use crate::sharing::{SealedChunk, SharedChain, Sharing};
 
 /// The longest wait for a record. Nothing wakes the sealer when the finalization mark moves or a record reaches the
@@ -37,7 +37,7 @@ use crate::sharing::{SealedChunk, SharedChain, Sharing};
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// How often a sealer with unsealed records polls the store although no chunk is due.
-const STEP_EVERY: Duration = Duration::from_mins(1);
+const POLL_INTERVAL: Duration = Duration::from_mins(1);
 
 /// The most attempts at a step while the log keeps being rolled back.
 const ROLLBACKS_MAX: usize = 8;
@@ -86,23 +86,23 @@ pub struct Sealer {
     /// `None` until the first step.
     field_ids: Option<FieldIds>,
     /// The scan for the end of the next chunk, kept between steps so that it reads only new records.
-    scout: Option<Scout>,
+    finder: Option<BoundaryFinder>,
     /// The next chunk, if a background thread is already building it.
-    ahead: Option<Ahead>,
+    next_chunk: Option<NextChunkBuilder>,
     /// The timeline notes of the last chunk, which identify the log that it was sealed from.
     origin: Origin,
     /// The log's timeline when the step began. The step is valid only for records that were not rolled back since.
-    began: Moment,
+    step_start: Moment,
     /// Where the log continues after the last sealed record; `None` while the log does not reach that far.
     resume: Option<ResumePoint>,
     /// The resume point that the consumer's position in the log was last moved to.
-    caught_up: Option<ResumePoint>,
+    committed_resume: Option<ResumePoint>,
     /// When a step last found nothing to seal, on the monotonic clock.
-    stepped_at: Option<Duration>,
+    last_idle_step_at: Option<Duration>,
     /// Whether the store still has to be checked before the first chunk is written.
-    checks_store: bool,
+    must_check_store: bool,
     /// See [`Sealer::questioning_first_chunk`].
-    questions_first: bool,
+    validates_first_chunk: bool,
     pin_guard: Option<Arc<dyn PinGuard>>,
     scratch: Scratch,
     /// The last record to seal, if the log is treated as complete.
@@ -148,21 +148,21 @@ impl Sealer {
         Ok(Sealer {
             plan,
             source,
-            began: reader.moment(),
+            step_start: reader.moment(),
             reader,
             consumer,
             chain,
             sharing: Sharing::default(),
             clock: clock.clone(),
             field_ids: None,
-            scout: None,
-            ahead: None,
+            finder: None,
+            next_chunk: None,
             origin: Origin::default(),
             resume: None,
-            caught_up: None,
-            stepped_at: None,
-            checks_store: true,
-            questions_first: false,
+            committed_resume: None,
+            last_idle_step_at: None,
+            must_check_store: true,
+            validates_first_chunk: false,
             pin_guard: None,
             scratch: Scratch::default(),
             end: None,
@@ -175,7 +175,7 @@ impl Sealer {
     /// Skips the check of the store before the first chunk. For a store that was checked before.
     #[must_use]
     pub fn trusting_store(mut self) -> Sealer {
-        self.checks_store = false;
+        self.must_check_store = false;
         self
     }
 
@@ -206,7 +206,7 @@ impl Sealer {
     /// the key [`FIRST_CHUNK`].
     #[must_use]
     pub fn questioning_first_chunk(mut self) -> Sealer {
-        self.questions_first = true;
+        self.validates_first_chunk = true;
         self
     }
 
@@ -222,8 +222,8 @@ impl Sealer {
     /// `None` holds back none.
     pub fn hold_back_from(&mut self, first: Option<TransId>) {
         self.limit = first;
-        if let Some(scout) = &mut self.scout {
-            scout.limit = first;
+        if let Some(finder) = &mut self.finder {
+            finder.limit = first;
         }
     }
 
@@ -234,10 +234,10 @@ impl Sealer {
     pub fn seal_now(&mut self) -> Result<Vec<Manifest>, Error> {
         self.reader.refresh()?;
         let end = std::mem::replace(&mut self.end, self.reader.last());
-        self.scout = None;
+        self.finder = None;
         let sealed = self.seal_all();
         self.end = end;
-        self.scout = None;
+        self.finder = None;
         sealed
     }
 
@@ -253,7 +253,7 @@ impl Sealer {
 
     /// Returns the unsealed records that have no block number. If no record has one, nothing is ever sealed.
     pub fn unplaced(&self) -> Option<&Misfits> {
-        self.scout.as_ref()?.unplaced.as_ref()
+        self.finder.as_ref()?.unplaced.as_ref()
     }
 
     /// Returns the sealed chunks, as far as this sealer has read them.
@@ -271,7 +271,7 @@ impl Sealer {
         for _ in 1..ROLLBACKS_MAX {
             match self.try_step() {
                 // The step may have read records from both sides of the rollback, so its error is meaningless.
-                Err(Error::Halted(_) | Error::Log(_)) if self.was_rolled_back() => self.scout = None,
+                Err(Error::Halted(_) | Error::Log(_)) if self.was_rolled_back() => self.finder = None,
                 step => return step,
             }
         }
@@ -281,16 +281,18 @@ impl Sealer {
     /// Returns whether a step may have something to do. This reads only the log, and not the store, so it can be called
     /// after every append.
     pub fn is_due(&mut self) -> bool {
-        let known = self.scout.take().filter(|scout| scout.can_continue(scout.first, &self.reader));
-        let Some(mut scout) = known.filter(|_| !self.was_rolled_back()) else { return true };
-        let found = self.mark().and_then(|mark| scout.find_end(&self.plan, &self.reader, mark, &self.clock));
+        let previous = self.finder.take().filter(|finder| finder.can_continue(finder.first, &self.reader));
+        let Some(mut finder) = previous.filter(|_| !self.was_rolled_back()) else { return true };
+        let found = self
+            .finalization_mark()
+            .and_then(|mark| finder.find_end(&self.plan, &self.reader, mark, &self.clock));
         // An error counts as due: the step will hit it again, and report it.
-        self.scout = found.is_ok().then_some(scout);
+        self.finder = found.is_ok().then_some(finder);
         !matches!(found, Ok(None))
     }
 
     /// Returns the last record that the log's writer has finalized, if the plan's finality is `mark`.
-    fn mark(&self) -> Result<Option<TransId>, Error> {
+    fn finalization_mark(&self) -> Result<Option<TransId>, Error> {
         Ok(match (&self.source, self.plan.finality) {
             (Source::Writer(log), Finality::Mark) => log.finalized()?,
             _ => None,
@@ -298,8 +300,8 @@ impl Sealer {
     }
 
     fn was_rolled_back(&self) -> bool {
-        let any = TransId::new(u64::MAX).unwrap_or(TransId::FIRST);
-        matches!(self.reader.expect_kept(any, self.began), Err(rtrans::Error::RolledBack { .. }))
+        let any_id = TransId::new(u64::MAX).unwrap_or(TransId::FIRST);
+        matches!(self.reader.expect_kept(any_id, self.step_start), Err(rtrans::Error::RolledBack { .. }))
     }
 
     fn try_step(&mut self) -> Result<Step, Error> {
@@ -311,24 +313,24 @@ impl Sealer {
             && self.sharing.is_enabled()
             && self.find_resume_point().is_ok()
         {
-            self.scout = self.resume.map(|resume| self.new_scout(resume));
+            self.finder = self.resume.map(|resume| self.new_finder(resume));
         }
         self.sharing.finish(&self.chain, step.is_ok());
         step
     }
 
-    fn new_scout(&self, resume: ResumePoint) -> Scout {
-        let mut scout = Scout::new(&self.plan, &Base::of(&self.chain, resume));
-        scout.end = self.end;
-        scout.limit = self.limit;
+    fn new_finder(&self, resume: ResumePoint) -> BoundaryFinder {
+        let mut finder = BoundaryFinder::new(&self.plan, &ChunkBase::of(&self.chain, resume));
+        finder.end = self.end;
+        finder.limit = self.limit;
         // A writer finalizes records before it builds their chunk, so the finder has to validate each of them.
-        scout.may_stride = matches!(self.source, Source::Reader(_));
-        scout
+        finder.may_skip = matches!(self.source, Source::Reader(_));
+        finder
     }
 
     /// Seals the next chunk if it is due. `is_current` means that the chain needs no refresh.
     fn seal_next(&mut self, is_current: bool) -> Result<Step, Error> {
-        let ahead = self.ahead.take();
+        let next_chunk = self.next_chunk.take();
         if !is_current {
             self.chain.refresh()?;
         }
@@ -337,37 +339,37 @@ impl Sealer {
         let Some(resume) = self.resume else { return Ok(Step::Waiting { records: 0 }) };
 
         let mut field_ids = self.field_ids.clone().unwrap_or_default();
-        let base = Base::of(&self.chain, resume);
+        let base = ChunkBase::of(&self.chain, resume);
         let first = base.next();
-        let mark = self.mark()?;
+        let mark = self.finalization_mark()?;
         self.reader.refresh()?;
         let is_reader = matches!(self.source, Source::Reader(_));
-        let known = self.scout.take().filter(|scout| scout.can_continue(first, &self.reader));
-        let mut scout = known.unwrap_or_else(|| self.new_scout(resume));
-        let found = scout.find_end(&self.plan, &self.reader, mark, &self.clock)?;
+        let previous = self.finder.take().filter(|finder| finder.can_continue(first, &self.reader));
+        let mut finder = previous.unwrap_or_else(|| self.new_finder(resume));
+        let found = finder.find_end(&self.plan, &self.reader, mark, &self.clock)?;
         let Some(last) = found else {
-            let records = scout.whole.records;
-            self.scout = Some(scout);
-            self.stepped_at = Some(self.clock.monotonic());
+            let records = finder.sealable.records;
+            self.finder = Some(finder);
+            self.last_idle_step_at = Some(self.clock.monotonic());
             return Ok(Step::Waiting { records });
         };
 
         field_ids.begin_shape(&self.chain, &self.plan).map_err(|error| unless_removed(&self.chain, error))?;
-        let mut questioned = None;
+        let mut validated = None;
         if self.chain.last().is_none() {
-            if self.questions_first && field_ids.shaped.is_none() {
-                let mut foreseen = field_ids.clone();
-                foreseen.foresee(&self.chain, &self.plan)?;
+            if self.validates_first_chunk && field_ids.shaped.is_none() {
+                let mut projected = field_ids.clone();
+                projected.foresee(&self.chain, &self.plan)?;
                 // This build writes nothing to the store.
-                let made = self.builder(&foreseen).build(&base, last)?;
-                if let Some(doubt) = made.trial.doubt() {
+                let encoded = self.builder(&projected).build(&base, last)?;
+                if let Some(doubt) = encoded.trial.doubt() {
                     return Err(Error::plan(FIRST_CHUNK, doubt));
                 }
-                questioned = Some((foreseen.tables, made));
+                validated = Some((projected.tables, encoded));
             }
-            if self.checks_store {
+            if self.must_check_store {
                 self.chain.store().check()?;
-                self.checks_store = false;
+                self.must_check_store = false;
             }
         }
 
@@ -379,22 +381,29 @@ impl Sealer {
         }
 
         field_ids.add_columns(&self.chain, |types| schemas(&self.plan, types))?;
-        let prebuilt = match questioned {
+        let prebuilt = match validated {
             // Only a reader can reuse the validated chunk: a writer's records could change until it finalized them.
-            Some((tables, made)) if is_reader && tables == field_ids.tables => Some(made),
-            _ => ahead.and_then(|ahead| ahead.take(&field_ids, &self.reader, &base, last)),
+            Some((tables, encoded)) if is_reader && tables == field_ids.tables => Some(encoded),
+            _ => next_chunk.and_then(|next_chunk| next_chunk.take(&field_ids, &self.reader, &base, last)),
         };
-        let made = match prebuilt {
-            Some(made) => made,
+        let encoded = match prebuilt {
+            Some(encoded) => encoded,
             None => self.builder(&field_ids).build(&base, last)?,
         };
 
-        if is_reader && !self.is_store_near() {
+        if is_reader && !self.is_store_local() {
             let builder = self.builder(&field_ids);
-            self.ahead = Ahead::start(builder, &made, scout.whole, resume, self.began, &self.clock);
+            self.next_chunk = NextChunkBuilder::start(
+                builder,
+                &encoded,
+                finder.sealable,
+                resume,
+                self.step_start,
+                &self.clock,
+            );
         }
         self.field_ids = Some(field_ids);
-        self.publish(made, resume)
+        self.publish(encoded, resume)
     }
 
     fn builder<'a>(&'a self, field_ids: &'a FieldIds) -> ChunkBuilder<'a> {
@@ -402,7 +411,7 @@ impl Sealer {
     }
 
     /// Returns whether the store is a directory, where requests are free and fast.
-    fn is_store_near(&self) -> bool {
+    fn is_store_local(&self) -> bool {
         self.chain.store().url().starts_with("file:")
     }
 
@@ -424,7 +433,7 @@ impl Sealer {
     /// Returns the time until the waiting records reach the plan's age limit. `None` if no record waits, or the plan
     /// has no such limit.
     pub fn due_in(&self) -> Option<Duration> {
-        self.plan.cut.due_in(&self.scout.as_ref()?.whole, self.clock.wall())
+        self.plan.cut.due_in(&self.finder.as_ref()?.sealable, self.clock.wall())
     }
 
     /// Waits until another step may find more to seal: until a new record arrives, or one second at most.
@@ -472,19 +481,21 @@ impl Sealer {
 
     /// Runs a step, unless no chunk is due and the step would cost a request to a bucket.
     fn step_or_skip(&mut self) -> Result<Step, Error> {
-        if self.is_store_near() || self.wants_step() {
+        if self.is_store_local() || self.wants_step() {
             return self.step();
         }
-        Ok(Step::Waiting { records: self.scout.as_ref().map_or(0, |scout| scout.whole.records) })
+        Ok(Step::Waiting { records: self.finder.as_ref().map_or(0, |finder| finder.sealable.records) })
     }
 
     /// Like [`Sealer::is_due`], and also true once a minute while records wait, because another machine may have
     /// sealed them. With a [`SharedChain`], that happens only after it was invalidated.
     pub fn wants_step(&mut self) -> bool {
-        let is_recent =
-            self.stepped_at.is_some_and(|at| self.clock.monotonic().saturating_sub(at) < STEP_EVERY);
+        let is_recent = self
+            .last_idle_step_at
+            .is_some_and(|at| self.clock.monotonic().saturating_sub(at) < POLL_INTERVAL);
         let should_poll = !is_recent && !self.sharing.is_current();
-        self.is_due() || (should_poll && self.scout.as_ref().is_some_and(|scout| scout.whole.records > 0))
+        self.is_due()
+            || (should_poll && self.finder.as_ref().is_some_and(|finder| finder.sealable.records > 0))
     }
 
     /// Returns whether a step that failed with this error may succeed on a retry, without an operator's intervention.
@@ -504,7 +515,7 @@ impl Sealer {
     /// pins.
     fn catch_up(&mut self) -> Result<(), Error> {
         self.reader.refresh()?;
-        self.began = self.reader.moment();
+        self.step_start = self.reader.moment();
         if self.field_ids.is_none() {
             let field_ids = FieldIds::checked(&self.chain)?;
             // Rejects an unsuitable plan now, and not only when a chunk is full.
@@ -530,24 +541,26 @@ impl Sealer {
 
         self.resume =
             check_compatibility(&self.plan, &mut self.chain, &mut self.origin, &self.reader, position)?;
-        if self.caught_up != self.resume {
-            self.scout = None;
+        if self.committed_resume != self.resume {
+            self.finder = None;
             // An empty store sets no position, even if the log begins late.
-            self.advance(self.chain.head().and(self.resume).and_then(|resume| resume.in_log.previous()))?;
-            self.caught_up = self.resume;
+            self.commit_position(
+                self.chain.head().and(self.resume).and_then(|resume| resume.in_log.previous()),
+            )?;
+            self.committed_resume = self.resume;
         }
         Ok(())
     }
 
     /// Commits the position in the log, and trims the sealed records if the plan says so.
-    fn advance(&mut self, sealed: Option<TransId>) -> Result<(), Error> {
+    fn commit_position(&mut self, sealed: Option<TransId>) -> Result<(), Error> {
         let Some(last) = sealed else { return Ok(()) };
         let before = self.consumer.position();
         // After a rollback the id belongs to a record that is not sealed, and no trim may pass it.
-        self.reader.expect_kept(last, self.began)?;
+        self.reader.expect_kept(last, self.step_start)?;
         if before < Some(last) {
             self.consumer.commit(last)?;
-            if let Err(rtrans::Error::RolledBack { after }) = self.reader.expect_kept(last, self.began) {
+            if let Err(rtrans::Error::RolledBack { after }) = self.reader.expect_kept(last, self.step_start) {
                 self.consumer.reset(before.min(after))?;
                 return Err(rtrans::Error::RolledBack { after }.into());
             }
@@ -563,8 +576,8 @@ impl Sealer {
     }
 
     /// Publishes a chunk, and then commits the position in the log.
-    fn publish(&mut self, made: Made, resume: ResumePoint) -> Result<Step, Error> {
-        let Made { manifest, last, files, front, trial, untaken, .. } = made;
+    fn publish(&mut self, encoded: EncodedChunk, resume: ResumePoint) -> Result<Step, Error> {
+        let EncodedChunk { manifest, last, files, front, trial, untaken, .. } = encoded;
         let time = |id| self.reader.peek(id).and_then(|record| record.appended_at);
         let time_ms = |id| unix_ms(time(id).unwrap_or_else(|| self.clock.wall()));
         // Recovered records keep their append time, so time can go backwards where a timeline begins. Retention needs
@@ -594,8 +607,8 @@ impl Sealer {
             self.share(&draft, &origin)?;
         }
         // The previous chunk's timeline note is obsolete now, and harmless if its deletion fails.
-        let _left = std::mem::replace(&mut self.origin, origin).forget(self.chain.store());
-        self.advance(Some(last.id))?;
+        let _not_deleted = std::mem::replace(&mut self.origin, origin).forget(self.chain.store());
+        self.commit_position(Some(last.id))?;
         Ok(Step::Sealed(Box::new(draft.manifest)))
     }
 
@@ -620,22 +633,22 @@ impl Sealer {
         resume: ResumePoint,
     ) -> Result<Option<Origin>, Error> {
         // The chunk stays valid as long as the last sealed chunk and the table's schema file do not change.
-        let ground = |chain: &ManifestChain| {
+        let predecessor_of = |chain: &ManifestChain| {
             let files = chain.last_live().into_iter().flat_map(|chunk| &chunk.files);
             let shape =
                 files.filter(|(name, _)| !name.ends_with(".parquet")).map(|(_, file)| file.blake3.clone());
             (chain.head().map(|head| head.chunk.clone()), shape.collect::<Vec<_>>())
         };
-        let made_on = ground(&self.chain);
+        let predecessor = predecessor_of(&self.chain);
 
         for _ in 0..RACES_MAX {
-            if ground(&self.chain) != made_on {
+            if predecessor_of(&self.chain) != predecessor {
                 break;
             }
             if !draft.write_files(&self.plan, &mut self.chain)? {
                 continue;
             }
-            self.compare_made(&draft.manifest, last, resume)?;
+            self.ensure_log_has_chunk(&draft.manifest, last, resume)?;
             let origin = match self.plan.parent {
                 Some(_) => Origin::default(),
                 None => self.origin.note(self.chain.store(), &draft.manifest, &self.reader, last)?,
@@ -648,8 +661,13 @@ impl Sealer {
     }
 
     /// Checks, just before the commit point, that the log still contains the records of the chunk.
-    fn compare_made(&self, manifest: &Manifest, last: Place, resume: ResumePoint) -> Result<(), Error> {
-        self.reader.expect_kept(last.id, self.began)?;
+    fn ensure_log_has_chunk(
+        &self,
+        manifest: &Manifest,
+        last: Place,
+        resume: ResumePoint,
+    ) -> Result<(), Error> {
+        self.reader.expect_kept(last.id, self.step_start)?;
         let id = last.id;
         let likeness = self.reader.look(last)?;
         let digest = |record: Record| record_digest(resume.to_store(id), record.type_no, &record.bytes);

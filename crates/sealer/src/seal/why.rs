@@ -10,9 +10,9 @@ use crate::files::field_ids::FieldIds;
 use crate::plan::{Pending, Plan};
 use crate::rows::trial::{Misfits, Trial};
 use crate::rows::untaken::Untaken;
+use crate::seal::boundary_finder::BoundaryFinder;
+use crate::seal::chunk_builder::{ChunkBase, fill_tables};
 use crate::seal::resume_point::{ResumePoint, check_compatibility};
-use crate::seal::scout::Scout;
-use crate::seal::sealing::{Base, fill};
 
 /// What a sealer would do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,9 +51,9 @@ pub struct Why {
 /// Those of [`why`].
 pub fn unplaced(plan: &Plan, log: &Reader, sealed: Option<&Manifest>) -> Result<Option<Misfits>, Error> {
     let Some(resume) = ResumePoint::by_last_record(plan, sealed, log)? else { return Ok(None) };
-    let mut scout = Scout::new(plan, &Base { head: sealed, top: None, resume });
-    scout.find_end(plan, log, None, &Clock::system())?;
-    Ok(scout.unplaced)
+    let mut finder = BoundaryFinder::new(plan, &ChunkBase { head: sealed, top_block: None, resume });
+    finder.find_end(plan, log, None, &Clock::system())?;
+    Ok(finder.unplaced)
 }
 
 /// Reports how far a log is sealed, and what prevents the next chunk.
@@ -78,9 +78,9 @@ pub fn why(plan: &Plan, log: &Reader, store: &Store, clock: &Clock) -> Result<Wh
         Err(_) => origin.first_unsealed(log),
     };
 
-    let mut scout = resume.map(|resume| Scout::new(plan, &Base::of(&chain, resume)));
-    let found = checked.and_then(|_| match &mut scout {
-        Some(scout) => scout.find_end(plan, log, None, clock),
+    let mut finder = resume.map(|resume| BoundaryFinder::new(plan, &ChunkBase::of(&chain, resume)));
+    let found = checked.and_then(|_| match &mut finder {
+        Some(finder) => finder.find_end(plan, log, None, clock),
         None => Ok(None),
     });
     let state = match found {
@@ -94,13 +94,13 @@ pub fn why(plan: &Plan, log: &Reader, store: &Store, clock: &Clock) -> Result<Wh
         sealed: chain.head().cloned(),
         last: log.last(),
         unsealed: first_unsealed.map_or(0, |first| log.next_id().get().saturating_sub(first.get())),
-        pending: scout.map_or_else(Pending::default, |scout| scout.whole),
+        pending: finder.map_or_else(Pending::default, |finder| finder.sealable),
         state,
     })
 }
 
 /// The most records in a dry run: enough to show what is wrong with a plan, and few enough to run every second.
-const TRIED_MAX: u64 = 10_000;
+const TRIAL_RECORDS_MAX: u64 = 10_000;
 
 /// Does a dry run of sealing the next unsealed records: 10,000 at most, and none beyond the next chunk. Writes nothing.
 /// `None` if there are no unsealed records.
@@ -127,15 +127,15 @@ pub fn trial_with_untaken(
         SealState::Ready { last } => Some(last),
         _ => log.last(),
     };
-    let resume = ResumePoint::to_read(plan, &mut chain, &mut Origin::default(), log)?;
+    let resume = ResumePoint::for_reader(plan, &mut chain, &mut Origin::default(), log)?;
     let Some((resume, last)) = resume.zip(last).filter(|(resume, last)| *last >= resume.in_log) else {
         return Ok(None);
     };
 
-    let most = TransId::new(resume.in_log.get().saturating_add(TRIED_MAX - 1)).unwrap_or(last);
+    let trial_end = TransId::new(resume.in_log.get().saturating_add(TRIAL_RECORDS_MAX - 1)).unwrap_or(last);
     let types = FieldIds::of(&chain)?.types;
-    let base = Base::of(&chain, resume);
-    let last = last.min(most);
-    fill(plan, types, log, &base, &mut base.walk_to(plan, log, last)?, last, &mut drop)
+    let base = ChunkBase::of(&chain, resume);
+    let last = last.min(trial_end);
+    fill_tables(plan, types, log, &base, &mut base.cursor_to(plan, log, last)?, last, &mut drop)
         .map(|(_, trial, untaken)| Some((trial, untaken)))
 }

@@ -10,11 +10,11 @@ use rtrans::{Reader, RecordRef, TransId};
 use crate::files::scratch::Scratch;
 use crate::files::shaped::{Filling, Shaped, generation, is_pin_under_way, is_torn};
 use crate::files::work::Job;
-use crate::maintain::appended::Appended;
+use crate::maintain::append_times::AppendTimes;
 use crate::maintain::rewrite::rows_in;
 use crate::plan::Plan;
+use crate::seal::chunk_builder::{add_inferred_files, set_id_and_path};
 use crate::seal::publishing::{Draft, put_files};
-use crate::seal::sealing::{set_id_and_path, with_shape};
 use crate::shape::Shape;
 use crate::values::envelope::Stamp;
 
@@ -34,9 +34,9 @@ pub struct Mender<'a> {
 }
 
 /// Where a range of the new chunk's rows comes from.
-enum Piece<'c> {
-    Whole(&'c Manifest),
-    FromLog(RangeInclusive<u64>),
+enum RowSource<'c> {
+    Chunk(&'c Manifest),
+    Log(RangeInclusive<u64>),
 }
 
 impl<'a> Mender<'a> {
@@ -55,12 +55,12 @@ impl<'a> Mender<'a> {
         });
 
         let next = TransId::after(chain.head().and_then(|head| TransId::new(head.last_transid)));
-        let is_fit = match joined {
+        let is_repairable = match joined {
             Err(Error::Damaged { .. } | Error::Halted(_)) => false,
             joined => joined? == Join::At(next) && !is_pin_under_way(&chain) && !is_torn(&chain),
         };
 
-        Ok(is_fit.then_some(Mender {
+        Ok(is_repairable.then_some(Mender {
             plan,
             log,
             chain,
@@ -100,8 +100,8 @@ impl<'a> Mender<'a> {
     /// Those of the store and the log. The call can be repeated.
     pub fn mend(&mut self, chunk: &Manifest) -> Result<u64, Error> {
         let rows = self.rows_for(chunk)?;
-        let pieces = [Piece::FromLog(chunk.first_transid..=chunk.last_transid)];
-        Ok(if rows > 0 && self.replace(slice::from_ref(chunk), &pieces)? { rows } else { 0 })
+        let sources = [RowSource::Log(chunk.first_transid..=chunk.last_transid)];
+        Ok(if rows > 0 && self.replace(slice::from_ref(chunk), &sources)? { rows } else { 0 })
     }
 
     /// Rebuilds the rows between two chunks, which are missing because their manifests were lost. A chunk can only be
@@ -119,8 +119,8 @@ impl<'a> Mender<'a> {
             from = after.first_transid;
             let gap = before.last_transid + 1..=after.first_transid - 1;
             let count = self.count(gap.clone())?;
-            let pieces = [Piece::Whole(&before), Piece::FromLog(gap), Piece::Whole(&after)];
-            if count > 0 && self.replace(&[before.clone(), after.clone()], &pieces)? {
+            let sources = [RowSource::Chunk(&before), RowSource::Log(gap), RowSource::Chunk(&after)];
+            if count > 0 && self.replace(&[before.clone(), after.clone()], &sources)? {
                 rows += count;
             }
         }
@@ -129,7 +129,7 @@ impl<'a> Mender<'a> {
 
     fn count(&self, ids: RangeInclusive<u64>) -> Result<u64, Error> {
         let mut count = 0;
-        self.each_record(ids, &mut |_| {
+        self.for_each_record(ids, &mut |_| {
             count += 1;
             Ok(())
         })?;
@@ -137,7 +137,7 @@ impl<'a> Mender<'a> {
     }
 
     /// Calls `each` for every record in `ids` that is readable and not excluded.
-    fn each_record(
+    fn for_each_record(
         &self,
         ids: RangeInclusive<u64>,
         each: &mut dyn FnMut(RecordRef<'_>) -> Result<(), Error>,
@@ -159,9 +159,9 @@ impl<'a> Mender<'a> {
 
     /// Publishes the rows of `sources` as the replacement of a run of chunks. Returns false if the rows do not fit
     /// the schema, or if another writer came first.
-    fn replace(&mut self, run: &[Manifest], pieces: &[Piece<'_>]) -> Result<bool, Error> {
+    fn replace(&mut self, run: &[Manifest], sources: &[RowSource<'_>]) -> Result<bool, Error> {
         let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(false) };
-        let Some((mut shaped, is_final)) = self.shape_for(last)? else { return Ok(false) };
+        let Some((mut shaped, is_final)) = self.schema_for(last)? else { return Ok(false) };
         if !is_final {
             // The lost chunks may have been the only ones that recorded the start or the end of a column drop.
             Arc::make_mut(&mut shaped.shape).follow_drops(
@@ -173,7 +173,7 @@ impl<'a> Mender<'a> {
 
         let job = (&self.scratch, Job::Mend(first.first_transid));
         let ((front, (bytes, rows)), mut after, ()) =
-            shaped.encode(job, |filling| pieces.iter().try_for_each(|piece| self.add(piece, filling)))?;
+            shaped.encode(job, |filling| sources.iter().try_for_each(|source| self.add(source, filling)))?;
         if !is_final && !self.erased.is_empty() {
             let counted = self.count_offsets(&shaped.shape, first, last)?;
             Arc::make_mut(&mut after.shape).take_offsets_of(&counted);
@@ -185,7 +185,8 @@ impl<'a> Mender<'a> {
 
         let mut manifest =
             Manifest { first_block: first.first_block, first_transid: first.first_transid, ..last.clone() };
-        let files = with_shape(&mut manifest, &front, bytes, rows, if is_final { &shaped } else { &after });
+        let files =
+            add_inferred_files(&mut manifest, &front, bytes, rows, if is_final { &shaped } else { &after });
         set_id_and_path(self.plan, &mut manifest, 0)?;
         if manifest.chunk == last.chunk {
             // The result is byte-identical to the lost chunk, so its files are restored without a new manifest.
@@ -194,7 +195,7 @@ impl<'a> Mender<'a> {
             return store.verify(last).map(|()| true);
         }
 
-        let summary = Appended::default().of_merge(&self.chain, run)?;
+        let summary = AppendTimes::default().merged_summary(&self.chain, run)?;
         Ok(Draft::new(manifest, files, summary)
             .with_front(front)
             .replace(self.plan, &mut self.chain, run)?
@@ -225,13 +226,15 @@ impl<'a> Mender<'a> {
         Ok(shape)
     }
 
-    fn add(&self, piece: &Piece<'_>, filling: &mut Filling<'_, '_>) -> Result<(), Error> {
-        let chunk = match piece {
-            Piece::FromLog(ids) => return self.each_record(ids.clone(), &mut |record| filling.add(record)),
-            Piece::Whole(chunk) => chunk,
+    fn add(&self, source: &RowSource<'_>, filling: &mut Filling<'_, '_>) -> Result<(), Error> {
+        let chunk = match source {
+            RowSource::Log(ids) => {
+                return self.for_each_record(ids.clone(), &mut |record| filling.add(record));
+            }
+            RowSource::Chunk(chunk) => chunk,
         };
-        let Some(own) = Shaped::of(self.chain.store(), chunk)? else { return Ok(()) };
-        filling.add_chunk(self.chain.store(), chunk, &own)
+        let Some(schema) = Shaped::of(self.chain.store(), chunk)? else { return Ok(()) };
+        filling.add_chunk(self.chain.store(), chunk, &schema)
     }
 
     /// Returns the schema with which to rebuild a chunk, and whether that schema is final: it already covers the
@@ -241,14 +244,14 @@ impl<'a> Mender<'a> {
     /// readable
     /// schema at or after this chunk keeps that order. If all of those are lost, inference runs again from an earlier
     /// schema.
-    fn shape_for(&self, chunk: &Manifest) -> Result<Option<(Shaped, bool)>, Error> {
+    fn schema_for(&self, chunk: &Manifest) -> Result<Option<(Shaped, bool)>, Error> {
         let live = self.chain.live();
         let (earlier, later) =
-            live.split_at(live.partition_point(|own| own.last_transid < chunk.first_transid));
+            live.split_at(live.partition_point(|other| other.last_transid < chunk.first_transid));
         let with_order =
-            later.iter().map(|own| (own, true)).chain(earlier.iter().rev().map(|own| (own, false)));
-        for (own, is_final) in with_order {
-            match Shaped::of(self.chain.store(), own) {
+            later.iter().map(|other| (other, true)).chain(earlier.iter().rev().map(|other| (other, false)));
+        for (other, is_final) in with_order {
+            match Shaped::of(self.chain.store(), other) {
                 Err(Error::Damaged { .. }) => {}
                 read => return Ok(read?.map(|shaped| (shaped, is_final))),
             }

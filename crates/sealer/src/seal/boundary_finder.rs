@@ -14,33 +14,33 @@ use crate::plan::{Finality, Late, Numbering, Pending, Plan};
 use crate::rows::stretches::stretches;
 use crate::rows::trial::Misfits;
 use crate::rows::walk::{Walk, document_to_walk, keys_to_walk};
-use crate::seal::sealing::{Base, trimmed};
+use crate::seal::chunk_builder::{ChunkBase, halt_if_trimmed};
 use crate::values::json::Json;
 use crate::values::json_path::Keys;
 
 /// After skipping ahead, the most records that are read backwards to find one with a block number.
-const UNNAMED_MAX: usize = 1_000;
+const LOOKBACK_MAX: usize = 1_000;
 
 /// The state of an incremental scan. Each call continues where the previous one stopped.
 #[derive(Clone, Debug)]
-pub(crate) struct Scout {
+pub(crate) struct BoundaryFinder {
     /// The first record of the next chunk.
     pub(crate) first: TransId,
-    walk: Walk,
+    cursor: Walk,
     /// The JSON keys that are needed to find a record's block and its parent.
     keys: Keys,
     /// The next record to scan.
     next: TransId,
     /// The size of the sealable blocks: those that are complete and final.
-    pub(crate) whole: Pending,
+    pub(crate) sealable: Pending,
     /// The last record of the sealable blocks.
-    whole_last: Option<TransId>,
+    sealable_last: Option<TransId>,
     /// The size of all scanned records.
-    read: Pending,
+    scanned: Pending,
     /// The scanned blocks that are not sealable yet, oldest first. The newest one may still grow.
-    blocks: VecDeque<PendingBlock>,
+    pending_blocks: VecDeque<PendingBlock>,
     /// The last scanned record and its digest, by which a rollback is detected.
-    seen: Option<(Place, String)>,
+    last_scanned: Option<(Place, String)>,
     /// The records that have no block number.
     pub(crate) unplaced: Option<Misfits>,
     /// The last record, if the log is treated as complete. Its last block then counts as complete, and the chunk need
@@ -48,7 +48,7 @@ pub(crate) struct Scout {
     pub(crate) end: Option<TransId>,
     /// Whether to skip parsing the records that cannot end a chunk. Errors in them then appear only when the chunk is
     /// built, so no record may be finalized before that.
-    pub(crate) may_stride: bool,
+    pub(crate) may_skip: bool,
     /// The first record that a relay has not confirmed, or `limit` if that is earlier. The scan stops there, because
     /// a failover could lose the record.
     unconfirmed: Option<TransId>,
@@ -79,21 +79,21 @@ pub(crate) fn has_record(log: &Reader, place: Place, id: TransId, digest: &str) 
             .map_or_else(|_| is_given_up(log, place.id..=place.id), |record| record.is_some_and(is_same))
 }
 
-impl Scout {
-    pub(crate) fn new(plan: &Plan, base: &Base<'_>) -> Scout {
-        Scout {
+impl BoundaryFinder {
+    pub(crate) fn new(plan: &Plan, base: &ChunkBase<'_>) -> BoundaryFinder {
+        BoundaryFinder {
             first: base.next(),
-            walk: base.walk(plan),
+            cursor: base.cursor(plan),
             keys: keys_to_walk(plan),
             next: base.next(),
-            whole: Pending::default(),
-            whole_last: None,
-            read: Pending::default(),
-            blocks: VecDeque::new(),
-            seen: None,
+            sealable: Pending::default(),
+            sealable_last: None,
+            scanned: Pending::default(),
+            pending_blocks: VecDeque::new(),
+            last_scanned: None,
             unplaced: None,
             end: None,
-            may_stride: false,
+            may_skip: false,
             unconfirmed: None,
             limit: None,
             waiting_since: None,
@@ -105,7 +105,10 @@ impl Scout {
     /// unchanged, so nothing before it was rolled back either.
     pub(crate) fn can_continue(&self, first: TransId, log: &Reader) -> bool {
         self.first == first
-            && self.seen.as_ref().is_none_or(|(place, digest)| has_record(log, *place, place.id, digest))
+            && self
+                .last_scanned
+                .as_ref()
+                .is_none_or(|(place, digest)| has_record(log, *place, place.id, digest))
     }
 
     /// Scans until a chunk is full or the log ends. Returns the last record of the next chunk, or `None` if no chunk
@@ -120,63 +123,68 @@ impl Scout {
         let unrelayed = slowest_relay(log)?.map(|relay| TransId::after(relay.position));
         self.unconfirmed = [unrelayed, self.limit].into_iter().flatten().min();
 
-        let has_names = matches!(plan.numbering, Numbering::Fields(_)) && plan.late == Late::Stop;
-        if self.may_stride && has_names && self.next == self.first {
+        let has_ordered_blocks = matches!(plan.numbering, Numbering::Fields(_)) && plan.late == Late::Stop;
+        if self.may_skip && has_ordered_blocks && self.next == self.first {
             let start = self.clone();
-            if self.stride(plan, log)? {
-                self.read_on(plan, log, mark)?;
+            if self.skip_ahead(plan, log)? {
+                self.scan(plan, log, mark)?;
             }
-            if plan.cut.is_full(&self.whole) {
-                return Ok(self.whole_last.filter(|last| self.is_confirmed(*last)));
+            if plan.cut.is_full(&self.sealable) {
+                return Ok(self.sealable_last.filter(|last| self.is_confirmed(*last)));
             }
             // There is no full chunk yet, so it matters which blocks are complete. Scan again without skipping.
-            *self = Scout { may_stride: false, ..start };
+            *self = BoundaryFinder { may_skip: false, ..start };
         }
 
-        self.read_on(plan, log, mark)?;
-        let is_chunk = plan.cut.is_full(&self.whole) || self.is_old(plan, clock) || self.end.is_some();
+        self.scan(plan, log, mark)?;
+        let is_chunk =
+            plan.cut.is_full(&self.sealable) || self.has_reached_age(plan, clock) || self.end.is_some();
         // The end is checked again, because a relay's position moves back when its servers have lost records.
-        Ok(self.whole_last.filter(|last| is_chunk && self.is_confirmed(*last)))
+        Ok(self.sealable_last.filter(|last| is_chunk && self.is_confirmed(*last)))
     }
 
     /// Returns whether the sealable records have reached the plan's age limit. After a jump of the wall clock their
     /// append
     /// times may lie in the future, so the time that they have waited on the monotonic clock counts too.
-    fn is_old(&mut self, plan: &Plan, clock: &Clock) -> bool {
-        let Some(age) = plan.cut.age.filter(|_| self.whole.records > 0) else { return false };
+    fn has_reached_age(&mut self, plan: &Plan, clock: &Clock) -> bool {
+        let Some(age) = plan.cut.age.filter(|_| self.sealable.records > 0) else { return false };
         let now = clock.monotonic();
-        plan.cut.is_due(&self.whole, clock.wall())
+        plan.cut.is_due(&self.sealable, clock.wall())
             || now.saturating_sub(*self.waiting_since.get_or_insert(now)) >= age
     }
 
     /// Skips whole batches without parsing them, as long as they do not fill a chunk. Returns whether the block of the
     /// last skipped record was found.
-    fn stride(&mut self, plan: &Plan, log: &Reader) -> Result<bool, Error> {
+    fn skip_ahead(&mut self, plan: &Plan, log: &Reader) -> Result<bool, Error> {
         let first = self.first;
         for batch in log.batches(first..) {
-            let mut read = self.read;
+            let mut scanned = self.scanned;
             let mut next = first;
-            for record in batch.map_err(|error| trimmed(first, error))?.records() {
-                read.add(record.bytes.len(), record.appended_at);
+            for record in batch.map_err(|error| halt_if_trimmed(first, error))?.records() {
+                scanned.add(record.bytes.len(), record.appended_at);
                 next = record.id.next();
             }
-            if plan.cut.is_full(&read) || !self.is_confirmed(next) {
+            if plan.cut.is_full(&scanned) || !self.is_confirmed(next) {
                 break;
             }
-            self.read = read;
+            self.scanned = scanned;
             self.next = next;
         }
 
-        let passed = (first.get()..self.next.get()).rev().filter_map(TransId::new);
-        for id in passed.take(UNNAMED_MAX) {
+        let skipped = (first.get()..self.next.get()).rev().filter_map(TransId::new);
+        for id in skipped.take(LOOKBACK_MAX) {
             let Some(record) = log.read(id)? else { break };
             let document = document_to_walk(plan, &self.keys, record.type_no.0, &record.bytes);
-            if let Some(block) = self.walk.names(plan, &document) {
+            if let Some(block) = self.cursor.names(plan, &document) {
                 if let Some(last) = self.next.previous() {
-                    self.blocks.push_back(PendingBlock { number: block, last, total_size: self.read });
+                    self.pending_blocks.push_back(PendingBlock {
+                        number: block,
+                        last,
+                        total_size: self.scanned,
+                    });
                 }
                 // Parent hashes are checked only from here on.
-                self.walk = Walk::new(block, None);
+                self.cursor = Walk::new(block, None);
                 return Ok(true);
             }
         }
@@ -184,8 +192,8 @@ impl Scout {
     }
 
     /// Reads records until a chunk is full, or until the next record cannot be sealed yet.
-    fn read_on(&mut self, plan: &Plan, log: &Reader, mark: Option<TransId>) -> Result<(), Error> {
-        self.take_final(plan, mark);
+    fn scan(&mut self, plan: &Plan, log: &Reader, mark: Option<TransId>) -> Result<(), Error> {
+        self.advance_sealable(plan, mark);
         // Take the timeline before reading, so that a rollback during the scan invalidates `last_scanned`.
         let timeline = log.place(log.next_id()).timeline();
         // Fast path: each record is a block of its own, and final as soon as it is read.
@@ -194,39 +202,39 @@ impl Scout {
             && plan.parent.is_none();
 
         let mut batches = stretches((plan, log), log.batches(self.next..).in_passing(), log.next_id());
-        while !self.is_over(plan, mark)
+        while !self.should_stop(plan, mark)
             && let Some(batch) = batches.next()
         {
-            let batch = batch.map_err(|error| trimmed(self.first, error))?;
-            let mut seen = None;
+            let batch = batch.map_err(|error| halt_if_trimmed(self.first, error))?;
+            let mut last_scanned = None;
             for record in batch.records() {
                 if is_each_final {
-                    self.walk.step(plan, record.id, record.type_no.0, &Ok(Json::Null))?;
-                    self.read.add(record.bytes.len(), record.appended_at);
-                    self.whole = self.read;
-                    self.whole_last = Some(record.id);
+                    self.cursor.step(plan, record.id, record.type_no.0, &Ok(Json::Null))?;
+                    self.scanned.add(record.bytes.len(), record.appended_at);
+                    self.sealable = self.scanned;
+                    self.sealable_last = Some(record.id);
                     self.next = record.id.next();
                 } else {
                     self.add(plan, record)?;
-                    self.take_final(plan, mark);
+                    self.advance_sealable(plan, mark);
                 }
-                seen = Some(record);
-                if self.is_over(plan, mark) {
+                last_scanned = Some(record);
+                if self.should_stop(plan, mark) {
                     break;
                 }
             }
 
-            if let Some(record) = seen {
+            if let Some(record) = last_scanned {
                 let digest = record_digest(record.id, record.type_no, record.bytes);
-                self.seen = Some((Place::new(record.id, timeline), digest));
+                self.last_scanned = Some((Place::new(record.id, timeline), digest));
             }
         }
         Ok(())
     }
 
     /// Returns whether the chunk is full, or the next record cannot be sealed yet.
-    fn is_over(&self, plan: &Plan, mark: Option<TransId>) -> bool {
-        plan.cut.is_full(&self.whole)
+    fn should_stop(&self, plan: &Plan, mark: Option<TransId>) -> bool {
+        plan.cut.is_full(&self.sealable)
             || self.end.is_some_and(|end| self.next > end)
             || (plan.finality == Finality::Mark && Some(self.next) > mark)
             || !self.is_confirmed(self.next)
@@ -238,31 +246,31 @@ impl Scout {
 
     fn add(&mut self, plan: &Plan, record: RecordRef<'_>) -> Result<(), Error> {
         let document = document_to_walk(plan, &self.keys, record.type_no.0, record.bytes);
-        let placed = self.walk.step(plan, record.id, record.type_no.0, &document)?;
+        let placed = self.cursor.step(plan, record.id, record.type_no.0, &document)?;
         let is_misfit = placed.misfit.is_some();
         if let Some(misfit) = placed.misfit {
             Misfits::count(&mut self.unplaced, record.id, misfit);
         }
 
-        self.read.add(record.bytes.len(), record.appended_at);
-        let block = PendingBlock { number: placed.block, last: record.id, total_size: self.read };
-        match self.blocks.back_mut() {
+        self.scanned.add(record.bytes.len(), record.appended_at);
+        let block = PendingBlock { number: placed.block, last: record.id, total_size: self.scanned };
+        match self.pending_blocks.back_mut() {
             Some(newest) if newest.number == block.number => *newest = block,
             // Leading records without a block number belong to the first block that follows.
-            None if is_misfit && self.whole_last.is_none() => {}
-            _ => self.blocks.push_back(block),
+            None if is_misfit && self.sealable_last.is_none() => {}
+            _ => self.pending_blocks.push_back(block),
         }
         self.next = record.id.next();
         Ok(())
     }
 
     /// Counts the pending blocks that have become final as sealable, until they fill a chunk.
-    fn take_final(&mut self, plan: &Plan, mark: Option<TransId>) {
-        let Some(newest) = self.blocks.back().copied() else { return };
-        while !plan.cut.is_full(&self.whole)
-            && let Some(PendingBlock { number, last, total_size }) = self.blocks.front().copied()
+    fn advance_sealable(&mut self, plan: &Plan, mark: Option<TransId>) {
+        let Some(newest) = self.pending_blocks.back().copied() else { return };
+        while !plan.cut.is_full(&self.sealable)
+            && let Some(PendingBlock { number, last, total_size }) = self.pending_blocks.front().copied()
         {
-            let is_complete = self.blocks.len() > 1 || plan.numbering == Numbering::OnePerBlock;
+            let is_complete = self.pending_blocks.len() > 1 || plan.numbering == Numbering::OnePerBlock;
             let is_final = match plan.finality {
                 Finality::Lag(_) if self.end == Some(newest.last) => true,
                 Finality::Lag(lag) => is_complete && number.saturating_add(lag) <= newest.number,
@@ -273,9 +281,9 @@ impl Scout {
                 break;
             }
 
-            self.whole = total_size;
-            self.whole_last = Some(last);
-            self.blocks.pop_front();
+            self.sealable = total_size;
+            self.sealable_last = Some(last);
+            self.pending_blocks.pop_front();
         }
     }
 }

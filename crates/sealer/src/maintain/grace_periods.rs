@@ -11,33 +11,33 @@ use crate::iceberg::static_files::{remove_old_iceberg, renew_iceberg};
 use crate::seal::publishing::unix_ms;
 
 #[derive(Debug, Default)]
-pub(crate) struct Graces {
+pub(crate) struct GracePeriods {
     /// The epochs whose obsolete files are not deleted yet, oldest first.
-    waiting: VecDeque<Began>,
-    newest: Option<Began>,
+    waiting: VecDeque<EpochStart>,
+    newest: Option<EpochStart>,
     /// Every file that was obsolete at the start of this epoch is deleted.
-    pub(crate) swept: u64,
+    pub(crate) swept_epoch: u64,
 }
 
 /// When this process first saw an epoch, on the monotonic clock, and how old the epoch was then.
 #[derive(Clone, Copy, Debug)]
-struct Began {
+struct EpochStart {
     epoch: u64,
     seen_at: Duration,
     age: Duration,
 }
 
-impl Began {
+impl EpochStart {
     /// Returns when the epoch reaches this age, on the monotonic clock.
     fn reaches(self, age: Duration) -> Duration {
         self.seen_at.saturating_add(age.saturating_sub(self.age))
     }
 }
 
-impl Graces {
+impl GracePeriods {
     /// Starts the grace period of the chain's epoch, unless it has started. Static Iceberg metadata is rewritten
     /// first, because it may refer to the obsolete files.
-    pub(crate) fn note(
+    pub(crate) fn start_current(
         &mut self,
         chain: &mut ManifestChain,
         clock: &Clock,
@@ -45,7 +45,7 @@ impl Graces {
     ) -> Result<(), Error> {
         chain.finish_epoch(clock)?;
         let epoch = chain.epoch();
-        if self.has_noted(epoch) {
+        if self.has_started(epoch) {
             return Ok(());
         }
 
@@ -61,7 +61,7 @@ impl Graces {
                     Err(error) => return Err(error),
                 };
                 let age = Duration::from_millis(unix_ms(clock.wall()).saturating_sub(read.began_ms()));
-                found.push_front(Began { epoch, seen_at: clock.monotonic(), age });
+                found.push_front(EpochStart { epoch, seen_at: clock.monotonic(), age });
                 if age >= grace {
                     break;
                 }
@@ -69,7 +69,7 @@ impl Graces {
         }
 
         if found.is_empty() {
-            found.push_back(Began { epoch, seen_at: clock.monotonic(), age: Duration::ZERO });
+            found.push_back(EpochStart { epoch, seen_at: clock.monotonic(), age: Duration::ZERO });
         }
         self.newest = found.back().copied();
         self.waiting.extend(found);
@@ -77,7 +77,7 @@ impl Graces {
     }
 
     /// Returns whether the grace period of this epoch has started.
-    pub(crate) fn has_noted(&self, epoch: u64) -> bool {
+    pub(crate) fn has_started(&self, epoch: u64) -> bool {
         epoch <= self.newest.map_or(0, |newest| newest.epoch)
     }
 
@@ -89,8 +89,8 @@ impl Graces {
         now: Duration,
         grace: Duration,
     ) -> Result<bool, Error> {
-        let over = self.waiting.iter().take_while(|began| began.reaches(grace) <= now).count();
-        let Some(number) = self.waiting.iter().take(over).next_back().map(|began| began.epoch) else {
+        let ended = self.waiting.iter().take_while(|start| start.reaches(grace) <= now).count();
+        let Some(number) = self.waiting.iter().take(ended).next_back().map(|start| start.epoch) else {
             return Ok(false);
         };
 
@@ -101,26 +101,26 @@ impl Graces {
             remove_old_iceberg(chain.store(), epoch.mark())?;
             epoch.remove_dead(chain.store())?;
         } else if !Epoch::is_emptied(chain.store(), number)? {
-            if over == self.waiting.len() {
+            if ended == self.waiting.len() {
                 return Err(Error::damaged(
                     format!("epoch {number}"),
                     "it is missing, so its obsolete files cannot be found",
                 ));
             }
             // Nothing was deleted. The files are deleted with those of the next epoch.
-            self.waiting.drain(..over);
+            self.waiting.drain(..ended);
             return Ok(false);
         }
 
-        self.waiting.drain(..over);
-        self.swept = number;
+        self.waiting.drain(..ended);
+        self.swept_epoch = number;
         Ok(true)
     }
 
     /// Returns when the files that were obsolete at the start of `epoch` are due for deletion. `None` if none are
     /// waiting.
-    pub(crate) fn end_of(&self, epoch: u64, grace: Duration) -> Option<Duration> {
-        self.waiting.iter().find(|began| began.epoch >= epoch).map(|began| began.reaches(grace))
+    pub(crate) fn deadline_of(&self, epoch: u64, grace: Duration) -> Option<Duration> {
+        self.waiting.iter().find(|start| start.epoch >= epoch).map(|start| start.reaches(grace))
     }
 
     /// Returns when the current epoch reaches this age, on the monotonic clock.

@@ -20,7 +20,7 @@ use crate::rows::tables::{Filled, Row, Tables};
 use crate::rows::trial::{Times, Trial};
 use crate::rows::untaken::{Taken, Untaken};
 use crate::rows::walk::{Walk, document, document_to_walk, keys, keys_to_walk};
-use crate::seal::encoding::{Files, encode_beside};
+use crate::seal::encoding::{ChunkFiles, encode_concurrently};
 use crate::seal::resume_point::ResumePoint;
 use crate::values::column::TypeSet;
 
@@ -28,19 +28,19 @@ use crate::values::column::TypeSet;
 const CLAIM_BYTES_MAX: u64 = 1024;
 
 /// The memory to reserve for each byte of the records, if the plan defines the columns.
-const PLAN_COST: u64 = 3;
+const MEMORY_PER_RECORD_BYTE: u64 = 3;
 
 /// The number of chunks in one top-level directory of SQD's layout.
 const CHUNKS_PER_TOP: usize = 1000;
 
 /// A chunk whose files are encoded, but not uploaded yet.
 #[derive(Clone, Debug)]
-pub(crate) struct Made {
+pub(crate) struct EncodedChunk {
     pub(crate) manifest: Manifest,
     /// The id and timeline that the chunk's last record had when the chunk was built.
     pub(crate) last: Place,
     /// The files, in the order in which they have to be uploaded.
-    pub(crate) files: Files,
+    pub(crate) files: ChunkFiles,
     /// The start of the last file, if that was spilled to disk. `files` has the rest.
     pub(crate) front: Front,
     /// How well the records matched the plan.
@@ -48,27 +48,27 @@ pub(crate) struct Made {
     /// The values of the records that matched no column, and are therefore not in the chunk.
     pub(crate) untaken: Untaken,
     /// The record cursor after the last record.
-    pub(crate) walk: Walk,
+    pub(crate) cursor: Walk,
 }
 
 /// The state of the store and the log from which the next chunk starts.
 #[derive(Clone, Debug)]
-pub(crate) struct Base<'a> {
+pub(crate) struct ChunkBase<'a> {
     /// The last sealed chunk.
     pub(crate) head: Option<&'a Manifest>,
     /// In SQD's layout, the first block of the top-level directory for the next chunk. `None` if the chunk starts a new
     /// directory.
-    pub(crate) top: Option<u64>,
+    pub(crate) top_block: Option<u64>,
     /// Where the log continues.
     pub(crate) resume: ResumePoint,
 }
 
-impl Base<'_> {
+impl ChunkBase<'_> {
     /// Returns the state after all sealed chunks.
-    pub(crate) fn of(chain: &ManifestChain, resume: ResumePoint) -> Base<'_> {
-        let in_top = chain.sealed_len() % CHUNKS_PER_TOP;
-        let top = chain.sealed(chain.sealed_len() - in_top).map(|chunk| chunk.first_block);
-        Base { head: chain.head(), top, resume }
+    pub(crate) fn of(chain: &ManifestChain, resume: ResumePoint) -> ChunkBase<'_> {
+        let chunks_in_top = chain.sealed_len() % CHUNKS_PER_TOP;
+        let top_block = chain.sealed(chain.sealed_len() - chunks_in_top).map(|chunk| chunk.first_block);
+        ChunkBase { head: chain.head(), top_block, resume }
     }
 
     /// Returns the id of the chunk's first record in the log.
@@ -77,7 +77,7 @@ impl Base<'_> {
     }
 
     /// Returns a record cursor that continues after the last sealed block.
-    pub(crate) fn walk(&self, plan: &Plan) -> Walk {
+    pub(crate) fn cursor(&self, plan: &Plan) -> Walk {
         let least = self.head.map_or(plan.first_block, |head| head.last_block.saturating_add(1));
         Walk::new(least, self.head.and_then(|head| head.last_hash.clone())).shifted(self.resume.shift())
     }
@@ -85,24 +85,24 @@ impl Base<'_> {
     /// Like [`ChunkBase::cursor`], but advanced to the first block number among the records up to `last`. Leading
     /// records
     /// without a block number then belong to that block.
-    pub(crate) fn walk_to(&self, plan: &Plan, log: &Reader, last: TransId) -> Result<Walk, Error> {
-        let mut walk = self.walk(plan);
+    pub(crate) fn cursor_to(&self, plan: &Plan, log: &Reader, last: TransId) -> Result<Walk, Error> {
+        let mut cursor = self.cursor(plan);
         let first = self.next();
         let keys = keys_to_walk(plan);
         if plan.numbering == Numbering::OnePerBlock {
-            return Ok(walk);
+            return Ok(cursor);
         }
 
         for batch in log.batches(first..=last) {
-            for record in batch.map_err(|error| trimmed(first, error))?.records() {
+            for record in batch.map_err(|error| halt_if_trimmed(first, error))?.records() {
                 let document = document_to_walk(plan, &keys, record.type_no.0, record.bytes);
-                if let Some(block) = walk.names(plan, &document) {
-                    walk.reach(block);
-                    return Ok(walk);
+                if let Some(block) = cursor.names(plan, &document) {
+                    cursor.reach(block);
+                    return Ok(cursor);
                 }
             }
         }
-        Ok(walk)
+        Ok(cursor)
     }
 }
 
@@ -121,55 +121,55 @@ impl ChunkBuilder<'_> {
     /// # Errors
     /// [`Error::Halted`] when the records do not continue the sealed chunks; [`Error::Log`] when a record cannot be
     /// read.
-    pub(crate) fn build(self, base: &Base<'_>, last: TransId) -> Result<Made, Error> {
-        self.build_from(base, base.walk_to(self.plan, self.log, last)?, last, Job::Seal)
+    pub(crate) fn build(self, base: &ChunkBase<'_>, last: TransId) -> Result<EncodedChunk, Error> {
+        self.build_from(base, base.cursor_to(self.plan, self.log, last)?, last, Job::Seal)
     }
 
     /// Like [`ChunkBuilder::build`], but continues an existing record cursor. `job` gets the number of the first
     /// record, and names the work for the memory budget.
     pub(crate) fn build_from(
         self,
-        base: &Base<'_>,
-        mut walk: Walk,
+        base: &ChunkBase<'_>,
+        mut cursor: Walk,
         last: TransId,
         job: fn(u64) -> Job,
-    ) -> Result<Made, Error> {
+    ) -> Result<EncodedChunk, Error> {
         let ChunkBuilder { plan, field_ids, log, scratch } = self;
         let place = log.place(last);
         let first = base.resume.to_store(base.next()).get();
 
         // A table with an inferred schema.
         if let Some(shaped) = &field_ids.shaped {
-            let mut shape = walk.shape.take().unwrap_or_else(|| Arc::clone(&shaped.shape));
+            let mut shape = cursor.shape.take().unwrap_or_else(|| Arc::clone(&shaped.shape));
             if !shape.has_newest_rule() {
                 Arc::make_mut(&mut shape).move_on_at(first);
             }
             let shaped = Shaped { shape, ..shaped.clone() };
 
-            let ((front, (bytes, rows)), shaped, (mut manifest, mut walk)) =
+            let ((front, (bytes, rows)), shaped, (mut manifest, mut cursor)) =
                 shaped.encode((scratch, job(first)), |filling| {
-                    let mut walk = walk.clone();
+                    let mut cursor = cursor.clone();
                     let manifest =
-                        each_row(plan, log, base, &mut walk, last, &mut |row| filling.add(row.record))?;
-                    Ok((manifest, walk))
+                        for_each_row(plan, log, base, &mut cursor, last, &mut |row| filling.add(row.record))?;
+                    Ok((manifest, cursor))
                 })?;
-            let trial = trial_of(&manifest);
+            let trial = clean_trial(&manifest);
             assert!(
                 rows == trial.records || !log.gaps()?.is_empty(),
                 "a table that shapes itself has one row for each record"
             );
 
-            let files = with_shape(&mut manifest, &front, bytes, rows, &shaped);
-            walk.shape = Some(shaped.shape);
+            let files = add_inferred_files(&mut manifest, &front, bytes, rows, &shaped);
+            cursor.shape = Some(shaped.shape);
             set_id_and_path(plan, &mut manifest, 0)?;
-            return Ok(Made {
+            return Ok(EncodedChunk {
                 manifest,
                 last: place,
                 files,
                 front,
                 trial,
                 untaken: Untaken::default(),
-                walk,
+                cursor,
             });
         }
 
@@ -181,37 +181,37 @@ impl ChunkBuilder<'_> {
                 .saturating_mul(last.next().get().saturating_sub(base.next().get()))
                 .min(plan.cut.bytes)
                 .max(record_bytes);
-            work.need(usize::try_from(bytes.saturating_mul(PLAN_COST)).unwrap_or(usize::MAX))?;
+            work.need(usize::try_from(bytes.saturating_mul(MEMORY_PER_RECORD_BYTE)).unwrap_or(usize::MAX))?;
 
-            let (filled, encoding) = encode_beside(field_ids, |hand_over| {
-                fill(plan, field_ids.types, log, base, &mut walk, last, hand_over)
+            let (filled, encoder) = encode_concurrently(field_ids, |emit| {
+                fill_tables(plan, field_ids.types, log, base, &mut cursor, last, emit)
             })?;
-            Ok((filled, encoding.finish()?))
+            Ok((filled, encoder.finish()?))
         })?;
 
         manifest.files = entries;
         assert_has_all_records(&manifest);
-        let top_block = base.top.unwrap_or(manifest.first_block);
+        let top_block = base.top_block.unwrap_or(manifest.first_block);
         set_id_and_path(plan, &mut manifest, top_block)?;
-        Ok(Made { manifest, last: place, files, front: Front::default(), trial, untaken, walk })
+        Ok(EncodedChunk { manifest, last: place, files, front: Front::default(), trial, untaken, cursor })
     }
 }
 
 /// Converts all records up to `last` into rows, and passes them to `emit` in batches. The returned manifest has only
 /// what follows from the records: no files, id, path or position in the chain.
-pub(crate) fn fill(
+pub(crate) fn fill_tables(
     plan: &Plan,
     types: TypeSet,
     log: &Reader,
-    base: &Base<'_>,
-    walk: &mut Walk,
+    base: &ChunkBase<'_>,
+    cursor: &mut Walk,
     last: TransId,
-    hand_over: &mut dyn FnMut(Filled),
+    emit: &mut dyn FnMut(Filled),
 ) -> Result<(Manifest, Trial, Untaken), Error> {
     if plan.auto_table().is_some() {
         // A table with an inferred schema accepts every record, so there is nothing to report.
-        return each_row(plan, log, base, walk, last, &mut |_| Ok(()))
-            .map(|manifest| (manifest.clone(), trial_of(&manifest), Untaken::default()));
+        return for_each_row(plan, log, base, cursor, last, &mut |_| Ok(()))
+            .map(|manifest| (manifest.clone(), clean_trial(&manifest), Untaken::default()));
     }
 
     let keys = keys(plan);
@@ -219,37 +219,37 @@ pub(crate) fn fill(
     let taken = Taken::new(plan, &keys);
     let mut untaken = Untaken::default();
     let mut times = Times::default();
-    let mut hand_over = |filled: Filled| {
+    let mut emit = |filled: Filled| {
         times.add(&filled);
-        hand_over(filled);
+        emit(filled);
     };
 
-    let manifest = each_row(plan, log, base, walk, last, &mut |row| {
+    let manifest = for_each_row(plan, log, base, cursor, last, &mut |row| {
         let fitted = tables.push(row);
         if let (false, Ok(document)) = (fitted.is_empty(), row.document) {
             taken.count(&mut untaken, row.record.id, document, fitted);
         }
-        tables.take_many(&mut hand_over)
+        tables.take_many(&mut emit)
     })?;
 
     let misfits = tables.misfits.take();
-    tables.finish()?.into_iter().for_each(&mut hand_over);
-    let trial = Trial { misfits, early: times.early(), ..trial_of(&manifest) };
+    tables.finish()?.into_iter().for_each(&mut emit);
+    let trial = Trial { misfits, early: times.early(), ..clean_trial(&manifest) };
     Ok((manifest, trial, untaken))
 }
 
 /// Returns the report for a chunk whose records all matched the plan.
-fn trial_of(manifest: &Manifest) -> Trial {
+fn clean_trial(manifest: &Manifest) -> Trial {
     Trial { records: manifest.last_transid - manifest.first_transid + 1, misfits: None, early: Vec::new() }
 }
 
 /// Calls `each` for every readable record up to `last`, and returns the partial manifest that [`fill_tables`]
 /// describes.
-fn each_row(
+fn for_each_row(
     plan: &Plan,
     log: &Reader,
-    base: &Base<'_>,
-    walk: &mut Walk,
+    base: &ChunkBase<'_>,
+    cursor: &mut Walk,
     last: TransId,
     each: &mut dyn FnMut(Row<'_>) -> Result<(), Error>,
 ) -> Result<Manifest, Error> {
@@ -261,17 +261,17 @@ fn each_row(
     let mut next = first;
 
     for stretch in stretches((plan, log), log.batches(first..=last).in_passing(), last.next()) {
-        let stretch = stretch.map_err(|error| trimmed(first, error))?;
+        let stretch = stretch.map_err(|error| halt_if_trimmed(first, error))?;
         for record in stretch.records() {
             // A manifest stores only the first and the last id, and the log is trimmed up to the last one.
             assert_eq!(record.id, next, "the records of a chunk have ids without holes");
             next = next.next();
 
             let document = document(plan, &keys, record.type_no.0, record.bytes);
-            let placed = walk.step(plan, record.id, record.type_no.0, &document)?;
-            let (first_block, before) = blocks.unwrap_or((placed.block, placed.block));
-            if placed.block.saturating_sub(before) > 1 {
-                gaps.push([before.saturating_add(1), placed.block.saturating_sub(1)]);
+            let placed = cursor.step(plan, record.id, record.type_no.0, &document)?;
+            let (first_block, previous_block) = blocks.unwrap_or((placed.block, placed.block));
+            if placed.block.saturating_sub(previous_block) > 1 {
+                gaps.push([previous_block.saturating_add(1), placed.block.saturating_sub(1)]);
             }
             blocks = Some((first_block, placed.block));
 
@@ -296,7 +296,7 @@ fn each_row(
         first_transid: base.resume.to_store(first).get(),
         gaps,
         last_block,
-        last_hash: walk.last_hash.clone(),
+        last_hash: cursor.last_hash.clone(),
         last_record,
         last_transid: base.resume.to_store(last).get(),
         path: String::new(),
@@ -309,13 +309,13 @@ fn each_row(
 
 /// Lists the two files of a chunk with an inferred schema in its manifest, and returns them: the schema file and the
 /// Parquet file. The Parquet file consists of the spilled prefix and `bytes`.
-pub(crate) fn with_shape(
+pub(crate) fn add_inferred_files(
     manifest: &mut Manifest,
     front: &Front,
     bytes: Bytes,
     rows: u64,
     shaped: &Shaped,
-) -> Files {
+) -> ChunkFiles {
     let (name, shape) = shaped.shape_file();
     manifest.files = BTreeMap::from([
         (name.clone(), Front::default().entry(&shape, FileKind::Table, 0)),
@@ -365,7 +365,7 @@ pub(crate) fn reserve_directory(store: &Store, plan: &Plan, manifest: &mut Manif
 }
 
 /// Converts a log error. A trimmed record becomes a [`Halt`], because it was deleted before it was sealed.
-pub(crate) fn trimmed(next: TransId, error: rtrans::Error) -> Error {
+pub(crate) fn halt_if_trimmed(next: TransId, error: rtrans::Error) -> Error {
     match error {
         rtrans::Error::Trimmed { first } => Halt::TrimmedUnsealed { next, first }.into(),
         other => other.into(),
@@ -405,8 +405,8 @@ mod tests {
         let id = ChunkId([0xab; 32]);
         let text = "dataset='a'\nstore='file:///a'\nnumbering='one-per-block'\nfinality={lag=0}\n";
         let table = "[[table]]\nfile='blocks.parquet'\ncolumns='raw'\n";
-        let own = Plan::parse(&format!("{text}{table}")).unwrap();
-        assert_eq!(chunk_path(&own, id, 1..=20, 0, None), "chunks/1-20-abababababababab");
+        let native = Plan::parse(&format!("{text}{table}")).unwrap();
+        assert_eq!(chunk_path(&native, id, 1..=20, 0, None), "chunks/1-20-abababababababab");
         let sqd = Plan::parse(&format!("{text}layout='sqd'\n{table}")).unwrap();
         let hash = Some("0x1234567890abcdef");
         assert_eq!(chunk_path(&sqd, id, 1..=20, 0, hash), "0000000000/0000000001-0000000020-90abcdef");

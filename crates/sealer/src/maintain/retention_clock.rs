@@ -14,12 +14,12 @@ use serde::{Deserialize, Serialize};
 use crate::seal::publishing::unix_ms;
 
 pub(crate) const FOLDER: &str = "upkeep";
-const NOTE: &str = "upkeep/clock.json";
-const NOTE_BYTES_MAX: u64 = 1024;
+const CLOCK_FILE: &str = "upkeep/clock.json";
+const CLOCK_FILE_BYTES_MAX: u64 = 1024;
 
 /// The content of [`CLOCK_FILE`], in milliseconds since the Unix epoch.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-struct Note {
+struct StoredClock {
     /// The retention time.
     steady_ms: u64,
     /// The wall clock when the file was written.
@@ -27,7 +27,7 @@ struct Note {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct SteadyTime {
+pub(crate) struct RetentionClock {
     last: Option<LastAdvance>,
 }
 
@@ -46,13 +46,13 @@ struct LastAdvance {
 /// # Errors
 /// [`Error::Store`].
 pub fn accept_clock(store: &Store) -> Result<(), Error> {
-    store.place().remove(NOTE)
+    store.place().remove(CLOCK_FILE)
 }
 
-impl SteadyTime {
+impl RetentionClock {
     /// Returns whether the store has a clock file.
-    pub(crate) fn is_noted(store: &Store) -> Result<bool, Error> {
-        Ok(store.place().get(NOTE, NOTE_BYTES_MAX)?.is_some())
+    pub(crate) fn is_stored(store: &Store) -> Result<bool, Error> {
+        Ok(store.place().get(CLOCK_FILE, CLOCK_FILE_BYTES_MAX)?.is_some())
     }
 
     /// Advances the clock, stores it, and returns it in milliseconds since the Unix epoch. After a restart, downtime
@@ -66,27 +66,27 @@ impl SteadyTime {
     ) -> Result<u64, Error> {
         let wall_ms = unix_ms(clock.wall());
         let now = clock.monotonic();
-        let stored = store.place().get(NOTE, NOTE_BYTES_MAX)?;
-        let steady_ms = match stored.and_then(|bytes| serde_json::from_slice::<Note>(&bytes).ok()) {
+        let stored = store.place().get(CLOCK_FILE, CLOCK_FILE_BYTES_MAX)?;
+        let steady_ms = match stored.and_then(|bytes| serde_json::from_slice::<StoredClock>(&bytes).ok()) {
             None => wall_ms,
-            Some(note) => {
-                let most = match self.last {
+            Some(state) => {
+                let limit_ms = match self.last {
                     Some(last) => last.steady_ms.saturating_add(2 * millis(now.saturating_sub(last.at))),
                     // A process that restarts repeatedly must not advance faster than one that keeps running.
-                    None => note
+                    None => state
                         .steady_ms
-                        .saturating_add(millis(pause_max).min(wall_ms.saturating_sub(note.wall_ms) * 2)),
+                        .saturating_add(millis(pause_max).min(wall_ms.saturating_sub(state.wall_ms) * 2)),
                 };
-                wall_ms.min(most).max(note.steady_ms)
+                wall_ms.min(limit_ms).max(state.steady_ms)
             }
         };
 
-        let note = serde_json::to_vec(&Note { steady_ms, wall_ms }).expect("numbers become JSON");
-        store.place().put(NOTE, note.into())?;
+        let state = serde_json::to_vec(&StoredClock { steady_ms, wall_ms }).expect("numbers become JSON");
+        store.place().put(CLOCK_FILE, state.into())?;
         self.last = Some(LastAdvance { steady_ms, at: now });
         // The modification time of the file just written shows the store's own clock.
-        let of_store = store.place().list_dated(FOLDER)?.into_iter().filter_map(|(_, time)| time).max();
-        Ok(steady_ms.min(wall_ms).min(of_store.map_or(u64::MAX, unix_ms)))
+        let store_time = store.place().list_dated(FOLDER)?.into_iter().filter_map(|(_, time)| time).max();
+        Ok(steady_ms.min(wall_ms).min(store_time.map_or(u64::MAX, unix_ms)))
     }
 
     /// Returns when this process last advanced the clock, in monotonic time.

@@ -10,9 +10,9 @@ use crate::seal::publishing::unix_ms;
 /// Looks up append times in the chunks' manifests. Manifests from before the first epoch have none, so the modification
 /// time of the chunk's files is used, which is later than any of its records. The map caches those times by directory.
 #[derive(Debug, Default)]
-pub(crate) struct Appended(HashMap<String, Option<u64>>);
+pub(crate) struct AppendTimes(HashMap<String, Option<u64>>);
 
-impl Appended {
+impl AppendTimes {
     /// Returns the append times of a chunk's first and last record, in milliseconds since the Unix epoch, if known.
     pub(crate) fn of(&mut self, chain: &ManifestChain, chunk: &Manifest) -> Result<Option<[u64; 2]>, Error> {
         if let Some(summary) = chain.summary(chunk) {
@@ -27,7 +27,7 @@ impl Appended {
     }
 
     /// Returns the summary (append times and tier) for a chunk that replaces `run`. It has no column ranges yet.
-    pub(crate) fn of_merge(
+    pub(crate) fn merged_summary(
         &mut self,
         chain: &ManifestChain,
         run: &[Manifest],
@@ -35,11 +35,11 @@ impl Appended {
         let (Some(first), Some(last), true) = (run.first(), run.last(), chain.epoch() > 0) else {
             return Ok(None);
         };
-        let known = || run.iter().filter_map(|chunk| chain.summary(chunk));
+        let summaries = || run.iter().filter_map(|chunk| chain.summary(chunk));
         let tier =
-            known().map(|summary| summary.tier).max().unwrap_or(0).saturating_add((run.len() > 1).into());
+            summaries().map(|summary| summary.tier).max().unwrap_or(0).saturating_add((run.len() > 1).into());
         // After a failover, a later record can have an earlier time.
-        let latest = known().map(|summary| summary.appended_ms[1]).max().unwrap_or(0);
+        let latest = summaries().map(|summary| summary.appended_ms[1]).max().unwrap_or(0);
         let times = self.of(chain, first)?.zip(self.of(chain, last)?);
         Ok(times.map(|([first, _], [_, last])| Summary {
             appended_ms: [first, last.max(latest)],
