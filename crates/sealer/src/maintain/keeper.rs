@@ -301,8 +301,8 @@ impl Keeper {
             return Ok(kept);
         }
 
-        // Errors are propagated late, so that one failing kind of work does not block the others.
         self.grace_periods.start_current(&mut self.chain, &self.clock, grace)?;
+        // The next errors are propagated late, so that one failing kind of work does not block the others.
         let swept = self.grace_periods.sweep(&self.chain, self.clock.monotonic(), grace);
 
         let mut next_at = Some(self.clock.monotonic() + PIN_POLL_INTERVAL);
@@ -420,24 +420,27 @@ impl Keeper {
         let limits = Limits::of(&self.upkeep).at_most(CHUNK_BYTES_MAX);
         let chain = &self.chain;
         let live = self.chain.live();
-        let mut failure = None;
-        let chunks =
-            live.iter().zip([None].into_iter().chain(live.iter().map(Some))).map_while(|(chunk, before)| {
-                let times =
-                    if limits.span_ms_max < u64::MAX { self.append_times.of(chain, chunk) } else { Ok(None) };
-                Some(ChunkInfo {
-                    bytes: chunk.bytes(),
-                    tier: chain.summary(chunk).map_or(0, |summary| summary.tier),
-                    appended_ms: times.map_err(|error| failure = Some(error)).ok()?.unwrap_or([0; 2]),
-                    can_join_previous: before.is_some_and(|before| are_mergeable(before, chunk))
-                        && !self.type_change_starts.contains(&chunk.first_transid),
-                })
-            });
 
-        // Before the first epoch, manifests cannot store the tier of the result.
+        // The iterator is lazy, because append times may cost a request. An error ends it early.
+        let mut failure = None;
+        let mut previous = None;
+        let chunks = live.iter().map_while(|chunk| {
+            let before = previous.replace(chunk);
+            let times =
+                if limits.span_ms_max < u64::MAX { self.append_times.of(chain, chunk) } else { Ok(None) };
+            Some(ChunkInfo {
+                bytes: chunk.bytes(),
+                tier: chain.summary(chunk).map_or(0, |summary| summary.tier),
+                appended_ms: times.map_err(|error| failure = Some(error)).ok()?.unwrap_or([0; 2]),
+                can_join_previous: before.is_some_and(|before| are_mergeable(before, chunk))
+                    && !self.type_change_starts.contains(&chunk.first_transid),
+            })
+        });
+
         let merge = next_merge(chunks, limits);
         match failure {
             Some(error) => Err(error),
+            // Before the first epoch, manifests cannot store the tier of the result.
             None if chain.epoch() == 0 => Ok(None),
             None => Ok(merge),
         }

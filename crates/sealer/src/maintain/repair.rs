@@ -39,6 +39,13 @@ enum RowSource<'c> {
     Log(RangeInclusive<u64>),
 }
 
+/// The schema with which a chunk is rebuilt.
+struct RepairSchema {
+    shaped: Shaped,
+    /// Whether the schema already covers the chunk's rows. Otherwise inference extends it.
+    is_final: bool,
+}
+
 impl<'a> Mender<'a> {
     /// Reads the store. `None` if its manifests cannot be read, if a pin is unfinished, or if the log does not
     /// continue the
@@ -161,7 +168,7 @@ impl<'a> Mender<'a> {
     /// the schema, or if another writer came first.
     fn replace(&mut self, run: &[Manifest], sources: &[RowSource<'_>]) -> Result<bool, Error> {
         let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(false) };
-        let Some((mut shaped, is_final)) = self.schema_for(last)? else { return Ok(false) };
+        let Some(RepairSchema { mut shaped, is_final }) = self.schema_for(last)? else { return Ok(false) };
         if !is_final {
             // The lost chunks may have been the only ones that recorded the start or the end of a column drop.
             Arc::make_mut(&mut shaped.shape).follow_drops(
@@ -202,7 +209,7 @@ impl<'a> Mender<'a> {
             .is_some())
     }
 
-    /// Advances the partition offsets of an earlier shape past the chunks from `first` to `last`. Erased records get no
+    /// Advances the partition offsets of an earlier schema past the chunks from `first` to `last`. Erased records get no
     /// row, but their offsets must not be used again. Chunks without any row are not repaired, so they count here too.
     fn count_offsets(&self, earlier: &Shape, first: &Manifest, last: &Manifest) -> Result<Shape, Error> {
         let mut shape = earlier.clone();
@@ -237,29 +244,31 @@ impl<'a> Mender<'a> {
         filling.add_chunk(self.chain.store(), chunk, &schema)
     }
 
-    /// Returns the schema with which to rebuild a chunk, and whether that schema is final: it already covers the
-    /// chunk's rows.
+    /// Returns the schema with which to rebuild a chunk.
     ///
     /// A merge uses the schema of its last chunk, so no chunk may have a newer schema than a later chunk. The first
     /// readable
     /// schema at or after this chunk keeps that order. If all of those are lost, inference runs again from an earlier
     /// schema.
-    fn schema_for(&self, chunk: &Manifest) -> Result<Option<(Shaped, bool)>, Error> {
+    fn schema_for(&self, chunk: &Manifest) -> Result<Option<RepairSchema>, Error> {
         let live = self.chain.live();
         let (earlier, later) =
             live.split_at(live.partition_point(|other| other.last_transid < chunk.first_transid));
-        let with_order =
+        let candidates =
             later.iter().map(|other| (other, true)).chain(earlier.iter().rev().map(|other| (other, false)));
-        for (other, is_final) in with_order {
+        for (other, is_final) in candidates {
             match Shaped::of(self.chain.store(), other) {
                 Err(Error::Damaged { .. }) => {}
-                read => return Ok(read?.map(|shaped| (shaped, is_final))),
+                read => return Ok(read?.map(|shaped| RepairSchema { shaped, is_final })),
             }
         }
 
-        let table = self.plan.auto_table();
-        let shape = Arc::new(self.plan.first_shape());
-        let new = table.zip(generation(chunk));
-        Ok(new.map(|(table, generation)| (Shaped { file: table.file.clone(), generation, shape }, false)))
+        // No schema file is left, so inference starts from the plan.
+        let Some((table, generation)) = self.plan.auto_table().zip(generation(chunk)) else {
+            return Ok(None);
+        };
+        let shaped =
+            Shaped { file: table.file.clone(), generation, shape: Arc::new(self.plan.first_shape()) };
+        Ok(Some(RepairSchema { shaped, is_final: false }))
     }
 }

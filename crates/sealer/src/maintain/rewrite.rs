@@ -77,6 +77,15 @@ pub(crate) enum RewriteOutcome {
     Overtaken,
 }
 
+/// The result of encoding a run, before anything is published.
+#[expect(clippy::large_enum_variant, reason = "a rewrite returns one, and none is stored")]
+enum EncodeOutcome {
+    /// The new chunk's files. The last one starts with the spilled prefix.
+    Files(Front, ChunkFiles),
+    /// This many of the chunks already fill the Parquet footer.
+    FooterFull(usize),
+}
+
 /// Returns whether two chunks have the same generation and the same kinds of files. One chunk may lack a file of the
 /// other, if the plan has changed between them.
 pub(crate) fn are_mergeable(one: &Manifest, other: &Manifest) -> bool {
@@ -155,7 +164,7 @@ impl Run {
         let mut manifest = Manifest { first_block, first_transid, gaps: gaps(&self.chunks), ..last.clone() };
 
         let mut filter = RowFilter { exclude, excluded_rows: 0 };
-        let files = scratch.work(Job::Merge(first_transid), |work| {
+        let encoded = scratch.work(Job::Merge(first_transid), |work| {
             filter.excluded_rows = 0;
             if generation(last).is_some() {
                 return self.encode_inferred(chain, &mut filter, &mut manifest, work);
@@ -163,15 +172,16 @@ impl Run {
             // If the plan defines the columns, files are read whole, and built in memory.
             let bytes: u64 = self.chunks.iter().map(Manifest::bytes).sum();
             work.need(usize::try_from(2 * bytes).unwrap_or(usize::MAX).saturating_add(4 * PORTION_BYTES))?;
-            self.encode_planned(chain, &mut filter, &mut manifest).map(|files| Ok((Front::default(), files)))
+            let files = self.encode_planned(chain, &mut filter, &mut manifest)?;
+            Ok(EncodeOutcome::Files(Front::default(), files))
         });
-        let ((mut front, files), reservation) = match files {
+        let (mut front, files, reservation) = match encoded {
             Err(Error::Damaged { .. }) if !is_still_live(chain, &self.chunks)? => {
                 return Ok(RewriteOutcome::Overtaken);
             }
             Err(error) => return Err(error),
-            Ok((Err(taken), _)) => return Ok(RewriteOutcome::FooterFull(taken)),
-            Ok((Ok(files), reservation)) => (files, reservation),
+            Ok((EncodeOutcome::FooterFull(taken), _)) => return Ok(RewriteOutcome::FooterFull(taken)),
+            Ok((EncodeOutcome::Files(front, files), reservation)) => (front, files, reservation),
         };
         front.hold(reservation, files.iter().map(|(_, bytes)| bytes.len()).sum());
 
@@ -200,14 +210,13 @@ impl Run {
 
     /// Encodes the rows of a table with an inferred schema. Columns are matched by field id, and shadow columns are
     /// kept.
-    /// The inner error is the number of chunks that already fill the footer.
     fn encode_inferred(
         &self,
         chain: &ManifestChain,
         filter: &mut RowFilter<'_>,
         manifest: &mut Manifest,
         work: &mut Work<'_>,
-    ) -> Result<Result<(Front, ChunkFiles), usize>, Error> {
+    ) -> Result<EncodeOutcome, Error> {
         let shaped = Shaped::of(chain.store(), manifest)?;
         let shaped = shaped.ok_or_else(|| {
             Error::damaged(&manifest.path, "it has an inferred schema, but a manifest of version 1")
@@ -234,7 +243,7 @@ impl Run {
         let mut downloaded = VecDeque::new();
         for (taken, chunk) in self.chunks.iter().enumerate() {
             if self.limits_footer_size && taken >= 2 && encoder.column_chunks() >= COLUMN_CHUNKS_MAX {
-                return Ok(Err(taken));
+                return Ok(EncodeOutcome::FooterFull(taken));
             }
             if downloaded.is_empty() {
                 let next = next_download_batch(self.chunks.get(taken..).unwrap_or_default());
@@ -277,7 +286,7 @@ impl Run {
         work.need(encoder.memory_bytes())?;
         let (front, (bytes, rows)) = encoder.finish_after_front()?;
         let files = add_inferred_files(manifest, &front, bytes, rows, &shaped);
-        Ok(Ok((front, files)))
+        Ok(EncodeOutcome::Files(front, files))
     }
 
     /// Encodes the rows of tables whose columns the plan defines. Each file gets the union of its columns in all

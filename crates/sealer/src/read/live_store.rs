@@ -66,18 +66,19 @@ impl LiveStore {
         let objects = Objects::new(&scratch, &clock);
         let layout = plan.layout;
         let sealed = sealed.clone();
-        let tables = move || LiveTables::new(plan.clone(), &sealed, &scratch, &clock);
+        let new_tables = move || LiveTables::new(plan.clone(), &sealed, &scratch, &clock);
 
-        let state = Mutex::new((log, tables()));
+        let state = Mutex::new((log, new_tables()));
         let kept = objects.clone();
         let snapshots = move || {
             let mut state = locked(&state);
+            let (log, tables) = &mut *state;
             // The log's directory may have been replaced, for example by a backup.
-            if let Err(rtrans::Error::Replaced { path }) = state.0.expect_in_place() {
-                *state = (Reader::open(path)?, tables());
+            if let Err(rtrans::Error::Replaced { path }) = log.expect_in_place() {
+                *log = Reader::open(path)?;
+                *tables = new_tables();
             }
             kept.sweep();
-            let (log, tables) = &*state;
             tables.refresh(log)?;
             tables.snapshot(log)
         };

@@ -216,13 +216,17 @@ impl LiveTables {
             .zip(context.as_ref())
             .and_then(|(head, context)| head.build_remainder(context, log, &self.scratch));
 
+        // Install the new view. It reuses the parts of the old one, if that is still valid.
         let mut view = locked(&self.view);
-        View::if_valid(&mut view, log);
-        let (head, finder) = view.take().map_or((None, None), |old| (old.head, old.finder));
-        newer.finder = finder.filter(|_| {
-            head.as_ref().map(|head| head.context.resume) == context.as_ref().map(|new| new.resume)
-        });
-        newer.head = context.map(|context| Head::new(context, head));
+        let mut old_head = None;
+        if let Some(old) = view.take().filter(|old| old.is_valid(log)) {
+            let old_resume = old.head.as_ref().map(|head| head.context.resume);
+            if old_resume == context.as_ref().map(|new| new.resume) {
+                newer.finder = old.finder;
+            }
+            old_head = old.head;
+        }
+        newer.head = context.map(|context| Head::new(context, old_head));
         if let Some((head, remainder)) = newer.head.as_mut().zip(remainder) {
             head.begin_with_remainder(remainder);
         }

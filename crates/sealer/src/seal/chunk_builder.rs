@@ -130,51 +130,67 @@ impl ChunkBuilder<'_> {
     pub(crate) fn build_from(
         self,
         base: &ChunkBase<'_>,
-        mut cursor: Walk,
+        cursor: Walk,
         last: TransId,
         job: fn(u64) -> Job,
     ) -> Result<EncodedChunk, Error> {
+        let job = job(base.resume.to_store(base.next()).get());
+        match &self.field_ids.shaped {
+            Some(shaped) => self.build_inferred(shaped, base, cursor, last, job),
+            None => self.build_planned(base, cursor, last, job),
+        }
+    }
+
+    /// Builds the chunk of a table with an inferred schema. Inference continues from the cursor's schema, or else from
+    /// `shaped`, the schema after the last sealed chunk.
+    fn build_inferred(
+        self,
+        shaped: &Shaped,
+        base: &ChunkBase<'_>,
+        mut cursor: Walk,
+        last: TransId,
+        job: Job,
+    ) -> Result<EncodedChunk, Error> {
+        let ChunkBuilder { plan, log, scratch, .. } = self;
+        let place = log.place(last);
+        let mut shape = cursor.shape.take().unwrap_or_else(|| Arc::clone(&shaped.shape));
+        // A schema from an earlier version switches to the current inference rules at this chunk.
+        if !shape.has_newest_rule() {
+            Arc::make_mut(&mut shape).move_on_at(base.resume.to_store(base.next()).get());
+        }
+        let shaped = Shaped { shape, ..shaped.clone() };
+
+        // The closure runs a second time if a late record changes the schema, so it works on a copy of the cursor.
+        let ((front, (bytes, rows)), shaped, (mut manifest, mut cursor)) =
+            shaped.encode((scratch, job), |filling| {
+                let mut cursor = cursor.clone();
+                let manifest =
+                    for_each_row(plan, log, base, &mut cursor, last, &mut |row| filling.add(row.record))?;
+                Ok((manifest, cursor))
+            })?;
+        let trial = clean_trial(&manifest);
+        assert!(
+            rows == trial.records || !log.gaps()?.is_empty(),
+            "a table that shapes itself has one row for each record"
+        );
+
+        let files = add_inferred_files(&mut manifest, &front, bytes, rows, &shaped);
+        cursor.shape = Some(shaped.shape);
+        set_id_and_path(plan, &mut manifest, 0)?;
+        Ok(EncodedChunk { manifest, last: place, files, front, trial, untaken: Untaken::default(), cursor })
+    }
+
+    /// Builds the chunk of tables whose columns the plan defines.
+    fn build_planned(
+        self,
+        base: &ChunkBase<'_>,
+        mut cursor: Walk,
+        last: TransId,
+        job: Job,
+    ) -> Result<EncodedChunk, Error> {
         let ChunkBuilder { plan, field_ids, log, scratch } = self;
         let place = log.place(last);
-        let first = base.resume.to_store(base.next()).get();
-
-        // A table with an inferred schema.
-        if let Some(shaped) = &field_ids.shaped {
-            let mut shape = cursor.shape.take().unwrap_or_else(|| Arc::clone(&shaped.shape));
-            if !shape.has_newest_rule() {
-                Arc::make_mut(&mut shape).move_on_at(first);
-            }
-            let shaped = Shaped { shape, ..shaped.clone() };
-
-            let ((front, (bytes, rows)), shaped, (mut manifest, mut cursor)) =
-                shaped.encode((scratch, job(first)), |filling| {
-                    let mut cursor = cursor.clone();
-                    let manifest =
-                        for_each_row(plan, log, base, &mut cursor, last, &mut |row| filling.add(row.record))?;
-                    Ok((manifest, cursor))
-                })?;
-            let trial = clean_trial(&manifest);
-            assert!(
-                rows == trial.records || !log.gaps()?.is_empty(),
-                "a table that shapes itself has one row for each record"
-            );
-
-            let files = add_inferred_files(&mut manifest, &front, bytes, rows, &shaped);
-            cursor.shape = Some(shaped.shape);
-            set_id_and_path(plan, &mut manifest, 0)?;
-            return Ok(EncodedChunk {
-                manifest,
-                last: place,
-                files,
-                front,
-                trial,
-                untaken: Untaken::default(),
-                cursor,
-            });
-        }
-
-        // Tables whose columns the plan defines.
-        let (((mut manifest, trial, untaken), (files, entries)), _) = scratch.work(job(first), |work| {
+        let (((mut manifest, trial, untaken), (files, entries)), _) = scratch.work(job, |work| {
             // These files are built in memory. Their size is estimated from the first record.
             let record_bytes = log.peek(base.next()).map_or(0, |record| record.len as u64);
             let bytes = record_bytes

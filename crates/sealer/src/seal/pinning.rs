@@ -124,11 +124,8 @@ pub(crate) fn apply_pins(
                 chain.store().read_file(&last, &shaped.file)
             })?;
             let encoded = (Front::default(), (bytes, rows_in(&last, &shaped)));
-            replacement_draft(plan, chain, &last, encoded, &shaped)?.replace(
-                plan,
-                chain,
-                slice::from_ref(&last),
-            )?;
+            let draft = replacement_draft(plan, chain, &last, encoded, &shaped)?;
+            draft.replace(plan, chain, slice::from_ref(&last))?;
         }
     }
     Err(too_many_conflicts())

@@ -24,15 +24,21 @@ pub(crate) struct Draft {
     front: Front,
     /// The chunk's statistics. Column ranges are added when it is published, and only in a store with epochs.
     summary: Option<Summary>,
-    /// The epoch and the directory in which the files were uploaded, if they were.
-    written: Option<(u64, String)>,
+    upload: Option<Upload>,
     /// If set, [`Draft::replace`] gives up once the store is in another epoch.
     pub(crate) only_in_epoch: Option<u64>,
 }
 
+/// Where the files of a draft were uploaded.
+#[derive(Debug, PartialEq)]
+struct Upload {
+    epoch: u64,
+    directory: String,
+}
+
 impl Draft {
     pub(crate) fn new(manifest: Manifest, files: ChunkFiles, summary: Option<Summary>) -> Draft {
-        Draft { manifest, files, front: Front::default(), summary, written: None, only_in_epoch: None }
+        Draft { manifest, files, front: Front::default(), summary, upload: None, only_in_epoch: None }
     }
 
     pub(crate) fn with_front(self, front: Front) -> Draft {
@@ -55,7 +61,7 @@ impl Draft {
         let store = chain.store().clone();
         let manifest = &mut self.manifest;
         chain.link(manifest);
-        if self.written == Some((epoch, manifest.path.clone())) {
+        if self.upload == Some(Upload { epoch, directory: manifest.path.clone() }) {
             return Ok(true);
         }
 
@@ -63,7 +69,7 @@ impl Draft {
         match put_files(&store, manifest, &self.files, &self.front)
             .and_then(|()| store.verify_written(manifest))
         {
-            Ok(()) => self.written = Some((epoch, manifest.path.clone())),
+            Ok(()) => self.upload = Some(Upload { epoch, directory: manifest.path.clone() }),
             // Garbage collection may have deleted the directory as an orphan of the previous epoch.
             Err(error) if !error.is_transient() && chain.refresh().is_ok() && chain.epoch() > epoch => {
                 return Ok(false);
