@@ -1,6 +1,5 @@
 //! `Footers`: a cache of column ranges (minimum and maximum) from Parquet footers, for the chunks whose manifests do
-//! not
-//! have them. Engines use the ranges to skip files.
+//! not have them. Engines use the ranges to skip files.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

@@ -13,8 +13,7 @@ use crate::iceberg::footers::Footers;
 const LARGE_INTEGER: &str = "decimal(38, 0)";
 
 /// Returns the field ids of the columns with a bound of more than 8 bytes. Iceberg stores a decimal bound in as few
-/// bytes
-/// as possible, so such a decimal column does not fit in 64 bits.
+/// bytes as possible, so such a decimal column does not fit in 64 bits.
 pub(crate) fn wide_columns(ranges: &[ColumnRange]) -> impl Iterator<Item = u32> {
     let is_wide = |range: &&ColumnRange| range.least.len().max(range.greatest.len()) > size_of::<i64>();
     ranges.iter().filter(is_wide).map(|range| range.column)
@@ -22,8 +21,7 @@ pub(crate) fn wide_columns(ranges: &[ColumnRange]) -> impl Iterator<Item = u32> 
 
 impl Dataset {
     /// Returns the field ids of a table's top-level columns that were inferred as `decimal(38, 0)`. Only the columns
-    /// for
-    /// which files store ranges are considered.
+    /// for which files store ranges are considered.
     pub fn large_integer_columns(&self, table: &str) -> Vec<u32> {
         let (Some(shape), Some(columns)) = (self.shape(), self.columns(&format!("{table}.parquet"))) else {
             return Vec::new();

@@ -110,8 +110,7 @@ impl ManifestWriter<'_> {
     }
 
     /// Returns the ranges of a file's columns. If they are unknown, returns only the ranges of block and record
-    /// numbers,
-    /// from the chunk's manifest.
+    /// numbers, from the chunk's manifest.
     fn column_ranges(&self, chunk: &Manifest) -> Vec<ColumnRange> {
         if let Some(ranges) = self.known_ranges(chunk).filter(|ranges| !ranges.is_empty()) {
             // A file also has ranges of shadow columns, and of `long` columns that have since been widened.

@@ -36,8 +36,7 @@ pub(crate) struct Expirer {
 
 impl Expirer {
     /// Returns how many of the oldest live chunks have expired. The size limit never drops the newest chunk, nor a
-    /// chunk
-    /// without which the table would shrink below half of the limit.
+    /// chunk without which the table would shrink below half of the limit.
     pub(crate) fn count(
         &mut self,
         chain: &ManifestChain,
@@ -97,8 +96,7 @@ impl Expirer {
     }
 
     /// Keeps an existing retention clock running while the table has no age limit. If a limit is set again later, a
-    /// missing
-    /// clock file would let a clock jump empty the table, and an outdated one would delay retention.
+    /// missing clock file would let a clock jump empty the table, and an outdated one would delay retention.
     fn keep_clock_running(&mut self, chain: &ManifestChain, clock: &Clock) -> Result<(), Error> {
         let now = clock.monotonic();
         if !self.has_no_clock_file

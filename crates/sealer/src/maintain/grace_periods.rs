@@ -94,9 +94,8 @@ impl GracePeriods {
             return Ok(false);
         };
 
-        // Read the epoch's object again, because the store may have been replaced. If the object is empty, the sweep
-        // of a
-        // later epoch has already deleted the files.
+        // Read the epoch's object again, because the store may have been replaced. If the object is empty, the sweep of
+        // a later epoch has already deleted the files.
         if let Some(epoch) = Epoch::read(chain.store(), number)? {
             remove_old_iceberg(chain.store(), epoch.mark())?;
             epoch.remove_dead(chain.store())?;

@@ -67,9 +67,8 @@ pub struct Keeper {
     /// crosses them.
     type_change_starts: HashSet<u64>,
     pin_progress: Option<PinProgress>,
-    /// The records that an unfinished erasure has confirmed as absent, by chunk id. A retry skips those chunks, so
-    /// that the
-    /// erasure finishes even on a store that fails now and then.
+    /// The records that an unfinished erasure has confirmed as absent, by chunk id. A retry skips those chunks, so that
+    /// the erasure finishes even on a store that fails now and then.
     confirmed_erased: HashMap<String, Vec<u64>>,
     /// How many bytes merges and erasures may still write.
     write_budget: u64,
@@ -227,8 +226,7 @@ impl Keeper {
     }
 
     /// Returns how many sealed rows exceed the retention limits of `upkeep` now, and changes nothing. All rows of a
-    /// chunk
-    /// count if its first row is too old.
+    /// chunk count if its first row is too old.
     ///
     /// # Errors
     /// Those of [`Keeper::step`].
@@ -259,8 +257,7 @@ impl Keeper {
     }
 
     /// Returns how far the wall clock has jumped ahead, if retention therefore keeps rows that are too old by that
-    /// clock.
-    /// See [`accept_clock`](crate::accept_clock).
+    /// clock. See [`accept_clock`](crate::accept_clock).
     pub fn expires_late_by(&self) -> Option<Duration> {
         self.expirer.late_by
     }
@@ -392,8 +389,7 @@ impl Keeper {
     }
 
     /// Starts a new epoch that drops those of the `expired` chunks that are still live. If there are none, an epoch
-    /// that
-    /// another writer has just started counts too. Returns the number of dropped rows, or `None` if a pin is in
+    /// that another writer has just started counts too. Returns the number of dropped rows, or `None` if a pin is in
     /// progress.
     fn begin_epoch(&mut self, expired: &[Manifest]) -> Result<Option<u64>, Error> {
         let before = self.chain.epoch();

@@ -2,8 +2,7 @@
 //! small fraction of the retained data.
 //!
 //! Only the keeper knows a table's retention settings. It writes the limits to a file in the store, so that an
-//! on-demand
-//! compaction obeys them too.
+//! on-demand compaction obeys them too.
 
 use std::time::Duration;
 

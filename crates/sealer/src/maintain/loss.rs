@@ -1,6 +1,5 @@
 //! Data loss in a store. [`Loss::of`] finds the missing or corrupt chunks and manifests, and [`accept_loss`] drops
-//! them,
-//! so that the rest can be read again.
+//! them, so that the rest can be read again.
 
 use chunk_store::{Error, Manifest, ManifestChain, Origin, Salvage, Store};
 use host::Clock;

@@ -13,9 +13,8 @@ use crate::seal::chunk_builder::{add_inferred_files, set_id_and_path};
 use crate::seal::publishing::{Draft, RACES_MAX, unix_ms};
 
 /// Publishes an empty chunk for the records that the log has trimmed and the table has lost. The log's first record
-/// then
-/// follows the table with its id as its number. Call this only for a log whose ids have so far equalled the table's
-/// record numbers.
+/// then follows the table with its id as its number. Call this only for a log whose ids have so far equalled the
+/// table's record numbers.
 ///
 /// # Errors
 /// Those of the store and the log. The call can be repeated.

@@ -47,9 +47,8 @@ struct RepairSchema {
 }
 
 impl<'a> Mender<'a> {
-    /// Reads the store. `None` if its manifests cannot be read, if a pin is unfinished, or if the log does not
-    /// continue the
-    /// table with ids that equal its record numbers.
+    /// Reads the store. `None` if its manifests cannot be read, if a pin is unfinished, or if the log does not continue
+    /// the table with ids that equal its record numbers.
     ///
     /// # Errors
     /// Those of the store and the log.
@@ -100,8 +99,7 @@ impl<'a> Mender<'a> {
     }
 
     /// Rebuilds a lost chunk, and returns its new number of rows, or 0 if it cannot be repaired. Repair chunks in
-    /// order,
-    /// because a chunk whose schema file is lost too may need the schema of the previous one.
+    /// order, because a chunk whose schema file is lost too may need the schema of the previous one.
     ///
     /// # Errors
     /// Those of the store and the log. The call can be repeated.
@@ -209,8 +207,9 @@ impl<'a> Mender<'a> {
             .is_some())
     }
 
-    /// Advances the partition offsets of an earlier schema past the chunks from `first` to `last`. Erased records get no
-    /// row, but their offsets must not be used again. Chunks without any row are not repaired, so they count here too.
+    /// Advances the partition offsets of an earlier schema past the chunks from `first` to `last`. Erased records get
+    /// no row, but their offsets must not be used again. Chunks without any row are not repaired, so they count here
+    /// too.
     fn count_offsets(&self, earlier: &Shape, first: &Manifest, last: &Manifest) -> Result<Shape, Error> {
         let mut shape = earlier.clone();
         let before = self
@@ -247,9 +246,8 @@ impl<'a> Mender<'a> {
     /// Returns the schema with which to rebuild a chunk.
     ///
     /// A merge uses the schema of its last chunk, so no chunk may have a newer schema than a later chunk. The first
-    /// readable
-    /// schema at or after this chunk keeps that order. If all of those are lost, inference runs again from an earlier
-    /// schema.
+    /// readable schema at or after this chunk keeps that order. If all of those are lost, inference runs again from an
+    /// earlier schema.
     fn schema_for(&self, chunk: &Manifest) -> Result<Option<RepairSchema>, Error> {
         let live = self.chain.live();
         let (earlier, later) =

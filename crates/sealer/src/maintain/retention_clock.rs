@@ -1,6 +1,5 @@
 //! `RetentionClock`: the time by which rows expire. It follows the wall clock, but is rate-limited, so that a forward
-//! jump
-//! of the wall clock cannot empty a table.
+//! jump of the wall clock cannot empty a table.
 //!
 //! It advances at most twice as fast as the monotonic clock, and never beyond the object store's own clock. A file in
 //! the store preserves it across restarts.
@@ -56,8 +55,7 @@ impl RetentionClock {
     }
 
     /// Advances the clock, stores it, and returns it in milliseconds since the Unix epoch. After a restart, downtime
-    /// cannot
-    /// be told from a clock jump, so at most `pause_max` of it counts.
+    /// cannot be told from a clock jump, so at most `pause_max` of it counts.
     pub(crate) fn advance(
         &mut self,
         store: &Store,

@@ -1,9 +1,8 @@
 //! The tiered compaction policy, which selects the chunks to merge next. Pure.
 //!
 //! A newly sealed chunk has tier 0, and sixteen chunks of one tier are merged into a chunk of the next tier. Chunks
-//! that
-//! together reach the limit for size or time span are merged at once, into the last tier. A chunk of the last tier is
-//! never merged again, so no row is merged more than four times.
+//! that together reach the limit for size or time span are merged at once, into the last tier. A chunk of the last tier
+//! is never merged again, so no row is merged more than four times.
 
 use std::ops::Range;
 

@@ -78,8 +78,7 @@ pub(crate) struct Head {
     pub(crate) context: Arc<HeadContext>,
     pub(crate) parts: Vec<Arc<Part>>,
     /// Parts that were built before the last chunk was sealed, and lie after it. They are reused once the records
-    /// before
-    /// them are rebuilt, provided that the rebuilt part ends with the same cursor state as they began with.
+    /// before them are rebuilt, provided that the rebuilt part ends with the same cursor state as they began with.
     carried_over: Vec<Arc<Part>>,
 }
 
@@ -103,11 +102,9 @@ impl Head {
         Head { context, parts: Vec::new(), carried_over }
     }
 
-    /// A new chunk usually ends inside a part. This rebuilds the rest of that part as the first part of the next
-    /// head, while
-    /// queries continue with the current head. Returns `None` if there is nothing to rebuild, or on an error, in
-    /// which case
-    /// the next query builds the part.
+    /// A new chunk usually ends inside a part. This rebuilds the rest of that part as the first part of the next head,
+    /// while queries continue with the current head. Returns `None` if there is nothing to rebuild, or on an error, in
+    /// which case the next query builds the part.
     pub(crate) fn build_remainder(
         self,
         context: &Arc<HeadContext>,

@@ -105,8 +105,7 @@ impl LiveTables {
     }
 
     /// Returns the tables with every record that was readable in the log when the call began. A record at which a
-    /// sealer
-    /// would halt appears among the rejected records.
+    /// sealer would halt appears among the rejected records.
     ///
     /// # Errors
     /// [`Error::Halted`] when the log does not continue the store; [`Error::Damaged`]; errors of the store and
@@ -294,8 +293,7 @@ impl LiveTables {
     }
 
     /// Use this instead of [`LiveTables::tend`] while chunks are sealed in quick succession. It merges parts only if
-    /// there
-    /// are very many, because a merge rereads records that will soon be sealed, and takes CPU time from queries.
+    /// there are very many, because a merge rereads records that will soon be sealed, and takes CPU time from queries.
     ///
     /// # Errors
     /// Those of [`LiveTables::tend`].

@@ -1,6 +1,5 @@
 //! The read path: presents the sealed chunks and the unsealed records of the log as one dataset, either record by
-//! record
-//! or as Parquet files.
+//! record or as Parquet files.
 
 pub(crate) mod head;
 pub(crate) mod keys;

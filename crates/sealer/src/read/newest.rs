@@ -47,8 +47,7 @@ pub(super) struct FileSlice {
 
 impl Dataset {
     /// Returns the last `count` rows of the dataset's table with an inferred schema, or no rows if there is no such
-    /// table.
-    /// Reads only the last row groups of the last files, and blocks the thread.
+    /// table. Reads only the last row groups of the last files, and blocks the thread.
     ///
     /// # Errors
     /// [`Error::Store`]; [`Error::Damaged`] for a file that is missing or cannot be read.

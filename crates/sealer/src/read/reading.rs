@@ -234,8 +234,7 @@ impl Reading {
     }
 
     /// Finds the next record in a chunk or in the log, and enters the phase that reads it. Returns `false` if the
-    /// record
-    /// does not exist yet, or is beyond the range.
+    /// record does not exist yet, or is beyond the range.
     fn seek(&mut self, timeout: Duration) -> Result<bool, Error> {
         let start = self.wanted.start;
         let next = self.next.get();

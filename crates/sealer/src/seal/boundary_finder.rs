@@ -100,9 +100,8 @@ impl BoundaryFinder {
         }
     }
 
-    /// Returns whether this scan is still valid: the next chunk still begins with `first`, and the last scanned
-    /// record is
-    /// unchanged, so nothing before it was rolled back either.
+    /// Returns whether this scan is still valid: the next chunk still begins with `first`, and the last scanned record
+    /// is unchanged, so nothing before it was rolled back either.
     pub(crate) fn can_continue(&self, first: TransId, log: &Reader) -> bool {
         self.first == first
             && self
@@ -144,8 +143,7 @@ impl BoundaryFinder {
     }
 
     /// Returns whether the sealable records have reached the plan's age limit. After a jump of the wall clock their
-    /// append
-    /// times may lie in the future, so the time that they have waited on the monotonic clock counts too.
+    /// append times may lie in the future, so the time that they have waited on the monotonic clock counts too.
     fn has_reached_age(&mut self, plan: &Plan, clock: &Clock) -> bool {
         let Some(age) = plan.cut.age.filter(|_| self.sealable.records > 0) else { return false };
         let now = clock.monotonic();

@@ -83,8 +83,7 @@ impl ChunkBase<'_> {
     }
 
     /// Like [`ChunkBase::cursor`], but advanced to the first block number among the records up to `last`. Leading
-    /// records
-    /// without a block number then belong to that block.
+    /// records without a block number then belong to that block.
     pub(crate) fn cursor_to(&self, plan: &Plan, log: &Reader, last: TransId) -> Result<Walk, Error> {
         let mut cursor = self.cursor(plan);
         let first = self.next();

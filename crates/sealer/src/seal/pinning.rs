@@ -1,10 +1,9 @@
 //! Applies the *pins* (type overrides) of a plan to a table that already has chunks.
 //!
 //! A pin that affects existing rows rewrites every chunk, oldest first, into a new *generation*. The commit point is
-//! the
-//! manifest that replaces the last chunk. Until then queries see the replaced chunks, and sealers continue in the old
-//! generation, so a crash changes nothing. A retry resumes after the chunks that are already rewritten, because a long
-//! rewrite would otherwise never finish on a store that fails now and then.
+//! the manifest that replaces the last chunk. Until then queries see the replaced chunks, and sealers continue in the
+//! old generation, so a crash changes nothing. A retry resumes after the chunks that are already rewritten, because a
+//! long rewrite would otherwise never finish on a store that fails now and then.
 
 use std::sync::Arc;
 use std::{fmt, slice};
@@ -88,8 +87,7 @@ pub(crate) fn apply_pins(
         let Some(mut shaped) = Shaped::of(chain.store(), &last)? else { return Ok(()) };
 
         // Cancel an unfinished column drop that the plan has withdrawn. A rewrite reads the live chunks, and the ones
-        // that
-        // the drop has already rewritten lack values that the table still shows.
+        // that the drop has already rewritten lack values that the table still shows.
         let is_withdrawn =
             |begun: &Pin| begun.is_dropped() && !pins.contains(begun) && !shaped.shape.has_pin(begun);
         if schema_in_progress(chain)?.is_some_and(|rewritten| rewritten.pins().iter().any(is_withdrawn))
@@ -101,8 +99,7 @@ pub(crate) fn apply_pins(
         let missing_pins: Vec<_> = pins.iter().filter(|pin| !shaped.shape.has_pin(pin)).collect();
         if missing_pins.is_empty() && past_drops.iter().all(|past| shaped.shape.has_past_drop(past)) {
             // Undo a pin in progress that the plan has replaced. No sealer would finish it, and it blocks epochs,
-            // compaction
-            // and erasure.
+            // compaction and erasure.
             let is_replaced = |rewritten: Arc<Shape>| pins.iter().any(|pin| !rewritten.has_pin(pin));
             if schema_in_progress(chain)?.is_some_and(is_replaced) && !abandon(chain, clock)? {
                 revert_pin(plan, chain, scratch)?;

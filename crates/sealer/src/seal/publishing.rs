@@ -54,8 +54,8 @@ impl Draft {
     }
 
     /// Links the manifest to the end of the chain, uploads the files, and reads them back. Files that are already
-    /// uploaded
-    /// in this epoch are not uploaded again. Returns false if a new epoch interfered, so that the caller has to retry.
+    /// uploaded in this epoch are not uploaded again. Returns false if a new epoch interfered, so that the caller has
+    /// to retry.
     pub(crate) fn write_files(&mut self, plan: &Plan, chain: &mut ManifestChain) -> Result<bool, Error> {
         let epoch = chain.epoch();
         let store = chain.store().clone();

@@ -99,8 +99,7 @@ impl ResumePoint {
     }
 
     /// Like [`ResumePoint::find`], for a reader. Trimmed records are no error here, because the reader reports them
-    /// when
-    /// it reaches them. The only parent hash that is checked is the one between the store and another log.
+    /// when it reaches them. The only parent hash that is checked is the one between the store and another log.
     ///
     /// # Errors
     /// Those of [`ResumePoint::find`]; [`Halt::ParentDiffers`] when the log is on another fork.

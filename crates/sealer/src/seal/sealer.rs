@@ -265,8 +265,7 @@ impl Sealer {
     ///
     /// # Errors
     /// [`Error::Halted`] when an operator has to intervene; [`Error::StoreRefused`] before the first chunk; errors of
-    /// the
-    /// store and the log. The step can be retried after any error.
+    /// the store and the log. The step can be retried after any error.
     pub fn step(&mut self) -> Result<Step, Error> {
         for _ in 1..ROLLBACKS_MAX {
             match self.try_step() {
@@ -454,8 +453,7 @@ impl Sealer {
     ///
     /// `report` gets the result of every step, including transient errors. The step is retried after such an error, and
     /// also when another machine has sealed a blockchain reorganisation that this log does not contain yet. `is_over`
-    /// is
-    /// called after every step, and a wait between two steps takes one second at most.
+    /// is called after every step, and a wait between two steps takes one second at most.
     ///
     /// # Errors
     /// Those of [`Sealer::step`] that are not transient, and those of `report`.

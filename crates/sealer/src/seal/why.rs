@@ -1,6 +1,5 @@
 //! Sealing diagnostics: what a sealer would do next, what blocks it, and a dry run of the next chunk. Everything here
-//! is
-//! read-only, so a sealer may run at the same time.
+//! is read-only, so a sealer may run at the same time.
 
 use chunk_store::{Error, Halt, Manifest, ManifestChain, Origin, Store};
 use host::Clock;
