@@ -18,6 +18,7 @@ use crate::shape::Shape;
 
 /// A snapshot of a dataset's tables: their files and columns at one moment. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
+#[doc(alias("snapshot"))]
 pub struct Dataset {
     pub(crate) name: Option<Arc<str>>,
     /// The columns of the tables that the plan defines, by file name.

@@ -37,7 +37,7 @@ pub struct IcebergFiles {
 /// The files only describe what the chain of manifests contains. If they are deleted, no row is lost, and the
 /// next call writes them again.
 ///
-/// The version hint, which names the current metadata, is written last. It is the only file that is ever replaced.
+/// The version hint, which names the current metadata, is written last.
 ///
 /// # Errors
 /// [`Error::Store`]; [`Error::Damaged`] for a file that differs from what was sealed.

@@ -17,6 +17,7 @@ use crate::seal::publishing::RACES_MAX;
 ///
 /// # Errors
 /// [`Error::Damaged`] if its manifests cannot be read; those of both stores.
+#[doc(alias("backup"))]
 pub fn copy_table(from: &Store, to: &Store) -> Result<(ManifestChain, Option<Error>), Error> {
     let mut chain = ManifestChain::of(from);
     'restart: for _ in 0..RACES_MAX {

@@ -45,6 +45,7 @@ pub struct LiveTables {
 /// The status of a dataset: how far it is sealed, and which problems its unsealed records have.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
+#[doc(alias("status"))]
 pub struct Outlook {
     /// The sealed chunks, and the unsealed records as far as they were read.
     pub dataset: Dataset,

@@ -116,6 +116,7 @@ impl Covered {
 ///
 /// The position is the number of the next record in the store; the log may number the same records
 /// differently. So no record is returned twice, and records that are missing are reported.
+#[doc(alias("scan"))]
 pub struct Reading {
     chain: ManifestChain,
     origin: Origin,

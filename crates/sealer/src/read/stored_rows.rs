@@ -207,6 +207,7 @@ pub(super) fn cell_as_json(column: &dyn Array, row: usize) -> Option<Value> {
             let days = column.as_primitive_opt::<Date32Type>()?;
             days.value_as_date(row).map_or_else(|| days.value(row).into(), |day| day.to_string().into())
         }
+
         DataType::List(_) => {
             let items = column.as_list_opt::<i32>()?.value(row);
             (0..items.len())
@@ -220,6 +221,7 @@ pub(super) fn cell_as_json(column: &dyn Array, row: usize) -> Option<Value> {
                 cells.map(|(field, cells)| Some((field.name().clone(), cell_as_json(cells.as_ref(), row)?)));
             cells.collect::<Option<Map<_, _>>>()?.into()
         }
+
         DataType::Utf8 => Value::from(column.as_string_opt::<i32>()?.value(row)),
         DataType::Binary => {
             Value::from(format!("0x{}", hex::encode(column.as_binary_opt::<i32>()?.value(row))))

@@ -106,6 +106,7 @@ const TRIAL_RECORDS_MAX: u64 = 10_000;
 ///
 /// # Errors
 /// Those of [`why`]; [`Error::Halted`] where sealing would stop.
+#[doc(alias("dry_run"))]
 pub fn trial(plan: &Plan, log: &Reader, store: &Store, why: &Why) -> Result<Option<Trial>, Error> {
     Ok(trial_with_untaken(plan, log, store, why)?.map(|(trial, _)| trial))
 }
