@@ -20,8 +20,8 @@ pub(crate) const REJECTED: &str = "_rejected.parquet";
 pub(crate) const BLOCK_NUMBER: &str = "block_number";
 pub(crate) const TRANSID: &str = "transid";
 
-/// The names that no column of a plan can have: those of the columns that every table has, and those of a
-/// hold's directories. Engines show the latter as columns, and hide a file's own columns with these names.
+/// The reserved column names: the built-in columns, and the partition columns that engines derive from the data
+/// manager's directory names. A partition column would hide a file's own column of the same name.
 pub(crate) const RESERVED: [&str; 6] =
     [BLOCK_NUMBER, TRANSID, "dataset_id", "first_block", "last_block", "chunk"];
 
@@ -60,11 +60,11 @@ pub struct Plan {
     pub finality: Finality,
     /// What happens to a record that comes too late for its block.
     pub late: Late,
-    /// How blocks are linked, if the links are checked.
+    /// The fields that link blocks by their hashes, if the links are checked.
     pub parent: Option<Parent>,
     /// How objects are named.
     pub layout: Layout,
-    /// What the log keeps after it was sealed.
+    /// Whether the log keeps records after they are sealed.
     pub retain: Retain,
     /// The name of the sealer as a consumer of the log.
     pub consumer: String,
@@ -77,7 +77,7 @@ pub struct Plan {
 pub enum Numbering {
     /// Each record is a block: `first_block + id - 1`.
     OnePerBlock,
-    /// The first of these fields that the JSON payload has. Numbers never fall, and may have gaps.
+    /// The first of these fields that the JSON payload has. Numbers never decrease, and may have gaps.
     Fields(Vec<JsonPath>),
 }
 
@@ -93,7 +93,7 @@ pub enum Finality {
 /// What happens to a record of an earlier block than the last one, or to a linked block that appears again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Late {
-    /// Sealing stops before it, until a person has decided.
+    /// Sealing stops before the record, until an operator intervenes.
     #[default]
     Stop,
     /// It is stored with the rejected records, and sealing continues.
@@ -121,7 +121,7 @@ pub enum Layout {
     Sqd,
 }
 
-/// What the log keeps after it was sealed.
+/// Log retention: which records the log keeps after sealing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Retain {
     /// Every record.
@@ -149,19 +149,19 @@ pub struct Table {
 pub enum Columns {
     /// The unchanged record: `block_number`, `transid`, `type`, `appended_at`, `bytes`.
     Raw,
-    /// `block_number`, `transid`, and values from the JSON payload. A table that shapes itself has the one column `*`
-    /// here: see [`Columns::auto`].
+    /// `block_number`, `transid`, and values from the JSON payload. A table with an inferred schema has the single
+    /// column `*` here: see [`Columns::auto`].
     Typed(Vec<Column>),
 }
 
 impl Columns {
-    /// Returns the columns of a table that shapes itself: `columns = "auto"`. It must be the only table of its plan,
-    /// and take every record as a block of its own.
+    /// Returns the columns of a table with an inferred schema: `columns = "auto"`. It must be the only table of its
+    /// plan, and accept every record as a block of its own.
     pub fn auto(pins: &[Pin]) -> Columns {
         Columns::auto_after(pins, &[])
     }
 
-    /// Like [`Columns::auto`], for a table that has had these drops. They hold even if the chunks that knew them are lost.
+    /// Like [`Columns::auto`], for a table with past drops. These apply even if the chunks that recorded them are lost.
     #[expect(clippy::missing_panics_doc, reason = "the path is not empty")]
     pub fn auto_after(pins: &[Pin], past_drops: &[PastDrop]) -> Columns {
         let past_drops = past_drops.iter().map(PastDrop::to_json).collect();
@@ -182,18 +182,19 @@ impl Table {
         self.type_no.is_none_or(|taken| taken == type_no)
     }
 
-    /// The fields that its filter and its columns read.
+    /// Returns the JSON paths that the filter and the columns read.
     pub(crate) fn places(&self) -> impl Iterator<Item = &JsonPath> {
         self.filter.conditions.iter().map(|(place, _)| place).chain(self.column_places())
     }
 
-    /// The fields whose values a row tells: those of its columns, and those for which its filter allows one value.
+    /// Returns the JSON paths whose values a row preserves: those of the columns, and those that the filter fixes to
+    /// one value.
     pub(crate) fn kept_places(&self) -> impl Iterator<Item = &JsonPath> {
         let fixed = self.filter.conditions.iter().filter(|(_, values)| values.len() == 1);
         fixed.map(|(place, _)| place).chain(self.column_places())
     }
 
-    /// The fields that its columns read.
+    /// Returns the JSON paths that the columns read.
     pub(crate) fn column_places(&self) -> impl Iterator<Item = &JsonPath> {
         let columns = if let Columns::Typed(columns) = &self.columns { columns.as_slice() } else { &[] };
         columns.iter().map(|column| &column.from)
@@ -209,7 +210,7 @@ impl Plan {
         parse::parse(text).map(|(plan, _)| plan)
     }
 
-    /// Like [`Plan::parse`], and returns its table `[upkeep]` too, which is for a [`Keeper`](crate::Keeper).
+    /// Like [`Plan::parse`], and also returns the maintenance settings in `[upkeep]`, for a [`Keeper`](crate::Keeper).
     pub fn parse_with_upkeep(text: &str) -> Result<(Plan, Option<Upkeep>), Error> {
         parse::parse(text)
     }
@@ -221,12 +222,12 @@ impl Plan {
             .find(|table| table.type_no.is_none() && table.filter.is_empty() && table.columns == Columns::Raw)
     }
 
-    /// Returns the table that shapes itself, if the plan has one.
+    /// Returns the table with an inferred schema, if the plan has one.
     pub fn auto_table(&self) -> Option<&Table> {
         self.tables.iter().find(|table| table.columns.written_pins().is_some())
     }
 
-    /// Returns the types that the plan chooses for columns of the table that shapes itself.
+    /// Returns the plan's pins (type overrides) for the table with an inferred schema.
     pub fn pins(&self) -> Vec<Pin> {
         let written = self.tables.iter().filter_map(|table| table.columns.written_pins()).flatten();
         written.filter_map(|(path, kind)| Pin::parse_whole(path, kind).ok()).collect()
@@ -240,19 +241,19 @@ impl Plan {
         written.map(|json| serde_json::from_str(json).expect("it was written from a past drop")).collect()
     }
 
-    /// Returns the shape of the table that shapes itself, before its first record.
+    /// Returns the inferred schema before the first record, which has only the plan's pins and past drops.
     pub(crate) fn first_shape(&self) -> Shape {
         let mut shape = Shape::new(&self.pins());
         shape.add_past_drops(&self.past_drops(), 0);
         shape
     }
 
-    /// Returns whether every record can be had back from the chunks.
+    /// Returns whether every record can be rebuilt from the chunks.
     pub fn keeps_records(&self) -> bool {
         self.raw_table().or(self.auto_table()).is_some()
     }
 
-    /// Fails if a table that shapes itself could not have exactly one row for each record.
+    /// Fails if a table with an inferred schema would not have exactly one row for each record.
     pub(crate) fn check_auto(&self) -> Result<(), Error> {
         let Some(table) = self.auto_table() else { return Ok(()) };
         let rules = [
@@ -352,7 +353,7 @@ impl Cut {
 /// The values that a record must have to be in a table. An empty filter selects all records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Filter {
-    /// Each place must have one of its values. They are compared as text: `1` equals `"1"`.
+    /// Each path must have one of its values. They are compared as strings: `1` equals `"1"`.
     conditions: Vec<(JsonPath, Vec<String>)>,
 }
 

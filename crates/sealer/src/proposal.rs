@@ -1,4 +1,4 @@
-//! `Proposal`: the plan to begin with. Its one table shapes itself, so nothing is guessed from a sample.
+//! `Proposal`: a starter plan. Its only table has an inferred schema, so nothing is guessed from a sample.
 
 use std::ops::RangeInclusive;
 
@@ -34,7 +34,7 @@ const NO_JSON: &str = r#"
 # duckdb -c "COPY (FROM 'x.csv') TO '/dev/stdout' (FORMAT json)" | loghold log append --create
 "#;
 
-/// A plan that makes one row of each record of any log. `loghold seal --example` prints it.
+/// A starter plan, which turns each record of any log into one row. `loghold seal --example` prints it.
 ///
 /// ```
 /// let text = sealer::Proposal::of(&[]).to_toml("file:///srv/sealed");
@@ -49,7 +49,7 @@ pub struct Proposal {
 }
 
 impl Proposal {
-    /// Proposes a plan for a log that begins with these records. They only decide on its comments.
+    /// Proposes a plan for a log that begins with these records. They only affect the plan's comments.
     pub fn of(records: &[Record]) -> Proposal {
         let shown = records.get(..SHOWN).unwrap_or(records);
         let block = |record: Option<&Record>| record.map_or(0, |record| record.id.get().saturating_sub(1));
@@ -60,14 +60,14 @@ impl Proposal {
         Proposal { first_blocks: block(shown.first())..=block(shown.last()), advice }
     }
 
-    /// Returns the first blocks that the plan makes of the records, to show some rows.
+    /// Returns the block numbers of the first few records, for a preview of their rows.
     pub fn first_blocks(&self) -> RangeInclusive<u64> {
         self.first_blocks.clone()
     }
 
     /// Returns the text of the plan.
     pub fn to_toml(&self, store: &str) -> String {
-        // TOML has the escapes of JSON, and needs one more.
+        // A TOML string has the escapes of JSON, and must also escape DEL.
         let quoted = serde_json::Value::from(store).to_string().replace('\u{7f}', "\\u007f");
         let store = format!("store = {quoted}");
         format!("{HEAD}{store:<39} # or s3://bucket/prefix, gs://, az://\n{REST}{}", self.advice)

@@ -1,8 +1,8 @@
-//! `FieldIds`: the number and the type of each column of each table. They stay the same when a plan changes:
-//! readers of Iceberg find columns by their numbers, and no engine opens a table in which a column has two
-//! types.
+//! `FieldIds`: the field id and the type of each column of a plan's tables. Both stay the same when the plan changes,
+//! because Iceberg readers find columns by field id, and no engine opens a table in which a column has two types.
 //!
-//! Both are written to the store before the first file that uses them.
+//! The store has them in numbered *column lists*, each of which extends the previous one. A list is written before the
+//! first file that uses its columns.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -19,20 +19,19 @@ use crate::rows::tables::schemas;
 use crate::shape::id_of;
 use crate::values::column::TypeSet;
 
-/// Returns the name of an object with columns. Each object has all columns of the previous one, in the same
-/// places.
+/// Returns the object name of a column list.
 fn object_name(number: u64) -> String {
     format!("manifests/columns-{number}.json")
 }
 
-/// Prevents a foreign object from filling the memory.
+/// The maximum size of a column list, so that a foreign object cannot exhaust the memory.
 const OBJECT_BYTES_MAX: u64 = 64 << 20;
 
-/// How often another sealer may write first before this one gives up, to try again later.
+/// How many conflicts with other sealers are retried before a transient error is returned.
 const RACES_MAX: usize = 64;
 
-/// How many files are searched for the type of a column, in a store that does not name types. A column is
-/// mostly in the last chunk.
+/// How many of the newest files are searched for a column's type, if the store's lists have no types. The last chunk
+/// usually has the column.
 const FILES_MAX: usize = 16;
 
 /// The columns of each file.
@@ -45,7 +44,7 @@ type Files = Vec<(String, SchemaRef)>;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct TableColumn {
-    /// The number of the items, if the column is a list.
+    /// The field id of the items, if the column is a list.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) element: Option<u32>,
     pub(crate) id: u32,
@@ -55,8 +54,8 @@ pub(crate) struct TableColumn {
     pub(crate) kind: String,
 }
 
-/// What an object has of each column: its name in version 1, of the first releases, where a column's number
-/// is its place in the list, from 1 on. A [`TableColumn`] in version 2.
+/// A stored column list. In version 1, of the first releases, `T` is a column's name, and its field id is its
+/// position, counted from 1. In version 2, `T` is a [`TableColumn`].
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Columns<T> {
@@ -69,23 +68,22 @@ struct Version {
     version: u32,
 }
 
-/// The columns of a store, as far as they were read.
+/// The columns of a store's tables, as of the last column list that was read.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FieldIds {
-    /// How many objects were read.
+    /// The number of column lists that have been read.
     known: u64,
     /// The types that the store's tables use.
     pub(crate) types: TypeSet,
     pub(crate) tables: TableColumns,
-    /// For a table that shapes itself: its shape after the last sealed record. It is not among `tables`.
+    /// For a table with an inferred schema, which is not in `tables`: the schema as of the last sealed record.
     pub(crate) shaped: Option<Shaped>,
     /// The id of the chunk that `shaped` was read from.
     shaped_by: Option<String>,
 }
 
 impl FieldIds {
-    /// Reads the columns of a store. If it has chunks but no object with columns, the first releases created
-    /// it.
+    /// Reads the columns of a store. A store with chunks but no column list was created by the first releases.
     pub(crate) fn of(chain: &ManifestChain) -> Result<FieldIds, Error> {
         let types = if chain.last().is_some() { TypeSet::First } else { TypeSet::Common };
         let mut ids = FieldIds { types, ..FieldIds::default() };
@@ -93,14 +91,14 @@ impl FieldIds {
         Ok(ids)
     }
 
-    /// Like [`FieldIds::of`], and checks that the last chunk needs no object that is missing.
+    /// Like [`FieldIds::of`], and checks that no column list is missing that the last chunk needs.
     pub(crate) fn checked(chain: &ManifestChain) -> Result<FieldIds, Error> {
         let ids = FieldIds::of(chain)?;
         ids.expect_complete(chain, 1)?;
         Ok(ids)
     }
 
-    /// Reads the shape of the chain's last records, unless it is known.
+    /// Reads the inferred schema of the last live chunk, unless it is cached.
     fn follow_shape(&mut self, chain: &ManifestChain) -> Result<(), Error> {
         if let Some(last) = chain.last_live().filter(|last| Some(&last.chunk) != self.shaped_by.as_ref()) {
             self.shaped = Shaped::of(chain.store(), last)?;
@@ -109,7 +107,7 @@ impl FieldIds {
         Ok(())
     }
 
-    /// Takes the shape of the chunk with this id if that is the chain's last one, so that it need not be read.
+    /// Caches a chunk's inferred schema if that chunk is the last live one, so that the schema need not be read.
     pub(crate) fn remember_shape(&mut self, chain: &ManifestChain, chunk: &str, shaped: Option<&Shaped>) {
         if chain.last_live().is_some_and(|last| last.chunk == chunk) {
             self.shaped = shaped.cloned();
@@ -117,15 +115,16 @@ impl FieldIds {
         }
     }
 
-    /// Takes the shape that the next records begin with: that of the store, or a new one with the plan's pins.
+    /// Loads the inferred schema for the next records: the store's, or a new one with the plan's pins.
     ///
     /// # Errors
-    /// [`Error::Plan`] if only one of the two has a table that shapes itself; those of the store.
+    /// [`Error::Plan`] if plan and store disagree on the table with an inferred schema; those of the store.
     pub(crate) fn begin_shape(&mut self, chain: &ManifestChain, plan: &Plan) -> Result<(), Error> {
         plan.check_auto()?;
         self.follow_shape(chain)?;
         let wanted = plan.auto_table().map(|table| &table.file);
-        // If all chunks were lost, so was the shape.
+
+        // If all chunks were lost, so was the schema.
         if chain.last_live().is_none() && chain.head().is_none_or(|head| head.version >= shaped::VERSION) {
             let new = |file: &String| Shaped {
                 file: file.clone(),
@@ -134,6 +133,7 @@ impl FieldIds {
             };
             self.shaped = wanted.map(new);
         }
+
         let what = match &self.shaped {
             shaped if shaped.as_ref().map(|shaped| &shaped.file) == wanted => return Ok(()),
             Some(shaped) => format!("the store has a single table, {}, with columns = \"auto\"", shaped.file),
@@ -144,8 +144,8 @@ impl FieldIds {
         Err(Error::plan("table.columns", what))
     }
 
-    /// Checks that the newest chunks have no columns of an object that is missing. A substitute for it could
-    /// give their numbers to other columns.
+    /// Checks that the newest chunks have no columns from a missing list. A replacement for that list could give
+    /// their field ids to other columns.
     fn expect_complete(&self, chain: &ManifestChain, chunks: usize) -> Result<(), Error> {
         for chunk in
             chain.live().into_iter().rev().take(chunks).filter(|chunk| chunk.version < shaped::VERSION)
@@ -153,7 +153,7 @@ impl FieldIds {
             for file in chunk.files.keys() {
                 match stored_schema(chain.store(), chunk, file) {
                     Ok(schema) => self.expect_known(chain.store(), chunk, file, &schema)?,
-                    // A lost file is reported to those who read it, and says nothing about the columns.
+                    // A lost file is reported to its readers, and says nothing about the columns.
                     Err(Error::Damaged { .. }) => {}
                     Err(error) => return Err(error),
                 }
@@ -162,14 +162,14 @@ impl FieldIds {
         Ok(())
     }
 
-    /// Checks that no object follows one that is missing.
+    /// Checks that the sequence of column lists has no gap.
     pub(crate) fn expect_no_later(&self, store: &Store) -> Result<(), Error> {
         let number =
             |name: &String| name.strip_prefix("columns-")?.strip_suffix(".json")?.parse::<u64>().ok();
         let last = store.place().list("manifests", "columns")?.iter().filter_map(number).max();
         let next = object_name(self.known + 1);
         match last.filter(|last| *last > self.known + 1) {
-            // Sealers may have written both since the columns were read.
+            // Other sealers may have written both lists since the last refresh.
             Some(last) if store.place().get(&next, OBJECT_BYTES_MAX)?.is_none() => {
                 Err(Error::damaged(next, format!("it is missing, although {} exists", object_name(last))))
             }
@@ -177,7 +177,7 @@ impl FieldIds {
         }
     }
 
-    /// Checks that each numbered column of a file is listed with its number and its type.
+    /// Checks that each column of a file that has a field id is listed with that id and its type.
     pub(crate) fn expect_known(
         &self,
         store: &Store,
@@ -212,7 +212,7 @@ impl FieldIds {
         Ok(())
     }
 
-    /// Reads what was written since, and completes the types of all columns.
+    /// Reads the newer column lists or the newer inferred schema, and fills in the missing column types.
     pub(crate) fn refreshed(mut self, chain: &ManifestChain) -> Result<FieldIds, Error> {
         self.follow_shape(chain)?;
         if self.shaped.is_none() {
@@ -222,7 +222,7 @@ impl FieldIds {
         Ok(self)
     }
 
-    /// Numbers the columns of a plan as sealing them now would do, without writing to the store.
+    /// Assigns field ids to a plan's columns as sealing would now, without writing to the store.
     ///
     /// # Errors
     /// Those of [`FieldIds::add_columns`].
@@ -235,8 +235,8 @@ impl FieldIds {
         Ok(())
     }
 
-    /// Gives a number to each new column of some files, and writes it to the store. The columns may depend
-    /// on the types that the store's tables use.
+    /// Assigns a field id to each new column of the `wanted` files, and writes the new column list to the store. The
+    /// files' schemas depend on the store's [`TypeSet`].
     ///
     /// # Errors
     /// [`Error::Plan`] when a column has another type than in the sealed chunks.
@@ -247,7 +247,7 @@ impl FieldIds {
     ) -> Result<(), Error> {
         let store = chain.store();
         for _ in 0..RACES_MAX {
-            // In the meantime another sealer may have begun the store in the form of the first releases.
+            // Meanwhile, a sealer of the first releases may have initialized the store, which changes the type set.
             let wanted = wanted(self.types);
             let Some(tables) = self.with(chain, &wanted)? else { return Ok(()) };
             let before = self.known;
@@ -255,7 +255,7 @@ impl FieldIds {
             if self.known == before {
                 self.expect_no_later(store)?;
                 self.expect_complete(chain, FILES_MAX)?;
-                // If another sealer was first, its object is read next.
+                // This is a conditional put. If another sealer wins, its list is read next.
                 store.place().put_new(&object_name(self.known + 1), self.encode(tables).into())?;
                 self.refresh(store)?;
             }
@@ -264,7 +264,7 @@ impl FieldIds {
         Err(Error::Store { what, is_transient: true })
     }
 
-    /// Reads what was written since.
+    /// Reads the column lists that were written since the last refresh.
     fn refresh(&mut self, store: &Store) -> Result<(), Error> {
         loop {
             let name = object_name(self.known + 1);
@@ -280,8 +280,8 @@ impl FieldIds {
         }
     }
 
-    /// Reads the missing types of these columns from the files. Stores of the first releases do not name
-    /// them.
+    /// Reads the missing types of the wanted columns from Parquet footers. The lists of the first releases have no
+    /// types.
     fn read_types(
         &mut self,
         chain: &ManifestChain,
@@ -290,6 +290,7 @@ impl FieldIds {
         if self.types != TypeSet::First {
             return Ok(());
         }
+
         for (table, known) in &mut self.tables {
             let is_unknown = |column: &TableColumn| column.kind.is_empty() && is_wanted(table, &column.name);
             let chunks = chain.live().into_iter().rev().filter(|chunk| chunk.files.contains_key(table));
@@ -314,6 +315,7 @@ impl FieldIds {
             wanted.iter().any(|(file, schema)| file == table && schema.column_with_name(column).is_some())
         };
         self.read_types(chain, is_wanted)?;
+
         let mut tables = self.tables.clone();
         let mut is_new = false;
         for (table, schema) in wanted {
@@ -326,10 +328,11 @@ impl FieldIds {
                     column.check_same(table, field.name(), &kind)?;
                     continue;
                 }
+
                 let next =
                     known.iter().map(|column| column.element.unwrap_or(column.id)).max().unwrap_or(0) + 1;
                 let element = matches!(field.data_type(), DataType::List(_)).then_some(next + 1);
-                // The form of the first releases has a number for each column, but none for items.
+                // Version 1 has no field ids for list items.
                 let element = element.filter(|_| self.types == TypeSet::Common);
                 is_new = true;
                 known.push(TableColumn { element, id: next, name: field.name().clone(), kind });
@@ -338,7 +341,7 @@ impl FieldIds {
         Ok(is_new.then_some(tables))
     }
 
-    /// Returns a table's schema with the numbers of its columns.
+    /// Returns a table's schema with the field ids of its columns.
     pub(crate) fn number(&self, table: &str, schema: &Schema) -> SchemaRef {
         let known = self.tables.get(table).map(Vec::as_slice).unwrap_or_default();
         let fields = schema.fields().iter().map(|field| {
@@ -378,7 +381,7 @@ fn field_id(number: u32) -> HashMap<String, String> {
 }
 
 impl TableColumn {
-    /// Returns the columns with one value in each row, level by level. The name of a struct's field has dots.
+    /// Returns the scalar columns outside lists, breadth first. A struct's fields have dotted names.
     pub(crate) fn of_single(fields: &Fields) -> Vec<TableColumn> {
         let (mut columns, mut ahead) = (Vec::new(), VecDeque::from([(String::new(), fields)]));
         while let Some((above, fields)) = ahead.pop_front() {
@@ -419,7 +422,7 @@ impl TableColumn {
     }
 }
 
-/// Returns true if a list has all columns of an earlier one, in the same places.
+/// Returns whether a list begins with all columns of an earlier one, in the same order.
 fn continues(before: &[TableColumn], after: Option<&Vec<TableColumn>>) -> bool {
     let is_same = |(one, other): (&TableColumn, &TableColumn)| {
         (one.id, one.element, &one.name) == (other.id, other.element, &other.name)
@@ -445,7 +448,7 @@ fn decode(bytes: &[u8]) -> Result<(TypeSet, TableColumns), String> {
     }
 }
 
-/// Returns a type as the store names it: by the values in a file, and not by the unit in which they came.
+/// Returns a type's name in a column list. It describes the stored values, and not the unit of the input.
 pub(crate) fn type_name(of: &DataType) -> String {
     match of {
         DataType::Boolean => "bool".to_owned(),

@@ -1,5 +1,6 @@
-//! `Front`: the first bytes of a long file, which wait on a disk until the file is finished. A chunk is named after its
-//! content, so it cannot go to its store earlier.
+//! `Front`: the finished first part of a large file, which is spilled to disk until the whole file is written. A
+//! chunk is
+//! named after a digest of its content, so it cannot be uploaded earlier.
 
 use std::sync::Arc;
 use std::{fmt, io};
@@ -11,22 +12,24 @@ use ring::digest::{Context, SHA256};
 
 use crate::files::scratch::{Blob, Scratch};
 
-/// Bytes go to the disk when there are so many.
+/// The output buffer is spilled when it reaches this size.
 const PIECE_BYTES: usize = 2 << 20;
 
+/// The in-memory rest of a file keeps its reservation only above this size.
 const HELD_BYTES_MIN: usize = 4 << 20;
 
-/// A disk with less room is left to the logs, and to a store that has to take the finished file.
+/// Nothing is spilled to a disk with less free space, which the logs and a local store need.
 const FREE_BYTES_MIN: u64 = 1 << 30;
 
-/// The first bytes of a file. The default takes none, so the whole file is in memory.
+/// The spilled first bytes of a file, with their running digests. The default never spills, so the file stays in
+/// memory.
 #[derive(Clone)]
 pub(crate) struct Front {
     scratch: Option<Scratch>,
     pieces: Vec<Blob>,
     blake3: Box<blake3::Hasher>,
     sha256: Context,
-    /// The memory for the rest of the file, if that is long.
+    /// The reservation for the in-memory rest of the file, if that is large.
     share: Option<Arc<Reservation>>,
 }
 
@@ -47,7 +50,8 @@ impl Front {
         }
     }
 
-    /// Keeps the memory for a rest of this length, unless that is short. A store may hang, and other jobs must go on.
+    /// Keeps a reservation for the `rest` of the file, unless that is small. An upload may hang, and must not block
+    /// other jobs for a few bytes.
     pub(crate) fn hold(&mut self, mut share: Reservation, rest: usize) {
         if rest > HELD_BYTES_MIN {
             share.shrink(rest);
@@ -59,7 +63,7 @@ impl Front {
         self.share.is_some()
     }
 
-    /// Waits for the memory to have the whole file at once, as a bucket needs it.
+    /// Reserves the memory to load the spilled bytes, as an upload to a bucket requires. Blocks until it is available.
     pub(crate) fn room_for_whole(&self) -> Option<Reservation> {
         let scratch = self.scratch.as_ref().filter(|_| self.share.is_none() && !self.pieces.is_empty())?;
         Some(scratch.memory().reserve_blocking(usize::try_from(self.len()).unwrap_or(usize::MAX)))
@@ -69,7 +73,8 @@ impl Front {
         self.blake3.count()
     }
 
-    /// Takes the next bytes if there are many. They stay where they are if the disk is nearly full or refuses them.
+    /// Spills the buffer `next` if it is large enough. If the disk is nearly full or fails, spilling stops for this
+    /// file.
     pub(crate) fn take_from(&mut self, next: &mut Vec<u8>) {
         let Some(scratch) = self.scratch.as_ref().filter(|_| next.len() >= PIECE_BYTES) else { return };
         if scratch.free_bytes() >= FREE_BYTES_MIN
@@ -84,7 +89,7 @@ impl Front {
         }
     }
 
-    /// Returns what a manifest says about the file that ends with `rest`.
+    /// Returns the manifest entry of the file that consists of this prefix and `rest`.
     pub(crate) fn entry(&self, rest: &[u8], kind: FileKind, rows: u64) -> FileEntry {
         let mut blake3 = self.blake3.clone();
         let mut sha256 = self.sha256.clone();

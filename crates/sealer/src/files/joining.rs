@@ -1,5 +1,6 @@
-//! Joins batches of rows. The crate `arrow-select` does that too, but a release does not optimise it: that would add
-//! more than a minute to the build.
+//! Concatenates record batches. `arrow-select` can do that too, but release builds do not optimise that crate,
+//! because it
+//! would add more than a minute to the build.
 
 use arrow_array::{ArrayRef, RecordBatch, make_array};
 use arrow_data::transform::MutableArrayData;

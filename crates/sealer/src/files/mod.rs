@@ -1,4 +1,4 @@
-//! The Parquet files of a chunk, and the numbers of their columns.
+//! Writes and reads the Parquet files of a chunk, and assigns the field ids of their columns.
 
 pub(crate) mod field_ids;
 pub(crate) mod front;

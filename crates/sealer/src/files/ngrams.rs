@@ -8,7 +8,7 @@ use arrow_schema::DataType;
 use ngram_filter::{Builder, FOOTER_KEY};
 use parquet::file::metadata::ParquetMetaData;
 
-/// A file with fewer rows and fewer bytes is scanned about as quickly as its filter is read, and is soon merged.
+/// A file with fewer rows and fewer bytes is scanned about as quickly as its filter is read, and is soon compacted.
 const FILE_ROWS_MIN: u64 = 8 << 10;
 const FILE_BYTES_MIN: u64 = 1 << 20;
 
@@ -16,12 +16,12 @@ const FILE_BYTES_MIN: u64 = 1 << 20;
 const SLICE_ROWS: usize = 512;
 const SLICE_BYTES: usize = 128 << 10;
 
-/// Returns whether rewritten chunks with so many rows and bytes get a filter.
+/// Returns whether a rewritten chunk of this size gets a filter.
 pub(crate) fn is_worth_a_filter(rows: u64, bytes: u64) -> bool {
     rows >= FILE_ROWS_MIN || bytes >= FILE_BYTES_MIN
 }
 
-/// Returns whether a file has a filter, or a note that one did not pay.
+/// Returns whether a file has a filter, or a footer entry that says that a filter was not worthwhile.
 pub(crate) fn has_filter(footer: &ParquetMetaData) -> bool {
     let mut entries = footer.file_metadata().key_value_metadata().into_iter().flatten();
     entries.any(|entry| entry.key == FOOTER_KEY)
@@ -39,7 +39,7 @@ pub(super) fn add_rows(filter: &mut Builder, rows: &RecordBatch, file_bytes: u64
     }
 }
 
-/// Takes the offsets and the data of some values of a column.
+/// A callback for the offsets and the data of some values of a column.
 type Take<'a> = dyn FnMut(&mut Builder, &[i32], &[u8]) + 'a;
 
 fn for_each_text(filter: &mut Builder, batch: &RecordBatch, rows: Range<usize>, take: &mut Take<'_>) {

@@ -1,4 +1,5 @@
-//! `Packed`: rows that wait for the end of their row group, without the room that Arrow gives to nulls. Pure.
+//! `Packed`: a memory-saving form for rows that are buffered until their row group ends. Unlike Arrow arrays, it spends
+//! almost no memory on nulls. Pure.
 
 use std::sync::Arc;
 
@@ -11,23 +12,23 @@ use arrow_schema::{ArrowError, DataType, Field, Fields};
 
 use crate::shape::{converted, id_of};
 
-/// What a packed column takes besides its buffers.
+/// The memory of a packed column, besides its buffers.
 const COLUMN_BYTES: usize = 400;
 
-/// Some rows. A column that is null in all of them is left out.
+/// A batch of rows. Columns that are entirely null are left out.
 pub(super) struct Packed {
     pub(super) rows: usize,
-    /// It depends on the values alone.
+    /// The estimated memory. It depends only on the values, so row group boundaries are deterministic.
     pub(super) bytes: usize,
     columns: Columns,
 }
 
-/// By their field ids, in order.
+/// Columns, sorted by field id.
 struct Columns(Vec<(Option<u32>, Column)>);
 
 enum Column {
     Dense(ArrayRef),
-    /// Which cells have values, and these values.
+    /// A mostly null column: its validity bitmap, and only its non-null values.
     Sparse(NullBuffer, Box<ArrayData>),
     Struct(Option<NullBuffer>, Columns),
     List(Option<NullBuffer>, OffsetBuffer<i32>, Option<Box<Column>>),
@@ -40,7 +41,7 @@ impl Packed {
         Ok(Packed { rows: rows.num_rows(), bytes, columns })
     }
 
-    /// Returns the values of a column. Its field may be of a later shape, and may lack fields of its structs.
+    /// Unpacks a column. `field` may come from a later schema, and may select only some fields of its structs.
     pub(super) fn column(&self, field: &Field) -> Result<ArrayRef, ArrowError> {
         unpacked(self.columns.find(field), field.data_type(), self.rows)
     }
@@ -68,6 +69,7 @@ impl Column {
         if array.null_count() == array.len() {
             return Ok(None);
         }
+
         let nulls = array.nulls().cloned();
         *bytes += COLUMN_BYTES + array.len() / 8;
         Ok(Some(match (array.data_type(), nulls) {
@@ -103,11 +105,13 @@ fn unpacked(column: Option<&Column>, of: &DataType, len: usize) -> Result<ArrayR
         (Some(Column::Sparse(nulls, values)), _) => {
             let mut all = MutableArrayData::try_new(vec![values], true, len)?;
             let mut taken = 0;
+
             for (start, end) in nulls.valid_slices() {
                 all.try_extend_nulls(start - all.len())?;
                 all.try_extend(0, taken, taken + end - start)?;
                 taken += end - start;
             }
+
             all.try_extend_nulls(len - all.len())?;
             converted(&make_array(all.freeze()), of)
         }

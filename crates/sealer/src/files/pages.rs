@@ -1,4 +1,6 @@
-//! Reads a file of ours with one decompressor for all its columns. The library would make one of 100 KiB for each.
+//! Reads our Parquet files with one Zstandard decompressor for all columns. The `parquet` crate would create one of
+//! 100 KiB
+//! for each column.
 
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
@@ -15,7 +17,7 @@ use parquet::file::serialized_reader::SerializedPageReader;
 use zstd::bulk::Decompressor;
 use zstd::zstd_safe::get_frame_content_size;
 
-/// No page of ours is longer.
+/// The maximum size of a decompressed page. Loghold writes no larger ones.
 const PAGE_BYTES_MAX: u64 = 1 << 31;
 
 struct Groups<R> {
@@ -28,10 +30,11 @@ struct Groups<R> {
 /// One column of some row groups.
 struct Column<R>(Groups<R>, usize);
 
-/// One column of one row group. The library takes its pages for uncompressed ones.
+/// One column of one row group. The inner reader is told that its pages are uncompressed, and this wrapper
+/// decompresses them.
 struct Pages<R: ChunkReader>(SerializedPageReader<R>, Arc<Mutex<Decompressor<'static>>>);
 
-/// Returns a reader of some row groups of a table that shapes itself.
+/// Returns a reader for some row groups of a table with an inferred schema.
 pub(crate) fn reader<R: ChunkReader + 'static>(
     file: R,
     (footer, numbers): (Arc<ParquetMetaData>, Range<usize>),
@@ -42,7 +45,7 @@ pub(crate) fn reader<R: ChunkReader + 'static>(
         parquet_to_arrow_field_levels(footer.file_metadata().schema_descr(), ProjectionMask::all(), None)?;
     let decompressor = Arc::new(Mutex::new(Decompressor::new()?));
     let groups = Groups { file: Arc::new(file), footer, numbers, decompressor };
-    // The library takes memory for a whole batch, however few rows there are.
+    // The `parquet` crate allocates a full batch, however few rows there are.
     let rows_at_a_time = rows_at_a_time.min(groups.num_rows()).max(1);
     ParquetRecordBatchReader::try_new_with_row_groups(&levels, &groups, rows_at_a_time, selection)
 }

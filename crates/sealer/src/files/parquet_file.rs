@@ -1,5 +1,10 @@
-//! Writes tables as Parquet: sorted by block, compressed, and with statistics by which engines skip rows. The
-//! same rows always make the same bytes. Reads the files, or only their footers.
+//! Writes tables as Parquet files, and reads such files or their footers. Files are sorted by block, compressed, and
+//! have
+//! statistics for pruning. Encoding is deterministic: the same rows always give the same bytes.
+//!
+//! A *portion* is a batch of rows that is passed to the Parquet writer at once. Its boundaries affect the bytes, so
+//! they
+//! must not depend on when the rows arrived.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -25,33 +30,33 @@ use crate::files::writer::Writer;
 pub(crate) use crate::files::writer::is_wide;
 use crate::files::{ngrams, pages};
 
-/// Files by these creators have no NaN, so the range of a column covers all its values.
+/// Files with these `created_by` values contain no NaN, so their min/max statistics cover all values.
 pub(crate) const CREATED_WITHOUT_NAN: [&str; 4] =
     ["loghold sealer 3", "loghold sealer 4", CREATED_BY, SHAPED_CREATED_BY];
 /// A portion ends with the row that brings it to this many rows.
 pub(crate) const PORTION_ROWS: usize = 8 << 10;
-/// It also ends with the row that brings its texts and payloads to this size. Other values are small.
+/// A portion also ends with the row that brings its strings and binary values to this size. Other values are small.
 pub(crate) const PORTION_BYTES: usize = 8 << 20;
-/// A wide file is read in fewer rows at a time, because a null takes as much memory as a number.
+/// The maximum number of cells in a batch that is read. A null needs as much memory as a number.
 const READ_CELLS: usize = 1 << 20;
-/// So is a file with long lists. Their items take more memory than other cells while they are read and written.
+/// The maximum number of list items in a batch that is read. They need more memory than other cells.
 const READ_ITEMS: usize = 1 << 18;
-/// What the reader of a column takes besides its pages.
+/// The memory of a column reader, besides its pages.
 const COLUMN_READER_BYTES: usize = 4 << 10;
 /// How much of a file is read first to find its footer. Most footers are shorter.
 const END_BYTES: u64 = 16 << 10;
 
-/// A file while it is written. Its bytes depend on its rows alone.
+/// Encodes one Parquet file. Its bytes depend only on its rows.
 pub(crate) struct Encoder {
     name: String,
     schema: SchemaRef,
-    /// `None` for a table that shapes itself, whose rows come in portions.
+    /// `None` for a table with an inferred schema, whose batches already are portions.
     portions: Option<Portions>,
-    /// `None` until the first portion, which decides how the columns are written.
+    /// `None` until the first portion, from which the column encodings are chosen.
     writer: Option<Writer>,
-    /// The bytes that the writer no longer has.
+    /// The finished bytes that have been moved from the writer to disk.
     front: Front,
-    /// Its first portion is its last.
+    /// Whether the file has only one portion.
     is_short: bool,
     filter: Option<ngram_filter::Builder>,
     rows: u64,
@@ -65,7 +70,7 @@ impl Encoder {
         }
     }
 
-    /// Returns the encoder for a table that shapes itself. Its bytes also depend on how many rows are added at a time.
+    /// Returns an encoder for a table with an inferred schema. Each added batch is a portion, and so affects the bytes.
     pub(crate) fn of_shape(name: &str, schema: SchemaRef) -> Encoder {
         Encoder {
             name: name.to_owned(),
@@ -79,7 +84,7 @@ impl Encoder {
         }
     }
 
-    /// Says whether the first portion of a table that shapes itself is all of it.
+    /// Declares whether the file has only one portion. This applies only to a table with an inferred schema.
     pub(crate) fn short(self, is_short: bool) -> Encoder {
         Encoder { is_short, ..self }
     }
@@ -89,7 +94,7 @@ impl Encoder {
         Encoder { filter: Some(ngram_filter::Builder::default()), ..self }
     }
 
-    /// Gives the finished row groups to a front.
+    /// Spills finished row groups to `prefix`.
     pub(crate) fn with_front(self, front: Front) -> Encoder {
         Encoder { front, ..self }
     }
@@ -105,14 +110,14 @@ impl Encoder {
         written.map_err(|error| unwritten(&self.name, &error))
     }
 
-    /// Estimates the most memory that it takes until it is finished, if no rows are added.
+    /// Estimates the encoder's peak memory until it is finished, if no more rows are added.
     pub(crate) fn memory_bytes(&mut self) -> usize {
         let own = self.writer.as_mut().map_or(0, |writer| writer.memory_bytes() + writer.bytes_mut().len());
         let filter = self.filter.as_ref().map_or(0, ngram_filter::Builder::memory_bytes);
         own + filter + Writer::overhead_bytes(&self.schema)
     }
 
-    /// Returns how many columns its finished row groups have together. The footer has an entry for each.
+    /// Returns the number of column chunks in the finished row groups. The footer has an entry for each.
     pub(crate) fn column_chunks(&self) -> usize {
         self.writer.as_ref().map_or(0, Writer::column_chunks)
     }
@@ -124,7 +129,7 @@ impl Encoder {
         Ok(whole)
     }
 
-    /// Returns the front, the rest of the file, and the number of its rows. The footer is in the rest.
+    /// Finishes a file whose first bytes may have been spilled. The footer is always in the part that is in memory.
     pub(crate) fn finish_after_front(mut self) -> Result<(Front, (Bytes, u64)), Error> {
         let rest = self.finished().map_err(|error| unwritten(&self.name, &error))?;
         Ok((self.front, (Bytes::from(rest), self.rows)))
@@ -149,10 +154,12 @@ impl Encoder {
             }
             none => none.insert(Writer::of_plan(&self.schema, portion)?),
         };
+
         writer.write(portion)?;
         if let Some(filter) = &mut self.filter {
             ngrams::add_rows(filter, portion, writer.bytes_so_far());
         }
+
         if is_last {
             writer.end_group()?;
             if let Some(filter) = self.filter.take() {
@@ -164,8 +171,8 @@ impl Encoder {
     }
 }
 
-/// Divides rows into batches that depend on the rows alone, and not on how many arrived at a time. Holds
-/// the rows that do not fill a portion yet.
+/// Regroups batches into portions, whose boundaries depend only on the rows. Buffers the rows of the incomplete
+/// portion.
 struct Portions {
     schema: SchemaRef,
     waiting: Vec<RecordBatch>,
@@ -204,13 +211,13 @@ impl Portions {
         self.rows = 0;
         self.bytes = 0;
         let waiting = mem::take(&mut self.waiting);
-        // The schema of the rows has no column numbers. Arrow treats a list with a number as another type.
+        // The batches' schema has no field ids, and Arrow treats a list with a field id as another type.
         let schema = waiting.first().map_or_else(|| SchemaRef::clone(&self.schema), RecordBatch::schema);
         join_batches(&schema, &waiting)
     }
 }
 
-/// Returns the total size of the texts and payloads in these rows of a column, including those in lists.
+/// Returns the total size of the strings and binary values in these rows of a column, including those in lists.
 fn text_bytes(column: &dyn Array, rows: Range<usize>) -> usize {
     match column.data_type() {
         DataType::Utf8 => range(column.as_string::<i32>().value_offsets(), rows).len(),
@@ -230,20 +237,20 @@ fn range<T: OffsetSizeTrait>(offsets: &[T], rows: Range<usize>) -> Range<usize> 
     at(rows.start)..at(rows.end)
 }
 
-/// Changes a few bytes of a finished file, so that readers from before 2026 accept it. `parquet` has no
+/// Patches a few bytes of a finished file, so that readers from before 2026 accept it. The `parquet` crate has no
 /// option for this. The length stays the same.
 ///
-/// - The crate orders doubles "by IEEE 754", and Polars before 1.43 and `DataFusion` before 51 refuse such a
-///   file. The order "by type" is the same for values without NaN, and ours have none (`number::nearest`).
-/// - The crate gives lists of booleans, with which a column index begins, the type 2. `DataFusion` before 46
-///   then refuses a query with a condition. The types 1 and 2 mean the same.
+/// - The crate declares the IEEE 754 total order for doubles, which Polars before 1.43 and `DataFusion` before 51
+///   reject. The type-defined order is the same without NaN, and our files have none (`value::nearest`).
+/// - A column index begins with a Thrift list of booleans, to which the crate gives the element type 2. `DataFusion`
+///   before 46 then rejects queries with a filter. The types 1 and 2 mean the same.
 ///
-/// `file` has the bytes from `offset` on. Returns `None` if it has another form than expected. It must not be used then.
+/// `file` has the bytes from `offset` on. Returns `None` if they have an unexpected layout, and must not be used.
 fn tell_older_readers((offset, file): (u64, &mut [u8]), metadata: &ParquetMetaData) -> Option<()> {
     const BY_TYPE: [u8; 3] = [0x1c, 0, 0];
     const BY_IEEE_754: [u8; 3] = [0x2c, 0, 0];
     let orders = metadata.file_metadata().column_orders()?;
-    // The orders are the last part of the footer. Its end mark, its length and `PAR1` follow.
+    // The column orders are the footer's last field. A stop byte, the footer's length and `PAR1` follow.
     let end = file.len().checked_sub(1 + 4 + 4)?;
     let (written, _) = file.get_mut(end.checked_sub(3 * orders.len())?..end)?.as_chunks_mut();
     for (order, written) in orders.iter().zip(written) {
@@ -253,6 +260,7 @@ fn tell_older_readers((offset, file): (u64, &mut [u8]), metadata: &ParquetMetaDa
             _ => return None,
         }
     }
+
     for column in columns(metadata) {
         let Some(start) = column.column_index_offset() else { continue };
         match file.get_mut(usize::try_from(start.cast_unsigned().checked_sub(offset)?).ok()?..)? {
@@ -267,8 +275,8 @@ fn unwritten(name: &str, error: &ParquetError) -> Error {
     Error::damaged(name, format!("cannot write Parquet: {error}"))
 }
 
-/// Opens the file of a table that shapes itself, to read a limited number of rows at a time. Also estimates the memory
-/// that the reader takes, with the file and without the rows that it returns.
+/// Opens a file of a table with an inferred schema, to read it in batches. Also estimates the reader's memory,
+/// including the file but not the returned rows.
 pub(crate) fn reader_of_shape(name: &str, bytes: Bytes) -> Result<(ParquetRecordBatchReader, usize), Error> {
     let footer =
         ParquetMetaDataReader::new().parse_and_finish(&bytes).map_err(|error| unread(name, error))?;
@@ -295,7 +303,7 @@ pub(crate) fn pages_bytes(group: &RowGroupMetaData) -> usize {
     group.columns().iter().map(of_column).sum()
 }
 
-/// Opens a file, to read a limited number of rows at a time.
+/// Opens a file, to read it in batches.
 pub(crate) fn reader(name: &str, bytes: Bytes) -> Result<ParquetRecordBatchReader, Error> {
     let builder = ParquetRecordBatchReaderBuilder::try_new(bytes);
     let reader = builder.and_then(|builder| {
@@ -315,8 +323,8 @@ pub(crate) fn batch_rows(footer: &ParquetMetaData) -> usize {
         .fold(rows.clamp(EXAMINED_ROWS, PORTION_ROWS), usize::min)
 }
 
-/// Returns how many average rows of a group have the texts of one portion, or [`READ_ITEMS`]. The size of the file
-/// does not tell that, because values that repeat take no room in it.
+/// Returns how many average rows of a row group have [`PORTION_BYTES`] of strings, or [`READ_ITEMS`] list items. The
+/// file size does not tell, because repeated values take almost no space in it.
 fn rows_at_a_time(group: &RowGroupMetaData) -> Option<usize> {
     let count = |number: i64| usize::try_from(number).unwrap_or_default();
     let rows = Some(count(group.num_rows())).filter(|rows| *rows > 0)?;
@@ -329,11 +337,12 @@ fn rows_at_a_time(group: &RowGroupMetaData) -> Option<usize> {
         }
         items = items.saturating_add(count(column.num_values()).saturating_sub(rows));
     }
+
     let fitting = |most: usize, all: usize| most / all.div_ceil(rows).max(1);
     Some(fitting(PORTION_BYTES, bytes).min(fitting(READ_ITEMS, items)).max(1))
 }
 
-/// Returns the columns of a chunk's file.
+/// Reads the schema from the footer of a chunk's file.
 pub(crate) fn stored_schema(store: &Store, chunk: &Manifest, file: &str) -> Result<Schema, Error> {
     schema_of(&chunk.object_name(file), &footer(store, chunk, file)?)
 }

@@ -1,4 +1,6 @@
-//! Chooses how the columns of a file are written, from its first rows. Pure.
+//! Chooses a file's Parquet writer properties (dictionaries, compression, Bloom filters) from a sample of its first
+//! rows.
+//! Pure.
 
 use std::io;
 
@@ -17,47 +19,46 @@ use parquet::schema::types::ColumnPath;
 use crate::plan::TRANSID;
 use crate::shape::RECORD;
 
-/// Names the form of the bytes, and not the version of this program. Change it when the same rows make other
-/// bytes. The n-gram filter has a version of its own.
+/// The `created_by` value versions the encoding, and not the program. Change it whenever the same rows give other
+/// bytes. The n-gram filter has its own version.
 pub(super) const CREATED_BY: &str = "loghold sealer 5";
 pub(super) const SHAPED_CREATED_BY: &str = "loghold sealer 6";
 /// The number of rows in a row group and in a page. Engines skip whole groups and pages.
 const ROW_GROUP_ROWS: usize = 64 << 10;
 const PAGE_ROWS: usize = 8 << 10;
-/// For columns of texts that rarely repeat, such as hashes. In pages over 256 KiB Zstandard searches less
+/// The rows in a page of high-cardinality strings, such as hashes. In pages over 256 KiB, Zstandard searches less
 /// thoroughly, and saves 6 % less.
 pub(super) const TEXT_PAGE_ROWS: usize = 4 << 10;
 /// Large payloads end a row group earlier, so that a reader can decode one in memory.
 const ROW_GROUP_BYTES: usize = 128 << 20;
 /// Compresses as well as level 3, in two thirds of the time.
 const ZSTD_LEVEL: i32 = 2;
-/// The levels that are tried for texts that rarely repeat, the fastest first: a higher level does not make
-/// hashes smaller.
+/// The levels that are tried for high-cardinality strings, fastest first. A higher level does not make hashes smaller.
 const ZSTD_LEVELS: [i32; 3] = [-1, 1, ZSTD_LEVEL];
-/// How much of a text or payload is kept in statistics. More of it would not help to skip rows.
+/// The length to which strings and binary values are truncated in statistics. More would not improve pruning.
 const STATISTICS_BYTES: usize = 32;
 /// With fewer rows than this, it hardly matters which columns have dictionaries.
 pub(super) const EXAMINED_ROWS: usize = 1 << 10;
-/// It does matter for a column in which those few rows take this much memory.
+/// Even with fewer rows, a column of at least this size is sampled.
 const EXAMINED_BYTES: usize = 256 << 10;
-/// A page of a list's items ends at this size. Until then the writer keeps eight bytes for each item that a dictionary
-/// has, which may have a single bit in the page.
+/// The page size for list items. Until a page ends, the writer buffers eight bytes for each dictionary-encoded item,
+/// which may take a single bit in the page.
 const LIST_PAGE_BYTES: usize = 128 << 10;
-/// The rows in a row group of a table that shapes itself. An engine tests a condition once for each entry of a group's
-/// dictionary, and with half as many rows a search in texts takes a third longer.
+/// The rows in a row group of a table with an inferred schema. An engine evaluates a predicate once for each entry of
+/// a group's dictionary, and with half as many rows a text search takes a third longer.
 pub(super) const SHAPED_GROUP_ROWS: usize = 128 << 10;
-/// Its writer and its readers have a row group in memory.
+/// The size limit of such a row group, which the writer and the readers hold in memory.
 const SHAPED_GROUP_BYTES: usize = 24 << 20;
-/// For the columns of such a table whose values rarely repeat. A higher level finds hardly more in them.
+/// The level for such a table's high-cardinality columns. A higher level hardly makes them smaller.
 const SHAPED_ZSTD_LEVEL: i32 = 1;
-/// A short file with more columns gets no dictionaries. Making one takes longer than writing its few rows.
+/// A file with one portion and more columns gets no dictionaries. Building them takes longer than writing its few rows.
 const WIDE_COLUMNS: usize = 256;
-/// Numbers get a dictionary if there seem to be no more different ones than this: a quarter of a row group.
+/// A numeric column gets a dictionary up to this estimated number of distinct values: a quarter of a row group.
 const NUMBERS_MAX: f64 = 32_768.0;
-/// The share of row groups that a Bloom filter fails to rule out. It then takes two to four bytes for each different id.
+/// The false positive rate of Bloom filters. They then need two to four bytes for each distinct id.
 const FALSE_HITS: f64 = 0.002;
 
-/// Returns what all files have in common. They are sorted by their first column.
+/// Returns the properties that all files share. Files are sorted by their first column.
 fn common_properties() -> Result<WriterPropertiesBuilder, ParquetError> {
     Ok(WriterProperties::builder()
         .set_writer_version(WriterVersion::PARQUET_1_0)
@@ -68,7 +69,7 @@ fn common_properties() -> Result<WriterPropertiesBuilder, ParquetError> {
         .set_data_page_row_count_limit(PAGE_ROWS)
         // The writer checks its limits after each batch of this many rows.
         .set_write_batch_size(1024)
-        // If a column gives up its dictionary halfway, fastparquet 2026.11 reads the rest as missing.
+        // If a column falls back from its dictionary halfway, fastparquet 2026.11 reads the remaining values as null.
         .set_dictionary_page_size_limit(ROW_GROUP_BYTES)
         .set_statistics_enabled(EnabledStatistics::Page)
         .set_statistics_truncate_length(Some(STATISTICS_BYTES))
@@ -80,8 +81,10 @@ fn common_properties() -> Result<WriterPropertiesBuilder, ParquetError> {
         }])))
 }
 
-/// A table that shapes itself may have a thousand columns, so only a first portion of some size is examined. `None`
-/// stands for a file with one portion. It is soon merged, and examining it would take longer than writing it.
+/// Returns the properties for a table with an inferred schema, given its `first` portion.
+///
+/// Such a table may have a thousand columns, so only a portion of some size is sampled. `first` is `None` for a file
+/// with one portion: it is soon compacted, and sampling would take longer than writing it.
 pub(super) fn properties_of_shape(
     schema: &Schema,
     first: Option<&RecordBatch>,
@@ -92,28 +95,33 @@ pub(super) fn properties_of_shape(
         .set_max_row_group_bytes(Some(SHAPED_GROUP_BYTES))
         .set_column_dictionary_enabled(RECORD.into(), false)
         .set_column_encoding(RECORD.into(), Encoding::DELTA_BINARY_PACKED);
+
     let fields = schema.flattened_fields();
     if first.is_none() && fields.len() > WIDE_COLUMNS {
         properties = properties.set_dictionary_enabled(false);
     }
+
     if fields.iter().any(|field| matches!(field.data_type(), DataType::List(_))) {
         let leaves = ArrowSchemaConverter::new().convert(schema)?;
         for items in leaves.columns().iter().filter(|leaf| leaf.max_rep_level() > 0) {
             properties = properties.set_column_data_page_size_limit(items.path().clone(), LIST_PAGE_BYTES);
         }
     }
+
     for id in schema.fields().iter().filter(|field| first.is_some() && is_id(field)) {
         let path = ColumnPath::new(vec![id.name().clone()]);
         properties = properties
             .set_column_bloom_filter_fpp(path.clone(), FALSE_HITS)
             .set_column_bloom_filter_max_ndv(path, SHAPED_GROUP_ROWS as u64);
     }
+
     let Some(sample) = first.and_then(sample_of) else { return Ok(properties.build()) };
     let fast = Compression::ZSTD(ZstdLevel::try_new(SHAPED_ZSTD_LEVEL)?);
     let halves = WriterProperties::builder().set_max_row_group_row_count(Some(sample.num_rows().div_ceil(2)));
     let differing = columns_that_differ(&sample)?;
     let has_numbers = differing.iter().any(|column| !is_text(&column.plain));
     let halves = has_numbers.then(|| draft(&sample, halves)).transpose()?;
+
     for Differing { place, plain, dictionary_bytes } in differing {
         let half = |number: usize| {
             dictionary_bytes_of(halves.as_ref()?.row_groups().get(number)?.columns().get(place)?)
@@ -128,7 +136,8 @@ pub(super) fn properties_of_shape(
     Ok(properties.build())
 }
 
-/// People search such a column for one value, and its statistics rule out no row group, so it gets a Bloom filter.
+/// Returns whether a column holds string ids. These get a Bloom filter, because min/max statistics cannot prune a
+/// lookup.
 fn is_id(field: &Field) -> bool {
     let name = field.name();
     *field.data_type() == DataType::Utf8
@@ -136,7 +145,7 @@ fn is_id(field: &Field) -> bool {
             || ["_id", "Id", "ID", "_uuid"].iter().any(|end| name.ends_with(end)))
 }
 
-/// Returns the part of a first portion that is worth examining: of a few rows, only the columns that are large.
+/// Returns the part of a first portion that is worth sampling. If it has few rows, that is only its large columns.
 fn sample_of(first: &RecordBatch) -> Option<RecordBatch> {
     if first.num_rows() >= EXAMINED_ROWS {
         return Some(first.slice(0, first.num_rows().min(TEXT_PAGE_ROWS)));
@@ -148,15 +157,19 @@ fn sample_of(first: &RecordBatch) -> Option<RecordBatch> {
     first.project(&large).ok().filter(|_| !large.is_empty())
 }
 
-/// Takes the sizes of the dictionaries for both halves of a sample, and for the whole. Prices rarely repeat within a
-/// sample, and often within a row group. The values that are in both halves show how many there are in all, as
-/// marked fish do in a second catch. Times that repeat only in neighbouring rows have none in both.
+/// Estimates whether a numeric column has at most [`NUMBERS_MAX`] distinct values, from the dictionary sizes of the
+/// two halves of a sample and of the whole.
+///
+/// This is a capture-recapture (Lincoln-Petersen) estimate, based on the values that occur in both halves. Prices
+/// rarely repeat within a sample, but often within a row group. Timestamps that repeat only in adjacent rows have no
+/// overlap.
 #[expect(clippy::cast_precision_loss, reason = "it is an estimate")]
 fn has_few_numbers(sizes: [i64; 3]) -> bool {
     let [one, other, whole] = sizes.map(|bytes| bytes as f64 / 8.0);
     one * other <= NUMBERS_MAX * (one + other - whole)
 }
 
+/// Returns the properties for a table whose columns a plan defines, given its `first` portion.
 pub(super) fn properties(first: &RecordBatch) -> Result<WriterProperties, ParquetError> {
     let mut properties = common_properties()?;
     let (texts, numbers): (Vec<_>, Vec<_>) =
@@ -164,18 +177,21 @@ pub(super) fn properties(first: &RecordBatch) -> Result<WriterProperties, Parque
     for column in numbers {
         properties = properties.set_column_dictionary_enabled(column.column_path().clone(), false);
     }
+
     for (path, compression) in compressions(first, &texts)? {
         properties = properties
             .set_column_dictionary_enabled(path.clone(), false)
             .set_column_data_page_row_count_limit(path.clone(), TEXT_PAGE_ROWS)
             .set_column_compression(path, compression);
     }
-    // This encoding saves 2 % of a file. fastparquet misreads it if a difference needs more than 28 bits, so
-    // no other column may have it: the ids of a chunk never differ by so much.
+
+    // Delta encoding saves 2 % of a file. fastparquet misreads it if a delta needs more than 28 bits, so only this
+    // column uses it: the ids in a chunk never differ by that much.
     let transid = ColumnPath::from(TRANSID);
     properties = properties
         .set_column_dictionary_enabled(transid.clone(), false)
         .set_column_encoding(transid, Encoding::DELTA_BINARY_PACKED);
+
     if first.schema().column_with_name("appended_at").is_some() {
         let payload = ColumnPath::from("bytes");
         properties = properties
@@ -187,21 +203,21 @@ pub(super) fn properties(first: &RecordBatch) -> Result<WriterProperties, Parque
 
 /// A column whose values rarely repeat in the first rows.
 struct Differing {
-    /// Its number among all columns.
+    /// The index among the leaf columns.
     place: usize,
-    /// How it turns out without a dictionary.
+    /// The column's metadata when it is encoded without a dictionary.
     plain: ColumnChunkMetaData,
     dictionary_bytes: i64,
 }
 
-/// Returns the columns whose first rows a dictionary would only make larger.
+/// Returns the columns whose first rows have too many distinct values for a dictionary.
 fn columns_that_differ(first: &RecordBatch) -> Result<Vec<Differing>, ParquetError> {
     let with_dictionaries = |has| WriterProperties::builder().set_dictionary_enabled(has);
     let listed = draft(first, with_dictionaries(true))?;
     let plain = draft(first, with_dictionaries(false))?;
     let differing =
         columns(&listed).zip(columns(&plain)).enumerate().filter_map(|(place, (listed, plain))| {
-            // Texts profit from a dictionary even if few of them repeat, numbers only if half of them do.
+            // Strings benefit from a dictionary even if few of them repeat, numbers only if half of them do.
             let percent = if is_text(plain) { 95 } else { 50 };
             let bytes = dictionary_bytes_of(listed)
                 .filter(|bytes| 100 * bytes > percent * plain.uncompressed_size())?;
@@ -223,10 +239,12 @@ fn compressions(
     if texts.is_empty() {
         return Ok(Vec::new());
     }
+
     let schema = first.schema();
     let names = texts.iter().filter_map(|text| text.column_path().parts().first());
     let rows = first.project(&names.map(|name| schema.index_of(name)).collect::<Result<Vec<_>, _>>()?)?;
     let page = rows.slice(0, rows.num_rows().min(TEXT_PAGE_ROWS));
+
     let mut drafts = Vec::new();
     for level in ZSTD_LEVELS {
         let compression = Compression::ZSTD(ZstdLevel::try_new(level)?);
@@ -236,6 +254,7 @@ fn compressions(
             .set_compression(compression);
         drafts.push((compression, draft(&page, properties)?));
     }
+
     let chosen = texts.iter().enumerate().filter_map(|(place, text)| {
         let size = |draft| columns(draft).nth(place).map(ColumnChunkMetaData::compressed_size);
         let least = drafts.iter().filter_map(|(_, draft)| size(draft)).min()?;
@@ -249,7 +268,7 @@ fn is_text(column: &ColumnChunkMetaData) -> bool {
     column.column_type() == Type::BYTE_ARRAY
 }
 
-/// Encodes these rows, and returns the sizes of the result.
+/// Encodes rows as a trial, and returns only the metadata, with the sizes.
 fn draft(rows: &RecordBatch, properties: WriterPropertiesBuilder) -> Result<ParquetMetaData, ParquetError> {
     let properties = properties
         .set_dictionary_page_size_limit(ROW_GROUP_BYTES)

@@ -1,4 +1,4 @@
-//! The range of each column's values in a file, from the file's footer.
+//! Reads each column's min/max statistics from a Parquet footer, and converts them to Iceberg's lower and upper bounds.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -12,10 +12,10 @@ use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData, ParquetMetaD
 use crate::files::field_ids::TableColumn;
 use crate::files::parquet_file::{CREATED_WITHOUT_NAN, unread};
 
-/// How many columns of a file have ranges. Each takes memory for each chunk.
+/// The maximum number of columns with a range in one file. Each range needs memory for every chunk.
 pub(crate) const COLUMNS_MAX: usize = 200;
 
-/// A single value, encoded as Iceberg does it.
+/// A value in Iceberg's single-value serialization.
 type Value = Vec<u8>;
 
 /// Returns the ranges in the Parquet files of a new chunk.
@@ -28,7 +28,8 @@ pub(crate) fn ranges_of(files: &[(String, Bytes)]) -> Result<BTreeMap<String, Ve
     files.iter().filter(|(name, _)| name.ends_with(".parquet")).map(of_file).collect()
 }
 
-/// Returns the first columns of a file by its own names, because a name can move to another field id.
+/// Returns a file's first scalar columns, with the names that they have in that file. A name can move to another
+/// field id.
 pub(crate) fn numbered_columns(footer: &ParquetMetaData) -> Vec<TableColumn> {
     let schema = parquet_to_arrow_schema(footer.file_metadata().schema_descr(), None);
     schema.iter().flat_map(|schema| TableColumn::of_single(schema.fields())).take(COLUMNS_MAX).collect()
@@ -44,7 +45,7 @@ pub(crate) fn column_ranges(metadata: &ParquetMetaData, columns: &[TableColumn])
     columns.iter().filter_map(|column| column_range(metadata, column)).collect()
 }
 
-/// `None` if the range in some row group is unknown.
+/// Returns a column's range over all row groups, or `None` if it is unknown in one of them.
 fn column_range(metadata: &ParquetMetaData, column: &TableColumn) -> Option<ColumnRange> {
     let mut range: Option<(Value, Value)> = None;
     let mut nulls = 0;
@@ -61,6 +62,7 @@ fn column_range(metadata: &ParquetMetaData, column: &TableColumn) -> Option<Colu
         if i64::try_from(nulls_of_group) == Ok(group.num_rows()) {
             continue;
         }
+
         let single = |value: Option<&[u8]>| single_value(&column.kind, statistics.physical_type(), value?);
         let low = single(statistics.min_bytes_opt())?;
         let high = single(statistics.max_bytes_opt())?;
@@ -71,8 +73,9 @@ fn column_range(metadata: &ParquetMetaData, column: &TableColumn) -> Option<Colu
             if is_less(&greatest, &high)? { high } else { greatest },
         ));
     }
+
     let (mut least, mut greatest) = range?;
-    // SQL finds both zeros equal, and Iceberg's readers do not. So a range that ends with one has the other too.
+    // SQL treats -0.0 and 0.0 as equal, but Iceberg's readers do not. So a range that ends at zero includes both.
     let is_zero =
         |value: &[u8]| column.kind == "f64" && order("f64", value, &[0; 8]) == Some(Ordering::Equal);
     if is_zero(&least) {
@@ -84,8 +87,8 @@ fn column_range(metadata: &ParquetMetaData, column: &TableColumn) -> Option<Colu
     Some(ColumnRange { column: column.id, least, greatest, nulls })
 }
 
-/// Returns a value of Parquet's statistics in the form of Iceberg. They only differ for decimals, which Iceberg
-/// has with the highest byte first, and in as few bytes as possible.
+/// Converts a value from Parquet's statistics to Iceberg's serialization. They differ only for decimals, which
+/// Iceberg stores big-endian, in as few bytes as possible.
 fn single_value(kind: &str, stored: Type, value: &[u8]) -> Option<Value> {
     if !kind.starts_with("decimal") {
         return Some(value.into());
@@ -99,13 +102,13 @@ fn single_value(kind: &str, stored: Type, value: &[u8]) -> Option<Value> {
     number.to_be_bytes().get((signs as usize - 1) / 8..).map(Value::from)
 }
 
-/// Reads the digits of a decimal: a signed number with the highest byte first.
+/// Parses the unscaled value of a decimal, in big-endian two's complement.
 fn decimal(value: &[u8]) -> Option<i128> {
     let (first, rest) = value.split_first().filter(|_| value.len() <= 16)?;
     Some(rest.iter().fold(first.cast_signed().into(), |number: i128, byte| number << 8 | i128::from(*byte)))
 }
 
-/// Compares two values in the form of Iceberg. `None` for the unsigned numbers of the first releases.
+/// Compares two values in Iceberg's serialization. Returns `None` for the unsigned integers of the first releases.
 fn order(kind: &str, one: &[u8], other: &[u8]) -> Option<Ordering> {
     fn of<const N: usize, T: PartialOrd>(read: fn([u8; N]) -> T, values: [&[u8]; 2]) -> Option<Ordering> {
         let [one, other] = values;

@@ -1,9 +1,9 @@
-//! Tells a file that is lost from one that was removed because its chunk is dead.
+//! Distinguishes a lost file from one that was deleted because its chunk was replaced or has expired.
 
 use chunk_store::{Error, ManifestChain};
 
-/// Makes the error for a missing file a passing one, if its chunk has left the dataset since the chain was read. That
-/// happens to a process that has stalled for longer than the grace.
+/// Turns the error for a missing file into a transient one, if its chunk has left the dataset since the chain was
+/// read. That happens to a process that has stalled for longer than the grace period.
 pub(crate) fn unless_removed(chain: &ManifestChain, error: Error) -> Error {
     let Error::Damaged { name, .. } = &error else { return error };
     let mut newer = chain.clone();
@@ -16,7 +16,7 @@ pub(crate) fn unless_removed(chain: &ManifestChain, error: Error) -> Error {
     }
 }
 
-/// Reads the chain to its end, and returns true if an object belongs to a chunk that it has no use for.
+/// Refreshes the chain, and returns whether an object belongs to a chunk that is no longer live, and may be deleted.
 pub(crate) fn is_removed(chain: &mut ManifestChain, object: &str) -> Result<bool, Error> {
     let Some(folder) = chunk_store::chunk_folder(object) else { return Ok(false) };
     chain.refresh()?;

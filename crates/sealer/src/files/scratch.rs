@@ -1,5 +1,6 @@
-//! `Scratch`: room for the files that only this process has. They are in memory up to a budget, and on a disk
-//! beyond it.
+//! `Scratch`: temporary storage for files that only this process uses. Files are kept in memory up to a limit, and
+//! spill
+//! to disk beyond it.
 
 use std::io;
 use std::ops::Range;
@@ -13,12 +14,12 @@ use host::Disk;
 
 use crate::files::work::WorkGuard;
 
-/// Room for the files of unsealed records, for the descriptions of tables, and for merged files until they are
-/// finished. Nothing in it outlives the process. Cloning is cheap, and all clones share one budget.
+/// Temporary storage for the files of unsealed records, for table metadata, and for compacted files until they are
+/// finished. Nothing in it outlives the process. Cloning is cheap, and all clones share one memory limit.
 #[derive(Clone, Debug)]
 pub struct Scratch {
     files: Arc<Room>,
-    /// For the jobs that make files.
+    /// The memory pool of the jobs that write Parquet files.
     memory: budget::MemoryPool,
     guard: Option<Arc<dyn WorkGuard>>,
 }
@@ -34,7 +35,7 @@ struct Room {
     written: AtomicU64,
 }
 
-/// The content of one file. Its room is free again when the last clone is dropped.
+/// The content of one temporary file. Its memory or disk space is freed when the last clone is dropped.
 #[derive(Clone, Debug)]
 pub(crate) struct Blob(Arc<Stored>);
 
@@ -52,13 +53,13 @@ enum Content {
 }
 
 impl Scratch {
-    /// Returns room in memory alone. Files of earlier snapshots go early when all files take more than this.
+    /// Returns storage without a disk. Files of earlier snapshots are evicted early once all files exceed `bytes_max`.
     pub fn in_memory(bytes_max: u64) -> Scratch {
         Scratch::new(bytes_max, None)
     }
 
-    /// Returns room with at most this much in memory, and the rest in a directory. Removes the numbered files that an
-    /// earlier process has left there, so the directory must serve no other purpose.
+    /// Returns storage that keeps up to `memory_bytes_max` in memory, and the rest in a directory. Removes the
+    /// numbered files that an earlier process has left there, so the directory must serve no other purpose.
     ///
     /// # Errors
     /// Those of the disk.
@@ -73,13 +74,13 @@ impl Scratch {
         Scratch { files, memory: Budget::default().tables, guard: None }
     }
 
-    /// Lets the jobs that make files take their memory from a room, and wait for it.
+    /// Makes the jobs that write Parquet files reserve their memory in this pool, and wait for it if necessary.
     #[must_use]
     pub fn within(self, memory: &budget::MemoryPool) -> Scratch {
         Scratch { memory: memory.clone(), ..self }
     }
 
-    /// Returns the same room for the jobs of one table.
+    /// Returns a handle to the same storage, whose jobs report to one table's `guard`.
     #[must_use]
     pub fn guarded_by(&self, guard: Arc<dyn WorkGuard>) -> Scratch {
         Scratch { guard: Some(guard), ..self.clone() }
@@ -103,22 +104,23 @@ impl Scratch {
         self.files.disk_bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns how much room its disk has, or 0.
+    /// Returns the free space on the disk, or 0 if it is unknown or there is no disk.
     pub(crate) fn free_bytes(&self) -> u64 {
         self.files.disk.as_ref().and_then(|disk| disk.space().ok()).map_or(0, |space| space.free)
     }
 
-    /// Returns whether the memory is beyond its budget, which only happens without a disk.
+    /// Returns whether the files exceed the memory limit, which only happens without a disk.
     pub(crate) fn is_overfull(&self) -> bool {
         self.files.disk.is_none() && self.memory_bytes() > self.files.memory_bytes_max
     }
 
+    /// Stores a file in memory if the limit allows it or there is no disk, and otherwise on disk.
     pub(crate) fn keep(&self, bytes: &[u8]) -> io::Result<Blob> {
         let room = Arc::clone(&self.files);
         let len = bytes.len() as u64;
         let fits = room.memory_bytes.fetch_add(len, Ordering::Relaxed) + len <= room.memory_bytes_max;
         if fits || room.disk.is_none() {
-            // The caller's buffer may be much larger than its content, and the budget would not notice.
+            // Copy, because the caller's buffer may be much larger than its content, which the limit would not count.
             let content = Content::InMemory(Bytes::copy_from_slice(bytes));
             return Ok(Blob(Arc::new(Stored { room, len, content })));
         }
@@ -126,21 +128,21 @@ impl Scratch {
         self.keep_on_disk(bytes)
     }
 
-    /// Fails if there is no disk.
+    /// Stores a file on disk. Fails if there is no disk.
     pub(crate) fn keep_on_disk(&self, bytes: &[u8]) -> io::Result<Blob> {
         let room = Arc::clone(&self.files);
         let len = bytes.len() as u64;
         let disk = self.files.disk.as_ref().ok_or(io::ErrorKind::Unsupported)?;
         room.disk_bytes.fetch_add(len, Ordering::Relaxed);
         let name = PathBuf::from(room.written.fetch_add(1, Ordering::Relaxed).to_string());
-        // It exists before the write, so that a file that fails halfway is removed.
+        // The guard is created before the write, so that a partly written file is removed.
         let stored = Stored { room, len, content: Content::OnDisk(name.clone()) };
         disk.create_file(&name)?.write_all_at(bytes, 0)?;
         Ok(Blob(Arc::new(stored)))
     }
 }
 
-/// Without a disk, and without any bound.
+/// Unlimited storage in memory.
 impl Default for Scratch {
     fn default() -> Scratch {
         Scratch::in_memory(u64::MAX)
@@ -177,7 +179,7 @@ impl Blob {
 impl Drop for Stored {
     fn drop(&mut self) {
         if let (Content::OnDisk(name), Some(disk)) = (&self.content, &self.room.disk) {
-            // The next start removes a file that stays.
+            // If this fails, the next start removes the file.
             let _may_stay = disk.remove_file(name);
             self.room.disk_bytes.fetch_sub(self.len, Ordering::Relaxed);
         } else {

@@ -1,8 +1,9 @@
-//! The two files of a chunk whose table shapes itself: its rows, and the shape after its last record.
+//! Writes and reads the two files of a chunk with an inferred schema: its rows, and the schema as of its last record.
 //!
-//! The shape is a file of the chunk, so the manifest that commits the rows also commits their columns, and a copy of
-//! the chunk can be read alone. The name of that file has the *generation*, which grows when a pin has all rows made
-//! again. A field id keeps its meaning within a generation.
+//! The schema is a file of the chunk, so the manifest that commits the rows also commits their columns, and a copy of
+//! the
+//! chunk is self-contained. The schema file's name contains the *generation*, which increases whenever a pin (a type
+//! override) rewrites all rows. A field id keeps its meaning within a generation.
 
 use std::collections::HashMap;
 
@@ -20,13 +21,13 @@ use crate::shape::{Rebuilder, Rows, Shape, conform};
 /// The version of such a chunk's manifest.
 pub(crate) const VERSION: u32 = 2;
 
-/// The memory for a longer record is taken before it is read.
+/// For a longer record, memory is reserved before it is parsed.
 const LONG_RECORD_BYTES: usize = 16 << 10;
 
 /// The first bytes of a file, and its rest with the number of its rows.
 pub(crate) type Encoded = (Front, (Bytes, u64));
 
-/// The shape of a store's table.
+/// A table's inferred schema as a chunk stores it, with its generation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Shaped {
     /// The name of the file with the rows.
@@ -36,7 +37,7 @@ pub(crate) struct Shaped {
 }
 
 impl Shaped {
-    /// Reads the shape of a chunk. `None` if its columns come from a plan.
+    /// Reads the inferred schema of a chunk. Returns `None` if a plan defines its columns.
     pub(crate) fn of(store: &Store, chunk: &Manifest) -> Result<Option<Shaped>, Error> {
         Shaped::read_with(chunk, |name| store.read_file(chunk, name))
     }
@@ -49,6 +50,7 @@ impl Shaped {
         if chunk.version < VERSION {
             return Ok(None);
         }
+
         let file = chunk.files.keys().find(|name| name.ends_with(".parquet")).cloned();
         let (file, generation) = file
             .zip(generation(chunk))
@@ -59,12 +61,12 @@ impl Shaped {
         Ok(Some(Shaped { file, generation, shape }))
     }
 
-    /// Returns the file with the shape.
+    /// Returns the name and the content of the schema file.
     pub(crate) fn shape_file(&self) -> (String, Bytes) {
         (shape_file(self.generation), self.shape.encode().into())
     }
 
-    /// Returns the records of the chunk that this is the shape of, some thousand at a time.
+    /// Rebuilds the records from a Parquet file with this schema, in batches.
     pub(crate) fn records(
         &self,
         rows: Bytes,
@@ -76,11 +78,12 @@ impl Shaped {
         }))
     }
 
-    /// Makes the file of the records that `feed` adds. Returns it with its number of rows, the shape after it, and
-    /// what `feed` returns.
+    /// Encodes the records that `feed` adds as a Parquet file. Returns the file, the schema after its last record,
+    /// and the result of `feed`.
     ///
-    /// A file has one schema. If a late record changes the shape, `feed` is called once more, so that the rows need
-    /// not be kept in memory.
+    /// A file has one schema. If a record after the first batch changes the schema, `feed` is called again with the
+    /// final one, so that the rows need not be kept in memory. It is also called again if the job restarts for lack
+    /// of memory.
     pub(crate) fn encode<T>(
         &self,
         (scratch, job): (&Scratch, Job),
@@ -105,6 +108,7 @@ impl Shaped {
                     encoder_bytes,
                     read_bytes,
                 };
+
                 let result = feed(&mut filling)?;
                 filling.hand_over(true)?;
                 let shape = filling.rows.into_shape();
@@ -127,17 +131,18 @@ impl Shaped {
     }
 }
 
-/// A file while records are added to it.
+/// One attempt to encode a file: converts records to rows, and passes full batches to the encoder.
 pub(crate) struct Filling<'a, 's> {
     file: &'a str,
     work: &'a mut Work<'s>,
     job: Job,
     rows: Rows,
-    /// That of the first rows, unless an earlier try has found the final one.
+    /// The file's schema: that of the first batch, or the final one if an earlier attempt has found it.
     schema: Option<SchemaRef>,
+    /// Whether `schema` comes from an earlier attempt.
     is_final: bool,
     encoder: Option<Encoder>,
-    /// Whether rows had another schema than the file.
+    /// Whether the schema has changed since the first batch. This attempt then only determines the final schema.
     is_stale: bool,
     /// The memory of the encoder, and of the chunk that is being read.
     encoder_bytes: usize,
@@ -162,15 +167,16 @@ impl Filling<'_, '_> {
         self.work.need(self.rows.memory_bytes() + self.encoder_bytes + self.read_bytes + more)
     }
 
-    /// Adds the records of a chunk with this shape.
+    /// Adds the records of a chunk, which are rebuilt with its `own` schema.
     pub(crate) fn add_chunk(&mut self, store: &Store, chunk: &Manifest, own: &Shaped) -> Result<(), Error> {
         self.need(usize::try_from(chunk.bytes()).unwrap_or(0))?;
         let (reader, memory) = reader_of_shape(&own.file, store.read_file(chunk, &own.file)?)?;
         self.need(memory)?;
         self.rows.rewrite_from(&own.shape);
+
         for rows in reader {
             let rows = rows.map_err(|error| unread(&own.file, error))?;
-            // Its records are in memory too.
+            // The rebuilt records need memory too.
             self.read_bytes = memory + 3 * rows.get_array_memory_size();
             self.need(0)?;
             let records = Rebuilder::new(&own.shape, &rows).and_then(|rows| rows.records());
@@ -184,6 +190,7 @@ impl Filling<'_, '_> {
         Ok(())
     }
 
+    /// Passes the current batch to the encoder.
     fn hand_over(&mut self, is_last: bool) -> Result<(), Error> {
         let unmade = |error| Error::damaged(self.file, format!("the table could not be built: {error}"));
         let rows_bytes = self.rows.memory_bytes() + self.read_bytes;
@@ -195,13 +202,15 @@ impl Filling<'_, '_> {
             self.encoder_bytes = 0;
             return Ok(());
         }
+
         let encoder = self.encoder.get_or_insert_with(|| {
             let front = Front::new(Some(self.work.scratch.clone()).filter(|_| self.job.is_stored()));
             let encoder =
                 Encoder::of_shape(self.file, SchemaRef::clone(schema)).short(is_last).with_front(front);
-            // A file of one portion gets its filter when it is merged.
+            // A file with one portion gets its n-gram filter when it is compacted.
             if self.job.is_stored() && !is_last { encoder.with_filter() } else { encoder }
         });
+
         self.work.need(rows_bytes + encoder.memory_bytes())?;
         encoder.add(&if is_wide(schema) { rows } else { conform(&rows, schema).map_err(unmade)? })?;
         self.encoder_bytes = encoder.memory_bytes();
@@ -223,15 +232,15 @@ pub(crate) fn tables_of(chunk: &Manifest) -> impl Iterator<Item = &String> {
     chunk.files.keys().filter(|file| generation(chunk).is_none() || file.ends_with(".parquet"))
 }
 
-/// Returns whether a pin has replaced some chunks, and not the last one yet. No epoch may begin then, because the table
-/// still needs the chunks that it has replaced.
+/// Returns whether a pin's rewrite has replaced some chunks, but not yet the last one. No epoch may begin then,
+/// because readers still need the replaced chunks.
 pub(crate) fn is_pin_under_way(chain: &ManifestChain) -> bool {
     let present = chain.last_live().and_then(generation);
     present.is_some() && chain.live().into_iter().any(|chunk| generation(chunk) > present)
 }
 
-/// Returns the chunks that make up the table. They are the live ones, except while a pin is applied: that replaces
-/// them from the first to the last, and until it has reached the last one, the table has the chunks that it replaced.
+/// Returns the chunks that readers see. These are the live chunks, except during a pin's rewrite. That replaces the
+/// chunks from first to last, and until it has replaced the last one, readers see the original chunks.
 ///
 /// # Errors
 /// If the table [is torn](is_torn).
@@ -246,25 +255,26 @@ pub(crate) fn shown_chunks(chain: &ManifestChain) -> Result<Vec<&Manifest>, Erro
     })
 }
 
-/// Returns whether no generation has all rows. That happens when a loss is accepted that has hit a pin's manifest, or
-/// has interrupted a pin. An engine would then miss rows, or read a pinned column as null.
+/// Returns whether no generation has all rows. That happens after an accepted data loss that has destroyed a manifest
+/// of a pin's rewrite, or has interrupted it. An engine would then miss rows, or read a pinned column as null.
 pub(crate) fn is_torn(chain: &ManifestChain) -> bool {
     shown_chunks(chain).is_err()
 }
 
-/// Returns the chunks that the pin under way has made, each before those that it has replaced.
+/// Returns the chunks that the unfinished rewrite has created, each before any that it has replaced.
 pub(crate) fn made_by_pin(chain: &ManifestChain) -> Vec<&Manifest> {
     before_pin(chain).map(|(_, made)| made).unwrap_or_default()
 }
 
-/// Returns the chunks as they were before the pin that is under way, and those that it has made. `None` if the chain lacks
-/// one of them.
+/// Returns the chunks from before the unfinished rewrite, and those that it has created. Returns `None` if the chain
+/// lacks one of them.
 fn before_pin(chain: &ManifestChain) -> Option<(Vec<&Manifest>, Vec<&Manifest>)> {
     let mut ahead = chain.live();
     let present = chain.last_live().and_then(generation);
-    // If a chunk was published twice, the first counts, so that the search only leads back.
+    // If a chunk was published twice, its first manifest counts, so that the search only moves backwards and ends.
     let by_id: HashMap<&String, &Manifest> =
         chain.manifests().iter().rev().map(|chunk| (&chunk.chunk, chunk)).collect();
+
     let (mut shown, mut made) = (Vec::new(), Vec::new());
     while let Some(chunk) = ahead.pop() {
         if generation(chunk) > present && !chunk.replaces.is_empty() {
@@ -276,6 +286,7 @@ fn before_pin(chain: &ManifestChain) -> Option<(Vec<&Manifest>, Vec<&Manifest>)>
             shown.push(chunk);
         }
     }
+
     shown.sort_by_key(|chunk| chunk.first_transid);
     Some((shown, made))
 }

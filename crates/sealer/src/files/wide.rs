@@ -1,7 +1,8 @@
 //! `WideWriter`: writes a table with many columns one column at a time.
 //!
-//! The writer of a column has a dictionary and a compressor, which take 100 KiB or more however few values it has. So the rows of a
-//! group wait until it is complete, and only one such writer exists.
+//! Each column writer has a dictionary and a compressor, which need at least 100 KiB even for few values. So the rows
+//! of a
+//! row group are buffered until it is complete, and only one column writer exists at a time.
 
 use std::io;
 use std::sync::Arc;
@@ -22,16 +23,17 @@ use crate::files::properties::{SHAPED_GROUP_ROWS, TEXT_PAGE_ROWS, properties_of_
 /// A row group ends with the rows that bring it to this size.
 const GROUP_BYTES: usize = 24 << 20;
 
-/// The first rows are examined up to this size.
+/// The maximum size of the sample from which a column's encoding is chosen.
 const SAMPLE_BYTES: usize = 1 << 20;
 
-/// The memory for what a footer and the indices say about one column of one row group.
+/// The memory for one column chunk's metadata in the footer and the page indexes.
 pub(super) const COLUMN_CHUNK_BYTES: usize = 1200;
 
-/// A file of a table that shapes itself, while it is written.
+/// Writes one Parquet file of a wide table with an inferred schema.
 pub(super) struct WideWriter {
     file: SerializedFileWriter<Vec<u8>>,
-    /// Each column with values within its structs and lists, and how it is written, once the first group has shown that.
+    /// Each leaf column, wrapped in its structs and lists, with its writer properties once the first row group has
+    /// set them.
     leaves: Vec<(FieldRef, Option<WriterPropertiesPtr>)>,
     waiting: Vec<Packed>,
     rows: usize,
@@ -39,7 +41,7 @@ pub(super) struct WideWriter {
 }
 
 impl WideWriter {
-    /// A short file is not examined.
+    /// If the file `is_short`, with only one portion, no column is sampled.
     pub(super) fn new(schema: &Schema, is_short: bool) -> Result<WideWriter, ParquetError> {
         let properties = Arc::new(properties_of_shape(schema, None)?);
         let root = ArrowSchemaConverter::new().convert(schema)?.root_schema_ptr();
@@ -71,6 +73,7 @@ impl WideWriter {
         if std::mem::take(&mut self.rows) == 0 {
             return Ok(());
         }
+
         let mut group = self.file.next_row_group()?;
         for (leaf, properties) in &mut self.leaves {
             let schema = Arc::new(Schema::new([Arc::clone(leaf)]));
@@ -84,17 +87,17 @@ impl WideWriter {
         group.close().map(drop)
     }
 
-    /// Returns how many columns its finished row groups have together.
+    /// Returns the number of column chunks in the finished row groups.
     pub(super) fn column_chunks(&self) -> usize {
         self.file.flushed_row_groups().len() * self.leaves.len()
     }
 
-    /// Estimates its memory while it ends the present group, without the finished bytes.
+    /// Estimates the peak memory while the current row group is flushed, without the finished bytes.
     pub(super) fn memory_bytes(&self) -> usize {
         2 * self.bytes + (self.column_chunks() + 3 * self.leaves.len()) * COLUMN_CHUNK_BYTES
     }
 
-    /// Counts the waiting rows as they are in memory.
+    /// Estimates the size of the file. Buffered rows count with their size in memory.
     pub(super) fn bytes_so_far(&self) -> usize {
         self.file.bytes_written() + self.bytes
     }
@@ -115,7 +118,7 @@ impl WideWriter {
     }
 }
 
-/// Returns a field once for each column with values in it, each time without the others.
+/// Splits a field into one field for each leaf column, each with only the structs and lists that lead to that leaf.
 fn leaves_of(field: &FieldRef) -> Vec<FieldRef> {
     let around = |of| Arc::new(Field::clone(field).with_data_type(of));
     match field.data_type() {
@@ -131,7 +134,7 @@ fn leaves_of(field: &FieldRef) -> Vec<FieldRef> {
     }
 }
 
-/// Returns how many columns with values a file has.
+/// Returns the number of leaf columns in a type.
 pub(super) fn count_leaves(of: &DataType) -> usize {
     match of {
         DataType::Struct(fields) => fields.iter().map(|field| count_leaves(field.data_type())).sum(),
@@ -153,7 +156,8 @@ fn sample(schema: &SchemaRef, leaf: &Field, all: &[Packed]) -> Result<RecordBatc
     Ok(join_batches(schema, &batches)?)
 }
 
-/// The library only makes the writers of a whole file, so each column gets a file of its own, which is never written.
+/// Encodes one leaf column. The `parquet` crate only creates the writers for a whole file, so this uses a dummy file
+/// with that single column.
 fn encoded(
     (schema, leaf): (SchemaRef, &Field),
     properties: WriterPropertiesPtr,

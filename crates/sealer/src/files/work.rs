@@ -1,7 +1,10 @@
-//! `Work`: the memory of one job that makes a file.
+//! Memory reservations for the jobs that write Parquet files.
 //!
-//! Nobody knows beforehand how much a job needs, so it asks for more as it goes. If that is not free, it drops all that it has,
-//! waits for a larger share, and begins again. So no job waits while it holds memory, and the budget changes no byte of a file.
+//! A job's memory is not known in advance, so the job grows its reservation as it goes. If the pool cannot grant
+//! more, the
+//! job releases everything, waits for a larger reservation, and restarts. So no job waits while it holds memory, and
+//! the
+//! memory budget never affects a file's bytes.
 
 use std::fmt;
 
@@ -10,40 +13,42 @@ use chunk_store::Error;
 
 use crate::files::scratch::Scratch;
 
-/// What a job begins with, and the least that it waits for when it begins again.
+/// A job's initial reservation, and the minimum reservation after a restart.
 const FIRST_BYTES: usize = 1 << 20;
 const AGAIN_BYTES_MIN: usize = 48 << 20;
 
-/// A job that needs less is not what ends a process.
+/// From this reservation on, a job is *heavy*. A smaller job is unlikely to make the process run out of memory.
 const HEAVY_BYTES: usize = 16 << 20;
 
-/// Hears of the jobs that make the files of one table, and can stop them. A job has the same name when it is tried again,
-/// also by the next process.
+/// Observes the jobs that write the files of one table, and can reject them. A job keeps its name when it is retried,
+/// even by the next process.
 pub trait WorkGuard: fmt::Debug + Send + Sync {
-    /// Is asked before each job. Returns whether the job is to count as heavy, and to run without other heavy ones.
+    /// Called before each job. Returns whether the job counts as heavy, and must run without other heavy jobs.
     ///
     /// # Errors
-    /// Says why the job must not run.
+    /// The job must not run.
     fn admit(&self, job: &str) -> Result<bool, Error>;
 
-    /// Is called before a job takes much memory.
+    /// Called before a job uses much memory.
     fn note_heavy(&self, job: &str);
 
-    /// Is called when such a job has ended, in whatever way.
+    /// Called when a heavy job has ended, whether or not it succeeded.
     fn note_end(&self, job: &str);
 }
 
 /// A kind of job, and the first record of its file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Job {
-    /// A part of the unsealed records.
+    /// Encodes a part of the unsealed records, for queries.
     Part(u64),
     Seal(u64),
-    /// Also a chunk without some of its rows.
+    /// Compacts chunks, or rewrites a chunk without some of its rows.
     Merge(u64),
+    /// Rewrites a chunk for a pin.
     Pin(u64),
+    /// Repairs a lost file.
     Mend(u64),
-    /// The newest rows, for people.
+    /// Reads the newest rows, for display.
     Peek,
 }
 
@@ -65,21 +70,21 @@ impl Job {
     }
 }
 
-/// One job while it runs.
+/// A running job with its memory reservation.
 pub(crate) struct Work<'s> {
     pub(crate) scratch: &'s Scratch,
     job: String,
     share: Reservation,
-    /// How much it may take. That is more than its share if it has the whole room.
+    /// How many bytes the job may use. This exceeds the reservation if the job has reserved the whole pool.
     granted: usize,
-    /// What it has asked for in vain.
+    /// The amount that the pool could not grant. If it is set, the job restarts.
     lacks: Option<usize>,
     is_heavy: bool,
 }
 
 impl Scratch {
-    /// Runs a job, and returns its result with its memory. The thread must have no
-    /// other share of this room.
+    /// Runs a job, and returns its result with its reservation. `run` is called again after each restart. To avoid a
+    /// deadlock, the thread must hold no other reservation in the pool.
     pub(crate) fn work<T>(
         &self,
         job: Job,
@@ -95,6 +100,7 @@ impl Scratch {
             lacks: None,
             is_heavy: false,
         };
+
         let mut bytes = if is_alone { usize::MAX } else { FIRST_BYTES };
         loop {
             work.share = Reservation::default();
@@ -110,7 +116,7 @@ impl Scratch {
 }
 
 impl Work<'_> {
-    /// Says how much the job is about to take in all. After an error it has to return at once.
+    /// Reserves a total of `bytes` for the job. After an error, the job must return at once.
     #[inline]
     pub(crate) fn need(&mut self, bytes: usize) -> Result<(), Error> {
         if bytes <= self.granted { Ok(()) } else { self.grow(bytes) }

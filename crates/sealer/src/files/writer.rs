@@ -12,25 +12,30 @@ use parquet::file::metadata::{KeyValue, ParquetMetaData};
 use crate::files::properties::{properties, properties_of_shape};
 use crate::files::wide::{COLUMN_CHUNK_BYTES, WideWriter, count_leaves};
 
-/// With more columns than this, twins included, rows take less memory than the writers of all columns would.
+/// With more leaf columns than this, twins included, buffering the rows needs less memory than a writer for each
+/// column.
 const NARROW_COLUMNS_MAX: usize = 64;
 
-/// What the writer of a column takes besides its values.
+/// The memory of a column writer, besides its values.
 const COLUMN_WRITER_BYTES: usize = 128 << 10;
 
-/// Rows that are longer on average count as long. A row group of a table that shapes itself ends when it has so many bytes of them,
-/// however well they compress, because a reader goes by the average row of a group.
+/// A batch has *long rows* if their average size exceeds `LONG_ROW_BYTES`. With an inferred schema, a row group ends
+/// after `LONG_ROWS_BYTES_MAX` of these, however well they compress, because readers size their batches by a group's
+/// average row.
 const LONG_ROW_BYTES: usize = 4 << 10;
 const LONG_ROWS_BYTES_MAX: usize = 24 << 20;
 
+/// A Parquet writer, whose strategy depends on the number of columns.
 pub(super) enum Writer {
-    /// Encodes rows as they come. A table that shapes itself counts the bytes of long rows in the present group.
+    /// Encodes rows as they arrive. With an inferred schema, it also counts the bytes of long rows in the current row
+    /// group.
     Narrow(Box<ArrowWriter<Vec<u8>>>, Option<usize>),
+    /// Buffers a row group, and encodes it one column at a time.
     Wide(Box<WideWriter>),
 }
 
-/// Returns whether a table that shapes itself is written one column at a time. Its rows may then have the columns of an
-/// earlier shape.
+/// Returns whether a table with an inferred schema is written one column at a time. The writer then also accepts rows
+/// of an earlier schema.
 pub(crate) fn is_wide(schema: &Schema) -> bool {
     leaves_in(schema) > NARROW_COLUMNS_MAX
 }
@@ -40,18 +45,18 @@ fn leaves_in(schema: &Schema) -> usize {
 }
 
 impl Writer {
-    /// The first rows decide how the columns are written.
+    /// Returns a writer for a table that a plan defines. The `first` rows decide the column encodings.
     pub(super) fn of_plan(schema: &SchemaRef, first: &RecordBatch) -> Result<Writer, ParquetError> {
         let writer = ArrowWriter::try_new(Vec::new(), Arc::clone(schema), Some(properties(first)?))?;
         Ok(Writer::Narrow(Box::new(writer), None))
     }
 
-    /// `None` stands for a file that has only its first rows.
+    /// Returns a writer for a table with an inferred schema. `first` is `None` for a file with only one portion.
     pub(super) fn of_shape(schema: &SchemaRef, first: Option<&RecordBatch>) -> Result<Writer, ParquetError> {
         if is_wide(schema) {
             return Ok(Writer::Wide(Box::new(WideWriter::new(schema, first.is_none())?)));
         }
-        // Parquet's own schema says it all, and Arrow's copy would double the footer.
+        // The Parquet schema is sufficient, and an embedded Arrow schema would double the footer.
         let options = ArrowWriterOptions::new().with_skip_arrow_metadata(true);
         let options = options.with_properties(properties_of_shape(schema, first)?);
         Ok(Writer::Narrow(
@@ -78,7 +83,7 @@ impl Writer {
         }
     }
 
-    /// Returns how many columns its finished row groups have together.
+    /// Returns the number of column chunks in the finished row groups.
     pub(super) fn column_chunks(&self) -> usize {
         match self {
             Writer::Wide(writer) => writer.column_chunks(),
@@ -88,7 +93,7 @@ impl Writer {
         }
     }
 
-    /// Estimates its memory while it ends the present row group, without the finished bytes.
+    /// Estimates the peak memory while the current row group is flushed, without the finished bytes.
     pub(super) fn memory_bytes(&self) -> usize {
         match self {
             Writer::Wide(writer) => writer.memory_bytes(),
@@ -96,7 +101,7 @@ impl Writer {
         }
     }
 
-    /// Estimates what the writers of the columns take besides that.
+    /// Estimates the fixed memory of the column writers, in addition to [`Writer::memory_bytes`].
     pub(super) fn overhead_bytes(schema: &Schema) -> usize {
         leaves_in(schema).min(NARROW_COLUMNS_MAX) * COLUMN_WRITER_BYTES
     }
@@ -108,7 +113,7 @@ impl Writer {
         }
     }
 
-    /// Estimates the size of the file, with the present row group.
+    /// Estimates the size of the file, including the current row group.
     pub(super) fn bytes_so_far(&self) -> u64 {
         match self {
             Writer::Wide(writer) => writer.bytes_so_far() as u64,
@@ -129,7 +134,7 @@ impl Writer {
         }
     }
 
-    /// Returns the finished bytes that nobody has taken yet.
+    /// Returns the output buffer, which has the finished bytes that have not been taken yet.
     pub(super) fn bytes_mut(&mut self) -> &mut Vec<u8> {
         match self {
             Writer::Wide(writer) => writer.bytes_mut(),

@@ -1,4 +1,4 @@
-//! A plan as it is written in TOML, and the checks that it has to pass.
+//! Parses a plan from TOML, and validates it. The `Written…` types mirror the file's structure.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -17,11 +17,11 @@ use crate::shape::Pin;
 use crate::values::column::{Column, Encoding, Type};
 use crate::values::json_path::JsonPath;
 
-/// The size of a chunk if the plan sets none: 256 MiB.
+/// The default size of a chunk: 256 MiB.
 const CHUNK_BYTES: u64 = 256 << 20;
 /// The largest size of a chunk, because it is built in memory.
 const CHUNK_BYTES_MAX: u64 = 2 << 30;
-/// Leaves room for the other files in a manifest, which lists 64 at most.
+/// A manifest lists at most 64 files, and the chunk needs some besides its tables.
 const TABLES_MAX: usize = 62;
 
 pub(super) fn parse(text: &str) -> Result<(Plan, Option<Upkeep>), Error> {
@@ -121,7 +121,7 @@ struct WrittenColumn {
     encoding: Option<String>,
 }
 
-/// A text, or another value. Unlike an untagged enum, it reports what is wrong with the value.
+/// A string or a `T`. Unlike an untagged enum, it reports why a `T` is invalid.
 enum TextOr<T> {
     Text(String),
     Other(T),
@@ -164,11 +164,13 @@ impl WrittenPlan {
         if self.dataset.is_empty() || self.dataset.len() > 255 || self.dataset.chars().any(char::is_control) {
             return Err(Error::plan("dataset", "must have 1 to 255 bytes, and no control characters"));
         }
+
         let layouts = [("loghold", Layout::Loghold), ("sqd", Layout::Sqd)];
         let layout = choice("layout", self.layout.as_deref(), layouts)?;
         let retains = [("all", Retain::All), ("unsealed", Retain::Unsealed)];
         let retain = choice("retain", self.retain.as_deref(), retains)?;
         let late = choice("late", self.late.as_deref(), [("stop", Late::Stop), ("reject", Late::Reject)])?;
+
         let consumer = self.consumer.unwrap_or_else(|| "sealer".to_owned());
         let is_name = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
         if !(1..=64).contains(&consumer.len()) || !consumer.bytes().all(is_name) {
@@ -177,8 +179,9 @@ impl WrittenPlan {
                 "a name must have 1 to 64 characters from A-Z a-z 0-9 . _ -",
             ));
         }
+
         let zone = self.zone.as_deref().map(zone).transpose()?;
-        // A table that shapes itself has no blocks to speak of.
+        // With an inferred schema, each record is a block and is final at once, so these two keys are optional.
         let is_auto = self.table.iter().any(WrittenTable::is_auto);
         let missing = |key| Error::plan("text", format!("missing field `{key}`"));
         let counted = is_auto.then_some(Ok(Numbering::OnePerBlock));
@@ -207,7 +210,8 @@ impl WrittenTable {
     }
 }
 
-/// Reads `{ price = "double", user.id = "text", "items[].price" = "double" }`. TOML makes a table of each dot.
+/// Parses `{ price = "double", user.id = "text", "items[].price" = "double" }`. TOML turns dotted keys into nested
+/// tables.
 fn pins(above: &str, written: toml::Table) -> Result<Vec<Pin>, Error> {
     let mut found = Vec::new();
     for (name, value) in written {
@@ -261,8 +265,7 @@ impl WrittenCut {
     }
 }
 
-/// Parses the offset of a zone. Names of places are refused, because they would need the history of summer
-/// time.
+/// Parses a fixed UTC offset. Zone names are rejected, because they would need the history of daylight saving time.
 fn zone(text: &str) -> Result<FixedOffset, Error> {
     let offset = if text.eq_ignore_ascii_case("utc") { "+00:00" } else { text };
     offset.parse().map_err(|_| {
@@ -310,6 +313,7 @@ fn tables(
     if written.is_empty() || written.len() > TABLES_MAX {
         return Err(Error::plan("table", format!("a plan must have 1 to {TABLES_MAX} tables")));
     }
+
     let mut files = BTreeSet::new();
     let mut tables = Vec::new();
     for table in written {
@@ -317,6 +321,7 @@ fn tables(
         if !files.insert(table.file.to_ascii_lowercase()) {
             return Err(Error::plan("table.file", format!("{} appears twice", table.file)));
         }
+
         let columns = match (table.is_auto(), table.pins) {
             (true, written) => Columns::auto(&pins("", written.unwrap_or_default())?),
             (false, None) => columns(table.columns, &table.file, zone)?,
@@ -327,6 +332,7 @@ fn tables(
         let filter = Filter { conditions: conditions("", table.r#where.unwrap_or_default())? };
         tables.push(Table { type_no: table.r#type, filter, file: table.file, columns });
     }
+
     if layout == Layout::Sqd && !files.contains("blocks.parquet") {
         return Err(Error::plan(
             "layout",
@@ -336,7 +342,7 @@ fn tables(
     Ok(tables)
 }
 
-/// Converts `{ kind = "log", user.id = [1, 2] }` to places with their values. TOML makes a table of each dot.
+/// Converts `{ kind = "log", user.id = [1, 2] }` to paths with their values. TOML turns dotted keys into nested tables.
 fn conditions(above: &str, written: toml::Table) -> Result<Vec<(JsonPath, Vec<String>)>, Error> {
     let mut found = Vec::new();
     for (name, value) in written {
@@ -349,6 +355,7 @@ fn conditions(above: &str, written: toml::Table) -> Result<Vec<(JsonPath, Vec<St
             toml::Value::Array(values) => values,
             value => vec![value],
         };
+
         let text = |value: toml::Value| match value {
             toml::Value::String(text) => Ok(text),
             toml::Value::Integer(number) => Ok(number.to_string()),
@@ -387,6 +394,7 @@ fn columns(
         }
         TextOr::Other(columns) => columns,
     };
+
     let mut names = BTreeSet::from(RESERVED.map(str::to_owned));
     let mut columns = Vec::new();
     for column in written {
@@ -399,15 +407,18 @@ fn columns(
                  first_block, last_block, chunk): rename the column, and set its source path with `from`",
             ));
         }
+
         let from = path(&key("from"), column.from.as_ref().unwrap_or(&column.name))?;
         let Some(of) = Type::of_name(&column.r#type) else {
             return Err(one_of(&key("type"), &column.r#type, &Type::names()));
         };
+
         let encodings = [("hex", Encoding::Hex), ("base64", Encoding::Base64)];
         let encoding = choice(&key("encoding"), column.encoding.as_deref(), encodings)?;
         if column.encoding.is_some() && !of.has_bytes() {
             return Err(Error::plan(key("encoding"), "applies only to binary and decimal columns"));
         }
+
         if column.required.is_some() && column.required == column.optional {
             return Err(Error::plan(key("required"), "contradicts `optional`: remove one of them"));
         }
@@ -417,7 +428,7 @@ fn columns(
     Ok(Columns::Typed(columns))
 }
 
-/// Returns the value with the name that the plan says, or the first one if it says none.
+/// Looks up a key's value among the `known` ones. The first is the default.
 fn choice<T: Copy>(key: &str, written: Option<&str>, known: [(&str, T); 2]) -> Result<T, Error> {
     let [(_, default), _] = known;
     let Some(written) = written else { return Ok(default) };
@@ -433,15 +444,16 @@ fn path(key: &str, text: &str) -> Result<JsonPath, Error> {
     JsonPath::new(text).ok_or_else(|| Error::plan(key, format!("{text:?} has an empty part")))
 }
 
-/// How much of a line is shown: more than people write, and less than a file that is not a plan may have.
+/// The maximum length of a quoted line in an error. The file may not be a plan at all, and have very long lines.
 const LINE_CHARS_MAX: usize = 200;
 
-/// Returns the error in one line, with the line of the plan that has the mistake.
+/// Converts a TOML error to a one-line message that quotes the offending line.
 fn unread(text: &str, error: &toml::de::Error) -> Error {
     let mut reason = error.message().trim_end().replace('\n', ", ");
     if let Some(meant) = meant(&reason) {
         reason = format!("{reason}: did you mean `{meant}`?");
     }
+
     // A missing key has no line.
     let span = error.span().filter(|_| !reason.starts_with("missing field"));
     let Some(before) = span.and_then(|span| text.get(..span.start)) else {
@@ -467,8 +479,7 @@ const OTHER_NAMES: [(&str, &str); 9] = [
     ("table", "tables"),
 ];
 
-/// Returns the key that was probably meant, from the message of `serde`: "unknown field `a`, expected one of
-/// `b`, `c`".
+/// Suggests a key for a misspelled one, given `serde`'s message: "unknown field `a`, expected one of `b`, `c`".
 fn meant(reason: &str) -> Option<&str> {
     let mut words = reason.strip_prefix("unknown field ")?.split('`').skip(1).step_by(2);
     let word = words.next()?.to_lowercase();

@@ -1,22 +1,22 @@
-//! `Upkeep`: how a store is looked after: its chunks are merged, old rows expire, and dead files go.
+//! `Upkeep`: the settings of table maintenance, which is compaction, retention and the deletion of unused files.
 
 use std::fmt;
 use std::time::Duration;
 
 use quantity::{parse_age, parse_bytes, show_bytes, show_duration};
 
-/// How a store is looked after. It is the table `[upkeep]` of a plan: see [`Plan::parse_with_upkeep`](crate::Plan).
+/// The maintenance settings of a store, from `[upkeep]` in a plan: see [`Plan::parse_with_upkeep`](crate::Plan).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[doc(alias("maintenance"))]
 pub struct Upkeep {
-    /// How long dead files stay for the queries that are running. Default one hour.
+    /// The grace period: how long replaced files are kept for running queries. The default is one hour.
     pub grace: Duration,
-    /// Rows expire when they are beyond any of these. By default there are none.
+    /// The retention limits. Rows beyond any of them expire. By default there are none.
     pub expire: Vec<Expiry>,
 }
 
-/// A bound for the rows of a table.
+/// A retention limit of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Expiry {
@@ -41,7 +41,7 @@ impl Upkeep {
             .min()
     }
 
-    /// Returns whether these bounds can remove a row that the other ones keep.
+    /// Returns whether these retention limits can remove a row that `other` keeps.
     pub fn is_stricter_than(&self, other: &Upkeep) -> bool {
         self.age_max().unwrap_or(Duration::MAX) < other.age_max().unwrap_or(Duration::MAX)
             || self.bytes_max().unwrap_or(u64::MAX) < other.bytes_max().unwrap_or(u64::MAX)
@@ -56,16 +56,16 @@ impl Upkeep {
 }
 
 impl Expiry {
-    /// Reads an age such as `30d`, or a size such as `1TiB`. `None` for `never`.
+    /// Parses an age such as `30d`, or a size such as `1TiB`. Returns `None` for `never`.
     ///
     /// # Errors
-    /// Says how to write it.
+    /// The text is invalid or ambiguous. The message explains the syntax.
     pub fn parse(text: &str) -> Result<Option<Expiry>, String> {
         let text = text.trim();
         let refused = |why: &str| Err(why.to_owned());
         match (parse_age(text), parse_bytes(text)) {
             _ if text == "never" => Ok(None),
-            // A slip here removes rows for good.
+            // A misread unit would delete rows permanently.
             _ if text.ends_with(['m', 'M']) => {
                 refused("m can mean months, minutes or megabytes: write 90d, 10min or 10MiB")
             }

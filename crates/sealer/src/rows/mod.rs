@@ -1,4 +1,4 @@
-//! Turns records into the rows of tables.
+//! Converts records to rows for the tables whose columns a plan defines, and assigns records to blocks.
 
 pub(crate) mod stretches;
 pub(crate) mod tables;

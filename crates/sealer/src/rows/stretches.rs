@@ -1,4 +1,4 @@
-//! Reads the records of a log for a plan, and passes over the damaged ones that a person has given up.
+//! Reads a log's records for sealing, and skips corrupt records whose loss an operator has accepted.
 
 use std::ops::Range;
 
@@ -7,15 +7,15 @@ use rtrans::{Batches, Error, Reader, RecordBatch, RecordRef, TransId, TypeNo};
 
 use crate::plan::Plan;
 
-/// Ids that follow each other.
+/// A run of consecutive record ids.
 pub(crate) enum Stretch {
     Read(RecordBatch),
-    /// They keep their numbers in the table, and get no rows.
+    /// Corrupt records whose loss was accepted. They keep their numbers in the table, but get no rows.
     GivenUp(Range<u64>),
 }
 
 impl Stretch {
-    /// Returns its records. An empty one without a time stands for each that was given up.
+    /// Returns the records. Each lost record is represented by an empty one without an append time.
     pub(crate) fn records(&self) -> impl Iterator<Item = RecordRef<'_>> {
         let (mut read, mut given_up) = match self {
             Stretch::Read(batch) => (Some(batch.records()), 0..0),
@@ -29,8 +29,8 @@ impl Stretch {
     }
 }
 
-/// Returns the stretches of some batches, which end before the id `end`. Only a table that shapes itself can lack a row,
-/// so any other plan gets the damage as an error.
+/// Reads `batches`, which end before the id `end`, and turns accepted losses into [`Stretch::GivenUp`]. Only a table
+/// with an inferred schema may lack rows, so with any other plan the corruption remains an error.
 pub(crate) fn stretches<'a>(
     (plan, log): (&'a Plan, &'a Reader),
     mut batches: Batches,

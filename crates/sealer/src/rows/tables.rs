@@ -1,5 +1,5 @@
-//! Turns records into tables: fills the columns of the plan row by row. Records that fit no table are put
-//! into the table of rejected records, with the reason.
+//! Builds the rows of a plan's raw and typed tables from records. A record that fits no table goes into the table of
+//! rejected records, with the reason.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ impl Row<'_> {
     }
 }
 
-/// Rows of a table, ready to be encoded.
+/// A finished batch of one table's rows, ready to be encoded.
 #[derive(Clone, Debug)]
 pub(crate) struct Filled {
     pub(crate) file: String,
@@ -44,24 +44,24 @@ pub(crate) struct Filled {
     pub(crate) batch: RecordBatch,
 }
 
-/// How many rows of a table, or bytes of their payloads, are handed over at once. Only the rows of that table
-/// count, because a file must not depend on the time at which its records arrived. The number of rows is a
-/// multiple of 1,024, after which a file can be cut.
+/// A table's batch is full at this many rows, or bytes of payloads. Only that table's rows count, because a file must
+/// not depend on when its records arrived. The row count is a multiple of 1,024, the step at which the Parquet writer
+/// checks its limits.
 const BATCH_ROWS: usize = 8 << 10;
 const BATCH_BYTES: usize = 8 << 20;
 
-/// The tables of one chunk while they are filled.
+/// The builders for all tables of one chunk.
 pub(crate) struct Tables<'a> {
     filling: Vec<(&'a Table, Filling<'a>)>,
     rejected: Filling<'a>,
-    /// Whether records name their blocks.
+    /// Whether block numbers come from fields of the records.
     has_named_blocks: bool,
     /// The records that were rejected so far.
     pub(crate) misfits: Option<Misfits>,
 }
 
 impl<'a> Tables<'a> {
-    /// Returns tables without rows. The documents must be read with these keys.
+    /// Returns empty tables. Documents must be parsed with these `keys`.
     pub(crate) fn new(plan: &'a Plan, types: TypeSet, keys: &Keys) -> Tables<'a> {
         let raw_file = plan.raw_table().map(|table| table.file.as_str());
         let tables = plan.tables.iter().map(|table| {
@@ -83,15 +83,16 @@ impl<'a> Tables<'a> {
         }
     }
 
-    /// Adds a record to each table that wants it. The record is rejected if it names no block, if it fits none of
-    /// these tables, or if they find nothing in it. Returns the typed tables that have its rows, unless the record is
-    /// also kept whole.
+    /// Adds a record to each table that selects it. The record is rejected if it has no block number, fits none of
+    /// those tables, or has none of their keys. Returns the typed tables that got a row, or none if a raw table keeps
+    /// the record.
     pub(crate) fn push(&mut self, row: Row<'_>) -> TableSet {
         let mut reasons: Vec<String> = row.placed.misfit.iter().cloned().collect();
         let mut is_wanted = false;
         let mut is_kept = false;
         let mut fitted = TableSet::default();
         let nothing = self.nothing_found(row);
+
         for (number, (table, filling)) in self.filling.iter_mut().enumerate() {
             if !table.wants(row) {
                 continue;
@@ -104,7 +105,7 @@ impl<'a> Tables<'a> {
                 }
                 // Without a block of its own, the record would seem to belong to the previous block.
                 Columns::Typed(_) if row.placed.misfit.is_some() => {}
-                // A required column has the better reason, so the row is tried first.
+                // The row is tried first, because a missing required column gives a better error message.
                 Columns::Typed(columns) => match (filling.push(columns, row), &nothing) {
                     (Ok(()), None) => fitted = fitted.with(number),
                     (Ok(()), Some(reason)) => {
@@ -115,6 +116,7 @@ impl<'a> Tables<'a> {
                 },
             }
         }
+
         if !is_wanted {
             reasons.push(self.unwanted(row));
         }
@@ -123,12 +125,13 @@ impl<'a> Tables<'a> {
             self.rejected.push_raw(row, Some(&why));
             Misfits::count(&mut self.misfits, row.record.id, why);
         }
+
         if is_kept { TableSet::default() } else { fitted }
     }
 
-    /// Returns the reason to reject a record that has nothing which the plan names: no block, no value that a `where`
-    /// asks for, and no key of a column, not even with null. A table without columns only counts records, and finds
-    /// what it needs in each.
+    /// Returns the reason to reject a record that has nothing the plan refers to: no block number, no value that a
+    /// `where` matches, and no key of any column, not even with null. A table without columns only counts records,
+    /// and accepts all.
     fn nothing_found(&self, row: Row<'_>) -> Option<String> {
         let document = row.document.as_ref().ok().filter(|_| !self.has_named_blocks)?;
         let typed =
@@ -142,7 +145,8 @@ impl<'a> Tables<'a> {
         if typed().any(finds) || typed().next().is_none() {
             return None;
         }
-        // The document does not tell null from a missing key. This is rare, so the record may be parsed again.
+
+        // The projection cannot tell null from a missing key, so parse the whole record. This case is rare.
         let whole = Json::parse(Envelope::value_of(row.record.type_no, row.record.bytes)).ok()?;
         if typed().flat_map(|(table, _)| table.column_places()).any(|place| place.is_in(&whole)) {
             return None;
@@ -150,7 +154,7 @@ impl<'a> Tables<'a> {
         Some(format!("it has no key of a column: {}", shown(&whole)))
     }
 
-    /// Returns why no table wants a record.
+    /// Explains why no table selects a record.
     fn unwanted(&self, row: Row<'_>) -> String {
         match row.document {
             Err(reason) => reason.clone(),
@@ -165,7 +169,7 @@ impl<'a> Tables<'a> {
         self.filling.iter_mut().map(|(_, filling)| filling).chain([&mut self.rejected])
     }
 
-    /// Hands over the rows of each table that has enough of them.
+    /// Finishes each full batch, and passes it to `hand_over`.
     pub(crate) fn take_many(&mut self, hand_over: &mut dyn FnMut(Filled)) -> Result<(), Error> {
         let mut full =
             self.all().filter(|filling| filling.rows >= BATCH_ROWS || filling.bytes >= BATCH_BYTES);
@@ -181,15 +185,14 @@ impl<'a> Tables<'a> {
 }
 
 impl Table {
-    /// Whether the table wants a record.
+    /// Returns whether the record has the table's type and passes its filter.
     fn wants(&self, row: Row<'_>) -> bool {
         self.takes(row.record.type_no.0)
             && (self.filter.is_empty() || matches!(row.document, Ok(document) if self.filter.takes(document)))
     }
 }
 
-/// Returns the columns of each table, also of the one for rejected records. A plan does not know those of a table
-/// that shapes itself.
+/// Returns the schema of each table, including that of rejected records. Returns none if the schema is inferred.
 pub(crate) fn schemas(plan: &Plan, types: TypeSet) -> Vec<(String, SchemaRef)> {
     if plan.auto_table().is_some() {
         return Vec::new();
@@ -207,7 +210,7 @@ fn raw_fields() -> [Field; 3] {
     ]
 }
 
-/// One table, with the rows that were not handed over yet.
+/// Builds the current batch of one table.
 struct Filling<'a> {
     file: &'a str,
     kind: FileKind,
@@ -263,7 +266,7 @@ impl<'a> Filling<'a> {
         Ok(())
     }
 
-    /// Removes the last row, which was made of this record.
+    /// Removes the last row, which was built from this record.
     fn take_back(&mut self, row: Row<'_>) {
         self.rows -= 1;
         self.bytes -= row.record.bytes.len();
@@ -275,7 +278,7 @@ impl<'a> Filling<'a> {
         self.bytes += row.record.bytes.len();
     }
 
-    /// Takes the rows out of the table.
+    /// Finishes the current batch.
     fn take(&mut self) -> Result<Filled, Error> {
         self.rows = 0;
         self.bytes = 0;

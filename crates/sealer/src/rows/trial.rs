@@ -1,5 +1,6 @@
-//! `Trial`: what a plan would do to the records of a chunk, to be examined before they are sealed.
-//! `Misfits`: the records that do not fit the plan.
+//! Reports on records that do not fit a plan: `Trial` is the result of a dry run before sealing, and `Misfits` counts
+//! the
+//! rejected records.
 
 use std::collections::BTreeMap;
 
@@ -15,15 +16,14 @@ use crate::rows::tables::Filled;
 /// The key of [`Error::Plan`](crate::Error::Plan) when a first chunk should not be sealed.
 pub const FIRST_CHUNK: &str = "first chunk";
 
-/// What sealing would do to the records of a chunk.
+/// The result of a dry run: what sealing would do to the records of a chunk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trial {
     /// The number of records.
     pub records: u64,
     /// The records that would be rejected.
     pub misfits: Option<Misfits>,
-    /// The columns whose times would all lie in 1970, because the values have another unit than the plan
-    /// says.
+    /// The columns whose timestamps would all be in 1970, which suggests that the plan has the wrong unit.
     pub early: Vec<String>,
 }
 
@@ -31,7 +31,7 @@ pub struct Trial {
 const OF_1970: std::ops::Range<i64> = 0..365 * 24 * 3_600_000_000;
 
 impl Trial {
-    /// Returns a reason not to seal these records as the first chunk of a dataset, which would stay for ever.
+    /// Returns a reason not to seal these records as a dataset's first chunk, which fixes the column types for good.
     pub fn doubt(&self) -> Option<String> {
         let rejected = self.misfits.as_ref().filter(|misfits| misfits.records * 2 > self.records);
         if let Some(misfits) = rejected {
@@ -53,7 +53,7 @@ impl Trial {
     }
 }
 
-/// For each column with times: whether all of them are in 1970.
+/// Tracks, for each timestamp column, whether all its values are in 1970.
 #[derive(Debug, Default)]
 pub(crate) struct Times(BTreeMap<String, bool>);
 
@@ -70,20 +70,20 @@ impl Times {
         }
     }
 
-    /// Returns the columns whose times are all in 1970.
+    /// Returns the columns whose timestamps are all in 1970.
     pub(crate) fn early(self) -> Vec<String> {
         self.0.into_iter().filter_map(|(name, is_early)| is_early.then_some(name)).collect()
     }
 }
 
-/// Whether all times of a column are in 1970; `None` if it has none.
+/// Returns whether all timestamps of a column are in 1970, or `None` if it has none.
 fn is_early(column: &ArrayRef) -> Option<bool> {
     let DataType::Timestamp(TimeUnit::Microsecond, _) = column.data_type() else { return None };
     let times = column.as_primitive_opt::<TimestampMicrosecondType>()?;
     (times.null_count() < times.len()).then(|| times.iter().flatten().all(|time| OF_1970.contains(&time)))
 }
 
-/// The records that did not fit, and the reasons.
+/// The records that were rejected because they do not fit the plan, and the reasons.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Misfits {

@@ -1,4 +1,4 @@
-//! `Untaken`: the values of records that no column of a plan takes, and that are therefore in no chunk.
+//! `Untaken`: counts unmapped values, which no column of the plan reads, and which are therefore in no chunk.
 
 use std::fmt::{self, Write};
 
@@ -11,12 +11,13 @@ use crate::values::json_path::{JsonPath, Keys, place_of};
 
 /// More keys would not help to correct a plan, and records may have any number of them.
 const KEYS_MAX: usize = 20;
-/// A longer key is data, and nobody would make a column for it.
+/// A longer key is data rather than a field name.
 const KEY_BYTES_MAX: usize = 200;
 
-/// The values that no column took. Records that a raw table or `_rejected.parquet` keeps do not count, and neither
-/// does null. `loghold seal` prints it as a sentence.
+/// The unmapped values: those that no column reads. Nulls do not count, nor do records that a raw table or
+/// `_rejected.parquet` keeps. `loghold seal` prints this as a sentence.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[doc(alias("unmapped values"))]
 pub struct Untaken {
     keys: Vec<String>,
     /// One for each key.
@@ -24,7 +25,7 @@ pub struct Untaken {
     others: Option<UntakenCount>,
 }
 
-/// The records in which a key had a value that no column took.
+/// The records in which one key had an unmapped value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UntakenCount {
     /// The number of records.
@@ -37,7 +38,7 @@ pub struct UntakenCount {
 
 impl Untaken {
     /// Returns the first 20 keys in the order in which they appeared, written as a column's `from` would name them.
-    /// The empty key stands for a record that is a single value.
+    /// The empty key stands for a record that is a scalar.
     pub fn keys(&self) -> impl Iterator<Item = (&str, UntakenCount)> {
         self.keys.iter().map(String::as_str).zip(self.counts.iter().copied())
     }
@@ -47,7 +48,7 @@ impl Untaken {
         self.others
     }
 
-    /// Returns true if every value was taken.
+    /// Returns true if there was no unmapped value.
     pub fn is_empty(&self) -> bool {
         self.keys.is_empty() && self.others.is_none()
     }
@@ -88,7 +89,7 @@ impl fmt::Display for Untaken {
     }
 }
 
-/// Some tables of a plan, by their places in it.
+/// A bit set of a plan's tables, by their indexes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct TableSet(u64);
 
@@ -109,39 +110,39 @@ impl TableSet {
     }
 }
 
-/// A place in a record that a plan names, or that leads to such places.
+/// A node in the tree of the JSON paths that a plan reads.
 #[derive(Debug, Default)]
 struct Place {
-    /// The tables that take the whole value.
+    /// The tables that store the whole value at this path.
     whole: TableSet,
-    /// The tables that take a part of it.
+    /// The tables that store a part of it.
     part: TableSet,
     keys: Vec<String>,
     /// One for each key.
     below: Vec<Place>,
 }
 
-/// The places whose values the tables of a plan keep.
+/// The JSON paths whose values a plan's tables store.
 #[derive(Debug)]
 pub(crate) struct Taken {
     root: Place,
-    /// For each key with which documents are read, the tables that take its whole value. This saves a search for
-    /// nearly every value.
+    /// For each key of the projection, the tables that store its whole value. This avoids a search for nearly every
+    /// value.
     whole: Vec<TableSet>,
 }
 
-/// One record while its values are counted.
+/// The traversal of one record in search of unmapped values.
 struct Search<'a> {
     untaken: &'a mut Untaken,
     id: TransId,
     tables: TableSet,
-    /// The keys above the present value, each with its dot.
+    /// The path of the current value's parent, with a trailing dot.
     above: String,
     next: usize,
 }
 
 impl Taken {
-    /// The documents must be read with these keys.
+    /// Documents must be parsed with these `keys`.
     pub(crate) fn new(plan: &Plan, keys: &Keys) -> Taken {
         let mut root = Place::default();
         if let Numbering::Fields(fields) = &plan.numbering {
@@ -157,7 +158,7 @@ impl Taken {
         Taken { whole: keys.named().iter().map(whole).collect(), root }
     }
 
-    /// Counts the values of a record that these tables, which have its rows, do not take.
+    /// Counts a record's values that none of `tables` stores. These are the tables that got a row for it.
     pub(crate) fn count(&self, untaken: &mut Untaken, id: TransId, document: &Json<'_>, tables: TableSet) {
         let mut search = Search { untaken, id, tables, above: String::new(), next: 0 };
         let Json::Fields(keys, values) = document else {
@@ -191,7 +192,7 @@ impl Place {
         place.whole.0 |= tables.0;
     }
 
-    /// Returns the place of a record's key. A key with dots leads down several levels, as a path does.
+    /// Returns the node for a record's key. A key with dots descends several levels, as a path does.
     fn find(&self, key: &str, next: &mut usize) -> Option<&Place> {
         if let Some(at) = place_of(&self.keys, key, next) {
             return self.below.get(at);

@@ -1,4 +1,5 @@
-//! `Walk`: goes through records in order, finds the block of each, and checks the links between blocks.
+//! `Walk`: a cursor over the records of a log, which assigns each to its block, and verifies the hash links between
+//! blocks.
 
 use std::sync::Arc;
 
@@ -12,41 +13,42 @@ use crate::values::json::Json;
 use crate::values::json_path::{JsonPath, Keys};
 use crate::values::value::{shown, whole};
 
-/// Longer payloads are not parsed as JSON, because their values would take many times their size.
+/// Longer payloads are not parsed as JSON, because their parsed values would need many times their size.
 const JSON_BYTES_MAX: usize = 16 << 20;
 
-/// The highest block number. Tables have signed 64-bit numbers, and a range ends one after its last block.
+/// The highest block number. Tables store signed 64-bit integers, and a range ends one after its last block.
 const BLOCK_MAX: u64 = i64::MAX as u64 - 1;
 
-/// The payload of a record as JSON, or why it is not JSON. It is null if the plan does not read it.
+/// A record's parsed payload, or why it is not JSON. It is null if the plan does not need it.
 pub(crate) type Document<'a> = Result<Json<'a>, String>;
 
-/// The state of a walk.
+/// The state after some records, from which the block of the next record follows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Walk {
     /// The lowest block number that the next record may have.
     least: u64,
     /// The hash of the last linked block.
     pub(crate) last_hash: Option<String>,
-    /// The current block appears for the second time, so its records are already there.
+    /// Whether the current block is a duplicate of the last one, so that its records are rejected.
     is_repeated: bool,
     /// What is added to the id of a record, modulo 2^64, to get its number in the store.
     shift: u64,
-    /// Whether a record that would stop a sealer counts as a misfit. Tables of unsealed records go on after it.
+    /// Whether a record that would stop a sealer only counts as a misfit. Queries of unsealed records continue after
+    /// it.
     is_lenient: bool,
-    /// For a lenient walk: why a sealer would have stopped.
+    /// For a lenient cursor: why a sealer would have stopped.
     pub(crate) halt: Option<Halt>,
-    /// For a lenient walk: no later record has a block, because the links or the numbers are broken.
+    /// For a lenient cursor: whether the links or the numbers are broken, so that no later record has a block.
     is_broken: bool,
-    /// For a table that shapes itself: its shape, once records have been added to that of the last chunk.
+    /// For a table with an inferred schema: the current schema, once records have been added after the last chunk.
     pub(crate) shape: Option<Arc<Shape>>,
 }
 
-/// The block of a record.
+/// The block to which a record is assigned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Placed {
     pub(crate) block: u64,
-    /// Why the record does not name its block. It then belongs to the block that was reached before.
+    /// Why the record has no valid block number. It is then assigned to the current block.
     pub(crate) misfit: Option<String>,
 }
 
@@ -59,7 +61,7 @@ pub(crate) fn document<'a>(plan: &Plan, keys: &'a Keys, type_no: u32, bytes: &'a
     }
 }
 
-/// Parses a payload only if a walk needs it, and not just to fill columns.
+/// Parses a payload only if it has block numbers or links, and not if only columns need it.
 pub(crate) fn document_to_walk<'a>(
     plan: &Plan,
     keys: &'a Keys,
@@ -73,13 +75,13 @@ pub(crate) fn document_to_walk<'a>(
     }
 }
 
-/// Returns the keys that a walk reads.
+/// Returns the keys that have block numbers and links.
 pub(crate) fn keys_to_walk(plan: &Plan) -> Keys {
     Keys::of(places_to_walk(plan))
 }
 
-/// Returns the keys that a walk and the tables read. Unless a table keeps every record, documents name their other
-/// keys too, so that these can be reported.
+/// Returns the keys that the cursor and the tables read. Unless a table keeps every record, the projection includes
+/// the names of all other keys, so that unmapped values can be reported.
 pub(crate) fn keys(plan: &Plan) -> Keys {
     let tables = plan.tables.iter().flat_map(Table::places);
     let keys = Keys::of(places_to_walk(plan).chain(tables));
@@ -116,22 +118,22 @@ impl Walk {
         }
     }
 
-    /// Returns this walk for a log whose ids differ from the numbers of the store.
+    /// Returns this cursor for a log whose ids differ from the store's record numbers by `shift`.
     pub(crate) fn shifted(self, shift: u64) -> Walk {
         Walk { shift, ..self }
     }
 
-    /// Returns a walk that never fails.
+    /// Returns a cursor that reports misfits instead of failing.
     pub(crate) fn lenient(self) -> Walk {
         Walk { is_lenient: true, ..self }
     }
 
-    /// Moves on to a block that a later record names. Records that name none then belong to it.
+    /// Advances to a block that a later record names. Records without a block number are then assigned to it.
     pub(crate) fn reach(&mut self, block: u64) {
         self.least = self.least.max(block);
     }
 
-    /// Returns the block that a record names, if it may come next.
+    /// Returns the block number in a record, unless it is lower than the current one.
     pub(crate) fn names(&self, plan: &Plan, document: &Document<'_>) -> Option<u64> {
         let Numbering::Fields(fields) = &plan.numbering else { return None };
         named_block(fields, document).ok().filter(|block| *block >= self.least)
@@ -146,7 +148,7 @@ impl Walk {
         type_no: u32,
         document: &Document<'_>,
     ) -> Result<Placed, Halt> {
-        // Most plans make each record a block, and link none.
+        // The fast path: in most plans each record is a block, and there are no links.
         if matches!((&plan.numbering, &plan.parent), (Numbering::OnePerBlock, None))
             && !self.is_broken
             && let Some(block) = self.own_block(plan, id).filter(|block| *block >= self.least)
@@ -157,7 +159,7 @@ impl Walk {
         self.step_by_any_plan(plan, id, type_no, document)
     }
 
-    /// Returns the block of a record if each record is one, unless its number would be too large.
+    /// Returns a record's block under `one-per-block` numbering, unless the number would be too large.
     #[inline]
     fn own_block(&self, plan: &Plan, id: TransId) -> Option<u64> {
         let block = plan.first_block.checked_add(id.get().wrapping_add(self.shift).saturating_sub(1));
@@ -177,6 +179,7 @@ impl Walk {
                 misfit: Some(format!("sealing stops before it: {halt}")),
             });
         }
+
         match self.step_strictly(plan, id, type_no, document) {
             Err(halt) if self.is_lenient => {
                 let misfit = Some(halt.to_string());
@@ -200,9 +203,11 @@ impl Walk {
         let before = self.least;
         let mut placed = self.step_unlinked(plan, id, document)?;
         self.is_repeated &= placed.block == before;
+
         if let (Some(parent), Ok(value), None) = (&plan.parent, document, &placed.misfit) {
             let text = |field: &JsonPath| field.find(value).and_then(Json::text);
-            // Other records of a block may name its hash too. Only the one that names a parent is the block.
+            // A block's other records, such as transactions, may have its hash too. The block's own record names a
+            // parent.
             let is_block = parent.type_no.map_or(text(&parent.parent).is_some(), |of| of == type_no);
             let is_last = text(&parent.hash).is_some_and(|hash| self.last_hash.as_deref() == Some(hash));
             if plan.late == Late::Reject && is_block && is_last {
@@ -211,6 +216,7 @@ impl Walk {
                 self.link(parent, id, type_no, value, placed.block)?;
             }
         }
+
         if self.is_repeated && placed.misfit.is_none() {
             placed.misfit = Some(format!("block {} was there before", placed.block));
         }
@@ -237,6 +243,7 @@ impl Walk {
                 Err(misfit) => Placed { block: self.least, misfit: Some(misfit) },
             },
         };
+
         if placed.block < self.least {
             return Err(Halt::NumberFell { id, found: placed.block, least: self.least });
         }
@@ -255,6 +262,7 @@ impl Walk {
         if fields.type_no.is_some_and(|of| of != type_no) {
             return Ok(());
         }
+
         let text = |field: &JsonPath| field.find(value).and_then(Json::text);
         let (hash, parent) = match (text(&fields.hash), text(&fields.parent)) {
             (Some(hash), Some(parent)) => (hash, parent),
@@ -262,6 +270,7 @@ impl Walk {
             (_, parent) if fields.type_no.is_some() => ("", parent.unwrap_or("nothing")),
             _ => return Ok(()),
         };
+
         if let Some(expected) = &self.last_hash
             && !expected.eq_ignore_ascii_case(parent)
         {

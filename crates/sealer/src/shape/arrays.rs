@@ -1,4 +1,4 @@
-//! Turns finished columns into those of a later shape, as an engine reads an older file: by field id.
+//! Converts Arrow arrays to a later schema. Columns are matched by field id, as when an engine reads an older file.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use arrow_schema::{ArrowError, DataType, Fields, SchemaRef};
 
 use crate::shape::schema::id_of;
 
-/// Returns rows with the columns of a later shape of the same generation. A column that they lack is null.
+/// Converts rows to a later schema of the same generation. Missing columns are filled with nulls.
 pub(crate) fn conform(rows: &RecordBatch, later: &SchemaRef) -> Result<RecordBatch, ArrowError> {
     if rows.schema_ref() == later {
         return Ok(rows.clone());
@@ -32,7 +32,7 @@ fn by_id(
     columns.collect()
 }
 
-/// Returns a column as another type: a struct with other fields, or longs as their twins.
+/// Converts a column to another type: a struct with other fields, or longs to doubles, also within lists.
 #[expect(clippy::cast_precision_loss, reason = "a column has a twin only while its numbers have 53 bits")]
 pub(crate) fn converted(column: &ArrayRef, wanted: &DataType) -> Result<ArrayRef, ArrowError> {
     Ok(match (column.data_type(), wanted) {

@@ -1,7 +1,7 @@
-//! The bounds of rule 2 on what one record can make. A list beyond them stays in its row as JSON.
+//! Rule 2's limits on the values and cells of one record. A list that exceeds them is stored as JSON.
 //!
-//! Each item of a list takes a cell in every column of that list, also where it has no value. So a few kilobytes can make
-//! millions of cells.
+//! Each list item needs a cell in every column of its list, even where it has no value. So a few kilobytes of JSON can
+//! expand to millions of cells.
 
 use std::collections::HashMap;
 
@@ -11,26 +11,27 @@ use crate::shape::names::is_data;
 use crate::shape::tree::{DEPTH_MAX, FIELDS_MAX, LEAVES_MAX, Node};
 use crate::values::json::{Bounds, Json};
 
-/// The most values of a record that are read one by one.
+/// The maximum numbers of a record's values that are parsed individually.
 pub(super) const VALUES_MAX: Bounds = Bounds { in_lists: 1 << 19, in_objects: 1 << 16, at_top: 1 << 17 };
 
-/// No record up to this size has so many values.
+/// A record of up to this size cannot exceed [`VALUES_MAX`].
 pub(super) const FEW_VALUES_BYTES: usize = 256 << 10;
 
-/// The most cells in the lists of a record.
+/// The maximum number of cells in the lists of one record.
 pub(super) const CELLS_MAX: usize = 1 << 20;
 
-/// The columns that a value has, or may get, and how many items its lists have.
+/// Estimates the cells of a value: a tree of the columns that it has or may get, with the item counts of its lists.
 #[derive(Default)]
 struct Sketch<'k> {
-    /// It is a column with values already, so nothing within it gets one.
+    /// Whether this is an existing leaf column, whose values never get child columns.
     is_leaf: bool,
     items: usize,
     element: Option<Box<Sketch<'k>>>,
     fields: HashMap<&'k str, Sketch<'k>>,
 }
 
-/// Leaves the lists of a record unbuilt whose cells would pass [`CELLS_MAX`], in their order.
+/// Replaces each list of a record by raw JSON if its cells, with those of the lists before it, would exceed
+/// [`CELLS_MAX`].
 pub(super) fn leave_out_long_lists(root: &Node, record: &mut Json<'_>) {
     if matches!(record, Json::Map(_)) && items_in(record) * LEAVES_MAX > CELLS_MAX {
         let mut cells_left = CELLS_MAX;
@@ -82,7 +83,7 @@ impl<'k> Sketch<'k> {
         }
     }
 
-    /// `new_left` counts the columns that it may still add, which bounds its own memory.
+    /// Adds a value. `new_left` is how many more columns may be added, which limits the estimate's own memory.
     fn add(&mut self, value: &'k Json<'_>, depth_left: usize, new_left: &mut usize) {
         let Some(depth_left) = depth_left.checked_sub(1).filter(|_| !self.is_leaf) else { return };
         match value {
@@ -112,7 +113,7 @@ impl<'k> Sketch<'k> {
         }
     }
 
-    /// Returns how many cells each of its values takes. An inner list takes one, besides those of its items.
+    /// Returns how many cells each value needs. An inner list needs one, besides those of its items.
     fn width(&self) -> usize {
         self.fields.values().map(Sketch::width).sum::<usize>().clamp(1, LEAVES_MAX)
     }

@@ -1,4 +1,4 @@
-//! The rule for one value: which type it chooses for a new column, and what a column shows for it.
+//! Inference for a single value: the type that it gives a new column, and its conversion to an existing column's type.
 
 use std::borrow::Cow;
 
@@ -14,8 +14,10 @@ use crate::shape::tree::{DEPTH_MAX, Node};
 use crate::values::json::Json;
 use crate::values::value::Cell;
 
-/// Returns the type that a first value chooses, and whether the column has a twin. `key` is the last key of its
-/// path, which has `depth` steps. An object may have `fields_max` keys.
+/// Infers a column's type from its first value. Also returns whether the column gets a twin (a shadow double column).
+///
+/// `key` is the last key of the column's path, which has `depth` steps. An object with more than `fields_max` keys
+/// becomes JSON.
 pub(super) fn first_kind(key: &str, (depth, fields_max): (usize, usize), value: &Json<'_>) -> (Kind, bool) {
     let kind = match (value, Time::of(value).map(|time| time.form)) {
         (Json::Unbuilt(_), _) => Kind::Json,
@@ -56,8 +58,8 @@ fn spelt_bool(value: &Json<'_>) -> Option<bool> {
 }
 
 impl Node {
-    /// Returns what this column shows for a value, and whether the value can be rebuilt from that. `None` for a
-    /// misfit. The value may widen the column, or end its twin.
+    /// Converts a value to this column's type. Returns the cell, and whether the value can be rebuilt from it
+    /// exactly, or `None` for a misfit. The value may widen the column, or remove its twin.
     #[inline]
     pub(super) fn cell<'v>(&mut self, value: &'v Json<'_>, record: u64) -> Option<(Cell<'v>, bool)> {
         match (self.kind, value) {
@@ -85,7 +87,8 @@ impl Node {
         }
     }
 
-    /// Returns whether the column is a person's choice, or its cell would have the day and the time of day that were sent.
+    /// Returns whether the column accepts a timestamp: the user pinned its type, or the conversion keeps date and
+    /// time of day.
     fn takes(&self, time: &Time<'_>) -> bool {
         let has_no_offset = match &time.form {
             Form::Text { zone, .. } => zone.is_empty(),
@@ -118,25 +121,27 @@ impl Node {
         (Cell::Whole(time.micros.into()), is_exact)
     }
 
-    /// Reads a value with the format of the column's pin, or else as RFC 3339. No number counts as a Unix time by itself.
+    /// Parses a value with the pinned format, or else as RFC 3339. A number is not implicitly a Unix timestamp.
     fn formatted_cell(&mut self, value: &Json<'_>) -> Option<(Cell<'static>, bool)> {
         let format = self.format.as_ref()?;
         let standard = || Some(Timestamp { micros: Time::of(value)?.micros, offset_minutes: 0 });
         let read = format.read(&value.compared()?).or_else(|| value.text().and_then(|_| standard()));
         let Timestamp { micros, offset_minutes } = read.filter(|read| MICROS.contains(&read.micros))?;
         let unit = if self.kind == Kind::Date { MICROS_IN_DAY } else { 1 };
+
         if self.is_guessed && micros % unit != 0 {
             return None;
         }
         if self.kind != Kind::Date && self.form.is_none() {
             self.form = Some(Form::Pattern { pattern: format.to_string(), minutes: offset_minutes.into() });
         }
+
         let cell = micros.div_euclid(unit);
         let is_exact = value.text().is_some_and(|text| format.writes(self.timestamp(cell * unit), text));
         Some((Cell::Whole(cell.into()), is_exact))
     }
 
-    /// Reads a number in the unit of the column's pin, or else RFC 3339.
+    /// Parses a Unix timestamp in the pinned unit, or else RFC 3339.
     fn counted_cell(&self, unit: Unit, value: &Json<'_>) -> Option<(Cell<'static>, bool)> {
         let (micros, is_whole) = match Number::of(value) {
             Some(count) => unit.read(count)?,
@@ -158,7 +163,7 @@ impl Node {
         self.utc_micros(micros, has_zone)
     }
 
-    /// Converts a timestamp without a zone of its own from the zone of the column's pin.
+    /// Converts a timestamp to UTC. One without a zone is in the column's pinned zone.
     pub(super) fn utc_micros(&self, micros: i64, has_zone: bool) -> Option<i64> {
         let micros = match self.zone {
             Some(zone) if !has_zone => zone.to_utc(micros)?,
@@ -167,13 +172,14 @@ impl Node {
         MICROS.contains(&micros).then_some(micros)
     }
 
-    /// Returns a cell of a column with a format, in the time zone of the column's first value.
+    /// Returns a cell's microseconds with the UTC offset of the column's first value, for a column with a pinned
+    /// format.
     pub(super) fn timestamp(&self, micros: i64) -> Timestamp {
         let minutes = if let Some(Form::Pattern { minutes, .. }) = self.form { minutes } else { 0 };
         Timestamp { micros, offset_minutes: minutes.try_into().unwrap_or(0) }
     }
 
-    /// Returns the cell of a time and its digits after the microseconds, if they are all that the cell does not show.
+    /// Splits a timestamp into its microseconds and its sub-microsecond digits, if the cell would lose nothing else.
     pub(super) fn finer<'v>(&self, value: &'v Json<'_>) -> Option<(i64, Cow<'v, str>)> {
         let form = self.form.as_ref().filter(|_| matches!(self.kind, Kind::Time | Kind::LocalTime))?;
         let time = Time::of(value).filter(|time| self.takes(time))?;
@@ -186,11 +192,14 @@ impl Node {
         if let Kind::Decimal(digits, scale) = self.kind {
             return Some((Cell::Whole(number.units(digits, scale)?), true));
         }
+
         if let Some(whole) = number.units(DIGITS_MAX, 0).filter(|_| self.kind == Kind::Long) {
-            // Widening would round this number, so the column stays a long for good.
+            // Widening would round an integer beyond 2^53, so such a value removes the twin, and the column stays a
+            // long.
             self.has_twin &= whole.unsigned_abs() <= WHOLE_IN_DOUBLE_MAX;
             return i64::try_from(whole).is_ok().then_some((Cell::Whole(whole), true));
         }
+
         let (double, is_exact) = number.double().filter(|_| self.kind == Kind::Double || self.has_twin)?;
         if self.has_twin {
             self.kind = Kind::Double;
@@ -200,7 +209,7 @@ impl Node {
         Some((Cell::F64(double), is_exact))
     }
 
-    /// Returns whether it is a double that no person has chosen, and would round the integer part of a number.
+    /// Returns whether this is a double column that the user has not pinned, and would round the value's integer part.
     pub(super) fn rounds(&self, value: &Json<'_>) -> bool {
         let double = Number::of(value).and_then(Number::double);
         self.kind == Kind::Double
@@ -208,13 +217,14 @@ impl Node {
             && double.is_some_and(|(double, is_exact)| !is_exact && double.abs() >= 2_f64.powi(53))
     }
 
-    /// Counts a value that no cell shows, and notes which type would have taken it.
+    /// Counts a misfit, and updates the type that would have accepted all misfits.
     pub(super) fn count_misfit(&mut self, value: &Json<'_>, record: u64) {
         let is_numeric = matches!(self.kind, Kind::Long | Kind::Decimal(..));
         let scale = if let Kind::Decimal(_, scale) = self.kind { scale } else { 0 };
         let is_time = || Time::of(value).is_some() || value.text().and_then(time_pattern::read).is_some();
-        // Its first value was a number, such as a duration, that only looked like a time.
+        // The column's first value may have been a number, such as a duration, that only looked like a Unix timestamp.
         let is_count = self.kind == Kind::Time && matches!(self.form, Some(Form::Count(_)));
+
         let mend = match Number::of(value).filter(|_| is_numeric || is_count) {
             _ if self.kind.is_nested() => Kind::Json,
             _ if self.has_pinned_spelling() => Kind::Text,
@@ -228,6 +238,7 @@ impl Node {
             Some(number) if number.units(DIGITS_MAX, 9).is_some() => Kind::Decimal(DIGITS_MAX, 9),
             _ => Kind::Text,
         };
+
         self.tally.misfits.add(record);
         self.tally.mend = Some(match (self.tally.mend.unwrap_or(mend), mend) {
             (known, _) if known == mend => mend,

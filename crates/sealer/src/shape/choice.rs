@@ -1,4 +1,4 @@
-//! `Choice`: what a pin says about its column. Users and the stored formats write it as the pin's type.
+//! `Choice`: the type of a pin, with its text syntax, which commands and the stored formats share.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,6 +11,7 @@ use crate::shape::kind::Kind;
 use crate::shape::names::{TEXT, is_data};
 use crate::shape::time::Unit;
 
+/// What a pin does with its column.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub(super) enum Choice {
@@ -19,13 +20,13 @@ pub(super) enum Choice {
     Formatted(Kind, TimeFormat),
     /// A timestamp whose values without an offset are local times of a zone.
     Zoned(Option<TimeFormat>, TimeZone),
-    /// A date or a timestamp whose numbers count this unit.
+    /// A date or a timestamp whose numbers are Unix timestamps in this unit.
     Counted(Kind, Unit),
     /// A double whose strings are read with this decimal mark.
     Number(DecimalMark),
     /// A string that is split into fields.
     Fields(Parser),
-    /// The type is inferred. This choice removes a pin, so no shape stores it.
+    /// The type is inferred. This choice removes a pin, so a schema stores it only as a guess.
     Auto,
     /// The values are left out of the table.
     Dropped,
@@ -39,7 +40,7 @@ pub(super) enum Parser {
 }
 
 impl Choice {
-    /// Says why a new pin would match hardly any value, although its type is valid.
+    /// Explains why this type, although valid, would match hardly any value.
     pub(super) fn mistake(&self) -> Option<String> {
         match self {
             Choice::Formatted(_, format) | Choice::Zoned(Some(format), _) => format.mistake(),
@@ -48,7 +49,7 @@ impl Choice {
         }
     }
 
-    /// Returns it with version 2 of its line format.
+    /// Upgrades the line format, if there is one, to version 2.
     pub(super) fn into_v2(self) -> Choice {
         match self {
             Choice::Fields(Parser::Line(format)) => Choice::Fields(Parser::Line(format.into_v2())),
@@ -108,6 +109,7 @@ impl FromStr for Choice {
         {
             return Choice::zoned(kind, zone);
         }
+
         let call = text.trim().strip_suffix(')').and_then(|call| call.split_once('('));
         let (name, argument) = call.map_or((text, None), |(name, argument)| (name, Some(argument)));
         let name = name.trim().to_ascii_lowercase();

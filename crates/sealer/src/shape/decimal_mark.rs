@@ -1,4 +1,4 @@
-//! `DecimalMark`: reads the numbers that people write, such as `1.234,5`, for a column whose pin names the mark.
+//! `DecimalMark`: parses localized numbers, such as `1.234,5`, for a column whose pin names the decimal mark.
 
 use serde::{Deserialize, Serialize};
 
@@ -38,6 +38,7 @@ impl DecimalMark {
         let negative = text.strip_prefix(['-', '\u{2212}']).or_else(|| text.strip_suffix('-'));
         let negative = negative.or_else(|| text.strip_prefix('(')?.strip_suffix(')'));
         let unsigned = negative.or_else(|| text.strip_prefix('+')).unwrap_or(text);
+
         let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
         let (integer, fraction) = mantissa.split_once(mark).unwrap_or((mantissa, ""));
         let groups: Vec<&str> =
@@ -52,6 +53,7 @@ impl DecimalMark {
         {
             return None;
         }
+
         let sign = if negative.is_some() { "-" } else { "" };
         format!("{sign}{integer}.{fraction}e{exponent}")
             .parse()

@@ -59,6 +59,7 @@ impl Shape {
         // Pins are exempt from the limit on columns, so declarations have to check it themselves.
         let unused_pins = pins.iter().filter(|pin| matches!(find(&shape.root, &pin.path), Ok(None))).count();
         let mut columns = shape.root.leaves() + unused_pins;
+
         let mut states = Vec::new();
         for pin in declared {
             let is_counted = pins.iter().any(|known| known.path == pin.path);
@@ -110,8 +111,8 @@ impl Shape {
         if pin.is_auto() || pin.is_dropped() || pin.parser().is_some() {
             return Declared::Blocked(format!("only `loghold stream pin` accepts {}", pin.type_text()));
         }
-        // A guess holds until its column has a value, because its producer may be sending rows that rely on it. Only one
-        // without a type yields to a later declaration.
+        // A guess stays until its column has a value, because its producer may be sending rows that rely on it. A
+        // later declaration replaces only an untyped guess.
         let is_unused = matches!(find(&self.root, &pin.path), Ok(None));
         if let Some(known) = pins.iter().find(|known| known.path == pin.path)
             && (!known.is_guess() || (is_unused && (!known.is_untyped() || *known == pin)))
@@ -123,6 +124,7 @@ impl Shape {
             Ok(None) => {}
             Err(reason) => return Declared::Blocked(reason),
         }
+
         let is_in_the_way = |known: &&&Pin| {
             known.path != pin.path && !known.is_untyped() && are_in_conflict(&known.path, &pin.path)
         };

@@ -1,4 +1,4 @@
-//! Reads a record as JSON for the rule, and writes values back with their keys in the order in which they came.
+//! Parses a record as JSON for schema inference, and serializes values with their keys in the original order.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -6,14 +6,13 @@ use std::mem;
 
 use crate::values::json::{Bounds, Json};
 
-/// Longer records are kept as bytes, because their values would take many times their size.
+/// Longer records are kept as bytes, because their parsed values would need many times their size.
 pub(super) const PARSED_BYTES_MAX: usize = 16 << 20;
 
-/// Up to so many keys, comparing each with each is faster than a map.
+/// Up to this many keys, comparing all pairs is faster than a map.
 const FEW_KEYS: usize = 24;
 
-/// Returns the value of a record, and whether its bytes say more than the value does: they have a key twice, or
-/// `NaN`.
+/// Parses a record. Also returns whether parsing lost information: a duplicate key, or `NaN`.
 pub(super) fn parse(bytes: &[u8], bounds: Bounds) -> Option<(Json<'_>, bool)> {
     let (mut value, has_no_number) =
         Json::parse_leniently(bytes.get(..).filter(|all| all.len() <= PARSED_BYTES_MAX)?, bounds)?;
@@ -21,7 +20,7 @@ pub(super) fn parse(bytes: &[u8], bounds: Bounds) -> Option<(Json<'_>, bool)> {
     Some((value, has_no_number || has_equal_keys))
 }
 
-/// Returns whether there were any.
+/// Keeps only the last value of each duplicate key. Returns whether there were duplicates.
 fn keep_last_of_equal_keys(value: &mut Json<'_>) -> bool {
     match value {
         Json::List(items) => {
@@ -52,7 +51,7 @@ fn has_equal_keys(entries: &[(Cow<'_, str>, Json<'_>)]) -> bool {
     entries.iter().enumerate().any(|(at, (key, _))| entries.iter().take(at).any(|(other, _)| other == key))
 }
 
-/// Returns whether a value says nothing about a type: null, `[]`, `{}`, and what is made of them.
+/// Returns whether a value is empty, and so implies no type: null, `[]`, `{}`, or any nesting of those.
 #[inline]
 pub(super) fn is_void(value: &Json<'_>) -> bool {
     match value {
@@ -63,7 +62,7 @@ pub(super) fn is_void(value: &Json<'_>) -> bool {
     }
 }
 
-/// Returns a value as JSON without blanks.
+/// Serializes a value as compact JSON.
 pub(super) fn text_of(value: &Json<'_>) -> String {
     let mut text = String::new();
     write(value, &mut text);

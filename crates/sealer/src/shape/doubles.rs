@@ -1,6 +1,6 @@
 //! Remembers which pinned columns would be doubles without their pins.
 //!
-//! A row gives `20.0` back as `20`, so the removal of a pin would otherwise infer a long.
+//! A record that is rebuilt from its row has `20` for `20.0`, so removing a pin would otherwise infer a long.
 
 use crate::shape::kind::Kind;
 use crate::shape::tree::Node;
@@ -10,8 +10,8 @@ impl Node {
         !self.kind.is_nested() && (self.kind == Kind::Double) != self.is_closed
     }
 
-    /// Records whether the pin has changed this column to or from a double. That goes into `is_closed`, which earlier
-    /// programs ignore outside structs. They would reject a new key, and so break a rolling update.
+    /// Records whether the pin has changed this column to or from a double. The flag is stored in `is_closed`, which
+    /// older versions ignore outside structs. They would reject a new key, and that would break a rolling update.
     pub(super) fn set_inferred_double(&mut self, is_double: bool) {
         if self.is_pinned && !self.kind.is_nested() {
             self.is_closed = (self.kind == Kind::Double) != is_double;

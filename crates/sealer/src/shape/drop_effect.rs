@@ -1,4 +1,4 @@
-//! `DropEffect`: what a drop removes from a table, and what it leaves. It claims only what the shape shows.
+//! `DropEffect`: what dropping a column removes from a table, and what it leaves. It is derived from the schema alone.
 
 use quantity::counted;
 use text_fields::LineFormat;
@@ -19,9 +19,10 @@ const VERSION_PREFIXES: [&str; 4] = ["before_", "after_", "old_", "new_"];
 pub struct DropEffect {
     /// Whether it removes a column.
     pub has_column: bool,
-    /// Says which old values it removes, if any.
+    /// A sentence that says which existing values are removed, if any.
     pub old_values: String,
-    /// Names each place of this table that keeps values which the user may mean.
+    /// Describes each part of the table that the drop does not affect, but that may hold values which the user wants
+    /// gone.
     pub unreached: Vec<String>,
 }
 
@@ -46,7 +47,7 @@ impl Shape {
         DropEffect { has_column: !columns.is_empty(), old_values, unreached: self.unreached_by(pin) }
     }
 
-    /// Returns the columns that may have a dropped key within their JSON. A shape does not know such keys.
+    /// Returns the columns whose JSON may contain the dropped key. The schema does not track keys within JSON.
     pub(super) fn places_without_columns(&self, pin: &Pin) -> Vec<String> {
         let above = self.columns_above(pin);
         let has_json =
@@ -61,6 +62,7 @@ impl Shape {
         let system = pin.path.first().filter(|first| is_system_name(first));
         let mut places: Vec<String> =
             system.map(|name| format!("the system column {name}")).into_iter().collect();
+
         let dotted = |path: &[String]| keys_of(path).collect::<Vec<_>>().join(".");
         let own = dotted(&pin.path);
         let prefix = dotted(&pin.path) + ".";
@@ -73,6 +75,7 @@ impl Shape {
         if !longer.is_empty() {
             places.push(format!("longer keys, each of which needs its own drop: {}", longer.join(", ")));
         }
+
         let copies = self.likely_copies(pin);
         if !copies.is_empty() {
             places.push(format!("possible copies, each of which needs its own drop: {}", copies.join(", ")));
@@ -101,8 +104,8 @@ impl Shape {
         copies
     }
 
-    /// Returns the columns, and the paths that have no value yet but will get one. A snapshot of change events has no
-    /// `before`, and that is when people drop a column.
+    /// Returns the paths of all columns, and those that will probably get a column. Users drop columns during the
+    /// initial snapshot of a change stream, whose events have no `before` yet.
     fn present_and_expected_columns(&self, pin: &Pin) -> Vec<Vec<String>> {
         let mut paths = self.column_paths();
         for path in self.pins.iter().map(|known| known.path.clone()).chain(self.other_image(&pin.path)) {
@@ -135,16 +138,18 @@ impl Shape {
         common > 0 && common == fields.len().min(others.len())
     }
 
-    /// Names what the strings that `parsing` splits keep of a dropped field.
+    /// Describes what remains of a dropped field in the strings that the pin `parsing` parses.
     fn unreached_in_strings(&self, pin: &Pin, parsing: &Pin) -> Vec<String> {
         let parent = parsing.parent_of_fields();
         let (Some(parser), Some(node)) = (parsing.parser(), self.root.find(parent)) else {
             return Vec::new();
         };
+
         let mut keys = pin.keys_within(parent);
         keys.retain(|key| parser.may_have(key));
         let drops_any = |some: &[&str]| keys.iter().any(|key| some.contains(&key.as_str()));
         let column = |key: &str| text(&[parent, &[key.to_owned()]].concat());
+
         let mut places = Vec::new();
         if !keys.is_empty() && node.tally.unmatched.times > 0 {
             places.push(format!(
@@ -154,6 +159,7 @@ impl Shape {
                 column(TEXT)
             ));
         }
+
         match parser {
             Parser::Line(LineFormat::Syslog | LineFormat::SyslogV2)
                 if drops_any(&["facility", "severity"]) =>

@@ -1,7 +1,7 @@
-//! `Drops`: removes the values of dropped columns from a record, before its row is made.
+//! `Drops`: removes the values of dropped columns from a record, before its row is built.
 //!
-//! This works on the record's bytes, so no part of the row can have the values: neither a cell nor its twin, a JSON column,
-//! `_rest`, `_exact` or `_raw`. All other bytes stay. Removing them a second time changes nothing, which a rewrite relies on.
+//! It edits the record's bytes, so the values cannot reach any part of the row: a cell, a twin, a JSON column, `_rest`,
+//! `_exact` or `_raw`. All other bytes stay. The removal is idempotent, which a rewrite relies on.
 
 use rtrans::Record;
 use text_fields::{Edit, Splice, offset_in};
@@ -21,7 +21,8 @@ use crate::values::json::Json;
 #[derive(Debug)]
 pub struct Drops(Vec<(u64, Filter)>);
 
-/// What is dropped from a value. It applies to each item of a list, so a value that fits no column loses the same keys.
+/// A tree of the keys to drop from a value. A filter also applies to each item of a list, so misfits lose the same
+/// keys.
 #[derive(Debug, Default)]
 struct Filter {
     is_dropped: bool,
@@ -40,7 +41,7 @@ impl Shape {
         self.past_drops.iter().map(|past| past.last_record).max().unwrap_or(0)
     }
 
-    /// Returns what a record's row has of it, or `None` if no column of it is dropped.
+    /// Returns a record without the values that this table drops, or `None` if it has no such values.
     pub fn without_dropped(&self, record: &Record) -> Option<Record> {
         Drops::of(self).strip(record)
     }
@@ -82,7 +83,7 @@ impl Drops {
         let Some(envelope) = envelope else { return Some(Record { bytes: kept, ..*record }) };
         let mut bytes = Vec::new();
         match envelope.decoded_value {
-            // Consumers cannot read a binary value with a part cut out. Only the log keeps it, as it keeps all dropped values.
+            // Consumers cannot decode a binary value with a part cut out, so the original bytes stay only in the log.
             Some(_) => Envelope { decoded_value: Some(&kept), keeps_sent_value: false, ..envelope },
             None => Envelope { value: Some(&kept), ..envelope },
         }
@@ -96,7 +97,7 @@ impl Drops {
         Drops(all.filter(|(_, filter)| !filter.fields.is_empty()).collect())
     }
 
-    /// Returns the value of a record without what is dropped, or `None` if it has nothing of that.
+    /// Returns a record's value without the dropped parts, or `None` if it has none.
     pub(super) fn apply(&self, record: u64, value: &[u8], has_envelope: bool) -> Option<Vec<u8>> {
         let mut kept: Option<Vec<u8>> = None;
         for (_, filter) in self.0.iter().filter(|(last, _)| record <= *last) {
@@ -155,7 +156,7 @@ impl Filter {
         Splice::apply(&splices, value)
     }
 
-    /// This and the next method return the splices that remove what is dropped.
+    /// Returns the splices that remove the dropped values from a JSON text.
     fn document(&self, json: &[u8]) -> Vec<Splice> {
         let find = |json: &[u8]| {
             let whole = simdutf8::basic::from_utf8(json).ok()?;
@@ -171,6 +172,7 @@ impl Filter {
         find(json).or_else(find_in_repaired).unwrap_or_default()
     }
 
+    /// Returns the splices that remove the dropped fields from a parsed string.
     fn string(&self, text: &str) -> Vec<Splice> {
         match &self.parser {
             None => Vec::new(),
@@ -198,7 +200,7 @@ impl Filter {
         }
     }
 
-    /// Like [`Filter::value`], for one that the scan of its list or object has already accepted.
+    /// Like [`Filter::value`], for JSON that the scan of its parent has already validated.
     fn valid_value(&self, whole: &str, json: &str, splices: &mut Vec<Splice>) {
         let _is_valid = self.value(whole, json, splices);
     }

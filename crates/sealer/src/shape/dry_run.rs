@@ -1,4 +1,4 @@
-//! `DryRun`: shows a producer what a table would make of its records, before it sends them.
+//! `DryRun`: lets a producer preview the schema that its records would get, before it sends them.
 
 use rtrans::{RecordRef, TransId, TypeNo};
 
@@ -7,7 +7,7 @@ use crate::shape::pins::Pin;
 use crate::shape::rows::Rows;
 use crate::shape::tree::{Shape, Trial};
 
-/// Applies a table's own rule to records, and keeps only the resulting shape.
+/// Runs schema inference on records, and keeps only the resulting schema.
 #[derive(Debug)]
 pub struct DryRun {
     rows: Rows,
@@ -15,8 +15,8 @@ pub struct DryRun {
 }
 
 impl Shape {
-    /// Returns only the top-level columns and pins that `wanted` names, without any counts. So it tells a producer that
-    /// may not read the table only the number of other columns. `requested` has the stream's pins.
+    /// Returns only the top-level columns and pins that `wanted` names, without any counts. A producer without read
+    /// access thus learns only the number of other columns. `requested` has the stream's pins.
     #[must_use]
     pub fn excerpt(&self, requested: &[Pin], wanted: &[Pin]) -> Shape {
         let is_wanted = |key: Option<&String>| wanted.iter().any(|pin| pin.path.first() == key);
@@ -40,15 +40,15 @@ impl Shape {
         excerpt
     }
 
-    /// After a [`DryRun`], returns the first record with a large number that a double has rounded, unless a person has
-    /// chosen that type.
+    /// After a [`DryRun`], returns the first record with a large number that a double column has rounded. Columns
+    /// that the user has pinned do not count.
     pub fn first_rounded(&self) -> Option<u64> {
         self.trial.as_ref()?.rounded.first
     }
 }
 
 impl DryRun {
-    /// Begins with a table that has `shape`, and then gets `pins`. Its records count from 1.
+    /// Starts from `shape` with `pins` applied. Records are numbered from 1.
     pub fn new(mut shape: Shape, pins: &[Pin]) -> DryRun {
         for pin in pins {
             shape.pin(pin);
@@ -65,7 +65,7 @@ impl DryRun {
         self.next = self.next.next();
     }
 
-    /// Returns the shape after the last record, with the counts of only these records.
+    /// Returns the schema after the last record, with the counts of only these records.
     pub fn finish(self) -> Shape {
         self.rows.into_shape()
     }

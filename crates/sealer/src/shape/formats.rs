@@ -1,4 +1,4 @@
-//! Recognizes the format of the strings in a column from some records, and suggests the pin that parses them.
+//! Detects the format of a column's strings in sample records, and suggests the pin that parses them.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ use crate::shape::tree::{Node, Shape};
 use crate::values::envelope::Envelope;
 use crate::values::json::Json;
 
-/// For each column, the type that would read each of its strings.
+/// For each column path, the pin type that would parse each sampled value.
 type Samples = BTreeMap<Vec<String>, Vec<Option<Choice>>>;
 
 impl Shape {
@@ -44,11 +44,13 @@ impl Shape {
                 self.sample_line(&line, &mut samples);
             }
         }
+
         let pins = samples.into_iter().filter_map(|(path, choices)| {
             let count = |choice: &Choice| choices.iter().flatten().filter(|other| *other == choice).count();
             let choice = choices.iter().flatten().find(|choice| 2 * count(choice) > choices.len())?;
             Pin::of(path, choice.clone()).ok()
         });
+
         let note = |pin: Pin| {
             let path = pin.path();
             let format = pin.type_text();
@@ -97,7 +99,7 @@ fn sample(parent: &Node, (above, key): (&[String], &str), value: &Json<'_>, samp
     }
 }
 
-/// Returns the pin that reads a value for which a column of dates or timestamps has no cell, or guesses another unit.
+/// Returns the pin type for a value that a date or timestamp column rejects, or interprets in another unit.
 fn time_spelling(column: &Node, value: &Json<'_>) -> Option<Choice> {
     let form = Time::of(value).map(|time| time.form);
     match (column.kind, &column.form, Number::of(value)) {

@@ -1,7 +1,7 @@
-//! Guesses: pins that a producer has declared, and no person has chosen.
+//! Guesses: pins that a producer has declared, as opposed to those that a user has set.
 //!
-//! A guess gives a column its place and its first type before it has a value. Unlike a person's pin, it does not fix the
-//! type: the column widens where nothing is lost, and a value that it could show only in part is a misfit.
+//! A guess sets a column's position and initial type before its first value. Unlike a user's pin, it does not fix the
+//! type: the column still widens losslessly, and a value that would need a lossy conversion is a misfit.
 
 use std::collections::HashMap;
 
@@ -15,10 +15,10 @@ use crate::shape::tree::{Node, Shape};
 /// The digits of the largest `long`.
 const LONG_DIGITS: u8 = 19;
 
-/// The scale that a decimal gets for doubles, whose own is unknown.
+/// The scale of a decimal that is widened to hold doubles, which have no fixed scale.
 const SCALE_FOR_DOUBLES: u8 = 9;
 
-/// What a pin has if it is a guess. With [`Choice::Auto`], the column's first value chooses its type.
+/// The extra attributes of a pin that is a guess. With [`Choice::Auto`], the type is inferred from the first value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Guess {
@@ -33,8 +33,8 @@ pub(super) struct Guess {
 }
 
 impl Pin {
-    /// Returns a producer's guess of a column's type, which it may leave to the first value. `unit` names the unit of its
-    /// numbers.
+    /// Returns a guess: a column type that a producer declares. Without a `kind`, the type is inferred from the first
+    /// value. `unit` names the unit of the column's numbers.
     ///
     /// # Errors
     /// Those of [`Pin::new`], and one for a unit that is not a short word.
@@ -52,7 +52,7 @@ impl Pin {
     /// Returns a guess for the column with these keys. `[]` leads to the items of a list.
     ///
     /// # Errors
-    /// Says why the column cannot have this type.
+    /// The path is invalid, or the column cannot have this type.
     pub fn guess_at(keys: &[String], kind: &str) -> Result<Pin, String> {
         Pin::guess(&path_text(keys.iter().map(String::as_str)), Some(kind), None)
     }
@@ -61,7 +61,7 @@ impl Pin {
         self.guess.as_ref().is_some_and(|guess| guess.is_promotion)
     }
 
-    /// Returns whether a producer has declared it, and no person has chosen it.
+    /// Returns whether a producer has declared this pin, as opposed to a user.
     pub fn is_guess(&self) -> bool {
         self.guess.is_some()
     }
@@ -80,7 +80,7 @@ impl Pin {
         self.guess.as_ref()?.position
     }
 
-    /// Returns the type together with all that a guess has, for [`Pin::parse_whole`].
+    /// Serializes the type together with the attributes of a guess, for [`Pin::parse_whole`].
     pub(crate) fn whole_type_text(&self) -> String {
         match &self.guess {
             Some(guess) => serde_json::to_string(&(guess, &self.choice)).expect("a guess becomes JSON"),
@@ -98,7 +98,7 @@ impl Pin {
 }
 
 impl Kind {
-    /// Returns another type that has all values of this one unchanged, and more of those of the type `wanted`.
+    /// Returns a wider type that holds all values of this one unchanged, and more values of `wanted`, if there is one.
     pub fn widened_for(self, wanted: Kind) -> Option<Kind> {
         if (self, wanted) == (Kind::Date, Kind::LocalTime) {
             return Some(wanted);
@@ -110,7 +110,7 @@ impl Kind {
         };
         let is_enough =
             self == wanted || (wanted_whole < whole + u8::from(self != Kind::Long) && wanted_scale <= scale);
-        // All digits at once, because each widening rewrites the table.
+        // Use the maximum precision at once, because each widening rewrites the table.
         let wider = Kind::Decimal(DIGITS_MAX, wanted_scale.clamp(scale, DIGITS_MAX - whole));
         (!is_enough && wider != self).then_some(wider)
     }
@@ -137,7 +137,7 @@ impl Shape {
     /// `requested` has the stream's pins.
     ///
     /// # Errors
-    /// Says why the column cannot be widened.
+    /// The column cannot be widened to that type.
     pub fn widening(&self, requested: &[Pin], wanted: &Pin) -> Result<Option<Pin>, String> {
         let path = wanted.path();
         let column = self.root.find(&wanted.path);
@@ -150,6 +150,7 @@ impl Shape {
         let stored =
             column.map(|column| column.kind).or(known.filter(|known| !known.is_untyped()).map(Pin::kind));
         let stored = stored.ok_or_else(|| format!("the table has no column {path}"))?;
+
         match wanted.choice {
             Choice::Type(kind) if kind == stored => Ok(None),
             // Each widening rewrites the table, so there are few steps.
@@ -177,6 +178,7 @@ impl Shape {
                 positions.entry(*place).and_modify(|first| *first = position.min(*first)).or_insert(position);
             }
         }
+
         let mut declared: Vec<(u32, usize)> =
             positions.into_iter().map(|(place, position)| (position, place)).collect();
         declared.sort_unstable();
@@ -188,6 +190,7 @@ impl Shape {
                 *rank = (earliest, position);
             }
         }
+
         let mut ranked: Vec<_> = order.into_iter().zip(std::mem::take(fields)).collect();
         ranked.sort_by_key(|(rank, _)| *rank);
         *fields = ranked.into_iter().map(|(_, field)| field).collect();

@@ -1,4 +1,4 @@
-//! Finds a table's columns for the names in a header, as SQL does. JSON keys are never matched like this.
+//! Matches the names in a file's header to a table's columns, ignoring case as SQL does. JSON keys only match exactly.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use crate::shape::tree::{Node, Shape};
 /// A column or a pin within one struct.
 struct Candidate<'a> {
     key: &'a str,
-    /// What names it, best first: its key, its SQL name, and both in lower case.
+    /// The names that match, best first: the key, the SQL name, and both in lower case.
     spellings: [String; 4],
 }
 
@@ -18,10 +18,10 @@ struct Candidate<'a> {
 struct Candidates<'a>(BTreeMap<Vec<String>, Vec<Candidate<'a>>>);
 
 impl Shape {
-    /// Replaces the names in the paths of one header by the keys of the columns that they find. `others` has the pins
-    /// that the table may lack, and the columns of earlier headers.
+    /// Replaces the names in the paths of one header by the keys of the matching columns. `others` has the pins that
+    /// the table may lack, and the columns of earlier headers.
     ///
-    /// An exact match wins, and no two names find the same column.
+    /// An exact match wins, and no two names match the same column.
     pub fn match_header(&self, others: &[Pin], header: &mut [Pin]) {
         let mut candidates = Candidates::default();
         candidates.add_columns(&self.root, &mut Vec::new());
@@ -30,6 +30,7 @@ impl Shape {
                 candidates.add(pin.path.split_at(depth).0, key, &plain_name(key));
             }
         }
+
         for depth in 0..header.iter().map(|pin| pin.path.len()).max().unwrap_or(0) {
             let mut by_parent: BTreeMap<Vec<String>, Vec<&mut String>> = BTreeMap::new();
             for pin in header.iter_mut() {
@@ -63,7 +64,7 @@ impl<'a> Candidates<'a> {
     }
 }
 
-/// A name occurs once for each column within it.
+/// Matches the names within one struct. `names` repeats the name of a nested struct for each column within it.
 fn match_siblings(candidates: &[Candidate<'_>], names: Vec<&mut String>) {
     let mut found: BTreeMap<String, &str> = BTreeMap::new();
     let mut taken = BTreeSet::new();
@@ -82,6 +83,7 @@ fn match_siblings(candidates: &[Candidate<'_>], names: Vec<&mut String>) {
             }
         }
     }
+
     for name in names {
         if let Some(key) = found.get(name.as_str()) {
             (*key).clone_into(name);

@@ -1,4 +1,4 @@
-//! Tells a producer whether a new column can be left to take its type from its first value.
+//! Tells a producer whether a new column needs a pin, or can infer its type from its first value.
 
 use crate::shape::cell::first_kind;
 use crate::shape::document::parse;

@@ -1,14 +1,14 @@
-//! `Kind`: the type of a column in a table that shapes itself.
+//! `Kind`: the type of a column in an inferred schema.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// The most digits of a decimal that all engines read.
+/// The maximum decimal precision that all engines support.
 pub(super) const DIGITS_MAX: u8 = 38;
 
-/// The type of a column in a table that shapes itself.
+/// The type of a column in an inferred schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 #[non_exhaustive]
@@ -19,21 +19,21 @@ pub enum Kind {
     List,
     /// Any value, as JSON text.
     Json,
-    /// A text. Other values are shown as JSON.
+    /// A string. Other values are converted to JSON text.
     Text,
     /// True or false.
     Bool,
-    /// A whole number of 64 bits.
+    /// A 64-bit integer.
     Long,
-    /// A floating-point number of 64 bits.
+    /// A 64-bit floating-point number.
     Double,
-    /// An exact number with so many digits, of which so many follow the point.
+    /// A decimal with this precision and scale.
     Decimal(u8, u8),
-    /// A day.
+    /// A calendar date.
     Date,
-    /// A moment, in microseconds.
+    /// A timestamp with time zone, in microseconds.
     Time,
-    /// A day and a time without a zone, in microseconds.
+    /// A timestamp without time zone, in microseconds.
     LocalTime,
 }
 
@@ -50,7 +50,7 @@ const NAMES: [(&str, Kind); 10] = [
     ("local_time", Kind::LocalTime),
 ];
 
-/// What SQL and Iceberg call the same types.
+/// The names of the same types in SQL and Iceberg.
 const OTHER_NAMES: [(&str, Kind); 6] = [
     ("string", Kind::Text),
     ("varchar", Kind::Text),

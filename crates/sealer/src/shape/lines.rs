@@ -1,4 +1,4 @@
-//! Records that cannot be read as they are: JSON with a bad character, and lines of text.
+//! Handles records that are not valid JSON: JSON with invalid characters, and lines of text.
 
 use std::borrow::Cow;
 
@@ -7,11 +7,11 @@ use text_fields::Splice;
 use crate::shape::document::PARSED_BYTES_MAX;
 use crate::values::json::Json;
 
-/// A record is binary if more than one in so many of its bytes is a control character.
+/// A record is binary if its share of control characters exceeds one in this many bytes.
 const CONTROLS_ONE_IN: usize = 16;
 
-/// Returns a record with U+FFFD for each sequence that is no UTF-8, and for each half of a surrogate pair that is
-/// escaped alone. `None` if it has neither, or cannot be JSON anyway.
+/// Replaces invalid UTF-8 and escaped lone surrogates by U+FFFD. Returns `None` if the record has neither, or cannot
+/// be JSON anyway.
 pub(super) fn repaired(record: &[u8]) -> Option<Vec<u8>> {
     let start = record.strip_prefix(b"\xef\xbb\xbf").unwrap_or(record).trim_ascii_start();
     if record.len() > PARSED_BYTES_MAX || !matches!(start.first(), Some(b'{' | b'[' | b'"')) {
@@ -39,7 +39,7 @@ fn escaped(bytes: &[u8], at: usize) -> Option<u32> {
     digits.iter().try_fold(0, |unit, digit| Some(unit * 16 + char::from(*digit).to_digit(16)?))
 }
 
-/// Moves the splices of what [`repaired`] or [`as_text`] made of a record to the record itself.
+/// Translates splice offsets from the output of [`repaired`] or [`as_text`] back to the original record.
 pub(super) fn relocate_to_record(splices: &mut [Splice], record: &[u8]) {
     let pieces = record.utf8_chunks().flat_map(|chunk| {
         let valid = chunk.valid().len();
@@ -49,7 +49,7 @@ pub(super) fn relocate_to_record(splices: &mut [Splice], record: &[u8]) {
     Splice::relocate(splices, 0, pieces);
 }
 
-/// Moves the splices of a string to a JSON text, in which the string is `quoted` at `start`.
+/// Translates splice offsets from an unescaped string to the JSON text that has the string as `quoted` at `start`.
 pub(super) fn relocate_to_json(splices: &mut [Splice], start: usize, quoted: &str) {
     Splice::relocate_escaped(splices, start + 1, quoted.split_at(1).1, |escape| {
         match escaped(escape.as_bytes(), 0).map(char::from_u32) {
@@ -63,20 +63,21 @@ pub(super) fn relocate_to_json(splices: &mut [Splice], start: usize, quoted: &st
 
 /// Returns a record as text, unless it is empty or binary. The text is borrowed unless it has a U+FFFD that the record lacks.
 pub(super) fn as_text(record: &[u8]) -> Option<Cow<'_, str>> {
-    // Logs have tabs, and the escapes of colours.
+    // Log lines contain tabs and ANSI colour escapes.
     let controls = record.iter().filter(|byte| **byte < b' ' && !b"\t\n\r\x1b".contains(byte)).count();
     ((1..=PARSED_BYTES_MAX).contains(&record.len()) && controls <= record.len() / CONTROLS_ONE_IN).then(
         || simdutf8::basic::from_utf8(record).map_or_else(|_| String::from_utf8_lossy(record), Cow::Borrowed),
     )
 }
 
-/// Returns whether a record's value is a line, unless it is binary. `json` is that value as JSON, if it is valid.
+/// Returns whether a record's value counts as a line, provided that it is not binary. `json` is the parsed value, if
+/// any.
 pub(super) fn may_be_line(value: &[u8], json: Option<&Json<'_>>, has_envelope: bool) -> bool {
     !(matches!(json, Some(Json::Map(_) | Json::List(_) | Json::Unbuilt(_)))
         || (has_envelope && is_framed(value)))
 }
 
-/// Returns whether a value begins with the frame of a Schema Registry: a zero byte, and then the id of the schema in four bytes.
+/// Returns whether a value begins with Schema Registry framing: a zero byte and a four-byte schema id.
 pub(super) fn is_framed(value: &[u8]) -> bool {
     matches!(value, [0, _, _, _, _, ..])
 }

@@ -1,8 +1,17 @@
-//! A table that shapes itself: the first real value of a key makes its column, and what no cell can show stays in
-//! the row as JSON. `docs/formats/shape.md` has the rule. Everything here is pure.
+//! Schema inference and evolution. The first non-empty value of a JSON key creates its column. Everything here is pure,
+//! and `docs/formats/shape.md` specifies the result.
 //!
-//! The shape is a fold over the records in their order. It never looks ahead, so neither the shape nor a row
-//! depends on where chunks end.
+//! - A *shape* ([`Shape`]) is a table's inferred schema. The *rule* is the version of the inference algorithm.
+//! - A *cell* is the value of one column in one row.
+//! - A *misfit* is a value that does not match its column's type. The row keeps it as JSON in `_rest`.
+//! - If a cell holds only a converted form of its value, the row keeps the original as JSON in `_exact`.
+//! - `_raw` keeps the bytes of a record that cannot be rebuilt from the other columns.
+//! - A *pin* ([`Pin`]) overrides a column's type, parses its strings, or drops it. A *guess* is a pin that a producer
+//!   has declared.
+//! - A *twin* is a hidden double column that shadows an integer column, so that widening it rewrites no file.
+//!
+//! The schema is a fold over the records in log order. Inference never looks ahead, so neither the schema nor a row
+//! depends on chunk boundaries.
 
 mod arrays;
 mod bounds;

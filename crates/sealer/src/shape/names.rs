@@ -1,6 +1,6 @@
-//! What a key says: whether it can name a column, under which name, and whether its values are times or ids.
+//! Heuristics on JSON keys: whether a key gets a column, its SQL name, and whether it suggests a timestamp or an id.
 
-/// The columns that are not the user's, also those that are kept free for later, and those that engines add.
+/// The reserved top-level names: system columns, names kept for future use, and the metadata columns of engines.
 const TAKEN_AT_TOP: [&str; 17] = [
     "_record",
     "_appended_at",
@@ -21,7 +21,7 @@ const TAKEN_AT_TOP: [&str; 17] = [
     "_last_updated_sequence_number",
 ];
 
-/// The key under which a line of text gets its cell.
+/// The column that holds a record that is a line of text.
 pub(super) const TEXT: &str = "_text";
 
 const TIME_WORDS: [&str; 8] = ["time", "timestamp", "ts", "at", "date", "datetime", "created", "updated"];
@@ -30,7 +30,7 @@ const TIME_WORDS: [&str; 8] = ["time", "timestamp", "ts", "at", "date", "datetim
 const DURATION_WORDS: [&str; 12] =
     ["io", "cpu", "gc", "up", "wall", "idle", "busy", "wait", "blocked", "steal", "elapsed", "total"];
 
-/// Returns whether a key is a value, such as an id, a day or a path, and not a name.
+/// Returns whether a key looks like data, such as an id, a date or a path, rather than like a field name.
 pub(super) fn is_data(key: &str) -> bool {
     !(1..=64).contains(&key.len())
         || key.starts_with(|first: char| first.is_ascii_digit())
@@ -38,16 +38,16 @@ pub(super) fn is_data(key: &str) -> bool {
         || key.bytes().filter(u8::is_ascii_digit).count() > 4
 }
 
-/// Returns whether the objects under a key have keys that their users choose, such as `app` and `app.kubernetes.io/name`.
+/// Returns whether a key names a map of labels, whose keys are arbitrary, such as `app` and `app.kubernetes.io/name`.
 pub(super) fn names_labels(key: &str) -> bool {
     matches!(words(key).last().map(String::as_str), Some("labels" | "annotations"))
 }
 
-/// Returns the name of a key's column as long as no other has it. SQL needs no quotes for it.
+/// Returns a key's default column name, which needs no quotes in SQL.
 pub(super) fn plain_name(key: &str) -> String {
     let plain = key.replace(|letter: char| !letter.is_alphanumeric(), "_");
     let plain = if key.starts_with('_') { &plain } else { plain.trim_start_matches('_') };
-    // Files have hidden columns that begin so.
+    // The prefix `_twin_` is reserved for hidden columns.
     let is_like_twin = plain.to_ascii_lowercase().starts_with("_twin_");
     match plain.strip_prefix('_').filter(|_| is_like_twin).unwrap_or(plain) {
         "" => "column".to_owned(),
@@ -55,7 +55,7 @@ pub(super) fn plain_name(key: &str) -> String {
     }
 }
 
-/// Returns a name that none of the others has. SQL ignores upper and lower case.
+/// Returns a column name that differs from all `others`, ignoring case as SQL does.
 pub(super) fn new_name<'a>(
     key: &str,
     others: impl Iterator<Item = &'a str>,
@@ -65,7 +65,7 @@ pub(super) fn new_name<'a>(
     let system = TAKEN_AT_TOP.into_iter().filter(|_| is_at_top).map(str::to_owned);
     let plain = plain_name(key);
     let taken: Vec<String> = others.map(str::to_lowercase).chain(system).collect();
-    // ClickHouse refuses a whole table that has a field `null` in a struct. SQL finds this one by the same name.
+    // ClickHouse rejects a whole table that has a struct field `null`. SQL still finds `Null` by that name.
     let plain = if plain == "null" && !is_at_top && has_rule_2 { "Null".to_owned() } else { plain };
     let numbered = (2..=taken.len() + 2).map(|number| format!("{plain}_{number}"));
     let free = [plain.clone()].into_iter().chain(numbered).find(|name| !taken.contains(&name.to_lowercase()));

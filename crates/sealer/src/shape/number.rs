@@ -1,25 +1,25 @@
-//! `Number`: a number of JSON, exactly as large as it was written.
+//! `Number`: a JSON number, parsed without rounding.
 
 use crate::values::json::{Bounds, Json};
 
-/// The largest whole number up to which a double has them all.
+/// A double represents all integers up to this one exactly.
 pub(super) const WHOLE_IN_DOUBLE_MAX: u128 = 1 << 53;
 
-/// A number in quotes is not longer than this.
+/// The maximum length of a string that is parsed as a number.
 const QUOTED_BYTES_MAX: usize = 88;
 
 /// `digits` times ten to the power of `exponent`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Number<'a> {
-    /// `None` if there are more than 128 bits hold.
+    /// `None` if the digits do not fit into 128 bits.
     digits: Option<i128>,
     exponent: i64,
-    /// `None` for a whole number of 64 bits.
+    /// The original text, or `None` for a 64-bit integer.
     text: Option<&'a str>,
 }
 
 impl<'a> Number<'a> {
-    /// Reads a number, also one in quotes. `"007"` and `"+1"` are none.
+    /// Parses a number, which may be quoted. `"007"` and `"+1"` are not numbers.
     #[inline]
     pub(super) fn of(value: &'a Json<'_>) -> Option<Number<'a>> {
         match value {
@@ -35,11 +35,12 @@ impl<'a> Number<'a> {
         }
     }
 
-    /// Reads a valid number of JSON. Zeros at the end of its digits go into the exponent.
+    /// Parses a valid JSON number. Trailing zeros go into the exponent.
     fn read(text: &'a str) -> Number<'a> {
         let (mantissa, power) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
         let far = if power.starts_with('-') { i32::MIN } else { i32::MAX };
         let fraction = mantissa.split_once('.').map_or(0, |(_, fraction)| fraction.len());
+
         let mut digits = Some(0_i128);
         let mut zeros = 0_u32;
         for digit in mantissa.bytes().filter(u8::is_ascii_digit).map(|digit| i128::from(digit - b'0')) {
@@ -51,6 +52,7 @@ impl<'a> Number<'a> {
                 zeros = 0;
             }
         }
+
         let exponent = i64::from(power.parse().unwrap_or(far)) + i64::from(zeros);
         Number {
             digits: digits.map(|digits| if text.starts_with('-') { -digits } else { digits }),
@@ -64,7 +66,7 @@ impl<'a> Number<'a> {
         self.text.is_some_and(|text| text.contains(['.', 'e', 'E']))
     }
 
-    /// Returns it times ten to the power of `scale`, without the fraction, and whether there was none.
+    /// Multiplies by ten to the power of `scale`, and truncates. Also returns whether the result is exact.
     #[inline]
     pub(super) fn cut(self, scale: i64) -> Option<(i128, bool)> {
         let digits = self.digits?;
@@ -79,21 +81,21 @@ impl<'a> Number<'a> {
         }
     }
 
-    /// Returns its units as a decimal of this size, if nothing is lost.
+    /// Returns the unscaled value for a decimal with this precision and scale, if the conversion is lossless.
     #[inline]
     pub(super) fn units(self, digits: u8, scale: u8) -> Option<i128> {
         let (units, is_exact) = self.cut(scale.into())?;
         (is_exact && units.unsigned_abs() < 10_u128.pow(digits.into())).then_some(units)
     }
 
-    /// Returns the nearest double, and whether its shortest spelling is this number.
+    /// Returns the nearest double, and whether its shortest decimal representation equals this number.
     #[expect(clippy::cast_precision_loss, reason = "the loss is reported")]
     pub(super) fn double(self) -> Option<(f64, bool)> {
         let double = match self.text {
             Some(text) => text.parse().ok().filter(|double: &f64| double.is_finite())?,
             None => self.digits? as f64,
         };
-        // A double tells all numbers of 15 digits apart, unless it is tiny.
+        // A double distinguishes all numbers of up to 15 digits, unless it is subnormal.
         let is_short = self.digits.is_some_and(|digits| digits.unsigned_abs() < 1_000_000_000_000_000);
         if is_short && self.exponent > -300 {
             return Some((double, true));
@@ -108,7 +110,7 @@ fn ten_to(power: u32) -> Option<i128> {
     10_i128.checked_pow(power)
 }
 
-/// Writes so many units of a decimal as a number of JSON, without zeros at the end of its fraction.
+/// Formats the unscaled value of a decimal as a JSON number, without trailing zeros in the fraction.
 pub(super) fn decimal_text(units: i128, scale: usize) -> String {
     let digits = format!("{:0width$}", units.unsigned_abs(), width = scale + 1);
     let (whole, fraction) = digits.split_at(digits.len() - scale);

@@ -1,5 +1,5 @@
-//! Why a table cannot take a pin. A dropped value is gone for good, so whatever could drop other values than the user
-//! means, or could let dropped ones in again, is rejected.
+//! Validates a pin against a table's schema. Dropped values are gone for good, so a pin is rejected if it could drop
+//! other values than the user means, or could let dropped values in again.
 
 use crate::shape::choice::Parser;
 use crate::shape::kind::Kind;
@@ -9,7 +9,7 @@ use crate::shape::schema::{EXACT, RAW, REST, is_system_name};
 use crate::shape::tree::Shape;
 
 impl Shape {
-    /// Says why the table cannot take a pin, if that is so.
+    /// Returns the reason why the table rejects a pin, if it does.
     pub fn obstacle_to(&self, pin: &Pin) -> Option<String> {
         let is_same_column = |other: &Pin| other.path == pin.path && (pin.is_dropped() || pin.is_auto());
         if let Some(dropped) = self.pins.iter().find(|other| other.drops(pin) && !is_same_column(other)) {
@@ -42,8 +42,8 @@ impl Shape {
         None
     }
 
-    /// A parser finds the part of a string that a dropped field has. Without the old parser that part would stay, and with a
-    /// wrong pattern another part would go.
+    /// Rejects a change of the parser while one of its fields is dropped. The parser locates the part of the string
+    /// to remove: without the old parser that part would stay, and a wrong pattern would remove another part.
     fn dropped_field(&self, pin: &Pin) -> Option<String> {
         let known = self.pin_on(&pin.path);
         if known == Some(pin) {
@@ -78,15 +78,17 @@ impl Shape {
                  the rows in which {path} is not null"
             ));
         }
+
         if self.root.find(&pin.path).is_some() {
             return None;
         }
         let has_pin = self.pin_on(&pin.path).is_some();
         let columns = self.columns_dropped_by(pin);
-        // Without the columns whose paths differ only in their lists, these are the ones with a dot in a key.
+        // A column that matches with different keys has a dot in a key, and the drop is meant to cover it.
         if !has_pin && columns.iter().any(|column| keys_of(column).ne(keys_of(&pin.path))) {
             return None;
         }
+
         // The drop of a mistyped pin must not empty another column.
         let meant = if has_pin { columns } else { self.columns_similar_to(&pin.path) };
         if let Some(meant) = meant.first() {
@@ -97,7 +99,7 @@ impl Shape {
         if has_pin { None } else { self.within_system_column(pin).or_else(|| self.within_text(pin)) }
     }
 
-    /// A drop removes keys of a record's value, and no system column is made of those.
+    /// Rejects dropping a system column, because a drop only removes keys from a record's value.
     fn within_system_column(&self, pin: &Pin) -> Option<String> {
         let first = pin.path.first().filter(|first| is_system_name(first))?;
         if self.root.find(std::slice::from_ref(first)).is_some() {
@@ -111,7 +113,7 @@ impl Shape {
         Some(format!("{first} is a system column, which cannot be dropped, not even in part: {way}"))
     }
 
-    /// A drop does not look into a string that no pin splits.
+    /// Rejects a drop within a string that no pin parses, because it would remove nothing.
     fn within_text(&self, pin: &Pin) -> Option<String> {
         if !self.places_without_columns(pin).is_empty() {
             return None;
@@ -133,7 +135,7 @@ impl Shape {
         ))
     }
 
-    /// Returns the paths of the columns that a person could mean by a path.
+    /// Returns the paths of the columns that a user could have meant by `path`.
     pub(super) fn columns_similar_to(&self, path: &[String]) -> Vec<Vec<String>> {
         let dotted = |path: &[String]| keys_of(path).collect::<Vec<_>>().join(".").to_lowercase();
         let mut all = self.column_paths();

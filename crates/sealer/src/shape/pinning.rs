@@ -1,4 +1,4 @@
-//! How a pin changes a shape, and whether the existing rows have to be rewritten for it.
+//! Applies pins to a schema, and decides whether the existing rows must be rewritten.
 
 use crate::shape::choice::Choice;
 use crate::shape::kind::Kind;
@@ -7,14 +7,14 @@ use crate::shape::pins::{ITEMS, Pin, is_similar, keys_of};
 use crate::shape::tree::{Node, PastDrop, Shape, Tally};
 
 impl Shape {
-    /// Returns the types that people have chosen, and the columns that they have dropped.
+    /// Returns the table's pins: its type overrides, parsers and dropped columns.
     pub fn pins(&self) -> &[Pin] {
         &self.pins
     }
 
-    /// Returns a pin with keys in the places where it has the names of columns, as SQL shows them.
+    /// Replaces the SQL column names in a pin's path by their JSON keys.
     pub fn with_keys(&self, mut pin: Pin) -> Pin {
-        // A mistyped pin may have the name of another column, which must not be removed in its place.
+        // The path of a mistyped pin may be the SQL name of another column, which must not be removed instead.
         if (pin.is_dropped() || pin.is_auto()) && self.pin_on(&pin.path).is_some() {
             return pin;
         }
@@ -50,7 +50,7 @@ impl Shape {
         self.pins.iter().find(|pin| pin.path == path)
     }
 
-    /// Returns whether a pin would have all rows written again.
+    /// Returns whether applying a pin would rewrite all rows.
     pub fn is_rewritten_by(&self, pin: &Pin) -> bool {
         !self.has_pin(pin) && self.clone().pin(pin)
     }
@@ -66,8 +66,9 @@ impl Shape {
         self.pin(pin)
     }
 
-    /// Records the drops that a chunk's rows have had, unless this shape knows them. It does not if it takes back a half-made
-    /// drop whose earlier chunks are lost. `own` is the shape of that chunk, which ends with `last_record`.
+    /// Records the drops that were applied to a chunk's rows as past drops, unless this schema has them. It lacks
+    /// them if it reverts an unfinished drop whose original chunks are lost. `own` is the chunk's schema, and
+    /// `last_record` its end.
     pub(crate) fn inherit_drops(&mut self, own: &Shape, last_record: u64) {
         for dropped in own.pins.iter().filter(|pin| pin.is_dropped()) {
             let is_known = |past: &PastDrop| past.last_record >= last_record && past.pins.contains(dropped);
@@ -89,7 +90,8 @@ impl Shape {
         past.last_record == 0 || self.past_drops.iter().any(|known| known.covers(past))
     }
 
-    /// Adds the drops that this shape lacks. Returns whether its rows, which end with `last_record`, may have their values.
+    /// Adds the past drops that this schema lacks. Returns whether its rows, up to `last_record`, may still have
+    /// their values.
     pub(crate) fn add_past_drops(&mut self, drops: &[PastDrop], last_record: u64) -> bool {
         let mut concerns_rows = false;
         for past in drops {
@@ -104,8 +106,9 @@ impl Shape {
         concerns_rows
     }
 
-    /// Ends the drops of this shape that `pins` no longer has, at the records that `past_drops` names. Its own rows end with
-    /// `last_record`. A drop that it lacks altogether is left to the sealer, which has to rewrite those rows too.
+    /// Ends this schema's drops that `pins` no longer has, at the records that `past_drops` names. The schema's rows
+    /// end with `last_record`. A drop that the schema never had is left to the sealer, which must also rewrite those
+    /// rows.
     pub(crate) fn follow_drops(&mut self, pins: &[Pin], past_drops: &[PastDrop], last_record: u64) {
         let is_known = |past: &&PastDrop| past.pins.first().is_some_and(|pin| self.has_pin(pin));
         let known: Vec<PastDrop> = past_drops.iter().filter(is_known).cloned().collect();
@@ -117,13 +120,13 @@ impl Shape {
         }
     }
 
-    /// Returns what remains of the pin `dropped` if its column is accepted again after `last_record`.
+    /// Returns the [`PastDrop`] that replaces the pin `dropped` if its column accepts values again after `last_record`.
     pub fn past_drop(&self, dropped: &Pin, last_record: u64) -> PastDrop {
         let parsing = self.pins.iter().filter(|pin| pin.parser().is_some());
         PastDrop { last_record, pins: [dropped].into_iter().chain(parsing).cloned().collect() }
     }
 
-    /// Takes a pin. Returns whether that concerns the rows so far, which then have to be made again, beginning with
+    /// Applies a pin. Returns whether the existing rows must be rewritten, which starts with
     /// [`Shape::forget_counts`]. A column that only changes its type keeps its name.
     pub(crate) fn pin(&mut self, pin: &Pin) -> bool {
         let replaced = self.pin_on(&pin.path).cloned();
@@ -132,6 +135,7 @@ impl Shape {
             self.pins.push(pin.clone());
         }
         self.update_rule();
+
         let concerns_lines = pin.parses_lines() || replaced.as_ref().is_some_and(Pin::parses_lines);
         if concerns_lines {
             self.root.fields.retain(|field| !field.is_parsed);
@@ -139,6 +143,7 @@ impl Shape {
         }
         // The order of the columns may change.
         self.changes += u32::from(pin.is_guess() || replaced.as_ref().is_some_and(Pin::is_guess));
+
         let concerns_column = match pin.choice {
             Choice::Auto if !pin.is_guess() => replaced.is_some() && self.remove_column(&pin.path),
             // Without a column, values may still be in JSON, in `_rest` or in `_raw`.
@@ -154,10 +159,12 @@ impl Shape {
         concerns_lines || concerns_column
     }
 
+    /// Gives the pin's type to its column, if that exists. Returns whether the existing rows must be rewritten.
     fn set_type(&mut self, pin: &Pin) -> bool {
         if let Some(json) = self.inferred_json_above(pin) {
             return self.remove_column(json);
         }
+
         let counts_refused_only_data = self.rule_for(0) >= 2;
         let mut node = &mut self.root;
         for step in &pin.path {
@@ -172,6 +179,7 @@ impl Shape {
             };
             node = field;
         }
+
         let kind = pin.kind();
         let format = pin.time_format().cloned();
         let decimal_mark = pin.decimal_mark();
@@ -182,18 +190,20 @@ impl Shape {
             && node.decimal_mark == decimal_mark
             && node.zone == zone
             && node.unit == unit;
+
         // A guess that comes after the first value changes a column only to widen it.
         let widens = pin.is_promotion() || kind.has_all_values_of(node.kind);
         if pin.is_guess() && (is_same || pin.is_untyped() || !widens) {
             return false;
         }
         if is_same && kind != Kind::Struct {
-            // Files need not have a twin that is never shown.
+            // A pinned column never widens, so it needs no twin.
             node.has_twin = false;
             node.is_pinned = true;
             node.is_guessed = false;
             return node.tally.misfits.times > 0;
         }
+
         self.last_id += 2;
         self.changes += 1;
         let keeps_form = node.format.is_none() && format.is_none() && zone.is_none() && unit.is_none();
@@ -216,7 +226,7 @@ impl Shape {
         true
     }
 
-    /// Returns the path of the column that is JSON only by inference, and that a person's pin within it makes a struct.
+    /// Returns the path of the pin's ancestor that was inferred as JSON, if this pin turns that column into a struct.
     pub(super) fn inferred_json_above<'p>(&self, pin: &'p Pin) -> Option<&'p [String]> {
         let is_json = |path: &[String]| self.root.find(path).is_some_and(|node| node.kind == Kind::Json);
         let mut splits = (1..pin.path.len()).map(|depth| pin.path.split_at(depth));
@@ -255,7 +265,8 @@ impl Shape {
         columns
     }
 
-    /// Returns whether each value on the way to a dropped path has gone into a struct or a list.
+    /// Returns whether all values along a dropped path went into struct or list columns, so that no JSON can contain
+    /// it.
     fn has_only_columns_above(&self, pin: &Pin) -> bool {
         let is_plain = |node: &Node| node.kind.is_nested() && node.tally == Tally::default();
         self.unread.times == 0 && self.columns_above(pin).iter().all(|(_, node)| is_plain(node))
@@ -276,7 +287,7 @@ impl Node {
         path.iter().try_fold(self, |node, step| node.fields.iter().find(|field| field.key == *step))
     }
 
-    /// Removes a column below this one, and those that it leaves empty: Parquet has no struct without a field.
+    /// Removes a descendant column, and the ancestors that become empty, because Parquet does not allow empty structs.
     fn remove(&mut self, path: &[String]) -> bool {
         let Some((step, rest)) = path.split_first() else { return false };
         let Some(field) = self.fields.iter_mut().find(|field| field.key == *step) else { return false };

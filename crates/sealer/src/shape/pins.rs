@@ -1,4 +1,4 @@
-//! `Pin`: what a person has chosen for a column: its type, how its strings are parsed, or that it is dropped.
+//! `Pin`: a user's override for a column, which sets its type, parses its strings, or drops it.
 
 use std::fmt;
 
@@ -17,7 +17,7 @@ use crate::shape::tree::DEPTH_MAX;
 /// The step of a path that leads to the items of a list.
 pub(super) const ITEMS: &str = "[]";
 
-/// What a person has chosen for a column: its type, how its strings are parsed, or that it is dropped.
+/// A user's override for a column, which sets its type, parses its strings, or drops it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[doc(alias("type override"))]
@@ -30,7 +30,7 @@ pub struct Pin {
 }
 
 impl Pin {
-    /// Reads a path of keys such as `price`, `user.id`, `items[].price` or `"key.with.dots"`, and a type.
+    /// Parses a path of keys such as `price`, `user.id`, `items[].price` or `"key.with.dots"`, and a type.
     ///
     /// Besides a [`Kind`], the type can be `date(FORMAT)` or `timestamp(FORMAT)` with strftime directives, `fields(FORMAT)`
     /// with `json`, `logfmt`, `access_log`, `syslog`, `cri` or a pattern, or `auto`, which removes the path's pin.
@@ -41,7 +41,7 @@ impl Pin {
     /// `fields_v2(FORMAT)` ignores padding, and takes whole timestamps.
     ///
     /// # Errors
-    /// Says how to write the one that is wrong.
+    /// The path or the type is invalid. The message explains the syntax.
     pub fn new(path: &str, kind: &str) -> Result<Pin, String> {
         let pin = Pin::parse(path, kind)?;
         if pin.is_dropped() {
@@ -68,7 +68,7 @@ impl Pin {
     /// Returns the pin that removes all old and future values of a column from the table.
     ///
     /// # Errors
-    /// Says how to write the path.
+    /// The path is invalid. The message explains the syntax.
     pub fn dropped(path: &str) -> Result<Pin, String> {
         Pin::parse(path, "dropped")
     }
@@ -91,7 +91,7 @@ impl Pin {
             Choice::Type(kind) if kind.is_nested() => {
                 format!("a {kind} cannot be pinned: pin the columns in it, or pin it as json")
             }
-            // Each item would take a cell in all columns of its fields, beyond the bounds on one record.
+            // Each list item would need a cell for every parsed field, which could exceed the per-record limits.
             Choice::Fields(_) if is_in_list(&path) || path.len() >= DEPTH_MAX => {
                 format!("a string within a list, or {DEPTH_MAX} levels deep, cannot be split into fields")
             }
@@ -158,7 +158,7 @@ impl Pin {
         format.clone().into_v2().is_v2().then(|| if format.is_v2() { 2 } else { 1 })
     }
 
-    /// Returns whether only version 4 of the stored formats can have it.
+    /// Returns whether storing this pin requires version 4 of the stored formats.
     pub fn needs_version_4(&self) -> bool {
         self.is_guess()
             || self.time_zone().is_some()
@@ -205,14 +205,14 @@ impl Pin {
         spellings
     }
 
-    /// Returns the keys that its spellings have directly within the column at `parent`.
+    /// Returns the keys directly below the column at `parent` that lead to this pin's path, in any of its spellings.
     pub(super) fn keys_within(&self, parent: &[String]) -> Vec<String> {
         let parent: Vec<String> = keys_of(parent).map(str::to_owned).collect();
         let spellings = self.spellings();
         spellings.iter().filter_map(|keys| keys.strip_prefix(parent.as_slice())?.first().cloned()).collect()
     }
 
-    /// Returns the path of the struct that gets the fields of its strings. Those of lines are at the top.
+    /// Returns the path of the struct that receives the parsed fields. For lines, that is the root.
     pub(super) fn parent_of_fields(&self) -> &[String] {
         if self.path == [TEXT] { &[] } else { &self.path }
     }

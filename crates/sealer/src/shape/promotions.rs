@@ -1,4 +1,4 @@
-//! Promotions: the guesses that give a column a type for the values of all versions of a schema.
+//! Type promotions: guesses that widen a column, so that it accepts the values of all versions of a producer's schema.
 
 use crate::shape::choice::Choice;
 use crate::shape::guesses::Guess;
@@ -7,7 +7,7 @@ use crate::shape::pins::{ITEMS, Pin};
 use crate::shape::tree::{Node, Shape};
 
 impl Kind {
-    /// Returns the type that has a cell for each value of this one and of `other`.
+    /// Returns the common supertype of this type and `other`.
     fn common_with(self, other: Kind) -> Kind {
         let is_number = |kind: Kind| kind == Kind::Double || kind.digits().is_some();
         let rank = |kind| [Kind::Date, Kind::LocalTime, Kind::Time].iter().position(|time| *time == kind);
@@ -34,8 +34,8 @@ impl Kind {
 }
 
 impl Shape {
-    /// Returns the guesses without which values of the `declared` columns would get no cells. They rewrite the table.
-    /// `requested` has the stream's pins. A person's pin is never replaced.
+    /// Returns the guesses that widen existing columns for the values of the `declared` ones. They rewrite the table.
+    /// `requested` has the stream's pins. A user's pin is never replaced.
     pub fn promotions(&self, requested: &[Pin], declared: &[Pin]) -> Vec<Pin> {
         let mut pinned = self.clone();
         for pin in requested.iter().filter(|pin| !self.has_pin(pin)) {
@@ -56,7 +56,7 @@ impl Shape {
     }
 }
 
-/// Returns the column on the path of a declared one that has no cells for its values, with the type that it needs.
+/// Returns the column along a declared path that cannot hold the declared values, with the type that it needs.
 fn too_narrow<'p>(root: &Node, declared: &'p Pin) -> Option<(&'p [String], Kind)> {
     let mut node = root;
     for (depth, step) in declared.path.iter().enumerate() {

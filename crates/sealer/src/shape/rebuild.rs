@@ -1,5 +1,5 @@
-//! `Rebuilder`: makes the record of a row again. Every value comes back, but not the order of keys, the blanks, or
-//! the spelling of a number.
+//! `Rebuilder`: the inverse of schema inference, which rebuilds records from their rows. All values are preserved, but
+//! not key order, whitespace or number formatting.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -24,7 +24,7 @@ use crate::shape::tree::{Node, Shape};
 use crate::values::envelope::{Envelope, Stamp};
 use crate::values::json::Json;
 
-/// Rows with the columns of a shape.
+/// Rebuilds the records of a batch of rows.
 #[derive(Debug)]
 pub(crate) struct Rebuilder<'s> {
     shape: &'s Shape,
@@ -33,11 +33,11 @@ pub(crate) struct Rebuilder<'s> {
     system: usize,
 }
 
-/// A value's parts in `_rest` and in `_exact`. They stay text, because they may have millions of values.
+/// A value's parts in `_rest` and in `_exact`. They stay unparsed, because they may contain millions of values.
 type Notes<'n> = [Option<&'n str>; 2];
 
 impl<'s> Rebuilder<'s> {
-    /// The shape is the one that made the rows, or a later one of the same generation.
+    /// `shape` must be the schema of the rows, or a later one of the same generation.
     pub(crate) fn new(shape: &'s Shape, rows: &RecordBatch) -> Result<Rebuilder<'s>, ArrowError> {
         Ok(Rebuilder {
             shape,
@@ -57,6 +57,7 @@ impl<'s> Rebuilder<'s> {
         let long = |name| Some(cell(name)?.as_primitive::<Int64Type>().value(row));
         let micros =
             cell(APPENDED_AT).map(|times| times.as_primitive::<TimestampMicrosecondType>().value(row));
+
         let bytes = if let Some(raw) = cell(RAW) {
             raw.as_binary::<i32>().value(row).to_vec()
         } else {
@@ -72,7 +73,8 @@ impl<'s> Rebuilder<'s> {
                 None => json.into_bytes(),
             }
         };
-        // Exactly the rows of envelopes say whether they are tombstones.
+
+        // `_tombstone` is non-null exactly in the rows of envelopes.
         let (type_no, bytes) = match cell(TOMBSTONE).map(|marks| marks.as_boolean().value(row)) {
             Some(is_tombstone) => {
                 let text = |name| cell(name).map(|texts| texts.as_string::<i32>().value(row));
@@ -83,9 +85,10 @@ impl<'s> Rebuilder<'s> {
                         partition: partition.try_into().ok()?,
                         count: long(self.shape.offset_name())?.cast_unsigned(),
                     };
-                    // The count follows from the offset as the offset does from the count.
+                    // `Stamp::offset` is its own inverse: given the offset, it returns the count.
                     Some(Stamp { count: shown.offset(long(RECORD)?.cast_unsigned()), ..shown })
                 });
+
                 let shape = self.shape;
                 let encoded = shape.has_encoded_values.then(|| cell(shape.encoded_name())).flatten();
                 let encoded = encoded.map(|values| values.as_binary::<i32>().value(row));
@@ -103,6 +106,7 @@ impl<'s> Rebuilder<'s> {
             }
             None => (TypeNo(long(TYPE).unwrap_or(0).try_into().ok()?), bytes),
         };
+
         Some(Record {
             id: TransId::new(long(RECORD)?.try_into().ok()?)?,
             type_no,
@@ -119,6 +123,7 @@ fn value(node: &Node, column: &ArrayRef, at: usize, notes: Notes<'_>) -> Option<
     if column.is_null(at) {
         return whole.map(str::to_owned);
     }
+
     match (node.kind, whole) {
         // A pin has split this string into fields.
         (Kind::Struct, _)
@@ -142,7 +147,7 @@ fn value(node: &Node, column: &ArrayRef, at: usize, notes: Notes<'_>) -> Option<
             };
             Some(format!("[{}]", (0..items.len()).map(item).collect::<Option<Vec<_>>>()?.join(",")))
         }
-        // No time is a text of three characters or fewer, so these are the digits after its microseconds.
+        // No timestamp has three characters or fewer, so this is a quoted string of sub-microsecond digits.
         (Kind::Time | Kind::LocalTime, Some(finer)) if finer.len() <= 5 && !node.has_pinned_spelling() => {
             let micros = column.as_primitive::<TimestampMicrosecondType>().value(at);
             node.form.as_ref()?.write_finer(micros, finer.trim_matches('"'))
@@ -186,7 +191,7 @@ fn single(node: &Node, column: &ArrayRef, at: usize) -> Option<String> {
         Kind::Bool => Some(column.as_boolean().value(at).to_string()),
         Kind::Long => Some(column.as_primitive::<Int64Type>().value(at).to_string()),
         Kind::Double => {
-            // A widened column has whole numbers too.
+            // A widened column also has integers, which must not get a fraction.
             let shortest = format!("{:?}", column.as_primitive::<Float64Type>().value(at));
             Some(shortest.strip_suffix(".0").unwrap_or(&shortest).to_owned())
         }

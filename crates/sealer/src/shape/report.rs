@@ -1,4 +1,4 @@
-//! What a shape tells its user: the columns with their misfits, and sentences about what has no column.
+//! Describes a schema to the user: its columns with their misfits, and notes on the values that have no column.
 
 use std::borrow::Cow;
 
@@ -10,44 +10,43 @@ use crate::shape::pins::{ITEMS, Pin, path_text};
 use crate::shape::time::Form;
 use crate::shape::tree::{Count, FIELDS_MAX, Node, Shape};
 
-/// A column of a table that shapes itself.
+/// A column of a table with an inferred schema.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct ShapedColumn {
     /// The keys that lead to its values, as [`Pin::new`](crate::Pin::new) reads them.
     pub path: String,
-    /// The same with the names that SQL shows.
+    /// The same path with SQL names instead of keys.
     pub name: String,
     /// Its type.
     pub kind: Kind,
-    /// The record that made it.
+    /// The record that created the column.
     pub since: u64,
-    /// The record whose fraction made a double of a long.
+    /// The record that widened the column from long to double.
     pub widened_at: Option<u64>,
-    /// Whether a person has chosen the type.
+    /// Whether a user has pinned the type.
     pub is_pinned: bool,
     /// Whether a producer has declared the type.
     pub is_guessed: bool,
     /// Whether it is a long that a fraction would widen to a double.
     pub takes_fractions: bool,
-    /// Whether another key had its name first.
+    /// Whether its name has a suffix, because the default name was taken.
     pub is_renamed: bool,
-    /// How many of its values are in `_rest`, and not in its cells.
+    /// The number of misfits (type mismatches), which are in `_rest` instead of this column.
     pub misfits: u64,
     /// The first record with such a value.
     pub first_misfit: Option<u64>,
-    /// The type that would take all of them.
+    /// The type that would accept all misfits.
     pub mend: Option<Kind>,
-    /// How many cells show another form than the record had, which is in `_exact`.
+    /// How many cells hold a converted value, whose original is in `_exact`.
     pub conversions: u64,
-    /// For dates and timestamps that are not in `_exact`: the strftime format in which they were sent, and by how many
-    /// minutes their zone is ahead of UTC.
+    /// For dates and timestamps that are not in `_exact`: their original strftime format, and UTC offset in minutes.
     pub sent_as: Option<(String, i64)>,
 }
 
 impl Shape {
-    /// Returns all columns, each before those within it.
+    /// Returns all columns, each followed by its descendants.
     pub fn columns(&self) -> Vec<ShapedColumn> {
         let mut sorted = Cow::Borrowed(self);
         if self.pins.iter().any(Pin::is_guess) {
@@ -111,6 +110,7 @@ impl Shape {
         ];
         let mut notes: Vec<String> = records.into_iter().flatten().collect();
         notes.extend(self.pins.iter().flat_map(|pin| self.notes_on_pin(stream, pin)));
+
         let has_parsed_lines = self.root.fields.iter().any(|field| field.is_parsed);
         let may_be_unused = |pin: &&Pin| {
             !(pin.is_dropped() || (pin.parses_lines() && has_parsed_lines) || optional.contains(pin))
@@ -125,6 +125,7 @@ impl Shape {
             }
             unused.retain(|pin| !keys().eq(&pin.path));
         });
+
         let (declared, unused): (Vec<_>, Vec<_>) = unused.into_iter().partition(|pin| pin.is_guess());
         if !declared.is_empty() {
             let paths: Vec<String> = declared.into_iter().map(Pin::path).collect();
@@ -138,7 +139,7 @@ impl Shape {
         notes
     }
 
-    /// Says what a pin that drops or parses has not reached.
+    /// Returns the notes on the values that a dropping or parsing pin has missed.
     fn notes_on_pin(&self, stream: &str, pin: &Pin) -> Vec<String> {
         let path = pin.path();
         if pin.is_dropped() {
@@ -161,7 +162,7 @@ impl Shape {
         node.and_then(|node| said(node.tally.unmatched, "value", &what)).into_iter().collect()
     }
 
-    /// Says why keys of a struct have no column, and which pin mends that.
+    /// Returns the notes on why keys of a struct have no column, each with the pin that fixes it.
     fn notes_on_keys(
         &self,
         (stream, path): (&str, &str),
@@ -178,6 +179,7 @@ impl Shape {
         };
         let other_cause = if is_in_doubt { format!(", or {crowded}") } else { String::new() };
         let refused = format!("the key looks like an id, a day or a path{other_cause}");
+
         let pin = pin_command(stream, path);
         let (place, mend) = if path.is_empty() {
             ("at the top level".to_owned(), format!("to give one of these keys a column: {pin} KEY text"))
@@ -191,6 +193,7 @@ impl Shape {
                 ),
             )
         };
+
         [(node.tally.refused, refused), (node.tally.crowded, crowded)].into_iter().filter_map(
             move |(count, cause)| {
                 Some(format!(
@@ -223,7 +226,7 @@ fn said(count: Count, noun: &str, what: &str) -> Option<String> {
     count.first.map(|first| format!("{} {what}; the first is in record {first}", counted(count.times, noun)))
 }
 
-/// Calls a function with each column below this one, and the columns that lead to it, itself included.
+/// Calls `each` for every descendant of `node`, with the chain of columns that leads to it, itself included.
 fn visit<'n>(node: &'n Node, way: &mut Vec<&'n Node>, each: &mut dyn FnMut(&[&'n Node], &'n Node)) {
     for field in &node.fields {
         way.push(field);

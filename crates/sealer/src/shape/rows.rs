@@ -1,4 +1,6 @@
-//! `Rows`: makes exactly one row of each record, and lets the shape grow by it.
+//! `Rows`: converts each record to exactly one Arrow row, and evolves the schema as it goes.
+//!
+//! A record first tries the [`fast_path`], and falls back to the [`general_path`].
 
 mod compact;
 mod fold;
@@ -30,37 +32,39 @@ use crate::values::envelope::{Envelope, Stamp};
 use crate::values::json::{Bounds, Json};
 use crate::values::value::Cell;
 
-/// Rows are handed over when there are so many, or their records have so many bytes, or their columns so many cells.
+/// A batch is full when it reaches this many rows, bytes of records, or cells.
 const BATCH_ROWS: usize = 8 << 10;
 const BATCH_BYTES: usize = 4 << 20;
 const BATCH_CELLS: usize = 1 << 20;
 
-/// The same for the items of their lists. One may have two bytes in its record, and takes sixty until it is written.
+/// The same limit for list items. An item may be two bytes in its record, but needs sixty until it is written.
 const BATCH_ITEMS: usize = 1 << 17;
 
-/// The most objects in the lists of one record that get cells. Each takes room in every column of its list, also if
-/// it is empty.
+/// The maximum number of objects in one record's lists that get cells. Each needs memory in every column of its list,
+/// even if it is empty.
 const OBJECTS_MAX: usize = 1 << 16;
 
-/// The memory of a cell with its twin, of a value in a document, and of a column in a shape and its schemas.
+/// The estimated memory of a cell with its twin, of a parsed JSON value, and of a column's metadata.
 const CELL_BYTES: usize = 36;
 const VALUE_BYTES: usize = 64;
 const COLUMN_BYTES: usize = 4 << 10;
 
-/// The rows that were not handed over yet, and the shape after the last of them.
+/// Builds batches of rows from records. Holds the current batch, and the schema as of its last row.
 #[derive(Debug)]
 pub(crate) struct Rows {
     shape: Shape,
-    /// During a rewrite, the shape of the rows from which the records were rebuilt.
+    /// During a rewrite, the schema of the rows from which the records were rebuilt.
     earlier: Option<Arc<Shape>>,
     drops: Drops,
+    /// The number of leaf columns.
     leaves: usize,
     root: Slot,
-    /// The system columns that every table has, in the order of [`Shape::system_fields`], and those that only some have.
+    /// The system columns that every table has, in the order of [`Shape::system_fields`].
     system: [Cells; 5],
     types: Cells,
+    /// `_key`, `_headers`, `_sent_at` and `_tombstone`.
     sent: [Cells; 4],
-    /// `_partition` and `_offset`, and `_schema_id`.
+    /// `_partition` and `_offset`.
     placed: [Cells; 2],
     schema_ids: Cells,
     key_json: Cells,
@@ -71,25 +75,25 @@ pub(crate) struct Rows {
     items: usize,
     objects: usize,
     usual: Usual,
-    /// When the last record was appended, and that time as a cell. All records of a batch have the same.
+    /// The last record's append time, and the same in microseconds. The records of one append share it.
     appended: (Option<SystemTime>, Option<i64>),
 }
 
-/// The cells of one column. Nulls are only added before the next cell that is none, so a key that a record lacks
-/// costs nothing.
+/// Buffers the cells of one column. Nulls are added lazily, before the next non-null cell, so a missing key costs
+/// nothing.
 #[derive(Debug, Default)]
 struct Slot {
     cells: Cells,
-    /// For a list: the number of all its items.
+    /// For a list column, the total number of items in the batch.
     items: usize,
-    /// One for each field of the column, and their places by key.
+    /// One builder for each child column, and their indexes by key.
     fields: Vec<Slot>,
     places: HashMap<String, usize>,
-    /// Its own key, and the last object of a usual record that had it.
+    /// The column's JSON key, and the serial number of the last object in which the fast path found it.
     key: Quoted,
     serial: u64,
     day: LastDay,
-    /// For a column of JSON: its last object or list in a usual record, and whether that has a real value.
+    /// For a JSON column, the last object or array that the fast path stored, and whether it is non-empty.
     last_json: (String, bool),
 }
 
@@ -121,7 +125,7 @@ impl Rows {
         }
     }
 
-    /// Announces that the next records are rebuilt from rows of the shape `earlier`.
+    /// Declares that the next records are rebuilt from rows of the schema `earlier`.
     pub(crate) fn rewrite_from(&mut self, earlier: &Arc<Shape>) {
         if self.shape.has_newest_rule() {
             self.shape.root.inherit_doubles(&earlier.root);
@@ -133,7 +137,7 @@ impl Rows {
         self.shape
     }
 
-    /// Forgets the rows, and keeps the shape.
+    /// Discards the rows, and keeps the schema.
     pub(super) fn discard(&mut self) {
         *self = Rows::new(std::mem::replace(&mut self.shape, Shape::empty()));
     }
@@ -142,33 +146,37 @@ impl Rows {
         self.add_by(record, true);
     }
 
-    /// Returns true if the record went the way for usual ones.
+    /// Adds a record, and returns whether it took the fast path.
     pub(super) fn add_by(&mut self, record: RecordRef<'_>, may_be_usual: bool) -> bool {
         let envelope = Envelope::read(record.type_no, record.bytes);
         let value = envelope.as_ref().map_or(Some(record.bytes), Envelope::value_for_table);
         let kept = value.and_then(|value| self.drops.apply(record.id.get(), value, envelope.is_some()));
         let value = kept.as_deref().or(value);
+
         if self.appended.0 != record.appended_at {
             let since = record.appended_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
             self.appended = (record.appended_at, since.and_then(|since| since.as_micros().try_into().ok()));
         }
+
         self.add_optional_cells(record.type_no, envelope.as_ref());
         if let Some(envelope) = &envelope {
             envelope.stamp.inspect(|stamp| self.add_stamp(*stamp, record.id.get()));
             self.add_decoded_cells(envelope, record.id.get(), kept.is_some());
         }
+
         let framed = value
             .filter(|_| envelope.is_some() && self.shape.rule_for(record.id.get()) >= 2)
             .and_then(sent::unframed);
         let json = framed.map_or(value, |(_, json)| Some(json));
-        // The column has to be there before the keys of this record get their names.
+        // `_schema_id` must exist before this record's keys get their column names, which must not collide with it.
         if let Some((schema_id, _)) = framed {
             self.shape.changes += u32::from(!std::mem::replace(&mut self.shape.has_schema_ids, true));
             self.schema_ids.put_number(self.len, schema_id.into());
         }
+
         let may_be_usual = may_be_usual && !(envelope.is_some() && json.is_some_and(begins_with_space));
         let usual = json.filter(|value| may_be_usual && value.len() <= FEW_VALUES_BYTES);
-        // A record that may pass a bound goes the general way.
+        // A record that might exceed a per-record limit takes the general path.
         self.usual.objects_max = OBJECTS_MAX.min((CELLS_MAX - FEW_VALUES_BYTES) / self.leaves.max(1));
         self.usual.has_rule_2 = self.shape.rule_for(record.id.get()) >= 2;
         let is_usual =
@@ -176,12 +184,14 @@ impl Rows {
         if !is_usual {
             self.add_any(record.id.get(), (value, json), envelope.is_some());
         }
+
         let [ids, times, _, exact, _] = &mut self.system;
         if is_usual {
             self.items += self.usual.items;
             self.objects += self.usual.objects;
             self.usual.exact().inspect(|text| exact.put_text(self.len, text));
         }
+
         ids.put_number(self.len, record.id.get().into());
         if let Some(micros) = self.appended.1 {
             times.put_number(self.len, micros.into());
@@ -198,7 +208,7 @@ impl Rows {
         own.put_number(self.len, stamp.offset(id).cast_signed().into());
     }
 
-    /// Fills `_key_json` and `_encoded`. The sent bytes of a value that has lost a dropped column would still contain it.
+    /// Fills `_key_json` and `_encoded`. The original bytes are left out if they contain the value of a dropped column.
     fn add_decoded_cells(&mut self, envelope: &Envelope<'_>, id: u64, has_dropped_value: bool) {
         if envelope.decoded_key.is_none() && envelope.decoded_value.is_none() {
             return;
@@ -223,7 +233,7 @@ impl Rows {
         }
     }
 
-    /// The general way, for any value of a record. `json` is the value without its frame.
+    /// Adds any record's value by the general path. `json` is the value without its Schema Registry framing.
     fn add_any(&mut self, id: u64, (value, json): (Option<&[u8]>, Option<&[u8]>), has_envelope: bool) {
         let has_rule_2 = self.shape.rule_for(id) >= 2;
         let bounds = if has_rule_2 { VALUES_MAX } else { Bounds::NONE };
@@ -233,6 +243,7 @@ impl Rows {
         if let Some((record, _)) = parsed.as_mut().filter(|_| has_rule_2) {
             leave_out_long_lists(&self.shape.root, record);
         }
+
         let late_names = self.shape.late_names();
         let Shape { changes, last_id, pins, unread, repaired, framed, trial, root, .. } = &mut self.shape;
         let leaves = &mut self.leaves;
@@ -253,6 +264,7 @@ impl Rows {
             items,
             objects,
         };
+
         let line = || value.filter(|_| has_rule_2).and_then(as_text);
         let mut is_repaired = parsed.is_some() && mended.is_some();
         let is_line = |value: &&[u8]| may_be_line(value, parsed.as_ref().map(|(json, _)| json), has_envelope);
@@ -274,7 +286,7 @@ impl Rows {
                 if !line.is_some_and(|line| fold.line((root, &mut self.root), self.len, &line)) {
                     root.tally.misfits.add(id);
                 }
-                // A producer's value may be binary, so it must come back byte for byte.
+                // A Kafka value may be binary, so it must be rebuilt byte for byte.
                 let is_odd = is_odd || (has_envelope && value != Some(text_of(&other).as_bytes()));
                 (Notes { rest: Some(other), exact: None }, is_odd)
             }
@@ -292,6 +304,7 @@ impl Rows {
                 (Notes::default(), true)
             }
         };
+
         if is_repaired {
             repaired.add(id);
         }
@@ -334,7 +347,7 @@ impl Rows {
         self.shape.changes += u32::from(!std::mem::replace(has_columns, true));
     }
 
-    /// Returns whether the rows should be taken. That depends on the records alone.
+    /// Returns whether the batch is full. This depends only on the records, so batch boundaries are deterministic.
     pub(crate) fn is_full(&self) -> bool {
         self.len >= BATCH_ROWS
             || self.bytes >= BATCH_BYTES
@@ -342,28 +355,29 @@ impl Rows {
             || (self.len + self.objects) * self.leaves >= BATCH_CELLS
     }
 
-    /// Returns whether the rows should be taken before this record. Each column that it makes gets a null for each of them.
+    /// Returns whether the batch must end before this record, because each column that it creates adds a null to
+    /// every row.
     pub(crate) fn is_full_for(&self, record: &[u8]) -> bool {
         let is_much = |keys: usize| (self.len + self.items) * keys.min(LEAVES_MAX) > BATCH_CELLS;
-        // A key with its value has five bytes at least, and one of them is a colon.
+        // A key with its value has at least five bytes, of which one is a colon.
         is_much(record.len() / 5) && is_much(memchr::memchr_iter(b':', record).count())
     }
 
-    /// Estimates the memory that the rows take, also while they become columns.
+    /// Estimates the batch's peak memory, including its conversion to Arrow arrays.
     pub(crate) fn memory_bytes(&self) -> usize {
         ((self.len + self.objects) * self.leaves + self.items) * CELL_BYTES
             + 3 * self.bytes
             + self.leaves * COLUMN_BYTES
     }
 
-    /// Estimates the memory that a long record takes while it is added, and while its row is written.
+    /// Estimates the memory that a large record needs while it is added, and while its row is written.
     pub(crate) fn memory_bytes_for(record: &[u8]) -> usize {
         let values = memchr::memchr3_iter(b',', b'[', b'{', record).take(CELLS_MAX).count();
         let cells = if record.contains(&b'[') { (values * LEAVES_MAX).min(CELLS_MAX) } else { 0 };
         6 * record.len() + values * VALUE_BYTES + cells * CELL_BYTES
     }
 
-    /// Takes the rows out, with the columns that a file has under the present shape.
+    /// Finishes the batch, and returns it with the file schema.
     pub(crate) fn take(&mut self) -> Result<RecordBatch, ArrowError> {
         let mut columns = Vec::new();
         let types = self.shape.has_types.then_some(&mut self.types);
@@ -378,8 +392,10 @@ impl Rows {
         for (field, cells) in self.shape.system_fields().iter().zip(system) {
             columns.push(make_array(cells.take_filled(field.data_type(), self.len)?));
         }
+
         let root = &self.shape.root;
         columns.extend(self.root.take_fields(root, &root.own_fields(View::File), self.len)?);
+
         self.len = 0;
         self.bytes = 0;
         self.items = 0;
@@ -411,7 +427,7 @@ impl Slot {
         self.cells.push(cell);
     }
 
-    /// Takes the columns out that a struct or a list consists of. Those beyond its own fields are twins.
+    /// Finishes the child columns of a struct or a list. The fields of `wanted` beyond the node's own are twins.
     fn take_fields(
         &mut self,
         node: &Node,

@@ -1,4 +1,5 @@
-//! The columns of a shape as Arrow has them: in files, with their twins, and as engines see them.
+//! Converts an inferred schema to Arrow fields: for Parquet files, which include the hidden twin columns, and for
+//! engines.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -58,7 +59,7 @@ impl Shape {
         [self.root.own_fields(View::Table), self.system_fields()].concat().into()
     }
 
-    /// Returns a number that grows with each change of the columns.
+    /// Returns the schema version, which increases with each change of the columns.
     pub(crate) fn version(&self) -> u32 {
         self.changes
     }
@@ -113,7 +114,7 @@ impl Shape {
         self.unless_taken(ENCODED, OTHER_ENCODED)
     }
 
-    /// Returns the names that keys may have too, as far as system columns have them. Whichever comes first keeps a name.
+    /// Returns the table's system column names that are not reserved. A user's key gets such a name if it comes first.
     pub(super) fn late_names(&self) -> [Option<&'static str>; 4] {
         [
             self.partitions.is_some().then_some(OFFSET),
@@ -123,7 +124,8 @@ impl Shape {
         ]
     }
 
-    /// No key gets a name with a dollar sign.
+    /// Returns `name`, or `other` if a user's column has it. `other` has a dollar sign, so no user's column can
+    /// collide.
     fn unless_taken(&self, name: &'static str, other: &'static str) -> &'static str {
         if self.root.fields.iter().any(|field| field.name.eq_ignore_ascii_case(name)) { other } else { name }
     }
@@ -153,7 +155,7 @@ impl Node {
         numbered(&self.name, of, self.shown_id())
     }
 
-    /// Returns the field that it will be when it is widened.
+    /// Returns this column's field as a double, or as a list of doubles.
     fn twin(&self) -> Field {
         let of =
             self.fields.first().map_or(DataType::Float64, |items| DataType::List(Arc::new(items.twin())));

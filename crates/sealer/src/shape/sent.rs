@@ -1,4 +1,4 @@
-//! The cells of what a producer has sent along with a value, and the envelope that is made of them again.
+//! Converts the key, headers and timestamp of an [`Envelope`] to system columns, and back.
 
 use std::fmt::Write;
 
@@ -19,15 +19,15 @@ pub(super) fn cells<'a>(envelope: &Envelope<'a>) -> [Option<Cell<'a>>; 4] {
     ]
 }
 
-/// Returns the id of the schema and the text of a value that has the frame of a Schema Registry around a JSON object. The frame is a
-/// zero byte, and then the id in four bytes.
+/// Splits a JSON object with Schema Registry framing into its schema id and its text. The framing is a zero byte and
+/// a four-byte id.
 pub(super) fn unframed(value: &[u8]) -> Option<(u32, &[u8])> {
     let ([0, id @ ..], json) = value.split_first_chunk::<5>()? else { return None };
     let json_only = json.trim_ascii();
     (json_only.starts_with(b"{") && json_only.ends_with(b"}")).then_some((u32::from_be_bytes(*id), json))
 }
 
-/// Returns an object, in which a repeated name is a repeated key.
+/// Serializes the headers as a JSON object. A repeated header becomes a duplicate key.
 fn headers_as_json(envelope: &Envelope<'_>) -> String {
     let text = |bytes| quoted(&Envelope::text_of(bytes));
     let mut json = String::new();
@@ -39,7 +39,8 @@ fn headers_as_json(envelope: &Envelope<'_>) -> String {
     json + "}"
 }
 
-/// Returns the bytes of the record that has made these cells, or `None` if no record has. `others` has all other parts.
+/// Serializes an envelope from its `_key` and `_headers` cells and its `others` parts. Returns `None` for invalid
+/// cells.
 pub(super) fn rebuilt(key: Option<&str>, headers: Option<&str>, others: &Envelope<'_>) -> Option<Vec<u8>> {
     let key = match key {
         Some(key) => Some(bytes_of(key)?),

@@ -1,5 +1,6 @@
-//! `Form`: how a time was written. A column remembers that of its first value, so that later ones of the same form
-//! can be rebuilt from their cells.
+//! Parses and formats timestamps. A column remembers the `Form` (notation) of its first timestamp, so that later ones
+//! in
+//! the same form can be rebuilt from their cells.
 
 use std::borrow::Cow;
 use std::fmt::Write;
@@ -14,32 +15,34 @@ use crate::values::json::Json;
 pub(super) const MICROS_IN_DAY: i64 = 86_400_000_000;
 pub(super) const MICROS_IN_MINUTE: i64 = 60_000_000;
 
-/// The counts since 1970 that can be times, in microseconds: the years 2001 to 2099.
+/// The numbers that are recognized as Unix timestamps, in microseconds: the years 2001 to 2099.
 const COUNTS: std::ops::Range<i128> = 1_000_000_000_000_000..4_100_000_000_000_000;
 
-/// The years 1 to 9999, which all engines show.
+/// The years 1 to 9999, which all engines support.
 pub(super) const MICROS: std::ops::Range<i64> = -62_135_596_800_000_000..253_402_300_800_000_000;
 
-/// Each unit with the power of ten that makes microseconds of it.
+/// Each unit, with the power of ten that converts it to microseconds.
 const UNITS: [(&str, i64); 4] = [("s", 6), ("ms", 3), ("us", 0), ("ns", -3)];
 
-/// Where the digits after the second begin in RFC 3339.
+/// The offset of the fractional seconds in an RFC 3339 timestamp.
 const FRACTION_AT: usize = "2026-03-01T09:30:00.".len();
 
+/// The notation of a date or a timestamp.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase", deny_unknown_fields)]
 pub(super) enum Form<'a> {
-    /// So many of this unit since 1970.
+    /// A Unix timestamp in this unit.
     Count(Cow<'a, str>),
-    /// The same in quotes.
+    /// A Unix timestamp in quotes.
     Quoted(Cow<'a, str>),
+    /// A date, such as `2026-03-01`.
     Day,
-    /// Any other text, as `strftime` writes it for a zone that is so many minutes ahead of UTC.
+    /// Any other string: a `strftime` pattern, and the UTC offset in minutes.
     Pattern {
         pattern: String,
         minutes: i64,
     },
-    /// RFC 3339, with so many digits after the second. The zone is as written, and may be empty.
+    /// RFC 3339, with `digits` fractional digits. The zone is as written, and may be empty.
     Text {
         separator: char,
         digits: usize,
@@ -47,7 +50,7 @@ pub(super) enum Form<'a> {
     },
 }
 
-/// What the numbers of a pinned column count, from 1970 on.
+/// The pinned unit of a column's Unix timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Unit {
@@ -58,16 +61,16 @@ pub(super) enum Unit {
     Ns,
 }
 
-/// A time that was read. One without a zone counts as UTC.
+/// A parsed timestamp. One without a zone counts as UTC.
 pub(super) struct Time<'a> {
     pub(super) micros: i64,
     pub(super) form: Form<'a>,
-    /// False if it is finer than a microsecond.
+    /// Whether `micros` is known to lose no digits.
     pub(super) is_whole: bool,
 }
 
-/// The day of the last time in a column, which the next one usually shares: its text with the separator after it, and
-/// its first microsecond in the zone of the column's form.
+/// Caches the date of a column's last timestamp, which the next one usually shares: the date's text including the
+/// separator, and its midnight in the zone of the column's form.
 #[derive(Debug, Default)]
 pub(super) struct LastDay(Option<([u8; 11], i64)>);
 
@@ -86,8 +89,8 @@ impl<'a> Time<'a> {
         })
     }
 
-    /// Returns the one to three digits after the microseconds of the value that this time was read from. `None` if it differs
-    /// from a form in more than these.
+    /// Returns the one to three sub-microsecond digits of `value`, from which this timestamp was parsed. Returns
+    /// `None` if the value differs from `form` in more than these digits.
     pub(super) fn finer_digits<'v>(&self, value: &'v Json<'_>, form: &Form<'_>) -> Option<Cow<'v, str>> {
         match (&self.form, form) {
             (
@@ -115,6 +118,7 @@ impl<'a> Time<'a> {
             Some(separator @ (b'T' | b' ')) => char::from(*separator),
             Some(_) => return None,
         };
+
         let [hour, minute, second] = numbers(text.get(11..)?, [2, 2, 2], b':')?;
         let mut zone = text.get(19..)?;
         let mut digits = 0;
@@ -125,6 +129,7 @@ impl<'a> Time<'a> {
             (nanos, zone) =
                 (rest.get(..digits)?.parse::<i64>().ok()? * 10_i64.pow(missing), rest.get(digits..)?);
         }
+
         let micros = day.and_hms_opt(hour, minute, second)?.and_utc().timestamp_micros();
         let micros = Some(micros + nanos / 1000 - offset(zone)?).filter(|micros| MICROS.contains(micros))?;
         let form = Form::Text { separator, digits, zone: Cow::Borrowed(zone) };
@@ -148,7 +153,7 @@ impl Unit {
         }
     }
 
-    /// Returns the microseconds of a count, and whether they are all of it.
+    /// Converts a number in this unit to microseconds. Also returns whether that is lossless.
     pub(super) fn read(self, count: Number<'_>) -> Option<(i64, bool)> {
         let (micros, is_whole) = match power_of(self.name()) {
             Some(power) => count.cut(power)?,
@@ -166,8 +171,8 @@ impl Unit {
 }
 
 impl LastDay {
-    /// Reads a time that has exactly this form and is no finer than a microsecond, faster than [`Time::of`] does. All
-    /// calls must pass the same form.
+    /// A faster [`Time::of`], for a timestamp in exactly this form and without sub-microsecond digits. All calls must
+    /// pass the same form.
     #[inline]
     pub(super) fn read(&mut self, text: &str, form: &Form<'_>) -> Option<i64> {
         let Form::Text { digits, zone, .. } = form else { return None };
@@ -198,7 +203,7 @@ impl Form<'_> {
         }
     }
 
-    /// Returns a time as JSON in this form.
+    /// Formats a timestamp as a JSON value in this form.
     pub(super) fn write(&self, micros: i64) -> Option<String> {
         let day = |time: DateTime<_>| format!("{:04}-{:02}-{:02}", time.year(), time.month(), time.day());
         match self {
@@ -222,7 +227,7 @@ impl Form<'_> {
         }
     }
 
-    /// Returns the strftime format of this form, and by how many minutes its zone is ahead of UTC.
+    /// Returns the `strftime` format of this form, and its UTC offset in minutes.
     pub(super) fn strftime(&self) -> (String, i64) {
         match self {
             Form::Count(unit) | Form::Quoted(unit) => {
@@ -248,7 +253,7 @@ impl Form<'_> {
         }
     }
 
-    /// Does the same for a time with digits after its microseconds.
+    /// Like [`Form::write`], and adds sub-microsecond digits.
     pub(super) fn write_finer(&self, micros: i64, finer: &str) -> Option<String> {
         match self {
             Form::Count(unit) => count_text(i128::from(micros) * 1000 + finer.parse::<i128>().ok()?, unit),
@@ -263,7 +268,7 @@ impl Form<'_> {
     }
 }
 
-/// Returns whether a number is also an hour in digits, such as 2026030109. As a Unix time it would be in the 2030s.
+/// Returns whether a number is a valid YYYYMMDDHH, such as 2026030109. As a Unix timestamp it would be in the 2030s.
 pub(super) fn is_calendar_hour(value: &Json<'_>) -> bool {
     let Json::Whole(digits @ 2_000_000_000..2_100_000_000) = value else { return false };
     let part = |divisor: i128, modulus: i128| u32::try_from(digits / divisor % modulus).unwrap_or(0);
@@ -280,7 +285,8 @@ fn count_text(nanos: i128, unit: &str) -> Option<String> {
     Some(decimal_text(nanos, usize::try_from(power_of(unit)? + 3).ok()?))
 }
 
-/// Reads a time of day with so many digits after the second. Returns its whole microseconds, and the bytes after it.
+/// Parses a time of day with `digits` fractional digits. Returns the microseconds since midnight, and the remaining
+/// bytes.
 #[inline]
 fn time_of_day(bytes: &[u8], digits: usize) -> Option<(i64, &[u8])> {
     let number = |digits: &[u8]| {
@@ -299,7 +305,7 @@ fn time_of_day(bytes: &[u8], digits: usize) -> Option<(i64, &[u8])> {
         .then(|| (((hour * 60 + minute) * 60 + second) * 1_000_000 + nanos / 1000, rest))
 }
 
-/// Returns by how many microseconds a zone is ahead of UTC.
+/// Returns a zone's UTC offset in microseconds.
 pub(super) fn offset(zone: &str) -> Option<i64> {
     let (sign, rest) = match zone.split_at_checked(1) {
         None if zone.is_empty() => return Some(0),
@@ -317,7 +323,7 @@ pub(super) fn offset(zone: &str) -> Option<i64> {
     (hours < 24 && minutes < 60).then(|| sign * i64::from(hours * 60 + minutes) * MICROS_IN_MINUTE)
 }
 
-/// Reads numbers of these lengths at the beginning of a text, with a separator between them.
+/// Parses fixed-width numbers at the start of a string, with a separator between them.
 fn numbers<const N: usize>(text: &str, lengths: [usize; N], separator: u8) -> Option<[u32; N]> {
     let mut bytes = text.bytes();
     let mut found = [0; N];

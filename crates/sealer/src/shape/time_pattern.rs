@@ -1,7 +1,8 @@
-//! Reads the times that only a pinned column takes: a Unix time in quotes, and any text that can mean only one moment.
+//! Parses the timestamps that only a pinned column accepts: a quoted Unix timestamp, and any unambiguous string.
 //!
-//! Such a text has a year of four digits. Its month is a word, or follows the year. Its zone is UTC, an offset, or absent,
-//! because names such as CST stand for several zones.
+//! An unambiguous string has a four-digit year. Its month is a name, or follows the year. Its zone is UTC, an offset,
+//! or
+//! absent, because abbreviations such as CST stand for several zones.
 
 use chrono::{Month, NaiveDate, Weekday};
 
@@ -9,10 +10,10 @@ use crate::shape::number::Number;
 use crate::shape::time::{Form, MICROS, MICROS_IN_MINUTE, Time, offset};
 use crate::values::json::Json;
 
-/// The longest of these forms is that of JavaScript, which spells the zone out.
+/// The maximum length of a timestamp. JavaScript's are the longest, because they spell out the zone.
 const BYTES_MAX: usize = 96;
 
-/// What has been read of a text, and the pattern that would write it.
+/// The parser's state: the components found so far, and the `strftime` pattern that would reproduce the text.
 #[derive(Default)]
 struct Reading<'t> {
     rest: &'t str,
@@ -26,12 +27,12 @@ struct Reading<'t> {
     has_zone: bool,
 }
 
-/// The caller has to find out whether the form of the result writes this text again.
+/// Parses a timestamp. The resulting form may not reproduce the text exactly, so the caller has to check that.
 pub(super) fn read(text: &str) -> Option<Time<'static>> {
     read_with_zone(text).map(|(time, _)| time)
 }
 
-/// Reads a time in any form, and returns its microseconds and whether they are independent of the sender's zone.
+/// Parses a timestamp in any form. Returns its microseconds, and whether they are independent of the sender's zone.
 pub(super) fn read_any(value: &Json<'_>) -> Option<(i64, bool)> {
     match Time::of(value) {
         Some(Time { micros, form: Form::Text { zone, .. }, .. }) => Some((micros, !zone.is_empty())),
@@ -49,6 +50,7 @@ fn read_with_zone(text: &str) -> Option<(Time<'static>, bool)> {
     {
         return Some((Time { micros, form: Form::Quoted(unit), is_whole: false }, true));
     }
+
     let mut read = Reading { rest: text, ..Reading::default() };
     while let Some(first) = read.rest.bytes().next() {
         match first {
@@ -57,6 +59,7 @@ fn read_with_zone(text: &str) -> Option<(Time<'static>, bool)> {
             _ => read.word()?,
         }
     }
+
     let day = NaiveDate::from_ymd_opt(read.year?.cast_signed(), read.month?, read.day?)?;
     let micros =
         day.and_hms_opt(0, 0, 0)?.and_utc().timestamp_micros() + read.clock.unwrap_or(0) - read.offset;
@@ -64,30 +67,32 @@ fn read_with_zone(text: &str) -> Option<(Time<'static>, bool)> {
     MICROS.contains(&micros).then_some((Time { micros, form, is_whole: false }, read.has_zone))
 }
 
-/// Returns the beginning of a text whose bytes all pass a test.
+/// Returns the longest prefix whose bytes all satisfy `fits`.
 fn run(text: &str, fits: fn(&u8) -> bool) -> &str {
     text.split_at(text.bytes().take_while(fits).count()).0
 }
 
-/// Fails for a part that the text has had already.
+/// Sets a component of the timestamp. Fails if it is already set.
 fn set<T>(part: &mut Option<T>, value: T) -> Option<()> {
     part.replace(value).is_none().then_some(())
 }
 
 impl Reading<'_> {
+    /// Consumes `len` bytes, and copies them into the pattern as literals.
     fn keep(&mut self, len: usize) {
         let (kept, rest) = self.rest.split_at(len);
         self.pattern.push_str(kept);
         self.rest = rest;
     }
 
-    /// Keeps a mark if a digit follows it.
+    /// Consumes one of `marks` as a literal, if a digit follows it.
     fn keep_mark(&mut self, marks: &[u8]) -> bool {
         let is_there = matches!(self.rest.as_bytes(), [mark, b'0'..=b'9', ..] if marks.contains(mark));
         self.keep(usize::from(is_there));
         is_there
     }
 
+    /// Consumes `len` digits, and adds the directive `written_as` to the pattern.
     fn take(&mut self, len: usize, written_as: &str) -> Option<u32> {
         let (digits, rest) = run(self.rest, u8::is_ascii_digit).get(..len).zip(self.rest.get(len..))?;
         self.pattern.push_str(written_as);
@@ -164,6 +169,7 @@ impl Reading<'_> {
                 self.rest = self.rest.get(digits.len()..)?;
             }
         }
+
         let (blanks, word) = self.next_word();
         if let Some(half) = ["am", "pm"].iter().position(|half| half.eq_ignore_ascii_case(word)) {
             hour = Some(hour).filter(|hour| (1..=12).contains(hour))? % 12 + if half == 0 { 0 } else { 12 };
@@ -173,6 +179,7 @@ impl Reading<'_> {
             self.pattern.push_str("%p");
             self.rest = self.rest.get(2..)?;
         }
+
         // A leap second counts as the second after it.
         if hour > 23
             || minute > 59
@@ -195,7 +202,7 @@ impl Reading<'_> {
             let len = 1 + run(self.rest.get(1..)?, |byte| byte.is_ascii_digit() || *byte == b':').len();
             self.offset = offset(self.rest.get(..len)?)?;
             self.keep(len);
-            // Go adds the zone's name, which says no more.
+            // Go appends the zone's abbreviation, which is redundant.
             let (blanks, word) = self.next_word();
             if word.len() <= 5
                 && word.bytes().all(|letter| letter.is_ascii_uppercase())
@@ -204,7 +211,8 @@ impl Reading<'_> {
                 self.keep(blanks + word.len());
             }
         }
-        // So do JavaScript and Java. That may be any text, so the pattern does not keep it.
+
+        // JavaScript and Java append the zone's name in brackets. It may be any text, so the pattern omits it.
         if self.has_zone && self.rest.trim_start().starts_with(['(', '[']) && self.rest.ends_with([')', ']'])
         {
             self.rest = "";
@@ -214,7 +222,7 @@ impl Reading<'_> {
 }
 
 impl<'t> Reading<'t> {
-    /// Returns how many blanks follow, and the letters after them.
+    /// Returns the number of spaces that follow, and the word after them.
     fn next_word(&self) -> (usize, &'t str) {
         let after = self.rest.trim_start_matches(' ');
         (self.rest.len() - after.len(), run(after, u8::is_ascii_alphabetic))

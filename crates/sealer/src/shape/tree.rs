@@ -1,5 +1,5 @@
-//! `Shape`: the columns that the records so far have made, and what did not fit them. Each chunk stores it as it was
-//! after its last record.
+//! `Shape`: a table's inferred schema, as a tree of columns with their counts of type mismatches. Each chunk stores the
+//! schema as of its last record.
 
 use serde::{Deserialize, Serialize};
 use text_fields::{TimeFormat, TimeZone};
@@ -10,69 +10,70 @@ use crate::shape::pins::Pin;
 use crate::shape::time::{Form, Unit};
 use crate::values::envelope::Stamp;
 
-/// The version of the rule for new records.
+/// The version of the inference rule for new records.
 const RULE: u32 = 2;
 
-/// Rule 2 with pins that parse or drop. Only a table with such pins has it, so that earlier programs can read all others.
+/// Rule 2 with pins that parse or drop. Only tables with such pins use it, so that older versions can read all others.
 const RULE_WITH_PARSING: u32 = 3;
 
-/// Rule 3 with guesses, time zones, units, further line formats and decoded records. Only a table with those has it.
+/// Rule 3 with guesses, time zones, units, more line formats and decoded records. Only tables with these use it.
 const RULE_WITH_GUESSES: u32 = 4;
 
-/// The most columns with values. The last ones are kept for keys at the top, and those before them for the fields of
-/// objects at the top, so that deep keys which come early cannot push these out.
+/// The maximum number of leaf columns. Those beyond `SHALLOW_LEAVES_MAX` are reserved for top-level keys, and those
+/// beyond `NESTED_LEAVES_MAX` for the first two levels, so that deeply nested keys cannot use up all columns.
 pub(super) const LEAVES_MAX: usize = 1000;
 pub(super) const SHALLOW_LEAVES_MAX: usize = 950;
 pub(super) const NESTED_LEAVES_MAX: usize = 800;
-/// The most fields of a nested object.
+/// The maximum number of fields in a nested struct.
 pub(super) const FIELDS_MAX: usize = 512;
 pub(super) const FIELDS_MAX_OF_RULE_1: usize = 128;
-/// The most levels. A list counts as one.
+/// The maximum nesting depth. A list counts as one level.
 pub(super) const DEPTH_MAX: usize = 8;
 
-/// A stamp with a higher partition cannot be one of a topic, and must not make the shape long.
+/// No topic has this many partitions. Higher ones are ignored, so that a bad stamp cannot bloat the schema.
 const PARTITIONS_MAX: usize = 1 << 12;
 
 /// Field ids up to this one are for system columns.
 const SYSTEM_ID_MAX: u32 = 18;
 
-/// The columns that the records so far have made, and what did not fit them.
+/// A table's inferred schema: its columns, its pins (type overrides), and counts of the values that did not fit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[doc(alias("schema"))]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent keys of the stored format")]
 pub struct Shape {
     rule: u32,
-    /// The first record that follows rule 2, in a table that began with rule 1. Earlier ones keep rule 1 when a pin makes
-    /// their rows again.
+    /// In a table that began with rule 1, the first record that follows rule 2. Earlier records keep rule 1 when a
+    /// pin rewrites their rows.
     #[serde(default, skip_serializing_if = "is_default")]
     rule_2_from: u64,
-    /// Grows with each change of the columns.
+    /// The schema version, which increases with each change of the columns.
     pub(super) changes: u32,
+    /// The last even field id that was assigned.
     pub(super) last_id: u32,
     pub(super) pins: Vec<Pin>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) past_drops: Vec<PastDrop>,
-    /// Whether a record had another type than 0, so that the table has `_type`.
+    /// Whether any record had a type other than 0, so that the table has `_type`.
     pub(super) has_types: bool,
-    /// Whether a record was an envelope, so that the table has `_key` and the like.
+    /// Whether any record was an envelope, so that the table has `_key`, `_headers`, `_sent_at` and `_tombstone`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) has_envelopes: bool,
-    /// The next offset of each partition from 1 on, as far as stamps have shown it. It is there once a record had a stamp, so that
-    /// the table has `_partition` and `_offset`. A log that has lost its records continues with these.
+    /// The next offset of each Kafka partition from 1 on. It is `Some` once a record had a [`Stamp`], and the table
+    /// then has `_partition` and `_offset`. A log that has lost its records continues from these offsets.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) partitions: Option<Vec<u64>>,
     /// How many records the partitions from 1 on have had, if lost records have made that differ from the sum of their
     /// next offsets.
     #[serde(default, skip_serializing_if = "is_default")]
     other_records: Option<u64>,
-    /// Whether a value was JSON in the frame of a Schema Registry, so that the table has `_schema_id`.
+    /// Whether any value was JSON with Schema Registry framing, so that the table has `_schema_id`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) has_schema_ids: bool,
     /// Whether a key was decoded, so that the table has `_key_json`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) has_decoded_keys: bool,
-    /// Whether a row keeps the sent bytes of a decoded value, so that the table has `_encoded`.
+    /// Whether any row keeps the original bytes of a decoded value, so that the table has `_encoded`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) has_encoded_values: bool,
     /// The last record whose row has only the decoded form of its value.
@@ -80,95 +81,100 @@ pub struct Shape {
     pub(super) last_decoded: u64,
     /// The records that are neither JSON nor lines of text.
     pub(super) unread: Count,
-    /// The records whose cells have U+FFFD in the place of something that is no character.
+    /// The records with invalid characters, which their cells have as U+FFFD.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) repaired: Count,
-    /// The envelopes whose values begin like those of a Schema Registry, and are no JSON. They are not among the unread records.
+    /// The envelopes whose values have Schema Registry framing, but are not JSON. `unread` does not count them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) framed: Count,
-    /// Only an excerpt has this, and is never stored.
+    /// The state of a dry run. Only a [`Shape::excerpt`] has it, so it is never stored.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) trial: Option<Trial>,
-    /// Its misfits are the records that are no objects.
+    /// The struct of the top-level columns. Its misfits are the records that are not JSON objects.
     pub(super) root: Node,
 }
 
-/// A column that was dropped, and is accepted again. The records from before stay without its values, also when they are
-/// sealed from the log again.
+/// A drop that has ended: the column accepts values again. Earlier records still lose their values of that column,
+/// even if they are sealed from the log again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PastDrop {
-    /// The last record that loses its values.
+    /// The last record to which the drop applies.
     pub last_record: u64,
-    /// The pin that dropped it, and those that parsed strings at the time.
+    /// The pin that dropped the column, followed by the pins that parsed strings at the time.
     pub(super) pins: Vec<Pin>,
 }
 
-/// A column.
+/// A column in the schema tree.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent keys of the stored format")]
 pub(super) struct Node {
-    /// It is even. The next one belongs to its twin.
+    /// The field id, which is even. The column's twin has the next one.
     pub(super) id: u32,
+    /// The JSON key of the column's values.
     pub(super) key: String,
+    /// The column's name in SQL.
     pub(super) name: String,
     #[serde(rename = "type")]
     pub(super) kind: Kind,
-    /// The record that made it.
+    /// The record that created the column.
     pub(super) since: u64,
+    /// How the column's first timestamp was written.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) form: Option<Form<'static>>,
-    /// The format of its pin, in which its dates or timestamps are read and rebuilt.
+    /// The pinned format, with which dates or timestamps are parsed and rebuilt.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) format: Option<TimeFormat>,
-    /// The time zone of its pin. Such a column has no `form`, and `_exact` has all its values.
+    /// The pinned time zone. Such a column has no `form`, and `_exact` has all its values.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) zone: Option<TimeZone>,
-    /// The unit of its pin, in which its numbers count from 1970. Such a column has no `form`.
+    /// The pinned unit of Unix timestamps. Such a column has no `form`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) unit: Option<Unit>,
-    /// The decimal mark of its pin, with which its strings are read.
+    /// The pinned decimal mark, with which strings are parsed as numbers.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) decimal_mark: Option<DecimalMark>,
-    /// A field of a line made this top-level column, so it goes when the pin of `_text` changes.
+    /// Whether a field of a parsed line created this top-level column. It is removed when the pin of `_text` changes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) is_parsed: bool,
-    /// A person has chosen its type, so it also takes values that it can only show in part.
+    /// Whether a pin chose the type. Unless that is a guess, the column also accepts lossy conversions.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) is_pinned: bool,
-    /// Its pin is a guess, so it reads the same spellings, but takes no value that it can only show in part.
+    /// Whether the pin is a guess. The column then parses what a pinned one does, but accepts no lossy conversion.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) is_guessed: bool,
-    /// Files also have this long as a double, so that it can be widened without rewriting them.
+    /// Whether files also store this long as a double, so that the column can be widened without rewriting them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) has_twin: bool,
-    /// This struct was full under rule 1, and gets no more fields. Earlier rows have values of those keys in `_rest`.
-    /// For a pinned column without fields, see [`Node::set_inferred_double`].
+    /// Whether this struct was full under rule 1. It then gets no more fields, because earlier rows have the values
+    /// of other keys in `_rest`. For a pinned column without fields, see [`Node::set_inferred_double`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) is_closed: bool,
-    /// The record from which on the name means the twin.
+    /// The record that widened this long to a double. From then on, the column's name refers to its twin.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) widened_at: Option<u64>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) tally: Tally,
-    /// A list has exactly one, and a struct below the root at least one.
+    /// The child columns. A list has exactly one, and each struct but the root has at least one.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) fields: Vec<Node>,
 }
 
-/// The values of a column that did not simply go into their cells.
+/// Counts the values of a column that were not stored in their cells unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Tally {
     pub(super) misfits: Count,
-    /// The type that would have taken all misfits.
+    /// The type that would have accepted all misfits.
     pub(super) mend: Option<Kind>,
+    /// The values whose cell has a converted form, and whose original is in `_exact`.
     pub(super) conversions: u64,
-    /// The values in a struct whose keys got no column, because they are data. No such key is kept here, because a shape
-    /// outlives an erasure. Programs that knew only rule 1 have counted the crowded ones here too.
+    /// The values in a struct whose keys got no column, because the keys look like data, such as ids. The keys are
+    /// not recorded, because the schema outlives an erasure. Versions that knew only rule 1 also counted `crowded`
+    /// here.
     pub(super) refused: Count,
-    /// Those whose keys got none because the struct or the table was full.
+    /// The values whose keys got no column, because the struct or the table was full.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) crowded: Count,
     /// The strings that the pin of a struct could not split into fields. For the root, these are lines.
@@ -176,6 +182,7 @@ pub(super) struct Tally {
     pub(super) unmatched: Count,
 }
 
+/// How often something occurred, and in which record first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Count {
@@ -188,12 +195,12 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 impl Shape {
-    /// Returns the shape of a table without records and pins.
+    /// Returns the schema of a table without records and pins.
     pub fn empty() -> Shape {
         Shape::new(&[])
     }
 
-    /// Returns the shape of a table without records.
+    /// Returns the schema of a table without records.
     pub(crate) fn new(pins: &[Pin]) -> Shape {
         let mut shape = Shape {
             rule: RULE,
@@ -241,7 +248,7 @@ impl Shape {
         bytes
     }
 
-    /// Lets a table of rule 1 follow rule 2 from a record on, which has to come after all its records.
+    /// Upgrades a table of rule 1 to rule 2, starting at `record`, which must follow all its existing records.
     pub(crate) fn move_on_at(&mut self, record: u64) {
         fn close(node: &mut Node, leaves: usize) {
             node.is_closed = node.was_full_by_rule_1(leaves);
@@ -259,7 +266,7 @@ impl Shape {
         self.rule >= RULE
     }
 
-    /// Gives a table of rule 2 or later the lowest one of these that its pins allow.
+    /// Sets the lowest rule that supports the table's features. A table of rule 1 keeps its rule.
     pub(super) fn update_rule(&mut self) {
         let is_plain = self.pins.iter().all(Pin::is_plain) && self.past_drops.is_empty();
         let past_pins = self.past_drops.iter().flat_map(|past| &past.pins);
@@ -278,13 +285,13 @@ impl Shape {
         self.has_decoded_keys || self.has_encoded_values || self.last_decoded > 0
     }
 
-    /// Returns the last record whose row lacks the bytes that its binary value was decoded from, or 0. What is rebuilt from
-    /// such a row has JSON in their place, which no consumer expects.
+    /// Returns the last record whose row has only the decoded form of its binary value, or 0. A record that is
+    /// rebuilt from such a row has JSON instead of the original bytes, which no consumer expects.
     pub fn last_record_without_sent_value(&self) -> u64 {
         self.last_decoded
     }
 
-    /// Returns the version of the rule for a record.
+    /// Returns the version of the inference rule that applies to a record.
     pub(super) fn rule_for(&self, record: u64) -> u32 {
         if record < self.rule_2_from { 1 } else { self.rule }
     }
@@ -294,7 +301,7 @@ impl Shape {
         self.partitions.as_deref().unwrap_or_default()
     }
 
-    /// Returns how many records are not in partition 0, as far as stamps have shown it. The offsets of partition 0 follow
+    /// Returns how many records are not in partition 0, according to their stamps. The offsets of partition 0 follow
     /// from this number and the record ids.
     pub fn other_records(&self) -> u64 {
         self.other_records.unwrap_or_else(|| self.next_offsets_sum())
@@ -304,7 +311,7 @@ impl Shape {
         self.next_offsets().iter().fold(0, |sum, next| sum.saturating_add(*next))
     }
 
-    /// Advances the offsets past a record. A stamp that was seen before changes nothing, because a pin makes rows again.
+    /// Advances the partition offsets past a record. This is idempotent, because a rewrite adds the same records again.
     pub(crate) fn note_stamp(&mut self, stamp: Stamp) {
         self.changes += u32::from(self.partitions.is_none());
         let mut other_records = self.other_records();
@@ -323,7 +330,7 @@ impl Shape {
         self.other_records = (other_records != self.next_offsets_sum()).then_some(other_records);
     }
 
-    /// Takes the partition offsets of another shape, unless that would add their columns.
+    /// Copies the partition offsets of another schema, unless that would add `_partition` and `_offset` to this one.
     pub(crate) fn take_offsets_of(&mut self, other: &Shape) {
         if self.partitions.is_some() && other.partitions.is_some() {
             self.partitions.clone_from(&other.partitions);
@@ -367,22 +374,22 @@ impl Node {
         }
     }
 
-    /// Returns whether its pin says how its dates or timestamps are written.
+    /// Returns whether a pin sets the format, zone or unit of the column's dates or timestamps.
     pub(super) fn has_pinned_spelling(&self) -> bool {
         self.format.is_some() || self.zone.is_some() || self.unit.is_some()
     }
 
-    /// Returns the column with the values of a list, or of a list of lists. Any other column returns itself.
+    /// Returns the innermost item column of a list. Any other column returns itself.
     pub(super) fn items(&self) -> &Node {
         self.fields.first().filter(|_| self.kind == Kind::List).map_or(self, Node::items)
     }
 
-    /// Returns the field id that its name stands for. A list follows its items.
+    /// Returns the field id that the column's name refers to: that of its twin, once the column or its items are widened.
     pub(super) fn shown_id(&self) -> u32 {
         self.id + u32::from(self.items().widened_at.is_some())
     }
 
-    /// Returns whether this struct may have refused keys for lack of room, in a table of rule 1 with so many columns.
+    /// Returns whether rule 1 may have rejected keys because this struct, or the table with its `leaves`, was full.
     pub(super) fn was_full_by_rule_1(&self, leaves: usize) -> bool {
         let is_root = self.id == 0;
         let is_full = leaves >= NESTED_LEAVES_MAX || self.fields.len() >= FIELDS_MAX_OF_RULE_1;
@@ -400,10 +407,10 @@ impl Tally {
     }
 }
 
-/// What a dry run needs besides the columns of its records.
+/// The state that a dry run keeps in its schema excerpt.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Trial {
-    /// How many other columns count against the table's limits.
+    /// How many columns outside the excerpt count against the table's limits.
     pub(super) other_leaves: usize,
     /// The numbers beyond 2^53 that a double has rounded.
     pub(super) rounded: Count,

@@ -1,6 +1,7 @@
-//! Engines see a column for each pin, also before its first value, so that a query can name it.
+//! Adds placeholder columns for pins that have no value yet, so that a query can already refer to them.
 //!
-//! Such a column is in no file and in no stored shape. The first value makes the real one, with the same name and another id.
+//! A placeholder is in no file and in no stored schema. The first value creates the real column, with the same name and
+//! another field id.
 
 use std::borrow::Cow;
 
@@ -9,11 +10,11 @@ use crate::shape::names::{TEXT, is_data, new_name, plain_name};
 use crate::shape::pins::{ITEMS, Pin};
 use crate::shape::tree::{FIELDS_MAX, NESTED_LEAVES_MAX, Node, Shape};
 
-/// No real column has a field id from this one on, and no real shape such a version.
+/// Field ids and schema versions from this number on are reserved for placeholders.
 const UNREAL: u32 = 1 << 24;
 
 impl Shape {
-    /// Returns the shape that engines see.
+    /// Returns the schema that engines see, with the placeholder columns.
     pub(crate) fn with_unused_pins(&self) -> Cow<'_, Shape> {
         if self.pins.is_empty() {
             return Cow::Borrowed(self);
@@ -21,6 +22,7 @@ impl Shape {
         let mut shown = self.clone();
         let mut last_id = UNREAL;
         let is_crowded = self.root.leaves() >= NESTED_LEAVES_MAX;
+
         // Two columns of one name would make the table unreadable, so such a pin waits for its first value.
         let is_taken = |step: &String| {
             self.late_names().into_iter().flatten().any(|name| name.eq_ignore_ascii_case(&plain_name(step)))
@@ -29,14 +31,16 @@ impl Shape {
         let is_dropped = |pin: &Pin| drops.iter().any(|dropped| dropped.drops(pin));
         let mut pins: Vec<&Pin> = self.pins.iter().collect();
         pins.retain(|pin| !pin.path.first().is_some_and(is_taken) && !is_dropped(pin));
-        // A guess without a type yields to the pins within its column.
+        // Untyped guesses come last, so that pins within their columns take precedence.
         pins.sort_by_key(|pin| (pin.is_untyped(), pin.position()));
+
         for pin in pins {
             add(&mut shown.root, (pin, &pin.path), is_crowded, &mut last_id);
         }
         shown.sort_declared();
+
         if last_id > UNREAL {
-            // ClickHouse remembers columns by their version, so other columns need another one.
+            // ClickHouse caches columns by schema version, so each set of placeholders needs its own version.
             let digest = blake3::hash(format!("{} {:?}", self.changes, self.pins).as_bytes());
             let number = digest.as_bytes().first_chunk().map_or(0, |bytes| u32::from_le_bytes(*bytes));
             shown.last_id = last_id;
@@ -46,7 +50,7 @@ impl Shape {
     }
 }
 
-/// Adds the columns of the rest of a pin's path, unless its values would not get them.
+/// Adds the columns for the remaining `path` of a pin, unless inference would not create them for a real value.
 fn add(parent: &mut Node, (pin, path): (&Pin, &[String]), is_crowded: bool, last_id: &mut u32) {
     let Some((step, rest)) = path.split_first() else { return };
     if parent.kind != if step == ITEMS { Kind::List } else { Kind::Struct } {
@@ -55,11 +59,13 @@ fn add(parent: &mut Node, (pin, path): (&Pin, &[String]), is_crowded: bool, last
     if let Some(known) = parent.fields.iter_mut().find(|field| field.key == *step) {
         return add(known, (pin, rest), is_crowded, last_id);
     }
+
     let is_at_top = path.len() == pin.path.len();
     let is_full = is_crowded || (!is_at_top && (parent.is_closed || parent.fields.len() >= FIELDS_MAX));
     if !rest.is_empty() && (is_full || path.iter().rev().skip(1).any(|step| is_data(step))) {
         return;
     }
+
     let kind = rest.first().map_or(pin.kind(), |next| if next == ITEMS { Kind::List } else { Kind::Struct });
     let others = parent.fields.iter().map(|field| field.name.as_str());
     let name = if step == ITEMS { "element".to_owned() } else { new_name(step, others, is_at_top, true) };

@@ -15,19 +15,19 @@ use crate::values::json::{Bounds, Json};
 #[derive(Clone, Copy, Debug)]
 pub struct WholeRecord<'a>(pub &'a [u8]);
 
-/// Which cells a table may make of a record.
+/// The cells that a table may derive from a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordCells {
-    /// Those of its keys, because it is a JSON object.
+    /// The cells of its keys, because the record is a JSON object.
     Keys,
     /// `_text`, or the fields that a pin parses.
     Line,
-    /// It is binary, or a JSON array.
+    /// No cells, because the record is binary or a JSON array.
     Nothing,
 }
 
 impl WholeRecord<'_> {
-    /// Returns which cells a table may make of the record. Only with an envelope can it have the frame of a Schema Registry.
+    /// Returns the cells that a table may derive from the record. Only an envelope can have Schema Registry framing.
     pub fn cells(self, has_envelope: bool) -> RecordCells {
         let bytes = with_valid_characters(unframed(self.0).map_or(self.0, |(_, json)| json));
         match parse(&bytes) {
@@ -84,7 +84,7 @@ fn are_equal(own: &Json<'_>, shown: &Json<'_>) -> bool {
     }
 }
 
-/// Returns the bits of the double whose shortest spelling is this number.
+/// Returns a number's bits as a double, if the double's shortest representation equals the number.
 fn exact_double(value: &Json<'_>) -> Option<u64> {
     let (double, is_exact) = Number::of(value)?.double()?;
     is_exact.then_some(double.to_bits())

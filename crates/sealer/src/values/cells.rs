@@ -1,5 +1,5 @@
-//! `Cells`: one column of a table while it is filled. Unlike Arrow's builders, it can take rows back, so the
-//! values of a record go straight into their columns before it is known that all of them fit.
+//! `Cells`: a buffer for the values of one column. Unlike Arrow's builders it can be truncated, so a record's values go
+//! straight into their columns, and are rolled back if a later one does not fit.
 
 use std::mem;
 
@@ -10,16 +10,17 @@ use arrow_schema::{ArrowError, DataType};
 
 use crate::values::value::Cell;
 
-/// After a batch, a column has room for as many bytes as it had, up to this.
+/// The maximum capacity of the byte buffer that is preallocated for the next batch.
 const KEPT_BYTES_MAX: usize = 4 << 20;
 
-/// The cells of a column of any type.
+/// Buffers the cells (values) of one column of any type, and converts them to an Arrow array.
 #[derive(Debug, Default)]
 pub(crate) struct Cells {
-    /// For each cell its number, the bits of its float, or how many bytes or items it has.
+    /// For each cell: its integer value, the bits of its float, or its length in bytes or items.
     numbers: Vec<i128>,
+    /// For each cell, whether it is not null.
     is_there: Vec<bool>,
-    /// All texts or bytes, one after the other.
+    /// The contents of all strings or binary values, concatenated.
     bytes: Vec<u8>,
     /// The items of all lists.
     items: Option<Box<Cells>>,
@@ -42,7 +43,7 @@ impl Cells {
         self.numbers.push(number);
     }
 
-    /// Adds the cell with the number `at`, after nulls for those before it. It is a whole number, or the bits of a float.
+    /// Appends an integer, or the bits of a float, as cell `at`. Missing cells before it become null.
     #[inline]
     pub(crate) fn put_number(&mut self, at: usize, number: i128) {
         self.fill_up(at);
@@ -50,19 +51,19 @@ impl Cells {
         self.is_there.push(true);
     }
 
-    /// The same for a text.
+    /// Like [`Cells::put_number`], for a string.
     #[inline]
     pub(crate) fn put_text(&mut self, at: usize, text: &str) {
         let len = self.add_bytes(text.as_bytes());
         self.put_number(at, len);
     }
 
-    /// Returns the sum of the numbers from this cell on.
+    /// Returns the sum of `numbers` from the cell `first` on. For a list column, that is the number of items.
     pub(crate) fn sum_from(&self, first: usize) -> usize {
         narrow(self.numbers.iter().skip(first).sum())
     }
 
-    /// Removes the cells after the first `len`, if there are more.
+    /// Like [`Cells::truncate`], but does nothing if there are at most `len` cells.
     pub(crate) fn keep_first(&mut self, len: usize) {
         if self.numbers.len() > len {
             self.truncate(len);
@@ -84,7 +85,7 @@ impl Cells {
         len as i128
     }
 
-    /// Adds nulls until there are so many cells.
+    /// Appends nulls until there are `len` cells.
     #[inline]
     pub(crate) fn fill_up(&mut self, len: usize) {
         if self.numbers.len() < len {
@@ -93,14 +94,13 @@ impl Cells {
         }
     }
 
-    /// Turns whole numbers into floats. All of them must have 53 bits at most.
+    /// Converts all integers to doubles. None may have more than 53 bits.
     #[expect(clippy::cast_precision_loss, reason = "a float has 53 bits")]
     pub(crate) fn widen(&mut self) {
         self.numbers.iter_mut().for_each(|number| *number = (*number as f64).to_bits().into());
     }
 
-    /// Takes all cells out, as a struct or a list whose content is kept elsewhere. Each cell of a list is the number
-    /// of its items.
+    /// Finishes a struct or list column, given its finished children. Each cell of a list is the number of its items.
     pub(crate) fn take_around(
         &mut self,
         of: &DataType,
@@ -127,7 +127,7 @@ impl Cells {
         }
     }
 
-    /// Takes all cells out, as a column of this type and length. The cells that it lacks are null.
+    /// Like [`Cells::take`], and first pads the column with nulls to `len` cells.
     pub(crate) fn take_filled(&mut self, of: &DataType, len: usize) -> Result<ArrayData, ArrowError> {
         if self.numbers.is_empty() {
             *self = Cells::default();
@@ -137,15 +137,16 @@ impl Cells {
         self.take(of)
     }
 
-    /// Takes all cells out, as a column of this type.
+    /// Finishes the column as an array of type `of`, and leaves the buffer empty.
     pub(crate) fn take(&mut self, of: &DataType) -> Result<ArrayData, ArrowError> {
         let column = ArrayData::builder(of.clone()).len(self.numbers.len());
         let room = Vec::with_capacity(self.bytes.len().min(KEPT_BYTES_MAX));
         let bytes = Buffer::from_vec(mem::replace(&mut self.bytes, room));
+
         let column = match of {
             DataType::Boolean => column.add_buffer(self.numbers.iter().map(|number| *number != 0).collect()),
             DataType::Utf8 => {
-                // This checks the text as a whole, where the builder would check each cell.
+                // This validates the UTF-8 of all cells at once, which is faster than `ArrayData`'s check of each cell.
                 let offsets = OffsetBuffer::new(self.offsets::<i32>().into());
                 let texts = StringArray::try_new(offsets, bytes, self.nulls());
                 self.clear();
@@ -163,12 +164,14 @@ impl Cells {
             DataType::UInt64 | DataType::Float64 => column.add_buffer(self.values::<u64>()),
             _ => column.add_buffer(self.values::<i64>()),
         };
+
         let column = column.nulls(self.nulls());
         self.clear();
         column.build()
     }
 
-    /// The next cells get the same memory, but not that of a batch before, in which this column may have been the longest.
+    /// Empties the buffers, and keeps their capacity up to twice this batch's length. Otherwise every column would
+    /// keep the memory of its largest batch.
     fn clear(&mut self) {
         self.numbers.shrink_to(2 * self.numbers.len());
         self.is_there.shrink_to(2 * self.is_there.len());
@@ -177,7 +180,7 @@ impl Cells {
     }
 
     fn nulls(&self) -> Option<NullBuffer> {
-        // Unlike `contains`, this does not stop early, and so looks at many cells at a time.
+        // Unlike `contains`, a fold has no early exit, so the compiler can vectorize it.
         let (all, any) =
             self.is_there.iter().fold((true, false), |(all, any), is_there| (all & is_there, any | is_there));
         (!all).then(|| {
@@ -214,7 +217,7 @@ mod tests {
 
     use super::*;
 
-    /// Adds the cells, with a row that is taken back after each of them.
+    /// Adds the cells, and after each one a `misfit` that is rolled back.
     fn column(of: &DataType, kept: &[Cell<'_>], misfit: &Cell<'_>) -> ArrayData {
         let mut cells = Cells::default();
         for (before, cell) in kept.iter().enumerate() {

@@ -19,18 +19,17 @@ pub struct Column {
     pub name: String,
     /// Its type. For decimals, dates and lists it is `Utf8`, and only [`Column::type_name`] has the type.
     pub kind: ColumnKind,
-    /// The place of its value in the payload.
+    /// The path of its value in the payload.
     pub from: JsonPath,
-    /// Whether a record without this value fits. Stores that the first releases created can be stricter.
+    /// Whether a record may lack this value. Stores that the first releases created can be stricter.
     pub is_optional: bool,
     pub(crate) of: Type,
-    /// What the plan says about that. `None` means "required" in stores of the first releases, and "optional"
-    /// in others.
+    /// The plan's `required` key. `None` means "required" in stores of the first releases, and "optional" in others.
     pub(crate) required: Option<bool>,
     pub(crate) encoding: Encoding,
     pub(crate) zone: Option<FixedOffset>,
-    /// Set for the one column `*` of a table that shapes itself, which stands for all keys: the paths and types of its
-    /// pins, as a plan writes them.
+    /// Set only for the column `*`, which stands for all columns of a table with an inferred schema: the path and the
+    /// type of each pin, in the syntax of a plan.
     pub(crate) pins: Option<Vec<(String, String)>>,
     /// The past drops of such a table, each as JSON.
     pub(crate) past_drops: Vec<String>,
@@ -39,39 +38,39 @@ pub struct Column {
 /// The types of columns, by the name that a plan gives them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ColumnKind {
-    /// `bool`: also accepts 0 and 1, and texts such as `true`.
+    /// `bool`: also accepts 0 and 1, and strings such as `true`.
     Bool,
-    /// `i64`: a whole number, also one that is written as `1.0` or as text.
+    /// `i64`: an integer, which may be written as `1.0` or as a string.
     I64,
     /// `u64`: like `i64`, but not negative.
     U64,
-    /// `f64`: the nearest value to a number, which may be written as text.
+    /// `f64`: the double nearest to a number, which may be written as a string.
     F64,
-    /// `utf8`: a text. A number is kept as it is written.
+    /// `utf8`: a string. A number is kept as it is written.
     Utf8,
     /// `json`: any value, as JSON text with its numbers as they are written.
     Json,
-    /// `binary`: bytes, written as a text of hexadecimal digits, with or without `0x`, or as base64.
+    /// `binary`: bytes, written as a string of hexadecimal digits, with or without `0x`, or as base64.
     Binary,
-    /// `timestamp_s`, `timestamp_ms`, `timestamp_us`, `timestamp_ns`: the number of these units since 1970 in
-    /// UTC, or a time as text.
+    /// `timestamp_s`, `timestamp_ms`, `timestamp_us`, `timestamp_ns`: a Unix timestamp in this unit, or a timestamp
+    /// as a string.
     Timestamp(TimeUnit),
 }
 
-/// The types that a store's tables use. A store never changes its set, because engines cannot open a table
-/// whose files use different ones.
+/// The mapping of a plan's types to Parquet types. A store never changes it, because engines cannot open a table
+/// whose files have different types.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum TypeSet {
-    /// The types of the first releases: unsigned numbers, times in several units, and columns that are
-    /// required unless the plan makes them optional.
+    /// The types of the first releases: unsigned integers, timestamps in several units, and columns that are required
+    /// unless the plan makes them optional.
     First,
-    /// Types that every reader supports: signed numbers, times in microseconds, and columns that may be null
+    /// Types that every reader supports: signed integers, timestamps in microseconds, and columns that are nullable
     /// unless the plan requires them.
     #[default]
     Common,
 }
 
-/// How a text encodes bytes.
+/// How a string encodes bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Encoding {
     #[default]
@@ -159,7 +158,7 @@ impl Type {
         format!("{}, date, decimal(p, s) with p up to 38, list(TYPE)", ColumnKind::names())
     }
 
-    /// Whether a value may be a text that encodes bytes.
+    /// Whether a value may be a string that encodes bytes.
     pub(crate) fn has_bytes(&self) -> bool {
         match self {
             Type::Simple(kind) => *kind == ColumnKind::Binary,
@@ -183,7 +182,7 @@ impl Type {
             Type::Simple(kind) => kind.data_type(types),
             Type::Decimal(decimal) => decimal.data_type(),
             Type::Date => DataType::Date32,
-            // Parquet's specification gives the name of the items.
+            // The Parquet specification prescribes the name `element`.
             Type::List(items) => {
                 DataType::List(Arc::new(Field::new("element", items.data_type(types), true)))
             }
@@ -239,12 +238,12 @@ impl Column {
         self.of().name()
     }
 
-    /// Returns its type. A program may have changed the public field, which counts then.
+    /// Returns the column's type. If a caller has changed the public field `kind`, that takes precedence.
     pub(crate) fn of(&self) -> Cow<'_, Type> {
         self.other_type().map_or(Cow::Owned(Type::Simple(self.kind)), Cow::Borrowed)
     }
 
-    /// Returns its type, unless that is the simple one of `kind`.
+    /// Returns the type if it is a decimal, a date or a list, which `kind` cannot express.
     #[inline]
     fn other_type(&self) -> Option<&Type> {
         Some(&self.of).filter(|of| !matches!(of, Type::Simple(_)) && self.kind == ColumnKind::Utf8)
@@ -258,8 +257,7 @@ impl Column {
         Field::new(&self.name, self.of().data_type(types), !self.is_required(types))
     }
 
-    /// Puts a record's value into an empty cell, or returns why it does not fit. For `key` see
-    /// [`JsonPath::find_at`].
+    /// Stores a record's value in a null cell, or returns why it does not fit. For `key` see [`JsonPath::find_at`].
     #[inline]
     pub(crate) fn fill<'a>(
         &self,
@@ -270,7 +268,7 @@ impl Column {
     ) -> Result<(), String> {
         let Some(value) = self.from.find_at(document, key) else { return self.expect_optional(types) };
         let spelling = Spelling { types, encoding: self.encoding, zone: self.zone };
-        // It is never dropped, which is right for a simple type, and saves a call for each value.
+        // A simple type owns nothing, so skipping its destructor is safe, and saves a call for each value.
         let simple = ManuallyDrop::new(Type::Simple(self.kind));
         match fill(cell, self.other_type().unwrap_or(&simple), value, spelling) {
             Ok(()) if matches!(cell, Cell::Null) => self.expect_optional(types),
@@ -304,7 +302,7 @@ pub struct Decimal {
 }
 
 impl Decimal {
-    /// The type for unsigned 64-bit numbers. Readers of Iceberg know no other one.
+    /// The type for unsigned 64-bit integers, which Iceberg lacks.
     pub(crate) const U64: Decimal = Decimal { precision: 20, scale: 0 };
 
     /// Parses the name of a type: `decimal(38, 0)` or `decimal(38)`.
@@ -322,13 +320,12 @@ impl Decimal {
         DataType::Decimal128(self.precision, i8::try_from(self.scale).expect("it is 38 at most"))
     }
 
-    /// Converts a number, or a text that contains one, which may be hexadecimal. `None` if it would lose
-    /// digits.
+    /// Converts a number, or a string with a decimal or hexadecimal number. Returns `None` if it would lose digits.
     pub(crate) fn read(self, value: &Json<'_>) -> Option<i128> {
         units(value, self.scale).and_then(|units| self.fits(units))
     }
 
-    /// Converts a number of units in big-endian bytes, as Debezium and Avro write it.
+    /// Converts an unscaled value in big-endian two's complement, as Debezium and Avro write it.
     pub(crate) fn of_bytes(self, bytes: &[u8]) -> Option<i128> {
         let sign = if bytes.first()? & 0x80 == 0 { 0 } else { 0xff };
         let mut wide = [sign; 16];

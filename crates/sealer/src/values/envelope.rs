@@ -1,24 +1,24 @@
-//! `Envelope`: a value with the key, the headers and the time that its producer has sent along. Pure.
+//! `Envelope`: a record in Kafka's sense, whose value comes with a key, headers and the producer's timestamp. Pure.
 //!
-//! It is stored as one record of a reserved type, so relays, backups and digests need not know of it.
+//! The log stores an envelope as one record of a reserved type, so relays, backups and digests need not know about it.
 //! `docs/formats/streams.md` has the layout.
 
 use std::ops::Range;
 
 use rtrans::TypeNo;
 
-/// The last bytes of such a record: its time, and the lengths of its value and its key.
+/// The size of an envelope's trailer: its timestamp, and the lengths of its value and its key.
 const TRAILER_BYTES: usize = 16;
 
 /// This length stands for null.
 const NULL: u32 = u32::MAX;
 
-/// A header without a name has a decoded part, after one of these bytes.
+/// A decoded key or value is stored as a header without a name, whose value begins with one of these tags.
 const DECODED_VALUE: u8 = b'v';
 const DECODED_AND_KEPT_VALUE: u8 = b'V';
 const DECODED_KEY: u8 = b'k';
 
-/// A value with what its producer has sent along.
+/// A record's value with its key, headers and timestamp, as in Kafka.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Envelope<'a> {
@@ -28,11 +28,12 @@ pub struct Envelope<'a> {
     pub key: Option<&'a [u8]>,
     /// The headers in their order. A name may occur several times.
     pub headers: Vec<(&'a [u8], Option<&'a [u8]>)>,
-    /// The producer's time, in milliseconds since 1970. It is within [`Envelope::TIMES`].
+    /// The producer's timestamp, in milliseconds since 1970. It is within [`Envelope::TIMES`].
     pub sent_at_ms: Option<i64>,
-    /// Its place in a topic that has several partitions.
+    /// The partition and offset, in a topic with several partitions.
     pub stamp: Option<Stamp>,
-    /// What a table reads in the place of a binary value: a zero byte, the id of its schema in four bytes, and its JSON.
+    /// The decoded form of a binary value, from which the table's row is built: a zero byte, a four-byte schema id,
+    /// and JSON.
     pub decoded_value: Option<&'a [u8]>,
     /// Whether a table also keeps the bytes of a decoded value, so that the record can be rebuilt from its row.
     pub keeps_sent_value: bool,
@@ -40,10 +41,10 @@ pub struct Envelope<'a> {
     pub decoded_key: Option<&'a [u8]>,
 }
 
-/// The partition of a record, and what its offset follows from.
+/// A record's Kafka partition, and the count from which its offset is derived.
 ///
-/// Partition 0 has every record that no other one has, also those without a stamp. So its offsets count the records of the log,
-/// less those of the other partitions.
+/// Partition 0 has all records that are in no other partition, including those without a stamp. So its offsets count
+/// the records of the log, minus those of the other partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stamp {
     /// The number of its partition.
@@ -53,7 +54,7 @@ pub struct Stamp {
 }
 
 impl Stamp {
-    /// A record with a stamp ends with so many bytes for it.
+    /// The size of a stamp, which is stored at the end of its record.
     pub const BYTES: usize = 12;
 
     /// Reads the stamp of a record, and nothing else.
@@ -90,10 +91,10 @@ impl<'a> Envelope<'a> {
     /// The type of those that also have a stamp.
     pub const STAMPED_TYPE: TypeNo = TypeNo(u32::from_be_bytes(*b"ENVP"));
 
-    /// The times that an envelope can have: the years 1970 to 9999.
+    /// The valid timestamps, in milliseconds: the years 1970 to 9999.
     pub const TIMES: Range<i64> = 0..253_402_300_800_000;
 
-    /// Reads a record. Returns `None` if it is no envelope.
+    /// Parses a record. Returns `None` if it is not an envelope.
     pub fn read(type_no: TypeNo, bytes: &'a [u8]) -> Option<Envelope<'a>> {
         let stamp = Stamp::of(type_no, bytes);
         let bytes = if stamp.is_some() { bytes.get(..bytes.len() - Stamp::BYTES)? } else { bytes };
@@ -102,9 +103,11 @@ impl<'a> Envelope<'a> {
             .filter(|_| type_no == Envelope::TYPE || stamp.is_some())?;
         let (time, mut lengths) = trailer.split_first_chunk()?;
         let sent_at_ms = Some(i64::from_le_bytes(*time)).filter(|time| *time != -1);
+
         let mut envelope = Envelope { sent_at_ms, stamp, ..Envelope::default() };
         take(&mut rest, length(&mut lengths)?, &mut envelope.value)?;
         take(&mut rest, length(&mut lengths)?, &mut envelope.key)?;
+
         while !rest.is_empty() {
             let mut header = [None; 2];
             for part in &mut header {
@@ -121,6 +124,7 @@ impl<'a> Envelope<'a> {
                 _ => return None,
             }
         }
+
         sent_at_ms.is_none_or(|time| Envelope::TIMES.contains(&time)).then_some(envelope)
     }
 
@@ -134,12 +138,12 @@ impl<'a> Envelope<'a> {
         if self.stamp.is_some() { Envelope::STAMPED_TYPE } else { Envelope::TYPE }
     }
 
-    /// Returns the value of a record: that in its envelope, or else all its bytes. That of a tombstone is empty.
+    /// Returns a record's value: the envelope's value, or all bytes of any other record. A tombstone's value is empty.
     pub fn value_of(type_no: TypeNo, bytes: &'a [u8]) -> &'a [u8] {
         Envelope::read(type_no, bytes).map_or(bytes, |envelope| envelope.value.unwrap_or_default())
     }
 
-    /// Returns the value of which a table makes its row.
+    /// Returns the value from which the table's row is built: the decoded one, if there is one.
     pub fn value_for_table(&self) -> Option<&'a [u8]> {
         self.decoded_value.or(self.value)
     }
@@ -150,17 +154,19 @@ impl<'a> Envelope<'a> {
             .map_or(bytes, |envelope| envelope.value_for_table().unwrap_or_default())
     }
 
-    /// Adds the bytes of its record. Each of its parts must be shorter than 4 GiB.
+    /// Serializes the envelope, and appends it to `out`. Each part must be shorter than 4 GiB.
     pub fn write(&self, out: &mut Vec<u8>) {
         let length = |part: Option<&[u8]>| {
             part.and_then(|part| u32::try_from(part.len()).ok()).unwrap_or(NULL).to_le_bytes()
         };
+
         out.extend_from_slice(self.value.unwrap_or_default());
         out.extend_from_slice(self.key.unwrap_or_default());
         for part in self.headers.iter().flat_map(|(name, value)| [Some(*name), *value]) {
             out.extend_from_slice(&length(part));
             out.extend_from_slice(part.unwrap_or_default());
         }
+
         let value_tag = if self.keeps_sent_value { DECODED_AND_KEPT_VALUE } else { DECODED_VALUE };
         for (tag, json) in [(value_tag, self.decoded_value), (DECODED_KEY, self.decoded_key)] {
             if let Some(json) = json {
@@ -170,6 +176,7 @@ impl<'a> Envelope<'a> {
                 out.extend_from_slice(json);
             }
         }
+
         out.extend_from_slice(&self.sent_at_ms.unwrap_or(-1).to_le_bytes());
         out.extend_from_slice(&length(self.value));
         out.extend_from_slice(&length(self.key));
@@ -179,8 +186,8 @@ impl<'a> Envelope<'a> {
         }
     }
 
-    /// Returns a key or a header as text. Bytes that are no plain text become `\x` and their hexadecimal digits. So does a
-    /// text that begins like that, so no two keys look the same.
+    /// Formats a key or a header as a string. Bytes that are not plain text become `\x` and their hexadecimal digits.
+    /// So does text that begins with `\x`, so that no two keys look the same.
     pub fn text_of(bytes: &[u8]) -> std::borrow::Cow<'_, str> {
         let is_plain = |text: &&str| {
             !text.starts_with(HEX) && !text.bytes().any(|byte| byte < b' ' && !b"\t\n\r".contains(&byte))
@@ -194,7 +201,7 @@ impl<'a> Envelope<'a> {
 
 const HEX: &str = "\\x";
 
-/// Returns the bytes that [`Envelope::text_of`] has made this text of.
+/// The inverse of [`Envelope::text_of`].
 pub(crate) fn bytes_of(text: &str) -> Option<Vec<u8>> {
     text.strip_prefix(HEX).map_or_else(|| Some(text.into()), |digits| hex::decode(digits).ok())
 }

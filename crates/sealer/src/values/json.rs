@@ -1,5 +1,6 @@
-//! `Json`: a payload as JSON. It accepts the same documents as `serde_json`, but does not copy keys and
-//! texts, and keeps numbers as they are written.
+//! `Json`: a zero-copy JSON parser. It accepts the same documents as `serde_json`, but borrows keys and strings from
+//! the
+//! payload, and keeps numbers as they are written.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -9,34 +10,34 @@ use serde::de::Error;
 
 use crate::values::json_path::{Keys, place_of};
 
-/// A JSON value. Texts without escapes are borrowed from the payload.
+/// A JSON value. Strings without escapes are borrowed from the payload.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Json<'a> {
     Null,
     Bool(bool),
-    /// A whole number that fits into 64 bits, signed or unsigned.
+    /// An integer that fits into 64 bits, signed or unsigned.
     Whole(i128),
     /// Any other number, as it is written.
     Decimal(&'a str),
     Text(Cow<'a, str>),
     List(Vec<Json<'a>>),
-    /// All entries as they are written. If a key occurs twice, the last one counts.
+    /// An object, with all entries in their original order. If a key occurs twice, the last value counts.
     Map(Vec<(Cow<'a, str>, Json<'a>)>),
-    /// The values that an object has for these keys. A missing one is null. With [`Keys::TheseAndNames`] they
-    /// are followed by the names of its other keys, as texts.
+    /// A projection of an object: its values for these keys, with null for a missing key. With
+    /// [`Keys::TheseAndNames`], the names of its other keys follow as strings.
     Fields(&'a [String], Vec<Json<'a>>),
-    /// A list or an object that is too large to be built, as JSON without blanks.
+    /// An array or an object that exceeds the [`Bounds`], and so stays unparsed, as compact JSON text.
     Unbuilt(Box<str>),
 }
 
-/// How many values of a document are built. Each takes up to eighty bytes, and may have two in the text.
+/// Limits how many values of a document are parsed into a tree. A value of two bytes may need eighty bytes in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Bounds {
-    /// Those within lists, at any depth. The outermost list that passes this stays unbuilt.
+    /// The values within arrays, at any depth. The outermost array that exceeds this limit stays [`Json::Unbuilt`].
     pub(crate) in_lists: usize,
-    /// Those within the other nested objects. The object that passes this stays unbuilt.
+    /// The values within nested objects outside arrays. The object that exceeds this limit stays [`Json::Unbuilt`].
     pub(crate) in_objects: usize,
-    /// Those of the document's own keys. A document with more is not read.
+    /// The top-level keys. A document with more is rejected.
     pub(crate) at_top: usize,
 }
 
@@ -51,15 +52,15 @@ impl<'a> Json<'a> {
         Json::parse_keys(bytes, &Keys::All)
     }
 
-    /// Like `parse`, but keeps only these keys of an object. The whole document has to be valid all the same.
+    /// Like `parse`, but keeps only these keys of an object. The rest of the document is still validated.
     pub(crate) fn parse_keys(bytes: &'a [u8], keys: &'a Keys) -> Result<Json<'a>, serde_json::Error> {
         let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
         let document = simdutf8::basic::from_utf8(bytes).ok().and_then(|text| scan(text, keys));
         document.ok_or_else(|| reason(bytes))
     }
 
-    /// Like `parse`, but accepts numbers of any size, and reads `NaN` and `Infinity` as null, as Python and
-    /// JavaScript write them. Also returns whether there was such a word.
+    /// Like `parse`, but accepts numbers of any size, and `NaN` and `Infinity`, which Python and JavaScript write.
+    /// These two become null. Also returns whether one of them occurred.
     pub(crate) fn parse_leniently(bytes: &'a [u8], bounds: Bounds) -> Option<(Json<'a>, bool)> {
         let text = simdutf8::basic::from_utf8(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)).ok()?;
         let mut scan = Scan { left: bounds, ..Scan::lenient(text) };
@@ -69,7 +70,7 @@ impl<'a> Json<'a> {
         scan.next(end).is_none().then_some((document, scan.has_no_number?))
     }
 
-    /// Reads the text, the number, true or false that begins at an index, and returns where it ends.
+    /// Parses the string, number or boolean that starts at `at`. Also returns its end.
     pub(crate) fn single_at(text: &'a str, at: usize) -> Option<(Json<'a>, usize)> {
         let mut scan = Scan::lenient(text);
         let mut value = Json::Null;
@@ -78,8 +79,8 @@ impl<'a> Json<'a> {
         (value != Json::Null).then_some((value, end))
     }
 
-    /// Calls a function with each key of an object and the text of its value, and builds none of them. `None` if the text
-    /// is no object.
+    /// Calls `each` with every key of an object and the unparsed text of its value. Returns `None` if `text` is not
+    /// an object.
     pub(crate) fn each_entry(text: &'a str, mut each: impl FnMut(Cow<'a, str>, &'a str)) -> Option<()> {
         let mut scan = Scan::lenient(text);
         let (b'{', at) = scan.next(0)? else { return None };
@@ -104,7 +105,7 @@ impl<'a> Json<'a> {
         scan.items(at, b']', item).map(drop)
     }
 
-    /// Returns the text by which a plan's conditions compare a text, a whole number, true or false.
+    /// Returns a string, an integer or a boolean as the string by which a plan's filters compare it.
     pub(crate) fn compared(&self) -> Option<Cow<'_, str>> {
         match self {
             Json::Text(text) => Some(Cow::Borrowed(text)),
@@ -113,7 +114,7 @@ impl<'a> Json<'a> {
         }
     }
 
-    /// Returns the text, if it is one.
+    /// Returns the value if it is a string.
     pub(crate) fn text(&self) -> Option<&str> {
         match self {
             Json::Text(text) => Some(text),
@@ -122,7 +123,7 @@ impl<'a> Json<'a> {
     }
 }
 
-/// Writes JSON without blanks, with each key once and in order, and with numbers as they were written.
+/// Writes compact JSON, with sorted, deduplicated keys, and with numbers as they were written.
 impl fmt::Display for Json<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -160,26 +161,26 @@ fn write_object(f: &mut fmt::Formatter<'_>, object: BTreeMap<&str, &Json<'_>>) -
 }
 
 fn write_text(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
-    // Every text can be written as JSON.
+    // Serializing a string cannot fail.
     f.write_str(&serde_json::to_string(text).map_err(|_| fmt::Error)?)
 }
 
-/// Returns why these bytes are not JSON. This is rare, so they may be parsed again.
+/// Parses invalid JSON again with `serde_json`, to get an error message. This is rare, so its cost does not matter.
 fn reason(bytes: &[u8]) -> serde_json::Error {
     let read = serde_json::from_slice::<serde_json::Value>(bytes);
     read.err().unwrap_or_else(|| serde_json::Error::custom("it is not read as JSON"))
 }
 
-/// Lists and objects are nested less deeply than this, as in `serde_json`.
+/// The nesting depth at which a document is rejected, as in `serde_json`.
 const DEPTH_MAX: u8 = 128;
 /// A number of this length without an exponent always fits into an `f64`.
 const SHORT_NUMBER: usize = 300;
 const LONG_DOCUMENT: usize = 64 << 10;
-/// An object has room for the names of this many other keys, because growing would copy all its values.
+/// The capacity reserved for the names of an object's other keys, because growing the vector would copy all its values.
 const NAMES_USUAL: usize = 4;
 
-/// Parses a document in one pass, and keeps only these keys if it is an object. Values that nobody needs are
-/// checked, but not built. `None` if the text is not JSON.
+/// Parses a document in one pass, and keeps only these keys if it is an object. Other values are only validated.
+/// Returns `None` if the text is not JSON.
 fn scan<'a>(text: &'a str, keys: &'a Keys) -> Option<Json<'a>> {
     let mut scan = Scan { has_no_number: None, ..Scan::lenient(text) };
     let mut document = Json::Null;
@@ -190,19 +191,21 @@ fn scan<'a>(text: &'a str, keys: &'a Keys) -> Option<Json<'a>> {
     scan.next(end).is_none().then_some(document)
 }
 
-/// Each method begins to read at an index, and returns the index after what it has read. A value is written to
-/// its place, because returning and moving it would take as long as reading it. Without a place it is passed
-/// over.
+/// A recursive-descent parser.
+///
+/// Each method starts at an index, and returns the index after what it has read. Values are written to `target`,
+/// because returning them would cost as much as parsing them. Without a target, a value is validated and skipped.
 struct Scan<'a> {
     text: &'a str,
     /// The number of open lists and objects.
     depth: u8,
-    /// The text that was read last, without its escapes. `None` if it has none.
+    /// The last string with its escapes resolved, or `None` if it had no escapes.
     unescaped: Option<String>,
-    /// For a lenient scan: whether `NaN` or `Infinity` was read.
+    /// Whether `NaN` or `Infinity` was found. `None` in a strict scan, which rejects them.
     has_no_number: Option<bool>,
-    /// How many more values may be built, and whether one too many has just ended a list or an object.
+    /// How many more values may be built.
     left: Bounds,
+    /// Whether the scan of an array or an object has just failed because `left` was used up.
     is_spent: bool,
     is_in_list: bool,
 }
@@ -215,7 +218,7 @@ impl<'a> Scan<'a> {
         Scan { text, depth: 0, unescaped, has_no_number, left, is_spent: false, is_in_list: false }
     }
 
-    /// Counts a value that is about to be built.
+    /// Counts a value against the limits, before it is built. Returns `None` if its limit is used up.
     #[inline]
     fn spend(&mut self) -> Option<()> {
         let Bounds { in_lists, in_objects, at_top } = &mut self.left;
@@ -228,7 +231,8 @@ impl<'a> Scan<'a> {
         left.checked_sub(1).map(|less| *left = less)
     }
 
-    /// Reads a list or an object that is in no list. If it has too many values, it is read again without building them.
+    /// Parses an array or an object outside any array. If it exceeds the limits, it is scanned again, and stays
+    /// unparsed.
     fn within_bounds(&mut self, first: u8, at: usize, place: &mut Json<'a>) -> Option<usize> {
         let left = self.left;
         let depth = self.depth;
@@ -238,6 +242,7 @@ impl<'a> Scan<'a> {
         if built.is_some() || !std::mem::take(&mut self.is_spent) || (depth == 0 && first == b'{') {
             return built;
         }
+
         self.left = left;
         self.depth = depth;
         let end = self.value(first, at, None)?;
@@ -249,7 +254,7 @@ impl<'a> Scan<'a> {
         self.text.as_bytes().get(at).copied()
     }
 
-    /// Returns the next byte that is not blank, and the index after it.
+    /// Returns the next byte that is not whitespace, and the index after it.
     fn next(&self, mut at: usize) -> Option<(u8, usize)> {
         loop {
             let byte = self.byte(at)?;
@@ -316,6 +321,7 @@ impl<'a> Scan<'a> {
         let mut values = Vec::with_capacity(keys.len() + usize::from(wants_names) * NAMES_USUAL);
         let mut next = 0;
         values.resize_with(keys.len(), || Json::Null);
+
         let end = self.items(at, b'}', |scan, first, at| {
             let (key, first, at) = scan.key(first, at)?;
             let place = place_of(keys, &key, &mut next);
@@ -324,6 +330,7 @@ impl<'a> Scan<'a> {
             }
             scan.value(first, at, place.and_then(|place| values.get_mut(place)))
         })?;
+
         *document = Json::Fields(keys, values);
         Some(end)
     }
@@ -353,7 +360,8 @@ impl<'a> Scan<'a> {
         Some(end)
     }
 
-    /// A vector has room for four items at least, and a long document may have very many with one.
+    /// Frees spare capacity. A vector allocates at least four items, and a long document may have very many with only
+    /// one.
     fn fit<T>(&self, items: &mut Vec<T>) {
         if self.text.len() > LONG_DOCUMENT {
             items.shrink_to_fit();
@@ -372,6 +380,7 @@ impl<'a> Scan<'a> {
         if self.depth == DEPTH_MAX {
             return None;
         }
+
         while first != bracket {
             at = item(self, first, at)?;
             (first, at) = self.next(at)?;
@@ -381,6 +390,7 @@ impl<'a> Scan<'a> {
                 return None;
             }
         }
+
         self.depth -= 1;
         Some(at)
     }
@@ -417,7 +427,7 @@ impl<'a> Scan<'a> {
         (count > 0).then_some(at + count)
     }
 
-    /// Returns the index of the quote that ends a text.
+    /// Returns the index of the quote that ends a string.
     #[expect(clippy::inline_always, reason = "each call of it would take as long as most texts")]
     #[inline(always)]
     fn text_end(&mut self, start: usize) -> Option<usize> {
@@ -436,7 +446,7 @@ impl<'a> Scan<'a> {
         Some(end)
     }
 
-    /// Returns the text that was just read, without escapes.
+    /// Returns the string that was just scanned, with its escapes resolved.
     fn meant(&mut self, start: usize, end: usize) -> Option<Cow<'a, str>> {
         match self.unescaped.take() {
             Some(text) => Some(Cow::Owned(text)),
@@ -445,7 +455,7 @@ impl<'a> Scan<'a> {
     }
 }
 
-/// Returns valid JSON without its blanks, and with null for `NaN` and `Infinity`.
+/// Removes the whitespace from valid JSON, and replaces `NaN` and `Infinity` by null.
 fn compacted(mut rest: &str) -> String {
     let mut text = String::with_capacity(rest.len());
     while let Some(at) = rest.find(['"', ' ', '\t', '\n', '\r', 'N', 'I']) {
@@ -479,8 +489,7 @@ fn put<'a>(place: Option<&mut Json<'a>>, value: Json<'a>) {
     }
 }
 
-/// Returns a number that fits into 64 bits, signed or unsigned. `-0` does not, because it would lose its
-/// sign.
+/// Parses an integer that fits into 64 bits, signed or unsigned. `-0` is rejected, because it would lose its sign.
 fn whole(text: &str) -> Option<i128> {
     let signed = text.parse::<i64>().map(i128::from);
     signed.or_else(|_| text.parse::<u64>().map(i128::from)).ok().filter(|_| text != "-0")
@@ -505,6 +514,7 @@ pub(crate) fn special(bytes: &[u8]) -> Option<usize> {
             return Some(index * 8 + found.trailing_zeros() as usize / 8);
         }
     }
+
     let found = rest.iter().position(|byte| matches!(byte, b'"' | b'\\' | ..b' '))?;
     Some(words.len() * 8 + found)
 }
@@ -517,7 +527,7 @@ mod tests {
     use super::*;
     use crate::values::json_path::JsonPath;
 
-    /// Returns what it makes of these bytes, and what `serde_json` makes of them.
+    /// Returns the results of our parser and of `serde_json`.
     fn both(bytes: &[u8]) -> (Option<Value>, Option<Value>) {
         let ours = Json::parse(bytes).ok().map(|json| serde_json::from_str(&json.to_string()).unwrap());
         (ours, serde_json::from_slice(bytes).ok())

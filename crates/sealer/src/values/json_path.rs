@@ -1,28 +1,27 @@
-//! `JsonPath`: a place in a JSON document, such as `header.number` or `topics.0`. There are no wildcards, so
-//! it leads to one value at most.
+//! `JsonPath`: a path in a JSON document, such as `header.number` or `topics.0`. It has no wildcards, so it selects at
+//! most one value.
 
 use crate::values::json::Json;
 
-/// A place in a JSON document: keys and array indices, separated by dots.
+/// A path in a JSON document: keys and array indices, separated by dots.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JsonPath {
     text: String,
 }
 
 impl JsonPath {
-    /// Parses a place; `None` if a part of it is empty.
+    /// Parses a path. Returns `None` if a segment is empty.
     pub fn new(text: &str) -> Option<JsonPath> {
         (!text.split('.').any(str::is_empty)).then(|| JsonPath { text: text.to_owned() })
     }
 
-    /// Returns the value at this place; `null` counts as missing. A key may contain dots: `a.b` is looked up
-    /// within `a` first, and then as the key `a.b`.
+    /// Returns the value at this path; `null` counts as missing. A key may contain dots: `a.b` is looked up within
+    /// `a` first, and then as the key `a.b`.
     pub(crate) fn find<'a, 'b>(&self, document: &'a Json<'b>) -> Option<&'a Json<'b>> {
         find(document, &self.text).filter(|value| !matches!(value, Json::Null))
     }
 
-    /// Returns whether a document that was read with all keys has this place, be it as null, or a null on the way
-    /// to it.
+    /// Returns whether a fully parsed document has this path. A null counts, also at an ancestor.
     pub(crate) fn is_in(&self, document: &Json<'_>) -> bool {
         beginnings(&self.text).any(|(part, rest)| {
             find(document, part).is_some_and(|value| rest.is_empty() || matches!(value, Json::Null))
@@ -39,7 +38,7 @@ impl JsonPath {
         }
     }
 
-    /// Returns the place as it was written.
+    /// Returns the path as it was written.
     pub fn as_str(&self) -> &str {
         &self.text
     }
@@ -72,8 +71,7 @@ fn child<'a, 'b>(value: &'a Json<'b>, part: &str) -> Option<&'a Json<'b>> {
     }
 }
 
-/// Compares the first letters first. Keys of equal length mostly differ there, which saves nine tenths of the
-/// time.
+/// Compares the first bytes first. Keys of equal length mostly differ there, which saves nine tenths of the time.
 fn is_same(one: &str, other: &str) -> bool {
     one.len() == other.len() && one.as_bytes().first() == other.as_bytes().first() && one == other
 }
@@ -91,17 +89,17 @@ pub(crate) fn place_of(keys: &[String], key: &str, next: &mut usize) -> Option<u
     Some(place)
 }
 
-/// The keys of an object that are read.
+/// A projection: the top-level keys whose values the parser keeps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Keys {
     All,
     These(Vec<String>),
-    /// The same, and the names of all others that are not null.
+    /// The values of these keys, and the names of all other keys that are not null.
     TheseAndNames(Vec<String>),
 }
 
 impl Keys {
-    /// Returns the keys at which these places may begin, in order: `a.b` is within `a`, or a key itself.
+    /// Returns the top-level keys that these paths may start with, in order: `a.b` is within `a`, or a key itself.
     pub(crate) fn of<'a>(places: impl IntoIterator<Item = &'a JsonPath>) -> Keys {
         let mut keys: Vec<String> = Vec::new();
         for (key, _) in places.into_iter().flat_map(|place| beginnings(&place.text)) {
@@ -112,12 +110,12 @@ impl Keys {
         Keys::These(keys)
     }
 
-    /// Returns keys with which a document also has the names of the keys that are not read.
+    /// Extends the projection by the names of all other keys.
     pub(crate) fn with_names(self) -> Keys {
         if let Keys::These(keys) = self { Keys::TheseAndNames(keys) } else { self }
     }
 
-    /// Returns the keys that are read, unless all are.
+    /// Returns the selected keys, or none for [`Keys::All`].
     pub(crate) fn named(&self) -> &[String] {
         match self {
             Keys::All => &[],
@@ -125,7 +123,7 @@ impl Keys {
         }
     }
 
-    /// Returns the index of the key at this place; `None` if the value may be nested.
+    /// Returns the index of a path's key. Returns `None` for a path with dots, whose value may be nested.
     pub(crate) fn find(&self, place: &JsonPath) -> Option<usize> {
         place_of(self.named(), &place.text, &mut 0).filter(|_| !place.text.contains('.'))
     }

@@ -1,4 +1,4 @@
-//! The values of records: JSON, numbers and times, and the types of columns that take them.
+//! The values in records (JSON, numbers and timestamps), and their conversion to column types.
 
 pub(crate) mod cells;
 pub(crate) mod column;

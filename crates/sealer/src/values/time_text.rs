@@ -1,4 +1,5 @@
-//! Reads and writes times as texts, to the nanosecond. Finer times and leap seconds are refused, because
+//! Parses and formats timestamp strings, with nanosecond precision. Finer timestamps and leap seconds are rejected,
+//! because
 //! nothing is rounded.
 
 use std::borrow::Cow;
@@ -9,8 +10,8 @@ use chrono::{
     Utc,
 };
 
-/// Returns a time as sealed tables and JSON show it: RFC 3339 in UTC, with six decimal places if the second
-/// is not whole.
+/// Formats a timestamp as in sealed tables and JSON output: RFC 3339 in UTC, with six fractional digits unless all
+/// are 0.
 pub fn time_text(time: SystemTime) -> String {
     // No log is written before 1970, or after the last time that chrono supports.
     let micros = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_micros();
@@ -18,29 +19,29 @@ pub fn time_text(time: SystemTime) -> String {
     rfc3339(time.unwrap_or(DateTime::<Utc>::MAX_UTC))
 }
 
-/// Parses a time with its zone, such as one by [`time_text`]. `None` if it is before 1970, or finer than a
-/// microsecond.
+/// Parses a timestamp with a zone, such as the output of [`time_text`]. Returns `None` if it is before 1970, or finer
+/// than a microsecond.
 pub fn time_of_text(text: &str) -> Option<SystemTime> {
     let nanos = u64::try_from(nanos_of_text(text)?).ok().filter(|nanos| nanos.is_multiple_of(1000))?;
     SystemTime::UNIX_EPOCH.checked_add(Duration::from_nanos(nanos))
 }
 
-/// The time that a text contains.
+/// The result of parsing a string as a timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TextTime {
-    /// No time. It may be a number.
+    /// Not a timestamp. The string may be a number.
     None,
     /// Nanoseconds since 1970.
     Nanos(i128),
-    /// A time, but neither the text nor the plan names a zone.
+    /// A timestamp for which neither the string nor the plan names a zone.
     NoZone,
-    /// A day without a time or a zone.
+    /// A date without a time of day, for which the plan names no zone.
     Day,
     /// A year, and not a number of seconds.
     Year,
 }
 
-/// Formats of times without a zone, as databases and programs write them.
+/// Common formats of timestamps without a zone.
 const LOCAL_FORMATS: [&str; 6] = [
     "%Y-%m-%dT%H:%M:%S%.f",
     "%Y-%m-%d %H:%M:%S%.f",
@@ -50,12 +51,13 @@ const LOCAL_FORMATS: [&str; 6] = [
     "%Y%m%d%H%M%S",
 ];
 
-/// Parses the time in a text. `zone` is used if the text names none.
+/// Parses a string as a timestamp. `zone` applies if the string has none.
 pub(crate) fn time_in_text(text: &str, zone: Option<FixedOffset>) -> TextTime {
     let text = text.trim();
     if let Some(nanos) = nanos_of_text(text) {
         return TextTime::Nanos(nanos);
     }
+
     // Digits are a number, except for `2023`, `20230713` and `20230713173811`.
     if text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
         match text.len() {
@@ -64,6 +66,7 @@ pub(crate) fn time_in_text(text: &str, zone: Option<FixedOffset>) -> TextTime {
             _ => return TextTime::None,
         }
     }
+
     // Python's `logging` writes `10:00:00,123`.
     let text = text.replacen(',', ".", 1);
     let time = LOCAL_FORMATS.iter().find_map(|format| NaiveDateTime::parse_from_str(&text, format).ok());
@@ -72,6 +75,7 @@ pub(crate) fn time_in_text(text: &str, zone: Option<FixedOffset>) -> TextTime {
         (None, Some(day)) => (day.and_time(NaiveTime::MIN), TextTime::Day),
         (None, None) => return TextTime::None,
     };
+
     let time = zone.and_then(|zone| time.and_local_timezone(zone).single());
     time.map_or(without_zone, |time| TextTime::Nanos(nanos_of(&time)))
 }
@@ -86,7 +90,7 @@ fn day(text: &str) -> Option<NaiveDate> {
     formats.iter().find_map(|format| NaiveDate::parse_from_str(text, format).ok())
 }
 
-/// Returns the days since 1970 of a day, or of a midnight.
+/// Parses a date, or a timestamp at midnight, as days since 1970.
 pub(crate) fn date_of_text(text: &str) -> Option<i32> {
     let text = text.trim();
     let day = day(text).or_else(|| {
@@ -99,14 +103,14 @@ pub(crate) fn date_of_text(text: &str) -> Option<i32> {
     Some(day.num_days_from_ce() - NaiveDate::default().num_days_from_ce())
 }
 
-/// Returns the nanoseconds since 1970 of a time with its zone, in RFC 3339 or as `date`, databases, mail and
-/// web servers write it: `2023-07-13T17:38:11.25Z`, `... 19:38:11+0200`, `... 17:38:11 UTC`, `Thu, 13 Jul
-/// 2023 17:38:11 GMT`, `13/Jul/2023:17:38:11 +0000`.
+/// Parses a timestamp with a zone as nanoseconds since 1970. Accepts RFC 3339 and the formats of `date`, databases,
+/// mail and web servers: `2023-07-13T17:38:11.25Z`, `... 19:38:11+0200`, `... 17:38:11 UTC`, `Thu, 13 Jul 2023
+/// 17:38:11 GMT`, `13/Jul/2023:17:38:11 +0000`.
 pub(crate) fn nanos_of_text(text: &str) -> Option<i128> {
     nanos_of_plain(text.as_bytes()).or_else(|| nanos_of_spelled(text))
 }
 
-/// Parses the most common form, `2023-07-13T17:38:11.25Z`, faster. A log may have a time in each record.
+/// The fast path for the most common form, `2023-07-13T17:38:11.25Z`, since every record may have a timestamp.
 fn nanos_of_plain(text: &[u8]) -> Option<i128> {
     let (&[y0, y1, y2, y3, b'-', m0, m1, b'-', d0, d1, b'T', time @ ..], rest) =
         text.split_first_chunk::<19>()?
@@ -119,6 +123,7 @@ fn nanos_of_plain(text: &[u8]) -> Option<i128> {
         [b'.', digits @ ..] if (1..=9).contains(&digits.len()) => digits,
         _ => return None,
     };
+
     let number = |digits: &[u8]| {
         digits.iter().try_fold(0, |number: u32, digit| {
             digit.is_ascii_digit().then(|| number * 10 + u32::from(digit - b'0'))
@@ -142,14 +147,14 @@ fn nanos_of_spelled(text: &str) -> Option<i128> {
         .or_else(|_| DateTime::parse_from_rfc2822(&text))
         .or_else(|_| DateTime::parse_from_str(&text, "%d/%b/%Y:%H:%M:%S %z"))
         .ok()?;
+
     let part = text.split_once('.').map_or("", |(_, rest)| rest);
     let digits = part.split(|letter: char| !letter.is_ascii_digit()).next()?.trim_end_matches('0');
     let is_leap_second = time.timestamp_subsec_nanos() >= 1_000_000_000;
     (digits.len() <= 9 && !is_leap_second).then(|| nanos_of(&time))
 }
 
-/// Returns a time in UTC as text. If the second is not whole it has six decimal places, or nine if six are
-/// too few.
+/// Formats a timestamp in UTC, with 0, 6 or 9 fractional digits, whichever is the fewest that lose nothing.
 pub(crate) fn rfc3339(time: DateTime<Utc>) -> String {
     let format = match time.timestamp_subsec_nanos() {
         0 => SecondsFormat::Secs,

@@ -1,5 +1,5 @@
-//! Converts JSON values to the types of their columns. A value that would lose digits does not fit. Only
-//! times are cut, to the microseconds that every engine supports.
+//! Converts JSON values to the column types of a plan. A value that would lose digits is rejected. Only timestamps are
+//! truncated, to the microseconds that every engine supports.
 
 use std::borrow::Cow;
 use std::mem;
@@ -14,12 +14,12 @@ use crate::values::column::{ColumnKind, Encoding, Type, TypeSet};
 use crate::values::json::Json;
 use crate::values::time_text::{TextTime, date_of_text, time_in_text};
 
-/// A value that fits its column.
+/// A value that has been converted to its column's type.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Cell<'a> {
     Null,
     Bool(bool),
-    /// What its column counts: a number, units of a decimal, days since 1970, or a time.
+    /// An integer, the unscaled value of a decimal, a date in days since 1970, or a timestamp.
     Whole(i128),
     F64(f64),
     Text(Cow<'a, str>),
@@ -27,20 +27,20 @@ pub(crate) enum Cell<'a> {
     List(Vec<Cell<'a>>),
 }
 
-/// How to read a value, in addition to the type of its column.
+/// The options for converting a value, besides the type of its column.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Spelling {
     pub(crate) types: TypeSet,
     pub(crate) encoding: Encoding,
-    /// The zone for times that name none.
+    /// The zone of timestamps that have none.
     pub(crate) zone: Option<FixedOffset>,
 }
 
-/// A hint how to make a value fit. Often empty.
+/// Explains a failed conversion, or how to fix it. Often empty.
 type Advice = &'static str;
 
-/// Converts a value to this type, and puts it into an empty cell. The cell is written in place, because
-/// returning and moving it would take as long as reading it.
+/// Converts a value to the type `of`, and stores it in a null cell. The cell is written in place, because returning
+/// it would cost as much as the conversion.
 #[expect(
     clippy::inline_always,
     reason = "most values have the type of their column, and a call takes longer than they do"
@@ -62,12 +62,12 @@ pub(crate) fn fill<'a>(
         }
         _ => return convert(cell, of, value, spelling),
     };
-    // The cell is empty, and dropping it would be a call too.
+    // The old cell is null and owns nothing, so forgetting it saves the call of its destructor.
     mem::forget(mem::replace(cell, same));
     Ok(())
 }
 
-/// Does the work of [`fill`] for any value.
+/// The slow path of [`fill`], which handles any value.
 fn convert<'a>(
     cell: &mut Cell<'a>,
     of: &Type,
@@ -78,6 +78,7 @@ fn convert<'a>(
     if !is_text && value.text().is_some_and(|text| text.chars().all(char::is_whitespace)) {
         return Ok(());
     }
+
     *cell = match of {
         Type::Simple(kind) => return fill_simple(cell, *kind, value, spelling),
         Type::Decimal(decimal) if spelling.encoding == Encoding::Base64 => {
@@ -130,10 +131,10 @@ fn fill_simple<'a>(
     Ok(())
 }
 
-/// How many characters of a value a message shows.
+/// The maximum number of characters of a value in a message.
 const SHOWN_CHARS_MAX: usize = 80;
 
-/// Returns the beginning of a value.
+/// Formats a value for a message, truncated if it is long.
 pub(crate) fn shown(value: &Json<'_>) -> String {
     let text = value.to_string();
     let mut shown: String = text.chars().take(SHOWN_CHARS_MAX).collect();
@@ -143,7 +144,7 @@ pub(crate) fn shown(value: &Json<'_>) -> String {
     shown
 }
 
-/// Returns a number as it is written, or a text, which may contain one.
+/// Returns the text of a number, or a trimmed string, which may contain a number.
 fn number_text<'a>(value: &'a Json<'_>) -> Option<Cow<'a, str>> {
     match value {
         Json::Whole(number) => Some(number.to_string().into()),
@@ -153,8 +154,7 @@ fn number_text<'a>(value: &'a Json<'_>) -> Option<Cow<'a, str>> {
     }
 }
 
-/// Returns the number times 10^`places`, if that is whole. The number may be written as text, decimal or with
-/// `0x`.
+/// Returns the number times 10^`places`, if that is an integer. The number may be a string, in decimal or with `0x`.
 pub(crate) fn units(value: &Json<'_>, places: u8) -> Option<i128> {
     let factor = || 10i128.checked_pow(places.into());
     match value {
@@ -174,7 +174,7 @@ pub(crate) fn units(value: &Json<'_>, places: u8) -> Option<i128> {
     }
 }
 
-/// Returns the number if it is whole.
+/// Returns the number if it is an integer.
 #[inline]
 pub(crate) fn whole(value: &Json<'_>) -> Option<i128> {
     if let Json::Whole(number) = value { Some(*number) } else { units(value, 0) }
@@ -211,7 +211,7 @@ fn base64(text: &str) -> Option<Vec<u8>> {
 /// The last day of the year 9999, in days since 1970.
 const DAYS_MAX: i128 = 2_932_896;
 
-/// Reads a day from a text, from a number such as 20240501, or from a number of days since 1970.
+/// Parses a date from a string, from a number such as 20240501, or from a number of days since 1970.
 fn date(value: &Json<'_>) -> Option<i32> {
     if let Some(days) = value.text().and_then(date_of_text) {
         return Some(days);
@@ -223,15 +223,15 @@ fn date(value: &Json<'_>) -> Option<i32> {
     i32::try_from(number).ok().filter(|_| number.abs() <= DAYS_MAX)
 }
 
-/// The last second of the year 9999. A later time must have another unit than the column.
+/// The last second of the year 9999. A later timestamp must be in another unit than the column's.
 const SECONDS_MAX: i128 = 253_402_300_799;
 
-/// How many excess digits of a time are cut. Programs that keep seconds in a 64-bit float print this many.
+/// How many excess digits of a timestamp may be truncated. Programs that keep seconds in a double print this many.
 const DIGITS_CUT_MAX: u8 = 15;
 
-/// Returns the time in the unit of the table's column.
+/// Converts a timestamp to the unit in which the table stores it. A number is in `unit`.
 fn time(value: &Json<'_>, unit: TimeUnit, spelling: Spelling) -> Result<i64, Advice> {
-    // How many decimal places of a second a number has, and how many the table keeps.
+    // The decimal places of a second in the input, and in the table.
     let given: u8 = match unit {
         TimeUnit::Second => 0,
         TimeUnit::Millisecond => 3,
@@ -240,10 +240,11 @@ fn time(value: &Json<'_>, unit: TimeUnit, spelling: Spelling) -> Result<i64, Adv
     };
     let (kept, cut_max) = match spelling.types {
         TypeSet::Common => (6, DIGITS_CUT_MAX),
-        // Seconds are kept as milliseconds, and nothing is cut.
+        // Seconds are stored as milliseconds, and nothing is truncated.
         TypeSet::First => (given.max(3), 0),
     };
     let power = |places: u8| 10i128.pow(places.into());
+
     let text = value.text().map_or(TextTime::None, |text| time_in_text(text, spelling.zone));
     let units = match text {
         TextTime::Nanos(nanos) => {
@@ -266,6 +267,7 @@ fn time(value: &Json<'_>, unit: TimeUnit, spelling: Spelling) -> Result<i64, Adv
             );
         }
     };
+
     let units = units.ok_or("")?;
     if units.abs() > SECONDS_MAX * power(kept) {
         return Err("that is after the year 9999: it counts another unit than the column's");
@@ -273,8 +275,8 @@ fn time(value: &Json<'_>, unit: TimeUnit, spelling: Spelling) -> Result<i64, Adv
     i64::try_from(units).map_err(|_| "")
 }
 
-/// Parses a written number such as `12`, `1.0` or `2.5e3`. Returns it times 10^`places`, if that is whole:
-/// `1.25` with two places is 125.
+/// Parses a number such as `12`, `1.0` or `2.5e3`, and returns it times 10^`places`, if that is an integer: `1.25`
+/// with two places is 125.
 fn scaled(text: &str, places: i64) -> Option<i128> {
     let (is_negative, digits) = match text.strip_prefix('-') {
         Some(digits) => (true, digits),
@@ -288,7 +290,8 @@ fn scaled(text: &str, places: i64) -> Option<i128> {
     if whole.is_empty() && part.is_empty() {
         return None;
     }
-    // Zeros at the end count as decimal places, so that `1200e-2` is whole.
+
+    // Trailing zeros go into the exponent, so that `1200e-2` is an integer.
     let part = part.trim_end_matches('0');
     let front = if part.is_empty() { whole.trim_end_matches('0') } else { whole };
     let factor = 10i128.checked_pow(u32::try_from(part.len()).ok()?);
@@ -297,6 +300,7 @@ fn scaled(text: &str, places: i64) -> Option<i128> {
         (0, part) => part,
         (front, part) => front.checked_mul(factor?)?.checked_add(part)?,
     };
+
     let zeros =
         i64::try_from(whole.len() - front.len()).ok()?.checked_sub(i64::try_from(part.len()).ok()?)?;
     let zeros = u32::try_from(zeros.checked_add(exponent)?.checked_add(places)?).ok()?;

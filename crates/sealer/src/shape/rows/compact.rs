@@ -1,15 +1,17 @@
-//! Finds the end of an object or a list that is written exactly as a column of JSON would show it.
+//! Finds the end of a JSON object or array that is already in compact form, so that the fast path can copy it into a
+//! JSON
+//! column unchanged.
 
 use crate::values::json::special;
 
-/// Anything deeper, and an object with more keys, is left to the general way. Each key is compared with the others.
+/// Deeper values and larger objects are left to the general path. The check for duplicate keys is quadratic.
 const DEPTH_MAX: usize = 32;
 const KEYS_MAX: usize = 256;
 
-/// Reads values without blanks, equal keys, `NaN`, or escapes that could be written otherwise.
+/// Accepts only JSON without whitespace, duplicate keys, `NaN`, or non-canonical escapes.
 #[derive(Debug, Default)]
 pub(super) struct Compact {
-    /// Where the keys of the open objects begin, and their lengths.
+    /// The start and length of each key of the open objects.
     keys: Vec<(usize, usize)>,
     has_value: bool,
 }

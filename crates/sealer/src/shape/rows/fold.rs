@@ -1,4 +1,7 @@
-//! `Fold`: splits the values of one record into cells and notes, and makes the columns that they need.
+//! `Fold`: the general path from a record to its row. It splits parsed JSON into cells and a remainder for `_rest` and
+//! `_exact`, and creates the columns that are missing.
+//!
+//! Throughout, `at` is the index of a cell in its column: the row number, or the item number within a list column.
 
 use std::borrow::Cow;
 
@@ -16,7 +19,7 @@ use crate::shape::tree::{
 use crate::values::json::Json;
 use crate::values::value::Cell;
 
-/// What all columns share while a record is split.
+/// The state that all columns share while one record is split. Most fields borrow from the schema or the batch.
 pub(super) struct Fold<'s> {
     pub(super) record: u64,
     /// During a rewrite, the root of the columns from which the record was rebuilt.
@@ -34,14 +37,14 @@ pub(super) struct Fold<'s> {
     pub(super) objects: &'s mut usize,
 }
 
-/// The steps that lead to a value, the last one first.
+/// The path of a value in its record, as a linked list from the last step up to the root.
 #[derive(Clone, Copy)]
 pub(super) struct Path<'p> {
     pub(super) step: &'p str,
     pub(super) above: Option<&'p Path<'p>>,
 }
 
-/// The parts of a value for `_rest` and for `_exact`. The items of a list are there by their places.
+/// The parts of a value that go into `_rest` and `_exact`. List items are keyed by their index.
 #[derive(Default)]
 pub(super) struct Notes<'a> {
     pub(super) rest: Option<Json<'a>>,
@@ -49,7 +52,7 @@ pub(super) struct Notes<'a> {
 }
 
 impl<'s> Fold<'s> {
-    /// Puts a value into a column's cell number `at`, and returns what that does not show.
+    /// Stores a value in the column's cell `at`, and returns what the cell cannot represent.
     #[inline]
     fn split<'a>(
         &mut self,
@@ -64,6 +67,7 @@ impl<'s> Fold<'s> {
             }
             return Notes { rest: None, exact: Some(value) };
         }
+
         let value = match (node.kind, value) {
             (Kind::Struct, Json::Map(entries)) => {
                 slot.put(at, Cell::Whole(0));
@@ -78,6 +82,7 @@ impl<'s> Fold<'s> {
             }
             (_, value) => value,
         };
+
         let kind = (node.kind, node.has_twin);
         let cell = node.cell(&value, self.record);
         if (node.kind, node.has_twin) != kind {
@@ -86,6 +91,7 @@ impl<'s> Fold<'s> {
         if node.kind != kind.0 {
             slot.cells.widen();
         }
+
         let Some((cell, is_exact)) = cell else {
             node.count_misfit(&value, self.record);
             return Notes { rest: Some(value), exact: None };
@@ -96,6 +102,7 @@ impl<'s> Fold<'s> {
         {
             rounded.add(self.record);
         }
+
         slot.put(at, cell);
         if !is_exact
             && self.has_rule_2
@@ -107,7 +114,7 @@ impl<'s> Fold<'s> {
         Notes { rest: None, exact: (!is_exact).then_some(value) }
     }
 
-    /// Gives a line of text its cell. Returns false if the table has no room for the column, or uses it otherwise.
+    /// Stores a line of text in `_text`. Returns false if the table is full, or that column has another type.
     pub(super) fn line(&mut self, (root, slot): Column<'_>, at: usize, text: &str) -> bool {
         let place = slot.places.get(TEXT).copied();
         let fits = match place.and_then(|place| root.fields.get(place)) {
@@ -133,7 +140,7 @@ impl<'s> Fold<'s> {
         let mut notes = Notes::default();
         let mut expected = 0;
         for (key, value) in entries {
-            // Most records have their keys in the order of the first.
+            // Most records have their keys in the same order as the first record.
             let is_expected = node.fields.get(expected).is_some_and(|field| field.key == key);
             let place = if is_expected { Some(expected) } else { slot.places.get(&*key).copied() };
             expected = place.map_or(expected, |place| place + 1);
@@ -156,19 +163,21 @@ impl<'s> Fold<'s> {
         slot.put(at, Cell::Whole(items.len() as i128));
         slot.items += items.len();
         *self.items += items.len();
+
         for (number, item) in items.into_iter().enumerate() {
             let place = (!node.fields.is_empty()).then_some(0);
             let own = self.field((node, slot), (place, start + number), &path, item);
             notes.add(own, || number.to_string().into());
         }
-        // Every item takes room in all columns of a struct, whatever it is.
+
+        // In a list of structs, every item needs a cell in all columns, even if it is not an object.
         if node.fields.first().is_some_and(|element| element.kind == Kind::Struct) {
             *self.objects += slot.items - start;
         }
         notes
     }
 
-    /// Splits a value of a struct or a list. `place` is that of its column, if there is one yet.
+    /// Splits a field of a struct or an item of a list. `index` is that of its column, if the column exists.
     #[inline]
     pub(super) fn field<'a>(
         &mut self,
@@ -185,6 +194,7 @@ impl<'s> Fold<'s> {
             None => self.new_column((node, slot), path, &value),
             known => known,
         };
+
         if let Some(field) =
             place.and_then(|place| node.fields.get_mut(place).zip(slot.fields.get_mut(place)))
         {
@@ -194,7 +204,7 @@ impl<'s> Fold<'s> {
         Notes { rest: Some(value), exact: None }
     }
 
-    /// Makes the column for an empty list or empty JSON, if a guess says what type it has.
+    /// Creates the column for an empty list or empty JSON, if a guess declares its type.
     #[cold]
     fn column_for_empty(&mut self, parent: Column<'_>, path: &Path<'_>, value: &Json<'_>) -> Option<usize> {
         if *value == Json::Null {
@@ -212,7 +222,7 @@ impl<'s> Fold<'s> {
         self.columns_down_to(parent, path, below)
     }
 
-    /// Makes the column at `path`, and those on the way to the pin that is `below` it.
+    /// Creates the column at `path`, and its descendants along the steps `below`.
     fn columns_down_to(
         &mut self,
         (parent, slot): Column<'_>,
@@ -235,8 +245,8 @@ impl<'s> Fold<'s> {
         Some(place)
     }
 
-    /// Makes the column for a first value, and returns its place. A key that is refused once is always refused, so
-    /// no column lacks some of its values.
+    /// Creates the column for a key's first value, and returns its index. A key that is rejected once is always
+    /// rejected, so no column lacks some of its values.
     #[cold]
     pub(super) fn new_column(
         &mut self,
@@ -254,13 +264,14 @@ impl<'s> Fold<'s> {
             *self.leaves >= LEAVES_MAX
         } else {
             let leaves_max = if is_shallow { SHALLOW_LEAVES_MAX } else { NESTED_LEAVES_MAX };
-            // Parquet has no struct without a field.
+            // Parquet does not allow empty structs, so the first field is always accepted.
             (parent.is_closed || *self.leaves >= leaves_max || parent.fields.len() >= fields_max)
                 && !parent.fields.is_empty()
         };
         if is_in_struct && pin.is_none() && (is_full || is_data(path.step)) {
             return None;
         }
+
         let pin = pin.filter(|pin| !pin.is_untyped());
         let key = path.steps().find(|step| *step != ITEMS).unwrap_or_default();
         let is_long = matches!(value, Json::List(items) if objects_in(items) > self.objects_left);
@@ -282,6 +293,7 @@ impl<'s> Fold<'s> {
             (None, (kind, _)) if kind.is_nested() && (is_long || is_crowded) => (Kind::Json, false),
             (None, chosen) => chosen,
         };
+
         *self.last_id += 2;
         *self.changes += 1;
         *self.leaves += usize::from(!kind.is_nested());
@@ -295,6 +307,7 @@ impl<'s> Fold<'s> {
         };
         slot.places.insert(path.step.to_owned(), parent.fields.len());
         slot.fields.push(Slot { key: Quoted::new(path.step), ..Slot::default() });
+
         let mut node = Node {
             has_twin,
             format: pin.and_then(Pin::time_format).cloned(),
@@ -309,7 +322,9 @@ impl<'s> Fold<'s> {
             node.set_inferred_double(inferred.0 == Kind::Double);
         }
         parent.fields.push(node);
-        // Parquet has no struct without a field. All keys of this value may be data, and a string may have no fields.
+
+        // Parquet does not allow empty structs, and this value might create no field: all its keys may look like
+        // data, or a string may not match its parser. So create one field now.
         let first_field = match pin {
             Some(_) => Some((TEXT, Json::Text("".into()))),
             None => below.map(|step| (step, self.first_value(&Path { step, above: Some(path) }, value))),
@@ -322,8 +337,8 @@ impl<'s> Fold<'s> {
         Some(parent.fields.len() - 1)
     }
 
-    /// Returns the value for a column that is made together with its `parent` object, because it leads to a pin. That is
-    /// always an object, unless the column itself is pinned.
+    /// Returns the first value for a column that is created together with its `parent` object, because it leads to a
+    /// pin. The value is always an object, unless the column itself is pinned.
     fn first_value<'a>(&self, path: &Path<'_>, parent: &Json<'a>) -> Json<'a> {
         let is_pinned = self.pins.iter().any(|pin| path.is(&pin.path) && !pin.is_dropped());
         if let Json::Map(entries) = parent
@@ -351,7 +366,8 @@ impl<'s> Fold<'s> {
 
 pub(super) type Column<'c> = (&'c mut Node, &'c mut Slot);
 
-/// Returns how many items of a list may take room in many columns.
+/// Returns the length of a list that contains an object, or else 0. Each item of such a list needs cells in many
+/// columns.
 fn objects_in(items: &[Json<'_>]) -> usize {
     if items.iter().any(|item| matches!(item, Json::Map(_))) { items.len() } else { 0 }
 }
@@ -362,7 +378,7 @@ impl Path<'_> {
     }
 
     pub(super) fn is_dropped_by(&self, pin: &Pin) -> bool {
-        // This runs for each line, so the spellings come last.
+        // This runs for each line, so the expensive comparison comes last.
         pin.is_dropped()
             && pin.path.last().is_some_and(|last| self.step.ends_with(last.as_str()))
             && (self.is(&pin.path) || pin.spellings().iter().any(|keys| self.is(keys)))

@@ -1,7 +1,7 @@
-//! Puts the fields of a string into columns, for a pin of the type `fields(…)`.
+//! Parses strings into columns, for pins of the type `fields(…)`.
 //!
-//! The row keeps the string itself, in `_exact` or `_raw`, and the record is rebuilt from that alone. So the cells of the fields
-//! need no notes in `_exact`, and a wrong pin loses nothing.
+//! The row keeps the original string in `_exact` or `_raw`, and the record is rebuilt from that alone. So the parsed
+//! fields need no entries in `_exact`, and a wrong pin loses no data.
 
 use std::borrow::Cow;
 
@@ -25,7 +25,7 @@ impl<'s> Fold<'s> {
         self.pins.iter().find_map(|pin| pin.parser().filter(|_| path.is(&pin.path)))
     }
 
-    /// Gives the fields of a line their cells at the top. `None` if `_text` has no such pin, or the line does not match.
+    /// Parses a line into top-level columns. Returns `None` if `_text` has no parsing pin, or the line does not match.
     pub(super) fn line_of_fields(
         &mut self,
         root: Column<'_>,
@@ -36,7 +36,7 @@ impl<'s> Fold<'s> {
         self.fields(root, (at, None), parser, &as_text(line)?)
     }
 
-    /// Fills the cell of a struct with the fields of a string. One that does not match goes into the struct's `_text`.
+    /// Parses a string into the fields of a struct. A string that does not match goes into the struct's `_text`.
     pub(super) fn string<'a>(
         &mut self,
         (node, slot): Column<'_>,
@@ -52,7 +52,7 @@ impl<'s> Fold<'s> {
         Notes { rest: notes.rest, exact: Some(Json::Text(text)) }
     }
 
-    /// Gives the fields of a string their cells in a struct, and returns their misfits. `None` if the string does not match.
+    /// Stores the fields of a string in a struct's columns, and returns their misfits, or `None` if it does not match.
     fn fields(
         &mut self,
         (node, slot): Column<'_>,
@@ -95,6 +95,7 @@ impl<'s> Fold<'s> {
             if may_repeat_keys && later.iter().any(|other| other.key == field.key) {
                 continue;
             }
+
             let path = Path { step: field.key, above };
             let is_expected = node.fields.get(expected).is_some_and(|column| column.key == field.key);
             let mut place = if is_expected { Some(expected) } else { slot.places.get(field.key).copied() };
@@ -108,6 +109,7 @@ impl<'s> Fold<'s> {
             if field.text.is_empty() {
                 continue;
             }
+
             let column = place.and_then(|place| node.fields.get(place));
             if let Some(number) = column.and_then(|column| time_cell(column, field))
                 && let Some(cells) = place.and_then(|place| slot.fields.get_mut(place))
@@ -115,6 +117,7 @@ impl<'s> Fold<'s> {
                 cells.put(at, Cell::Whole(number.into()));
                 continue;
             }
+
             let takes_text = column.is_some_and(|column| matches!(column.kind, Kind::Text | Kind::Struct));
             let value = if takes_text { Json::Text(Cow::Borrowed(&field.text)) } else { typed(field) };
             let rest = self.field((node, slot), (place, at), &path, value).rest;
@@ -123,7 +126,7 @@ impl<'s> Fold<'s> {
         detached(&notes)
     }
 
-    /// Makes the column of a field. One whose type the format knows gets it even without a value.
+    /// Creates the column of a parsed field. If the format defines the field's type, even an empty value creates it.
     #[cold]
     fn new_parsed_column(
         &mut self,
@@ -145,7 +148,7 @@ impl<'s> Fold<'s> {
                     Json::Text("1970-01-01T00:00:00".into())
                 }
             }
-            // The next id may have letters, and version 1.10 is not 1.1.
+            // Ids and versions stay strings: the next id may have letters, and version 1.10 is not 1.1.
             _ if names_id(field.key) || field.key.to_ascii_lowercase().ends_with("version") => text,
             _ => typed(field),
         };
@@ -155,7 +158,7 @@ impl<'s> Fold<'s> {
     }
 }
 
-/// Returns the cell of a timestamp that the line's format has found, if the column takes it.
+/// Returns the cell for a field that the line format has parsed as a timestamp, if the column accepts it.
 fn time_cell(column: &Node, field: &Field<'_>) -> Option<i64> {
     let unit = match column.kind {
         _ if column.format.is_some() || column.unit.is_some() => return None,
@@ -184,7 +187,7 @@ fn timestamp(field: &Field<'_>) -> Option<(i64, bool)> {
     }
 }
 
-/// Returns a field as the JSON value that its spelling means.
+/// Converts a field's text to a JSON number, boolean or string.
 fn typed<'f>(field: &'f Field<'_>) -> Json<'f> {
     match &*field.text {
         text if field.is_number() => {
@@ -195,7 +198,7 @@ fn typed<'f>(field: &'f Field<'_>) -> Json<'f> {
     }
 }
 
-/// Returns the misfits among some notes, so that they borrow nothing from their string.
+/// Returns an owned copy of the misfits, which no longer borrows from the parsed string.
 fn detached(notes: &Notes<'_>) -> Notes<'static> {
     Notes { rest: notes.rest.as_ref().map(|rest| Json::Unbuilt(text_of(rest).into())), exact: None }
 }

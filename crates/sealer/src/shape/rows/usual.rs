@@ -1,7 +1,11 @@
-//! A faster way for a usual record: one whose values all go into their cells exactly, and change no column. Its text
-//! is read once, and no document is built. Any other record is taken back, and goes the general way.
+//! The fast path from a record to its row. It scans the JSON text once and builds no tree, but handles only records
+//! whose values fit their columns exactly and do not change the schema. For any other record it rolls back its cells.
 //!
-//! Both ways must make the same row, because the bytes of a chunk depend on its records alone.
+//! The fast and the general path must produce the same row, because a chunk's bytes depend only on its records.
+//!
+//! Throughout, `at` is the index of a cell in its column, and `start` and `from` are byte offsets in the text. An
+//! *empty*
+//! value is null, `[]`, `{}`, or consists only of those.
 
 use std::borrow::Cow;
 
@@ -12,42 +16,42 @@ use crate::shape::tree::Node;
 use crate::values::json::{Json, special};
 use crate::values::value::Cell;
 
-/// A number with so many digits is exact as a double, and so is the power of ten by which it is divided.
+/// A number with this many digits is exact as a double, and so is the power of ten by which it is divided.
 const DIGITS_MAX: usize = 15;
 const POWERS: [f64; DIGITS_MAX + 1] =
     [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15];
 
-/// The most keys of a record that are null and have no column. Each is compared with the others of its object.
+/// The maximum number of null-valued keys without a column in one record. The check for duplicates is quadratic.
 const STRANGERS_MAX: usize = 32;
 
-/// The longest value that a column of JSON compares with its next one.
+/// The longest value that a JSON column caches, to compare it with the next one.
 const REMEMBERED_BYTES_MAX: usize = 2 << 10;
 
-/// The most records that go the general way without a try, after tries have failed.
+/// The maximum backoff: how many records skip the fast path after repeated failures.
 const PAUSE_MAX: u32 = 64;
 
-/// A key as JSON has it, with its quotes.
+/// A key in JSON syntax, with its quotes, prepared for fast comparison.
 #[derive(Debug, Default)]
 pub(super) struct Quoted {
     text: String,
-    /// Its first bytes, and which of these it has.
+    /// The first 16 bytes of `text`, and a mask of those that exist.
     head: u128,
     mask: u128,
 }
 
-/// What is kept from one record to the next.
+/// The state of the fast path, which is reused between records.
 #[derive(Debug, Default)]
 pub(super) struct Usual {
-    /// The text for `_exact`, without its outer braces. It has the nulls, the empty lists and the nanoseconds.
+    /// The current record's `_exact`, without the outer braces. It has the nulls, the empty lists and the nanoseconds.
     exact: String,
-    /// Grows with each object. A slot notes it, so that a key that occurs twice is noticed.
+    /// Increases with each object. A column stores the last serial number that it saw, to detect duplicate keys.
     serial: u64,
-    /// The objects and the places of the keys that have no column.
+    /// The current record's keys that have no column.
     strangers: Vec<(u64, usize, usize)>,
-    /// How many items its lists have, and how many of them are objects.
+    /// How many items the current record's lists have, and how many of them are objects.
     pub(super) items: usize,
     pub(super) objects: usize,
-    /// A record with more objects in its lists is not usual.
+    /// A record with more objects in its lists takes the general path.
     pub(super) objects_max: usize,
     pub(super) has_rule_2: bool,
     compact: Compact,
@@ -79,13 +83,14 @@ impl Quoted {
 }
 
 impl Usual {
-    /// Puts a record into the cells with the number `at`. Returns false, and leaves them as they were, if it is not
-    /// usual.
+    /// Stores a record in the cells of row `at`. Returns false, and leaves the cells unchanged, if it needs the
+    /// general path.
     pub(super) fn add(&mut self, root: &mut Node, slot: &mut Slot, at: usize, bytes: &[u8]) -> bool {
         if let Some(left) = self.pause.0.checked_sub(1) {
             self.pause.0 = left;
             return false;
         }
+
         self.exact.clear();
         self.strangers.clear();
         self.items = 0;
@@ -96,6 +101,7 @@ impl Usual {
             let (end, _) = self.object(text, start + 1, (root, slot), at)?;
             next(text, end).is_none().then_some(())
         };
+
         let is_usual = read().is_some();
         if is_usual {
             self.pause.1 /= 2;
@@ -111,7 +117,7 @@ impl Usual {
         (!self.exact.is_empty()).then(|| ["{", self.exact.trim_end_matches(','), "}"].concat())
     }
 
-    /// Reads the entries of an object after its brace. Returns where it ends, and whether it has a real value.
+    /// Reads an object, starting after its opening brace. Returns its end, and whether it is non-empty.
     fn object(
         &mut self,
         text: &str,
@@ -124,8 +130,9 @@ impl Usual {
         let mut place = 0;
         let mut has_value = false;
         let mut start = next(text, from)?.1;
+
         loop {
-            // Most records have their keys in the order of the first.
+            // Most records have their keys in the same order as the first record.
             let rest = text.as_bytes().get(start..)?;
             let expected = slot.fields.get(place).filter(|field| field.key.begins(rest));
             let (key_end, found) = if let Some(field) = expected {
@@ -134,6 +141,7 @@ impl Usual {
                 let key = plain_text(text, start)?;
                 (start + key.len() + 2, slot.places.get(key).copied())
             };
+
             let colon = next(text, key_end).filter(|(byte, _)| *byte == b':')?.1;
             let (first, value_at) = next(text, colon + 1)?;
             let end = if let Some(found) = found {
@@ -157,6 +165,7 @@ impl Usual {
             } else {
                 self.stranger(text, (serial, start, key_end), value_at)?
             };
+
             match next(text, end)? {
                 (b',', comma) => start = next(text, comma + 1)?.1,
                 (b'}', brace) => return Some((brace + 1, has_value)),
@@ -165,7 +174,7 @@ impl Usual {
         }
     }
 
-    /// Reads a time that has digits after its microseconds.
+    /// Reads a timestamp with sub-microsecond digits, which go into `_exact`.
     #[inline(never)]
     fn finer(
         &mut self,
@@ -181,10 +190,10 @@ impl Usual {
         Some(end)
     }
 
-    /// Reads an object or a list for a column of JSON. Returns where it ends, and whether it has a real value.
+    /// Reads an object or an array into a JSON column. Returns its end, and whether it is non-empty.
     fn json(&mut self, text: &str, start: usize, slot: &mut Slot, at: usize) -> Option<(usize, bool)> {
         let (last, is_real) = &mut slot.last_json;
-        // Records of one sender often repeat what describes that sender.
+        // Consecutive records often repeat a value, such as the attributes of their sender.
         if last.is_empty() || !text.get(start..)?.starts_with(&**last) {
             let (end, has_value) = self.compact.read(text.as_bytes(), start)?;
             let json = text.get(start..end)?;
@@ -213,8 +222,10 @@ impl Usual {
         text.get(value_at..)?.starts_with("null").then_some(value_at + 4)
     }
 
-    /// Reads null, an object or a list. `_exact` has its key from `before` on, which stays only if the value adds to
-    /// it. Returns where the value ends, and whether it is a real one.
+    /// Reads null, an object or a list. Returns its end, and whether it is non-empty.
+    ///
+    /// The caller has appended the value's key to `self.exact` at `before`. The key is removed again unless the value
+    /// adds something to `_exact`.
     fn nested(
         &mut self,
         text: &str,
@@ -235,6 +246,7 @@ impl Usual {
             }
             _ => return None,
         };
+
         if let Some((void, end)) = void {
             if first == b'[' {
                 slot.put(at, Cell::Whole(0));
@@ -242,6 +254,7 @@ impl Usual {
             self.exact.push_str(void);
             return Some((end, false));
         }
+
         self.exact.push('{');
         let opened = self.exact.len();
         let end = if first == b'{' {
@@ -250,6 +263,7 @@ impl Usual {
         } else {
             self.list(text, start + 1, (node, slot), at)?
         };
+
         if self.exact.len() == opened {
             self.exact.truncate(before);
         } else {
@@ -259,7 +273,7 @@ impl Usual {
         Some((end, true))
     }
 
-    /// Reads the items of a list after its bracket. All of them have to be real values.
+    /// Reads a list, starting after its opening bracket. No item may be empty.
     fn list(
         &mut self,
         text: &str,
@@ -269,6 +283,7 @@ impl Usual {
     ) -> Option<usize> {
         let item = node.fields.first_mut()?;
         let cells = slot.fields.first_mut()?;
+
         for number in 0.. {
             let (first, start) = next(text, from)?;
             let end = if matches!(first, b'{' | b'[') {
@@ -284,6 +299,7 @@ impl Usual {
             } else {
                 single(text, start, item, cells, slot.items + number)?
             };
+
             match next(text, end)? {
                 (b',', comma) => from = comma + 1,
                 (b']', bracket) => {
@@ -300,7 +316,7 @@ impl Usual {
 }
 
 impl Slot {
-    /// Removes the cells from the number `len` on, with their content.
+    /// Truncates this column to `len` cells, and its child columns accordingly.
     fn take_back(&mut self, node: &Node, mut len: usize) {
         if node.kind == Kind::List {
             self.items -= self.cells.sum_from(len);
@@ -313,7 +329,7 @@ impl Slot {
     }
 }
 
-/// Returns the next byte that is not blank, and its index.
+/// Returns the next byte that is not whitespace, and its index.
 #[inline]
 fn next(text: &str, mut at: usize) -> Option<(u8, usize)> {
     loop {
@@ -325,7 +341,7 @@ fn next(text: &str, mut at: usize) -> Option<(u8, usize)> {
     }
 }
 
-/// Returns the text that begins with the quote at `start`, if it has no escapes.
+/// Returns the string that begins with the quote at `start`, if it has no escapes.
 #[expect(clippy::inline_always, reason = "each call of it would take as long as most texts")]
 #[inline(always)]
 fn plain_text(text: &str, start: usize) -> Option<&str> {
@@ -334,7 +350,7 @@ fn plain_text(text: &str, start: usize) -> Option<&str> {
     text.get(start + 1..start + 1 + len)
 }
 
-/// Puts a text, a number, true or false into its cell, and returns where it ends.
+/// Stores a string, a number or a boolean in its cell, and returns its end.
 #[expect(clippy::inline_always, reason = "each call of it would take as long as most values")]
 #[inline(always)]
 fn single(text: &str, start: usize, node: &mut Node, slot: &mut Slot, at: usize) -> Option<usize> {
@@ -369,10 +385,10 @@ fn single(text: &str, start: usize, node: &mut Node, slot: &mut Slot, at: usize)
     any_single(text, start, node, slot, at)
 }
 
-/// Does the same by the rule for any value.
+/// Like [`scalar`], with the general conversion instead of the shortcuts.
 #[inline(never)]
 fn any_single(text: &str, start: usize, node: &mut Node, slot: &mut Slot, at: usize) -> Option<usize> {
-    // Such a value could end a twin, or give a column of times its form.
+    // The value could change the schema, by removing the twin or by setting the column's timestamp form.
     let lacks_form = matches!(node.kind, Kind::Time | Kind::LocalTime) && node.form.is_none();
     if node.has_twin || (lacks_form && node.unit.is_none()) {
         return None;
@@ -386,8 +402,7 @@ fn any_single(text: &str, start: usize, node: &mut Node, slot: &mut Slot, at: us
     Some(end)
 }
 
-/// Reads a number without an exponent and with few digits. Returns its end, its sign, its digits, and how many of
-/// them follow the point.
+/// Reads a number without an exponent and with at most [`DIGITS_MAX`] digits.
 #[expect(clippy::inline_always, reason = "its result would go through the memory")]
 #[inline(always)]
 fn short_number(bytes: &[u8], start: usize) -> Option<(usize, bool, u64, usize)> {
@@ -402,12 +417,14 @@ fn short_number(bytes: &[u8], start: usize) -> Option<(usize, bool, u64, usize)>
         }
         at
     };
+
     let point = read(first);
     let end = if bytes.get(point) == Some(&b'.') {
         Some(read(point + 1)).filter(|end| *end > point + 1)?
     } else {
         point
     };
+
     let whole = point - first;
     let scale = (end - point).saturating_sub(1);
     let is_sound = whole == 1 || (whole > 1 && bytes.get(first) != Some(&b'0'));

@@ -1,4 +1,4 @@
-//! What a drop reaches, what it keeps, and what it says about both. Also the pins that are refused as mistakes.
+//! What a drop removes, what it keeps, and how it reports both. Also the pins that are rejected as mistakes.
 
 use super::parsing::{obstacle, repin};
 use super::*;
