@@ -263,10 +263,12 @@ impl Plan {
             ("parent", self.parent.is_none(), "cannot have linked blocks"),
             ("layout", self.layout == Layout::Loghold, "must use Loghold's layout"),
         ];
-        let broken = rules.into_iter().find(|(_, holds, _)| !holds);
-        broken.map_or(Ok(()), |(key, _, rule)| {
-            Err(Error::plan(key, format!("a table with columns = \"auto\" {rule}")))
-        })
+        for (key, holds, rule) in rules {
+            if !holds {
+                return Err(Error::plan(key, format!("a table with columns = \"auto\" {rule}")));
+            }
+        }
+        Ok(())
     }
 
     /// Whether the payloads of this type are parsed as JSON for the plan's own columns and filters.

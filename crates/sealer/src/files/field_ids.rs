@@ -383,12 +383,13 @@ fn field_id(number: u32) -> HashMap<String, String> {
 impl TableColumn {
     /// Returns the scalar columns outside lists, breadth first. A struct's fields have dotted names.
     pub(crate) fn of_single(fields: &Fields) -> Vec<TableColumn> {
-        let (mut columns, mut ahead) = (Vec::new(), VecDeque::from([(String::new(), fields)]));
-        while let Some((above, fields)) = ahead.pop_front() {
+        let mut columns = Vec::new();
+        let mut queue = VecDeque::from([(String::new(), fields)]);
+        while let Some((above, fields)) = queue.pop_front() {
             for field in fields {
                 let name = format!("{above}{}", field.name());
                 match (field.data_type(), id_of(field)) {
-                    (DataType::Struct(below), _) => ahead.push_back((name + ".", below)),
+                    (DataType::Struct(below), _) => queue.push_back((name + ".", below)),
                     (DataType::List(_), _) | (_, None) => {}
                     (of, Some(id)) => {
                         columns.push(TableColumn { element: None, id, name, kind: type_name(of) });

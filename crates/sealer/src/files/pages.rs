@@ -28,11 +28,17 @@ struct Groups<R> {
 }
 
 /// One column of some row groups.
-struct Column<R>(Groups<R>, usize);
+struct Column<R> {
+    groups: Groups<R>,
+    index: usize,
+}
 
 /// One column of one row group. The inner reader is told that its pages are uncompressed, and this wrapper
 /// decompresses them.
-struct Pages<R: ChunkReader>(SerializedPageReader<R>, Arc<Mutex<Decompressor<'static>>>);
+struct Pages<R: ChunkReader> {
+    inner: SerializedPageReader<R>,
+    decompressor: Arc<Mutex<Decompressor<'static>>>,
+}
 
 /// Returns a reader for some row groups of a table with an inferred schema.
 pub(crate) fn reader<R: ChunkReader + 'static>(
@@ -55,14 +61,14 @@ impl<R: ChunkReader + 'static> RowGroups for Groups<R> {
         self.row_groups().map(|group| usize::try_from(group.num_rows()).unwrap_or(0)).sum()
     }
 
-    fn column_chunks(&self, place: usize) -> Result<Box<dyn PageIterator>> {
-        let own = Groups {
+    fn column_chunks(&self, index: usize) -> Result<Box<dyn PageIterator>> {
+        let groups = Groups {
             file: Arc::clone(&self.file),
             footer: Arc::clone(&self.footer),
             numbers: self.numbers.clone(),
             decompressor: Arc::clone(&self.decompressor),
         };
-        Ok(Box::new(Column(own, place)))
+        Ok(Box::new(Column { groups, index }))
     }
 
     fn row_groups(&self) -> Box<dyn Iterator<Item = &RowGroupMetaData> + '_> {
@@ -76,18 +82,18 @@ impl<R: ChunkReader + 'static> RowGroups for Groups<R> {
 
 impl<R: ChunkReader + 'static> Column<R> {
     fn pages_in(&self, group: &RowGroupMetaData) -> Result<Box<dyn PageReader>> {
-        let Column(groups, place) = self;
+        let Column { groups, index } = self;
         let rows = usize::try_from(group.num_rows())?;
         let file = Arc::clone(&groups.file);
-        let column = group.column(*place);
+        let column = group.column(*index);
         if !matches!(column.compression(), Compression::ZSTD(_)) {
             return Ok(Box::new(SerializedPageReader::new(file, column, rows, None)?));
         }
         let plain = column.clone().into_builder().set_compression(Compression::UNCOMPRESSED).build()?;
-        Ok(Box::new(Pages(
-            SerializedPageReader::new(file, &plain, rows, None)?,
-            Arc::clone(&groups.decompressor),
-        )))
+        Ok(Box::new(Pages {
+            inner: SerializedPageReader::new(file, &plain, rows, None)?,
+            decompressor: Arc::clone(&groups.decompressor),
+        }))
     }
 }
 
@@ -95,8 +101,8 @@ impl<R: ChunkReader + 'static> Iterator for Column<R> {
     type Item = Result<Box<dyn PageReader>>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let number = self.0.numbers.next()?;
-        Some(self.pages_in(self.0.footer.row_group(number)))
+        let number = self.groups.numbers.next()?;
+        Some(self.pages_in(self.groups.footer.row_group(number)))
     }
 }
 
@@ -104,7 +110,7 @@ impl<R: ChunkReader + 'static> PageIterator for Column<R> {}
 
 impl<R: ChunkReader> PageReader for Pages<R> {
     fn get_next_page(&mut self) -> Result<Option<Page>> {
-        let Some(mut page) = self.0.get_next_page()? else { return Ok(None) };
+        let Some(mut page) = self.inner.get_next_page()? else { return Ok(None) };
         let odd = || ParquetError::General("a page was not written by Loghold".to_owned());
         let (Page::DataPage { buf, .. } | Page::DictionaryPage { buf, .. }) = &mut page else {
             return Err(odd());
@@ -115,21 +121,21 @@ impl<R: ChunkReader> PageReader for Pages<R> {
                 .flatten()
                 .filter(|len| *len <= PAGE_BYTES_MAX)
                 .ok_or_else(odd)?;
-            *buf = locked(&self.1).decompress(buf, usize::try_from(len)?)?.into();
+            *buf = locked(&self.decompressor).decompress(buf, usize::try_from(len)?)?.into();
         }
         Ok(Some(page))
     }
 
     fn peek_next_page(&mut self) -> Result<Option<PageMetadata>> {
-        self.0.peek_next_page()
+        self.inner.peek_next_page()
     }
 
     fn skip_next_page(&mut self) -> Result<()> {
-        self.0.skip_next_page()
+        self.inner.skip_next_page()
     }
 
     fn at_record_boundary(&mut self) -> Result<bool> {
-        self.0.at_record_boundary()
+        self.inner.at_record_boundary()
     }
 }
 

@@ -102,12 +102,16 @@ impl Encoder {
     /// Adds rows, which must be sorted by block.
     pub(crate) fn add(&mut self, batch: &RecordBatch) -> Result<(), Error> {
         self.rows += batch.num_rows() as u64;
-        let portions = self.portions.as_mut().map_or_else(|| Ok(vec![batch.clone()]), |own| own.add(batch));
-        let portions = portions.map_err(ParquetError::from);
-        let written = portions.and_then(|portions| {
-            portions.iter().try_for_each(|portion| self.write(portion, false).map(drop))
-        });
-        written.map_err(|error| unwritten(&self.name, &error))
+        let portions = match &mut self.portions {
+            Some(portions) => portions.add(batch).map_err(|error| unwritten(&self.name, &error.into()))?,
+            None => vec![batch.clone()],
+        };
+        for portion in &portions {
+            if let Err(error) = self.write(portion, false) {
+                return Err(unwritten(&self.name, &error));
+            }
+        }
+        Ok(())
     }
 
     /// Estimates the encoder's peak memory until it is finished, if no more rows are added.
@@ -136,13 +140,15 @@ impl Encoder {
     }
 
     fn finished(&mut self) -> Result<Vec<u8>, ParquetError> {
-        let none = || Ok(RecordBatch::new_empty(SchemaRef::clone(&self.schema)));
-        let rest = self.portions.as_mut().map_or_else(none, Portions::take)?;
+        let rest = match &mut self.portions {
+            Some(portions) => portions.take()?,
+            None => RecordBatch::new_empty(SchemaRef::clone(&self.schema)),
+        };
         let writer = self.write(&rest, true)?;
         let metadata = writer.finish()?;
         let mut bytes = mem::take(writer.bytes_mut());
         let unlike = || ParquetError::General("its column metadata has an unexpected format".to_owned());
-        tell_older_readers((self.front.len(), &mut bytes), &metadata).ok_or_else(unlike)?;
+        tell_older_readers(self.front.len(), &mut bytes, &metadata).ok_or_else(unlike)?;
         Ok(bytes)
     }
 
@@ -190,7 +196,8 @@ impl Portions {
         let bytes = |rows: Range<usize>| -> usize {
             batch.columns().iter().map(|column| text_bytes(column, rows.clone())).sum()
         };
-        let (mut portions, mut start) = (Vec::new(), 0);
+        let mut portions = Vec::new();
+        let mut start = 0;
         while start < batch.num_rows() {
             let most = batch.num_rows().min(start + PORTION_ROWS - self.rows);
             let is_long = |end: &usize| self.bytes + bytes(start..*end) >= PORTION_BYTES;
@@ -246,7 +253,7 @@ fn range<T: OffsetSizeTrait>(offsets: &[T], rows: Range<usize>) -> Range<usize> 
 ///   before 46 then rejects queries with a filter. The types 1 and 2 mean the same.
 ///
 /// `file` has the bytes from `offset` on. Returns `None` if they have an unexpected layout, and must not be used.
-fn tell_older_readers((offset, file): (u64, &mut [u8]), metadata: &ParquetMetaData) -> Option<()> {
+fn tell_older_readers(offset: u64, file: &mut [u8], metadata: &ParquetMetaData) -> Option<()> {
     const BY_TYPE: [u8; 3] = [0x1c, 0, 0];
     const BY_IEEE_754: [u8; 3] = [0x2c, 0, 0];
     let orders = metadata.file_metadata().column_orders()?;

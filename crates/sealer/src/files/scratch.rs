@@ -69,8 +69,13 @@ impl Scratch {
     }
 
     fn new(memory_bytes_max: u64, disk: Option<Disk>) -> Scratch {
-        let (memory_bytes, disk_bytes, written) = Default::default();
-        let files = Arc::new(Room { memory_bytes_max, disk, memory_bytes, disk_bytes, written });
+        let files = Arc::new(Room {
+            memory_bytes_max,
+            disk,
+            memory_bytes: AtomicU64::new(0),
+            disk_bytes: AtomicU64::new(0),
+            written: AtomicU64::new(0),
+        });
         Scratch { files, memory: Budget::default().tables, guard: None }
     }
 

@@ -95,7 +95,7 @@ impl Shaped {
                 let rows = Rows::new(Shape::clone(&self.shape));
                 let is_final = schema.is_some();
                 let file = &self.file;
-                let (encoder, is_stale, encoder_bytes, read_bytes) = Default::default();
+
                 let mut filling = Filling {
                     file,
                     work,
@@ -103,10 +103,10 @@ impl Shaped {
                     rows,
                     schema,
                     is_final,
-                    encoder,
-                    is_stale,
-                    encoder_bytes,
-                    read_bytes,
+                    encoder: None,
+                    is_stale: false,
+                    encoder_bytes: 0,
+                    read_bytes: 0,
                 };
 
                 let result = feed(&mut filling)?;
@@ -246,8 +246,11 @@ pub(crate) fn is_pin_under_way(chain: &ManifestChain) -> bool {
 /// If the table [is torn](is_torn).
 pub(crate) fn shown_chunks(chain: &ManifestChain) -> Result<Vec<&Manifest>, Error> {
     let present = chain.last_live().and_then(generation);
-    let shown =
-        if is_pin_under_way(chain) { before_pin(chain).map(|(shown, _)| shown) } else { Some(chain.live()) };
+    let shown = if is_pin_under_way(chain) {
+        before_pin(chain).map(|chunks| chunks.shown)
+    } else {
+        Some(chain.live())
+    };
     shown.filter(|shown| shown.iter().all(|chunk| generation(chunk) == present)).ok_or_else(|| {
         let what = "a data loss has left chunks from both before and after a pin, and the table's sealer must rebuild \
              their rows";
@@ -263,19 +266,27 @@ pub(crate) fn is_torn(chain: &ManifestChain) -> bool {
 
 /// Returns the chunks that the unfinished rewrite has created, each before any that it has replaced.
 pub(crate) fn made_by_pin(chain: &ManifestChain) -> Vec<&Manifest> {
-    before_pin(chain).map(|(_, made)| made).unwrap_or_default()
+    before_pin(chain).map(|chunks| chunks.made).unwrap_or_default()
 }
 
-/// Returns the chunks from before the unfinished rewrite, and those that it has created. Returns `None` if the chain
-/// lacks one of them.
-fn before_pin(chain: &ManifestChain) -> Option<(Vec<&Manifest>, Vec<&Manifest>)> {
+/// The chunks that take part in a pin's unfinished rewrite.
+struct RewriteChunks<'c> {
+    /// The table as it was before the rewrite, in record order.
+    shown: Vec<&'c Manifest>,
+    /// The chunks that the rewrite has created so far.
+    made: Vec<&'c Manifest>,
+}
+
+/// Traces the unfinished rewrite back to the original chunks. Returns `None` if the chain lacks one of them.
+fn before_pin(chain: &ManifestChain) -> Option<RewriteChunks<'_>> {
     let mut ahead = chain.live();
     let present = chain.last_live().and_then(generation);
     // If a chunk was published twice, its first manifest counts, so that the search only moves backwards and ends.
     let by_id: HashMap<&String, &Manifest> =
         chain.manifests().iter().rev().map(|chunk| (&chunk.chunk, chunk)).collect();
 
-    let (mut shown, mut made) = (Vec::new(), Vec::new());
+    let mut shown = Vec::new();
+    let mut made = Vec::new();
     while let Some(chunk) = ahead.pop() {
         if generation(chunk) > present && !chunk.replaces.is_empty() {
             made.push(chunk);
@@ -288,5 +299,5 @@ fn before_pin(chain: &ManifestChain) -> Option<(Vec<&Manifest>, Vec<&Manifest>)>
     }
 
     shown.sort_by_key(|chunk| chunk.first_transid);
-    Some((shown, made))
+    Some(RewriteChunks { shown, made })
 }

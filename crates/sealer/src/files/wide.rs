@@ -61,8 +61,8 @@ impl WideWriter {
             self.end_group()?;
         }
         let rows = Packed::of(rows)?;
-        self.rows = self.rows + rows.rows;
-        self.bytes = self.bytes + rows.bytes;
+        self.rows += rows.rows;
+        self.bytes += rows.bytes;
         self.waiting.push(rows);
         if self.bytes >= GROUP_BYTES { self.end_group() } else { Ok(()) }
     }
@@ -82,7 +82,7 @@ impl WideWriter {
                 none => none
                     .insert(Arc::new(properties_of_shape(&schema, Some(&sample(&schema, leaf, &waiting)?))?)),
             };
-            encoded((schema, leaf), Arc::clone(properties), &waiting)?.append_to_row_group(&mut group)?;
+            encoded(schema, leaf, Arc::clone(properties), &waiting)?.append_to_row_group(&mut group)?;
         }
         group.close().map(drop)
     }
@@ -144,13 +144,16 @@ pub(super) fn count_leaves(of: &DataType) -> usize {
 }
 
 fn sample(schema: &SchemaRef, leaf: &Field, all: &[Packed]) -> Result<RecordBatch, ParquetError> {
-    let (mut batches, mut rows, mut bytes) = (Vec::new(), 0, 0);
+    let mut batches = Vec::new();
+    let mut rows = 0;
+    let mut bytes = 0;
     for packed in all {
         if rows >= TEXT_PAGE_ROWS || bytes >= SAMPLE_BYTES {
             break;
         }
         let column = packed.column(leaf)?;
-        (rows, bytes) = (rows + packed.rows, bytes + column.to_data().get_slice_memory_size()?);
+        rows += packed.rows;
+        bytes += column.to_data().get_slice_memory_size()?;
         batches.push(RecordBatch::try_new(Arc::clone(schema), vec![column])?);
     }
     Ok(join_batches(schema, &batches)?)
@@ -159,7 +162,8 @@ fn sample(schema: &SchemaRef, leaf: &Field, all: &[Packed]) -> Result<RecordBatc
 /// Encodes one leaf column. The `parquet` crate only creates the writers for a whole file, so this uses a dummy file
 /// with that single column.
 fn encoded(
-    (schema, leaf): (SchemaRef, &Field),
+    schema: SchemaRef,
+    leaf: &Field,
     properties: WriterPropertiesPtr,
     all: &[Packed],
 ) -> Result<ArrowColumnChunk, ParquetError> {

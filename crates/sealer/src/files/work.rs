@@ -91,7 +91,10 @@ impl Scratch {
         mut run: impl FnMut(&mut Work<'_>) -> Result<T, Error>,
     ) -> Result<(T, Reservation), Error> {
         let job = job.name();
-        let is_alone = self.guard().map_or(Ok(false), |guard| guard.admit(&job))?;
+        let is_alone = match self.guard() {
+            Some(guard) => guard.admit(&job)?,
+            None => false,
+        };
         let mut work = Work {
             scratch: self,
             job,
@@ -103,6 +106,7 @@ impl Scratch {
 
         let mut bytes = if is_alone { usize::MAX } else { FIRST_BYTES };
         loop {
+            // Release the old reservation before waiting for the new one.
             work.share = Reservation::default();
             work.share = self.memory().reserve_blocking(bytes);
             work.grant(bytes);
@@ -135,15 +139,22 @@ impl Work<'_> {
 
     fn grant(&mut self, bytes: usize) {
         self.granted = bytes;
-        if bytes >= HEAVY_BYTES && !std::mem::replace(&mut self.is_heavy, true) {
-            self.scratch.guard().inspect(|guard| guard.note_heavy(&self.job));
+        if bytes >= HEAVY_BYTES && !self.is_heavy {
+            self.is_heavy = true;
+            if let Some(guard) = self.scratch.guard() {
+                guard.note_heavy(&self.job);
+            }
         }
     }
 }
 
 impl Drop for Work<'_> {
     fn drop(&mut self) {
-        self.scratch.guard().filter(|_| self.is_heavy).inspect(|guard| guard.note_end(&self.job));
+        if self.is_heavy
+            && let Some(guard) = self.scratch.guard()
+        {
+            guard.note_end(&self.job);
+        }
     }
 }
 

@@ -73,11 +73,15 @@ impl Writer {
                 writer.write(rows)?;
                 let sizes = rows.columns().iter().map(|column| column.to_data().get_slice_memory_size());
                 let bytes: usize = sizes.sum::<Result<_, _>>()?;
-                *long += if bytes > LONG_ROW_BYTES * rows.num_rows() { bytes } else { 0 };
+                if bytes > LONG_ROW_BYTES * rows.num_rows() {
+                    *long += bytes;
+                }
                 if *long >= LONG_ROWS_BYTES_MAX {
                     writer.flush()?;
                 }
-                *long = if writer.in_progress_rows() == 0 { 0 } else { *long };
+                if writer.in_progress_rows() == 0 {
+                    *long = 0;
+                }
                 Ok(())
             }
         }

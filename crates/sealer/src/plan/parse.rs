@@ -200,7 +200,8 @@ impl WrittenPlan {
             consumer,
             tables: tables(self.table, layout, zone)?,
         };
-        plan.check_auto().map(|()| plan)
+        plan.check_auto()?;
+        Ok(plan)
     }
 }
 

@@ -15,12 +15,13 @@ pub(crate) fn conform(rows: &RecordBatch, later: &SchemaRef) -> Result<RecordBat
     if rows.schema_ref() == later {
         return Ok(rows.clone());
     }
-    let columns = by_id((rows.schema_ref().fields(), rows.columns()), later.fields(), rows.num_rows())?;
+    let columns = by_id(rows.schema_ref().fields(), rows.columns(), later.fields(), rows.num_rows())?;
     RecordBatch::try_new(SchemaRef::clone(later), columns)
 }
 
 fn by_id(
-    (fields, columns): (&Fields, &[ArrayRef]),
+    fields: &Fields,
+    columns: &[ArrayRef],
     wanted: &Fields,
     len: usize,
 ) -> Result<Vec<ArrayRef>, ArrowError> {
@@ -38,7 +39,7 @@ pub(crate) fn converted(column: &ArrayRef, wanted: &DataType) -> Result<ArrayRef
     Ok(match (column.data_type(), wanted) {
         (own, wanted) if own == wanted => ArrayRef::clone(column),
         (DataType::Struct(own), DataType::Struct(wanted)) => {
-            let columns = by_id((own, column.as_struct().columns()), wanted, column.len())?;
+            let columns = by_id(own, column.as_struct().columns(), wanted, column.len())?;
             Arc::new(StructArray::try_new(wanted.clone(), columns, column.nulls().cloned())?)
         }
         (DataType::List(_), DataType::List(wanted)) => {

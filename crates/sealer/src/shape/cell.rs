@@ -18,7 +18,7 @@ use crate::values::value::Cell;
 ///
 /// `key` is the last key of the column's path, which has `depth` steps. An object with more than `fields_max` keys
 /// becomes JSON.
-pub(super) fn first_kind(key: &str, (depth, fields_max): (usize, usize), value: &Json<'_>) -> (Kind, bool) {
+pub(super) fn first_kind(key: &str, depth: usize, fields_max: usize, value: &Json<'_>) -> (Kind, bool) {
     let kind = match (value, Time::of(value).map(|time| time.form)) {
         (Json::Unbuilt(_), _) => Kind::Json,
         (Json::Map(_) | Json::List(_), _) if depth >= DEPTH_MAX => Kind::Json,

@@ -26,7 +26,7 @@ impl Kind {
     pub fn gives_same_cell(self, one: &str, other: &str) -> bool {
         let values = [one, other].map(|json| parse(json.as_bytes(), Bounds::NONE));
         let [Some((one, _)), Some((other, _))] = &values else { return false };
-        let mut column = Node::new(0, ("", String::new()), self, 0);
+        let mut column = Node::new(0, "", String::new(), self, 0);
         column.is_pinned = true;
         matches!((column.cell(one, 0), column.cell(other, 0)), (Some((one, _)), Some((other, _))) if one == other)
     }

@@ -36,7 +36,7 @@ impl Shape {
             let json = parse(framed.map_or(value, |(_, json)| json), VALUES_MAX).map(|(json, _)| json);
             if let Some(Json::Map(entries)) = &json {
                 for (key, value) in entries.iter().filter(|(key, _)| key != TEXT) {
-                    sample(&self.root, (&[], key), value, &mut samples);
+                    sample(&self.root, &[], key, value, &mut samples);
                 }
             } else if may_be_line(value, json.as_ref(), Envelope::is_type(record.type_no))
                 && let Some(line) = as_text(value)
@@ -72,15 +72,15 @@ impl Shape {
         match self.pins.iter().find(|pin| pin.parses_lines()).and_then(Pin::parser) {
             Some(Parser::Line(format)) => {
                 for field in format.parse(line, None).unwrap_or_default() {
-                    sample(&self.root, (&[], field.key), &Json::Text(field.text), samples);
+                    sample(&self.root, &[], field.key, &Json::Text(field.text), samples);
                 }
             }
-            _ => sample(&self.root, (&[], TEXT), &Json::Text(line.into()), samples),
+            _ => sample(&self.root, &[], TEXT, &Json::Text(line.into()), samples),
         }
     }
 }
 
-fn sample(parent: &Node, (above, key): (&[String], &str), value: &Json<'_>, samples: &mut Samples) {
+fn sample(parent: &Node, above: &[String], key: &str, value: &Json<'_>, samples: &mut Samples) {
     let Some(column) = parent.fields.iter().find(|field| field.key == key) else { return };
     let path = [above, &[key.to_owned()]].concat();
     let has_odd_values = column.tally.misfits.times + column.tally.conversions > 0;
@@ -92,7 +92,7 @@ fn sample(parent: &Node, (above, key): (&[String], &str), value: &Json<'_>, samp
         (Kind::Text, Json::Text(text)) => samples.entry(path).or_default().push(recognize(key, text)),
         (Kind::Struct, Json::Map(entries)) => {
             for (key, value) in entries {
-                sample(column, (&path, key), value, samples);
+                sample(column, &path, key, value, samples);
             }
         }
         _ => {}

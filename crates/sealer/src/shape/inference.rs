@@ -11,8 +11,8 @@ impl Pin {
     pub fn is_needed_for_values(key: &str, values: &[String]) -> bool {
         let values: Vec<_> = values.iter().filter_map(|json| parse(json.as_bytes(), Bounds::NONE)).collect();
         let Some((first, _)) = values.first() else { return false };
-        let (kind, has_twin) = first_kind(key, (1, FIELDS_MAX), first);
-        let mut column = Node::new(0, ("", String::new()), kind, 0);
+        let (kind, has_twin) = first_kind(key, 1, FIELDS_MAX, first);
+        let mut column = Node::new(0, "", String::new(), kind, 0);
         column.has_twin = has_twin;
         values.iter().any(|(value, _)| column.cell(value, 0).is_none())
     }

@@ -207,7 +207,7 @@ impl Shape {
         self.last_id += 2;
         self.changes += 1;
         let keeps_form = node.format.is_none() && format.is_none() && zone.is_none() && unit.is_none();
-        let names = (node.key.as_str(), node.name.clone());
+
         *node = Node {
             form: node.form.clone().filter(|_| keeps_form),
             format,
@@ -217,11 +217,11 @@ impl Shape {
             is_pinned: true,
             is_guessed: pin.is_guess(),
             is_parsed: node.is_parsed,
-            ..Node::new(self.last_id, names, kind, node.since)
+            ..Node::new(self.last_id, &node.key, node.name.clone(), kind, node.since)
         };
         if kind == Kind::Struct {
             self.last_id += 2;
-            node.fields.push(Node::new(self.last_id, (TEXT, TEXT.to_owned()), Kind::Text, node.since));
+            node.fields.push(Node::new(self.last_id, TEXT, TEXT.to_owned(), Kind::Text, node.since));
         }
         true
     }

@@ -47,7 +47,10 @@ impl Pin {
         if pin.is_dropped() {
             return Err("dropped is not a type: `loghold stream drop-column` drops a column".to_owned());
         }
-        pin.choice.mistake().map_or(Ok(pin), Err)
+        if let Some(mistake) = pin.choice.mistake() {
+            return Err(mistake);
+        }
+        Ok(pin)
     }
 
     /// Like [`Pin::new`], for a table that has the `stored` pins. `fields(FORMAT)` means the newest version of the format,

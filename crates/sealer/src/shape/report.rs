@@ -117,11 +117,11 @@ impl Shape {
         };
         let mut unused: Vec<_> = self.pins.iter().filter(may_be_unused).collect();
         let leaves = self.root.leaves();
-        notes.extend(self.notes_on_keys((stream, ""), &self.root, leaves));
+        notes.extend(self.notes_on_keys(stream, "", &self.root, leaves));
         visit(&self.root, &mut Vec::new(), &mut |way, node| {
             let keys = || way.iter().map(|node| node.key.as_str());
             if node.tally.without_column() > 0 {
-                notes.extend(self.notes_on_keys((stream, &path_text(keys())), node, leaves));
+                notes.extend(self.notes_on_keys(stream, &path_text(keys()), node, leaves));
             }
             unused.retain(|pin| !keys().eq(&pin.path));
         });
@@ -165,7 +165,8 @@ impl Shape {
     /// Returns the notes on why keys of a struct have no column, each with the pin that fixes it.
     fn notes_on_keys(
         &self,
-        (stream, path): (&str, &str),
+        stream: &str,
+        path: &str,
         node: &Node,
         leaves: usize,
     ) -> impl Iterator<Item = String> {

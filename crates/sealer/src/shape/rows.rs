@@ -76,7 +76,8 @@ pub(crate) struct Rows {
     objects: usize,
     usual: Usual,
     /// The last record's append time, and the same in microseconds. The records of one append share it.
-    appended: (Option<SystemTime>, Option<i64>),
+    appended_at: Option<SystemTime>,
+    appended_micros: Option<i64>,
 }
 
 /// Buffers the cells of one column. Nulls are added lazily, before the next non-null cell, so a missing key costs
@@ -94,34 +95,35 @@ struct Slot {
     serial: u64,
     day: LastDay,
     /// For a JSON column, the last object or array that the fast path stored, and whether it is non-empty.
-    last_json: (String, bool),
+    last_json: String,
+    last_json_has_value: bool,
 }
 
 impl Rows {
     pub(crate) fn new(shape: Shape) -> Rows {
         let leaves = shape.root.leaves() + shape.trial.as_ref().map_or(0, |trial| trial.other_leaves);
         let root = Slot::of(&shape.root);
-        let ((system, types, sent, placed, schema_ids), len, bytes, items, objects, usual, appended) =
-            Default::default();
+
         Rows {
             earlier: None,
             drops: Drops::of(&shape),
             shape,
             leaves,
             root,
-            system,
-            types,
-            sent,
-            placed,
-            schema_ids,
+            system: Default::default(),
+            types: Cells::default(),
+            sent: Default::default(),
+            placed: Default::default(),
+            schema_ids: Cells::default(),
             key_json: Cells::default(),
             encoded: Cells::default(),
-            len,
-            bytes,
-            items,
-            objects,
-            usual,
-            appended,
+            len: 0,
+            bytes: 0,
+            items: 0,
+            objects: 0,
+            usual: Usual::default(),
+            appended_at: None,
+            appended_micros: None,
         }
     }
 
@@ -153,14 +155,17 @@ impl Rows {
         let kept = value.and_then(|value| self.drops.apply(record.id.get(), value, envelope.is_some()));
         let value = kept.as_deref().or(value);
 
-        if self.appended.0 != record.appended_at {
+        if self.appended_at != record.appended_at {
             let since = record.appended_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-            self.appended = (record.appended_at, since.and_then(|since| since.as_micros().try_into().ok()));
+            self.appended_at = record.appended_at;
+            self.appended_micros = since.and_then(|since| since.as_micros().try_into().ok());
         }
 
         self.add_optional_cells(record.type_no, envelope.as_ref());
         if let Some(envelope) = &envelope {
-            envelope.stamp.inspect(|stamp| self.add_stamp(*stamp, record.id.get()));
+            if let Some(stamp) = envelope.stamp {
+                self.add_stamp(stamp, record.id.get());
+            }
             self.add_decoded_cells(envelope, record.id.get(), kept.is_some());
         }
 
@@ -182,18 +187,20 @@ impl Rows {
         let is_usual =
             usual.is_some_and(|value| self.usual.add(&mut self.shape.root, &mut self.root, self.len, value));
         if !is_usual {
-            self.add_any(record.id.get(), (value, json), envelope.is_some());
+            self.add_any(record.id.get(), value, json, envelope.is_some());
         }
 
         let [ids, times, _, exact, _] = &mut self.system;
         if is_usual {
             self.items += self.usual.items;
             self.objects += self.usual.objects;
-            self.usual.exact().inspect(|text| exact.put_text(self.len, text));
+            if let Some(text) = self.usual.exact() {
+                exact.put_text(self.len, &text);
+            }
         }
 
         ids.put_number(self.len, record.id.get().into());
-        if let Some(micros) = self.appended.1 {
+        if let Some(micros) = self.appended_micros {
             times.put_number(self.len, micros.into());
         }
         self.len += 1;
@@ -203,9 +210,9 @@ impl Rows {
 
     fn add_stamp(&mut self, stamp: Stamp, id: u64) {
         self.shape.note_stamp(stamp);
-        let [partitions, own] = &mut self.placed;
+        let [partitions, offsets] = &mut self.placed;
         partitions.put_number(self.len, stamp.partition.into());
-        own.put_number(self.len, stamp.offset(id).cast_signed().into());
+        offsets.put_number(self.len, stamp.offset(id).cast_signed().into());
     }
 
     /// Fills `_key_json` and `_encoded`. The original bytes are left out if they contain the value of a dropped column.
@@ -234,7 +241,7 @@ impl Rows {
     }
 
     /// Adds any record's value by the general path. `json` is the value without its Schema Registry framing.
-    fn add_any(&mut self, id: u64, (value, json): (Option<&[u8]>, Option<&[u8]>), has_envelope: bool) {
+    fn add_any(&mut self, id: u64, value: Option<&[u8]>, json: Option<&[u8]>, has_envelope: bool) {
         let has_rule_2 = self.shape.rule_for(id) >= 2;
         let bounds = if has_rule_2 { VALUES_MAX } else { Bounds::NONE };
         let parsed = json.and_then(|json| parse(json, bounds));
@@ -252,7 +259,7 @@ impl Rows {
         let mut fold = Fold {
             record: id,
             earlier: self.earlier.as_ref().map(|shape| &shape.root),
-            appended_micros: self.appended.1,
+            appended_micros: self.appended_micros,
             has_rule_2,
             pins,
             late_names,
@@ -268,9 +275,8 @@ impl Rows {
         let line = || value.filter(|_| has_rule_2).and_then(as_text);
         let mut is_repaired = parsed.is_some() && mended.is_some();
         let is_line = |value: &&[u8]| may_be_line(value, parsed.as_ref().map(|(json, _)| json), has_envelope);
-        let fields = value
-            .filter(is_line)
-            .and_then(|line| fold.line_of_fields((root, &mut self.root), self.len, line));
+        let fields =
+            value.filter(is_line).and_then(|line| fold.line_of_fields(root, &mut self.root, self.len, line));
         let (notes, is_odd) = match parsed {
             _ if let Some(notes) = fields => {
                 is_repaired = value.is_some_and(|line| simdutf8::basic::from_utf8(line).is_err());
@@ -278,12 +284,12 @@ impl Rows {
             }
             Some((Json::Map(all), is_odd)) => {
                 let may_be_binary = has_envelope && json.is_some_and(begins_with_space);
-                (fold.object((root, &mut self.root), self.len, None, all), is_odd || may_be_binary)
+                (fold.object(root, &mut self.root, self.len, None, all), is_odd || may_be_binary)
             }
             Some((other, is_odd)) => {
                 // A line such as `404` is JSON only by chance.
                 let line = if matches!(other, Json::List(_) | Json::Unbuilt(_)) { None } else { line() };
-                if !line.is_some_and(|line| fold.line((root, &mut self.root), self.len, &line)) {
+                if !line.is_some_and(|line| fold.line(root, &mut self.root, self.len, &line)) {
                     root.tally.misfits.add(id);
                 }
                 // A Kafka value may be binary, so it must be rebuilt byte for byte.
@@ -296,7 +302,7 @@ impl Rows {
                 (Notes::default(), true)
             }
             None => {
-                let line = line().filter(|line| fold.line((root, &mut self.root), self.len, line));
+                let line = line().filter(|line| fold.line(root, &mut self.root, self.len, line));
                 is_repaired = matches!(line, Some(Cow::Owned(_)));
                 if line.is_none_or(|line| is_meant_as_json(&line)) {
                     unread.add(id);
@@ -326,7 +332,7 @@ impl Rows {
     }
 
     /// Fills the system columns that a table only gets with the first record that needs them.
-    fn add_optional_cells(&mut self, TypeNo(type_no): TypeNo, envelope: Option<&Envelope<'_>>) {
+    fn add_optional_cells(&mut self, type_no: TypeNo, envelope: Option<&Envelope<'_>>) {
         let put = |column: &mut Cells, cell: Cell<'_>| {
             column.fill_up(self.len);
             column.push(cell);
@@ -338,8 +344,8 @@ impl Rows {
                 }
             }
             &mut self.shape.has_envelopes
-        } else if type_no != 0 {
-            put(&mut self.types, Cell::Whole(type_no.into()));
+        } else if type_no.0 != 0 {
+            put(&mut self.types, Cell::Whole(type_no.0.into()));
             &mut self.shape.has_types
         } else {
             return;

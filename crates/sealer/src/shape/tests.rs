@@ -1,3 +1,5 @@
+//! Schema inference and its inverse, from records to rows and back.
+
 mod drops;
 mod parsing;
 
@@ -314,11 +316,12 @@ fn an_envelope_has_columns_of_its_own_and_comes_back_whole() {
         envelope.write(&mut bytes);
         records.insert(records.len() - 1, (Envelope::TYPE, bytes));
     }
-    let mut rows = Rows::new(Shape::new(&[]));
+    let mut builder = Rows::new(Shape::new(&[]));
     for (id, (type_no, bytes)) in (1..).zip(&records) {
-        rows.add(RecordRef { id: TransId::new(id).unwrap(), type_no: *type_no, appended_at: None, bytes });
+        builder.add(RecordRef { id: TransId::new(id).unwrap(), type_no: *type_no, appended_at: None, bytes });
     }
-    let (rows, shape) = (rows.take().unwrap(), rows.into_shape());
+    let rows = builder.take().unwrap();
+    let shape = builder.into_shape();
     assert_eq!(texts(&rows, "_key"), [None, Some("k"), Some("\\x0007"), Some(""), None, None]);
     assert_eq!(texts(&rows, "_headers")[1], Some(r#"{"h":"\"1","\\xff":null,"h":"\\x00"}"#));
     assert_eq!((types(&shape).as_str(), shape.misfits()), ("a:long", 2));
@@ -404,11 +407,17 @@ fn a_bad_character_costs_one_character_and_a_line_is_text() {
         b"\x08\x01\x12\x02",
         b"[1]",
     ];
-    let mut rows = Rows::new(Shape::new(&[]));
+    let mut builder = Rows::new(Shape::new(&[]));
     for (id, bytes) in (1..).zip(records) {
-        rows.add(RecordRef { id: TransId::new(id).unwrap(), type_no: TypeNo(0), appended_at: None, bytes });
+        builder.add(RecordRef {
+            id: TransId::new(id).unwrap(),
+            type_no: TypeNo(0),
+            appended_at: None,
+            bytes,
+        });
     }
-    let (rows, shape) = (rows.take().unwrap(), rows.into_shape());
+    let rows = builder.take().unwrap();
+    let shape = builder.into_shape();
     assert_eq!(texts(&rows, "m")[..3], [Some("caf\u{fffd}"), Some("cut \u{fffd}"), None]);
     assert_eq!(
         texts(&rows, "_text"),
@@ -543,13 +552,13 @@ fn a_stamp_and_the_frame_of_a_registry_get_columns_and_a_key_keeps_the_name_that
     ];
     let stamps = [None, Some((2, 40)), Some((0, 1)), Some((2, 41))]
         .map(|own| own.map(|(partition, count)| Stamp { partition, count }));
-    let mut rows = Rows::new(Shape::new(&[]));
+    let mut builder = Rows::new(Shape::new(&[]));
     let mut records = Vec::new();
     for ((id, value), stamp) in (1..).zip(values).zip(stamps) {
         let envelope = Envelope { value: Some(value), stamp, ..Envelope::default() };
         let mut bytes = Vec::new();
         envelope.write(&mut bytes);
-        rows.add(RecordRef {
+        builder.add(RecordRef {
             id: TransId::new(id).unwrap(),
             type_no: envelope.type_no(),
             appended_at: None,
@@ -557,7 +566,8 @@ fn a_stamp_and_the_frame_of_a_registry_get_columns_and_a_key_keeps_the_name_that
         });
         records.push((envelope.type_no(), bytes));
     }
-    let (rows, shape) = (rows.take().unwrap(), rows.into_shape());
+    let rows = builder.take().unwrap();
+    let shape = builder.into_shape();
     let longs = |name| {
         rows.column_by_name(name)
             .unwrap()

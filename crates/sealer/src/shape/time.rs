@@ -38,16 +38,9 @@ pub(super) enum Form<'a> {
     /// A date, such as `2026-03-01`.
     Day,
     /// Any other string: a `strftime` pattern, and the UTC offset in minutes.
-    Pattern {
-        pattern: String,
-        minutes: i64,
-    },
+    Pattern { pattern: String, minutes: i64 },
     /// RFC 3339, with `digits` fractional digits. The zone is as written, and may be empty.
-    Text {
-        separator: char,
-        digits: usize,
-        zone: Cow<'a, str>,
-    },
+    Text { separator: char, digits: usize, zone: Cow<'a, str> },
 }
 
 /// The pinned unit of a column's Unix timestamps.
@@ -126,8 +119,8 @@ impl<'a> Time<'a> {
         if let Some(rest) = zone.strip_prefix('.') {
             digits = rest.bytes().take_while(u8::is_ascii_digit).count();
             let missing = u32::try_from(9_usize.checked_sub(digits)?).ok()?;
-            (nanos, zone) =
-                (rest.get(..digits)?.parse::<i64>().ok()? * 10_i64.pow(missing), rest.get(digits..)?);
+            nanos = rest.get(..digits)?.parse::<i64>().ok()? * 10_i64.pow(missing);
+            zone = rest.get(digits..)?;
         }
 
         let micros = day.and_hms_opt(hour, minute, second)?.and_utc().timestamp_micros();
@@ -181,7 +174,9 @@ impl LastDay {
         let midnight = match self.0 {
             Some((known, midnight)) if known == *day && own_zone.iter().eq(zone.as_bytes()) => midnight,
             _ => {
-                self.0.insert((*day, Time::of_text(text).filter(|time| time.form == *form)?.micros - clock)).1
+                let midnight = Time::of_text(text).filter(|time| time.form == *form)?.micros - clock;
+                self.0 = Some((*day, midnight));
+                midnight
             }
         };
         Some(midnight + clock).filter(|micros| MICROS.contains(micros))

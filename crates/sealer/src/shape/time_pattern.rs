@@ -123,7 +123,8 @@ impl Reading<'_> {
             }
             8 | 14 if self.pattern.is_empty() => {
                 self.year = self.take(4, "%Y").filter(|year| (1900..2100).contains(year));
-                (self.month, self.day) = (self.take(2, "%m"), self.take(2, "%d"));
+                self.month = self.take(2, "%m");
+                self.day = self.take(2, "%d");
                 self.year.map(drop)
             }
             _ => None,

@@ -221,7 +221,7 @@ impl Shape {
             repaired: Count::default(),
             framed: Count::default(),
             trial: None,
-            root: Node::new(0, ("", String::new()), Kind::Struct, 0),
+            root: Node::new(0, "", String::new(), Kind::Struct, 0),
         };
         shape.update_rule();
         shape
@@ -273,10 +273,12 @@ impl Shape {
         let needs_rule_4 =
             self.pins.iter().chain(past_pins).any(Pin::needs_version_4) || self.has_decoded_records();
         if self.has_newest_rule() {
-            self.rule = match is_plain {
-                _ if needs_rule_4 => RULE_WITH_GUESSES,
-                true => RULE,
-                false => RULE_WITH_PARSING,
+            self.rule = if needs_rule_4 {
+                RULE_WITH_GUESSES
+            } else if is_plain {
+                RULE
+            } else {
+                RULE_WITH_PARSING
             };
         }
     }
@@ -344,33 +346,34 @@ impl Shape {
             node.tally = Tally::default();
             node.fields.iter_mut().for_each(forget);
         }
-        (self.unread, self.repaired, self.framed) = Default::default();
+        self.unread = Count::default();
+        self.repaired = Count::default();
+        self.framed = Count::default();
         forget(&mut self.root);
     }
 }
 
 impl Node {
-    pub(super) fn new(id: u32, (key, name): (&str, String), kind: Kind, since: u64) -> Node {
-        let (form, is_pinned, has_twin, is_closed, widened_at, tally, fields) = Default::default();
+    pub(super) fn new(id: u32, key: &str, name: String, kind: Kind, since: u64) -> Node {
         Node {
             id,
             key: key.to_owned(),
             name,
             kind,
             since,
-            form,
+            form: None,
             format: None,
             zone: None,
             unit: None,
             decimal_mark: None,
             is_parsed: false,
-            is_pinned,
+            is_pinned: false,
             is_guessed: false,
-            has_twin,
-            is_closed,
-            widened_at,
-            tally,
-            fields,
+            has_twin: false,
+            is_closed: false,
+            widened_at: None,
+            tally: Tally::default(),
+            fields: Vec::new(),
         }
     }
 

@@ -35,7 +35,7 @@ impl Shape {
         pins.sort_by_key(|pin| (pin.is_untyped(), pin.position()));
 
         for pin in pins {
-            add(&mut shown.root, (pin, &pin.path), is_crowded, &mut last_id);
+            add(&mut shown.root, pin, &pin.path, is_crowded, &mut last_id);
         }
         shown.sort_declared();
 
@@ -51,13 +51,13 @@ impl Shape {
 }
 
 /// Adds the columns for the remaining `path` of a pin, unless inference would not create them for a real value.
-fn add(parent: &mut Node, (pin, path): (&Pin, &[String]), is_crowded: bool, last_id: &mut u32) {
+fn add(parent: &mut Node, pin: &Pin, path: &[String], is_crowded: bool, last_id: &mut u32) {
     let Some((step, rest)) = path.split_first() else { return };
     if parent.kind != if step == ITEMS { Kind::List } else { Kind::Struct } {
         return;
     }
     if let Some(known) = parent.fields.iter_mut().find(|field| field.key == *step) {
-        return add(known, (pin, rest), is_crowded, last_id);
+        return add(known, pin, rest, is_crowded, last_id);
     }
 
     let is_at_top = path.len() == pin.path.len();
@@ -70,11 +70,11 @@ fn add(parent: &mut Node, (pin, path): (&Pin, &[String]), is_crowded: bool, last
     let others = parent.fields.iter().map(|field| field.name.as_str());
     let name = if step == ITEMS { "element".to_owned() } else { new_name(step, others, is_at_top, true) };
     *last_id += 2;
-    let mut column = Node::new(*last_id, (step, name), kind, 0);
-    add(&mut column, (pin, rest), is_crowded, last_id);
+    let mut column = Node::new(*last_id, step, name, kind, 0);
+    add(&mut column, pin, rest, is_crowded, last_id);
     if kind == Kind::Struct && rest.is_empty() {
         *last_id += 2;
-        column.fields.push(Node::new(*last_id, (TEXT, TEXT.to_owned()), Kind::Text, 0));
+        column.fields.push(Node::new(*last_id, TEXT, TEXT.to_owned(), Kind::Text, 0));
     }
     parent.fields.push(column);
 }

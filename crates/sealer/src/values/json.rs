@@ -397,7 +397,7 @@ impl<'a> Scan<'a> {
 
     fn number(&self, start: usize, place: Option<&mut Json<'a>>) -> Option<usize> {
         let first = if self.byte(start) == Some(b'-') { start + 1 } else { start };
-        // No digit may follow a leading zero. If there is one, the caller refuses it.
+        // No digit may follow a leading zero. If there is one, the caller rejects it.
         let whole_end = if self.byte(first) == Some(b'0') { first + 1 } else { self.digits(first)? };
         let mut end = whole_end;
         if self.byte(end) == Some(b'.') {

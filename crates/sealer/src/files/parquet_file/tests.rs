@@ -19,8 +19,8 @@ use crate::files::scratch::Scratch;
 fn rows(count: u32) -> RecordBatch {
     let numbers = || 0..u64::from(count);
     let texts = |text: fn(u64) -> Option<String>| numbers().map(text).collect::<StringArray>();
-    let (mut tags, mut hashes) =
-        (ListBuilder::new(StringBuilder::new()), ListBuilder::new(StringBuilder::new()));
+    let mut tags = ListBuilder::new(StringBuilder::new());
+    let mut hashes = ListBuilder::new(StringBuilder::new());
     for row in numbers() {
         tags.append_value((0..row % 3).map(|tag| Some(format!("tag {tag}"))));
         hashes.append_option((row % 5 > 0).then(|| [Some(format!("{:032x}", row * row))]));
@@ -145,7 +145,8 @@ fn the_same_rows_make_the_same_bytes_however_they_come() {
     })));
     for rows in [rows(20_000), RecordBatch::try_from_iter([("long", long)]).unwrap()] {
         let whole = file(std::slice::from_ref(&rows));
-        let (mut batches, mut start) = (Vec::new(), 0);
+        let mut batches = Vec::new();
+        let mut start = 0;
         while start < rows.num_rows() {
             let count = usize::try_from(dice.below(7_000)).unwrap().min(rows.num_rows() - start);
             batches.push(rows.slice(start, count));

@@ -56,7 +56,8 @@ impl<'s> Fold<'s> {
     #[inline]
     fn split<'a>(
         &mut self,
-        (node, slot): Column<'_>,
+        node: &mut Node,
+        slot: &mut Slot,
         at: usize,
         path: &Path<'_>,
         value: Json<'a>,
@@ -71,24 +72,25 @@ impl<'s> Fold<'s> {
         let value = match (node.kind, value) {
             (Kind::Struct, Json::Map(entries)) => {
                 slot.put(at, Cell::Whole(0));
-                return self.object((node, slot), at, Some(path), entries);
+                return self.object(node, slot, at, Some(path), entries);
             }
             (Kind::Struct, Json::Text(text)) if let Some(parser) = self.parser_at(path) => {
-                return self.string((node, slot), (at, path), parser, text);
+                return self.string(node, slot, at, path, parser, text);
             }
             (Kind::List, Json::List(items)) if objects_in(&items) <= self.objects_left => {
                 self.objects_left -= objects_in(&items);
-                return self.list((node, slot), at, path, items);
+                return self.list(node, slot, at, path, items);
             }
             (_, value) => value,
         };
 
-        let kind = (node.kind, node.has_twin);
+        let kind_before = node.kind;
+        let had_twin = node.has_twin;
         let cell = node.cell(&value, self.record);
-        if (node.kind, node.has_twin) != kind {
+        if node.kind != kind_before || node.has_twin != had_twin {
             *self.changes += 1;
         }
-        if node.kind != kind.0 {
+        if node.kind != kind_before {
             slot.cells.widen();
         }
 
@@ -115,7 +117,7 @@ impl<'s> Fold<'s> {
     }
 
     /// Stores a line of text in `_text`. Returns false if the table is full, or that column has another type.
-    pub(super) fn line(&mut self, (root, slot): Column<'_>, at: usize, text: &str) -> bool {
+    pub(super) fn line(&mut self, root: &mut Node, slot: &mut Slot, at: usize, text: &str) -> bool {
         let place = slot.places.get(TEXT).copied();
         let fits = match place.and_then(|place| root.fields.get(place)) {
             Some(column) => column.kind == Kind::Text,
@@ -125,14 +127,15 @@ impl<'s> Fold<'s> {
             }
         };
         if fits {
-            self.field((root, slot), (place, at), &Path { step: TEXT, above: None }, Json::Text(text.into()));
+            self.field(root, slot, place, at, &Path { step: TEXT, above: None }, Json::Text(text.into()));
         }
         fits
     }
 
     pub(super) fn object<'a>(
         &mut self,
-        (node, slot): Column<'_>,
+        node: &mut Node,
+        slot: &mut Slot,
         at: usize,
         above: Option<&Path<'_>>,
         entries: Vec<(Cow<'a, str>, Json<'a>)>,
@@ -144,7 +147,7 @@ impl<'s> Fold<'s> {
             let is_expected = node.fields.get(expected).is_some_and(|field| field.key == key);
             let place = if is_expected { Some(expected) } else { slot.places.get(&*key).copied() };
             expected = place.map_or(expected, |place| place + 1);
-            let own = self.field((node, slot), (place, at), &Path { step: &key, above }, value);
+            let own = self.field(node, slot, place, at, &Path { step: &key, above }, value);
             notes.add(own, || key.clone());
         }
         notes
@@ -152,7 +155,8 @@ impl<'s> Fold<'s> {
 
     fn list<'a>(
         &mut self,
-        (node, slot): Column<'_>,
+        node: &mut Node,
+        slot: &mut Slot,
         at: usize,
         above: &Path<'_>,
         items: Vec<Json<'a>>,
@@ -166,7 +170,7 @@ impl<'s> Fold<'s> {
 
         for (number, item) in items.into_iter().enumerate() {
             let place = (!node.fields.is_empty()).then_some(0);
-            let own = self.field((node, slot), (place, start + number), &path, item);
+            let own = self.field(node, slot, place, start + number, &path, item);
             notes.add(own, || number.to_string().into());
         }
 
@@ -181,32 +185,44 @@ impl<'s> Fold<'s> {
     #[inline]
     pub(super) fn field<'a>(
         &mut self,
-        (node, slot): Column<'_>,
-        (place, at): (Option<usize>, usize),
+        node: &mut Node,
+        slot: &mut Slot,
+        place: Option<usize>,
+        at: usize,
         path: &Path<'_>,
         value: Json<'a>,
     ) -> Notes<'a> {
         let place = match place {
-            None if is_void(&value) => match self.column_for_empty((node, slot), path, &value) {
+            None if is_void(&value) => match self.column_for_empty(node, slot, path, &value) {
                 None => return Notes { rest: None, exact: Some(value) },
                 declared => declared,
             },
-            None => self.new_column((node, slot), path, &value),
+            None => self.new_column(node, slot, path, &value),
             known => known,
         };
 
-        if let Some(field) =
+        if let Some((field, cells)) =
             place.and_then(|place| node.fields.get_mut(place).zip(slot.fields.get_mut(place)))
         {
-            return self.split(field, at, path, value);
+            return self.split(field, cells, at, path, value);
         }
-        if is_data(path.step) { &mut node.tally.refused } else { &mut node.tally.crowded }.add(self.record);
+        if is_data(path.step) {
+            node.tally.refused.add(self.record);
+        } else {
+            node.tally.crowded.add(self.record);
+        }
         Notes { rest: Some(value), exact: None }
     }
 
     /// Creates the column for an empty list or empty JSON, if a guess declares its type.
     #[cold]
-    fn column_for_empty(&mut self, parent: Column<'_>, path: &Path<'_>, value: &Json<'_>) -> Option<usize> {
+    fn column_for_empty(
+        &mut self,
+        parent: &mut Node,
+        slot: &mut Slot,
+        path: &Path<'_>,
+        value: &Json<'_>,
+    ) -> Option<usize> {
         if *value == Json::Null {
             return None;
         }
@@ -219,13 +235,14 @@ impl<'s> Fold<'s> {
             let is_open = !below.iter().rev().skip(1).any(|step| is_data(step));
             (shows_value && is_open && path.is(above)).then_some(below)
         })?;
-        self.columns_down_to(parent, path, below)
+        self.columns_down_to(parent, slot, path, below)
     }
 
     /// Creates the column at `path`, and its descendants along the steps `below`.
     fn columns_down_to(
         &mut self,
-        (parent, slot): Column<'_>,
+        parent: &mut Node,
+        slot: &mut Slot,
         path: &Path<'_>,
         below: &[String],
     ) -> Option<usize> {
@@ -234,13 +251,13 @@ impl<'s> Fold<'s> {
             Some(_) => Json::Map(Vec::new()),
             None => Json::Null,
         };
-        let place = self.new_column((parent, slot), path, &empty)?;
+        let place = self.new_column(parent, slot, path, &empty)?;
         if let Some((step, rest)) = below.split_first()
             && let Some((node, slot)) = parent.fields.get_mut(place).zip(slot.fields.get_mut(place))
             && node.kind.is_nested()
             && node.fields.is_empty()
         {
-            self.columns_down_to((node, slot), &Path { step, above: Some(path) }, rest);
+            self.columns_down_to(node, slot, &Path { step, above: Some(path) }, rest);
         }
         Some(place)
     }
@@ -250,7 +267,8 @@ impl<'s> Fold<'s> {
     #[cold]
     pub(super) fn new_column(
         &mut self,
-        (parent, slot): Column<'_>,
+        parent: &mut Node,
+        slot: &mut Slot,
         path: &Path<'_>,
         value: &Json<'_>,
     ) -> Option<usize> {
@@ -281,7 +299,7 @@ impl<'s> Fold<'s> {
         let below = self.step_to_pin(path).filter(|_| may_be_struct && pin.is_none());
         let was_double =
             self.earlier.and_then(|root| path.find_in(root)).is_some_and(Node::is_inferred_double);
-        let inferred = match first_kind(key, (depth, fields_max), value) {
+        let inferred = match first_kind(key, depth, fields_max, value) {
             (Kind::Long | Kind::Decimal(..), _) if was_double => (Kind::Double, false),
             inferred => inferred,
         };
@@ -316,7 +334,7 @@ impl<'s> Fold<'s> {
             decimal_mark: pin.and_then(Pin::decimal_mark),
             is_pinned: pin.is_some(),
             is_guessed: pin.is_some_and(Pin::is_guess),
-            ..Node::new(*self.last_id, (path.step, name), kind, self.record)
+            ..Node::new(*self.last_id, path.step, name, kind, self.record)
         };
         if self.has_rule_2 && !is_void(value) {
             node.set_inferred_double(inferred.0 == Kind::Double);
@@ -330,9 +348,9 @@ impl<'s> Fold<'s> {
             None => below.map(|step| (step, self.first_value(&Path { step, above: Some(path) }, value))),
         };
         if let Some((step, value)) = first_field.filter(|_| kind == Kind::Struct)
-            && let Some(column) = parent.fields.last_mut().zip(slot.fields.last_mut())
+            && let Some((node, slot)) = parent.fields.last_mut().zip(slot.fields.last_mut())
         {
-            self.new_column(column, &Path { step, above: Some(path) }, &value);
+            self.new_column(node, slot, &Path { step, above: Some(path) }, &value);
         }
         Some(parent.fields.len() - 1)
     }
@@ -363,8 +381,6 @@ impl<'s> Fold<'s> {
         })
     }
 }
-
-pub(super) type Column<'c> = (&'c mut Node, &'c mut Slot);
 
 /// Returns the length of a list that contains an object, or else 0. Each item of such a list needs cells in many
 /// columns.

@@ -13,7 +13,8 @@ use crate::shape::document::{parse, text_of};
 use crate::shape::kind::Kind;
 use crate::shape::lines::as_text;
 use crate::shape::names::{TEXT, names_id};
-use crate::shape::rows::fold::{Column, Fold, Notes, Path};
+use crate::shape::rows::Slot;
+use crate::shape::rows::fold::{Fold, Notes, Path};
 use crate::shape::time::MICROS_IN_DAY;
 use crate::shape::time_pattern;
 use crate::shape::tree::Node;
@@ -28,26 +29,29 @@ impl<'s> Fold<'s> {
     /// Parses a line into top-level columns. Returns `None` if `_text` has no parsing pin, or the line does not match.
     pub(super) fn line_of_fields(
         &mut self,
-        root: Column<'_>,
+        root: &mut Node,
+        slot: &mut Slot,
         at: usize,
         line: &[u8],
     ) -> Option<Notes<'static>> {
         let parser = self.parser_at(&Path { step: TEXT, above: None })?;
-        self.fields(root, (at, None), parser, &as_text(line)?)
+        self.fields(root, slot, at, None, parser, &as_text(line)?)
     }
 
     /// Parses a string into the fields of a struct. A string that does not match goes into the struct's `_text`.
     pub(super) fn string<'a>(
         &mut self,
-        (node, slot): Column<'_>,
-        (at, path): (usize, &Path<'_>),
+        node: &mut Node,
+        slot: &mut Slot,
+        at: usize,
+        path: &Path<'_>,
         parser: &Parser,
         text: Cow<'a, str>,
     ) -> Notes<'a> {
         slot.put(at, Cell::Whole(0));
-        let notes = self.fields((node, slot), (at, Some(path)), parser, &text).unwrap_or_else(|| {
+        let notes = self.fields(node, slot, at, Some(path), parser, &text).unwrap_or_else(|| {
             let unmatched = vec![(Cow::Borrowed(TEXT), Json::Text(Cow::Borrowed(&text)))];
-            detached(&self.object((node, slot), at, Some(path), unmatched))
+            detached(&self.object(node, slot, at, Some(path), unmatched))
         });
         Notes { rest: notes.rest, exact: Some(Json::Text(text)) }
     }
@@ -55,8 +59,10 @@ impl<'s> Fold<'s> {
     /// Stores the fields of a string in a struct's columns, and returns their misfits, or `None` if it does not match.
     fn fields(
         &mut self,
-        (node, slot): Column<'_>,
-        (at, above): (usize, Option<&Path<'_>>),
+        node: &mut Node,
+        slot: &mut Slot,
+        at: usize,
+        above: Option<&Path<'_>>,
         parser: &Parser,
         text: &str,
     ) -> Option<Notes<'static>> {
@@ -65,14 +71,14 @@ impl<'s> Fold<'s> {
                 if let Some((mut object, _)) = parse(text.as_bytes(), VALUES_MAX) {
                     leave_out_long_lists(node, &mut object);
                     if let Json::Map(entries) = object {
-                        return Some(detached(&self.object((node, slot), at, above, entries)));
+                        return Some(detached(&self.object(node, slot, at, above, entries)));
                     }
                 }
             }
             Parser::Line(format) => {
                 if let Some(fields) = format.parse(text, self.appended_micros) {
                     let may_repeat_keys = *format == LineFormat::Logfmt;
-                    return Some(self.line_fields((node, slot), (at, above), &fields, may_repeat_keys));
+                    return Some(self.line_fields(node, slot, at, above, &fields, may_repeat_keys));
                 }
             }
         }
@@ -82,8 +88,10 @@ impl<'s> Fold<'s> {
 
     fn line_fields(
         &mut self,
-        (node, slot): Column<'_>,
-        (at, above): (usize, Option<&Path<'_>>),
+        node: &mut Node,
+        slot: &mut Slot,
+        at: usize,
+        above: Option<&Path<'_>>,
         mut fields: &[Field<'_>],
         may_repeat_keys: bool,
     ) -> Notes<'static> {
@@ -103,7 +111,7 @@ impl<'s> Fold<'s> {
                 if self.pins.iter().any(|pin| path.is_dropped_by(pin)) {
                     continue;
                 }
-                place = self.new_parsed_column((node, slot), &path, field);
+                place = self.new_parsed_column(node, slot, &path, field);
             }
             expected = place.map_or(expected, |place| place + 1);
             if field.text.is_empty() {
@@ -120,7 +128,7 @@ impl<'s> Fold<'s> {
 
             let takes_text = column.is_some_and(|column| matches!(column.kind, Kind::Text | Kind::Struct));
             let value = if takes_text { Json::Text(Cow::Borrowed(&field.text)) } else { typed(field) };
-            let rest = self.field((node, slot), (place, at), &path, value).rest;
+            let rest = self.field(node, slot, place, at, &path, value).rest;
             notes.add(Notes { rest, exact: None }, || Cow::Borrowed(field.key));
         }
         detached(&notes)
@@ -130,7 +138,8 @@ impl<'s> Fold<'s> {
     #[cold]
     fn new_parsed_column(
         &mut self,
-        (node, slot): Column<'_>,
+        node: &mut Node,
+        slot: &mut Slot,
         path: &Path<'_>,
         field: &Field<'_>,
     ) -> Option<usize> {
@@ -152,7 +161,7 @@ impl<'s> Fold<'s> {
             _ if names_id(field.key) || field.key.to_ascii_lowercase().ends_with("version") => text,
             _ => typed(field),
         };
-        let place = self.new_column((node, slot), path, &first_value)?;
+        let place = self.new_column(node, slot, path, &first_value)?;
         node.fields.get_mut(place)?.is_parsed = path.above.is_none();
         Some(place)
     }

@@ -47,7 +47,7 @@ pub(super) struct Usual {
     /// Increases with each object. A column stores the last serial number that it saw, to detect duplicate keys.
     serial: u64,
     /// The current record's keys that have no column.
-    strangers: Vec<(u64, usize, usize)>,
+    strangers: Vec<NullKey>,
     /// How many items the current record's lists have, and how many of them are objects.
     pub(super) items: usize,
     pub(super) objects: usize,
@@ -55,8 +55,30 @@ pub(super) struct Usual {
     pub(super) objects_max: usize,
     pub(super) has_rule_2: bool,
     compact: Compact,
-    /// How many records are not tried, and how many after the next failure.
-    pause: (u32, u32),
+    /// How many more records skip the fast path.
+    skips_left: u32,
+    /// How many records will skip it after the next failure. This backoff grows with failures, and shrinks with successes.
+    next_skips: u32,
+}
+
+/// A key whose value is null, and that has no column.
+#[derive(Clone, Copy, Debug)]
+struct NullKey {
+    /// The serial number of its object.
+    serial: u64,
+    /// Its byte range in the record, including the quotes.
+    start: usize,
+    end: usize,
+}
+
+/// The result of [`short_number`].
+struct ShortNumber {
+    /// The index after the number's last digit.
+    end: usize,
+    is_negative: bool,
+    digits: u64,
+    /// How many of the digits follow the decimal point.
+    scale: usize,
 }
 
 impl Quoted {
@@ -86,8 +108,8 @@ impl Usual {
     /// Stores a record in the cells of row `at`. Returns false, and leaves the cells unchanged, if it needs the
     /// general path.
     pub(super) fn add(&mut self, root: &mut Node, slot: &mut Slot, at: usize, bytes: &[u8]) -> bool {
-        if let Some(left) = self.pause.0.checked_sub(1) {
-            self.pause.0 = left;
+        if let Some(left) = self.skips_left.checked_sub(1) {
+            self.skips_left = left;
             return false;
         }
 
@@ -98,16 +120,17 @@ impl Usual {
         let mut read = || {
             let text = simdutf8::basic::from_utf8(bytes).ok()?;
             let start = next(text, 0).filter(|(first, _)| *first == b'{')?.1;
-            let (end, _) = self.object(text, start + 1, (root, slot), at)?;
+            let (end, _) = self.object(text, start + 1, root, slot, at)?;
             next(text, end).is_none().then_some(())
         };
 
         let is_usual = read().is_some();
         if is_usual {
-            self.pause.1 /= 2;
+            self.next_skips /= 2;
         } else {
             slot.fields.iter_mut().zip(&root.fields).for_each(|(slot, node)| slot.take_back(node, at));
-            self.pause = (self.pause.1, (2 * self.pause.1 + 1).min(PAUSE_MAX));
+            self.skips_left = self.next_skips;
+            self.next_skips = (2 * self.next_skips + 1).min(PAUSE_MAX);
         }
         is_usual
     }
@@ -122,7 +145,8 @@ impl Usual {
         &mut self,
         text: &str,
         from: usize,
-        (node, slot): (&mut Node, &mut Slot),
+        node: &mut Node,
+        slot: &mut Slot,
         at: usize,
     ) -> Option<(usize, bool)> {
         self.serial += 1;
@@ -154,16 +178,16 @@ impl Usual {
                 if matches!(first, b'n' | b'{' | b'[') {
                     let before = self.exact.len();
                     self.exact.extend([cells.key.text.as_str(), ":"]);
-                    let (end, is_real) = self.nested(text, value_at, (field, cells), (at, before))?;
-                    has_value |= is_real;
+                    let (end, field_has_value) = self.nested(text, value_at, field, cells, at, before)?;
+                    has_value |= field_has_value;
                     end
                 } else {
                     has_value = true;
                     single(text, value_at, field, cells, at)
-                        .or_else(|| self.finer(text, value_at, (field, cells), at))?
+                        .or_else(|| self.finer(text, value_at, field, cells, at))?
                 }
             } else {
-                self.stranger(text, (serial, start, key_end), value_at)?
+                self.stranger(text, NullKey { serial, start, end: key_end }, value_at)?
             };
 
             match next(text, end)? {
@@ -176,13 +200,7 @@ impl Usual {
 
     /// Reads a timestamp with sub-microsecond digits, which go into `_exact`.
     #[inline(never)]
-    fn finer(
-        &mut self,
-        text: &str,
-        start: usize,
-        (node, slot): (&Node, &mut Slot),
-        at: usize,
-    ) -> Option<usize> {
+    fn finer(&mut self, text: &str, start: usize, node: &Node, slot: &mut Slot, at: usize) -> Option<usize> {
         let (value, end) = Json::single_at(text, start).filter(|_| self.has_rule_2)?;
         let (micros, digits) = node.finer(&value)?;
         slot.cells.put_number(at, micros.into());
@@ -192,7 +210,7 @@ impl Usual {
 
     /// Reads an object or an array into a JSON column. Returns its end, and whether it is non-empty.
     fn json(&mut self, text: &str, start: usize, slot: &mut Slot, at: usize) -> Option<(usize, bool)> {
-        let (last, is_real) = &mut slot.last_json;
+        let last = &mut slot.last_json;
         // Consecutive records often repeat a value, such as the attributes of their sender.
         if last.is_empty() || !text.get(start..)?.starts_with(&**last) {
             let (end, has_value) = self.compact.read(text.as_bytes(), start)?;
@@ -202,22 +220,22 @@ impl Usual {
                 return Some((end, has_value));
             }
             json.clone_into(last);
-            *is_real = has_value;
+            slot.last_json_has_value = has_value;
         }
         slot.cells.put_text(at, last);
-        Some((start + last.len(), *is_real))
+        Some((start + last.len(), slot.last_json_has_value))
     }
 
     /// Reads the value of a key without a column, which has to be null.
-    fn stranger(&mut self, text: &str, stranger: (u64, usize, usize), value_at: usize) -> Option<usize> {
-        let key = text.get(stranger.1..stranger.2)?;
-        let is_same = |(serial, start, end): &(u64, usize, usize)| {
-            *serial == stranger.0 && text.get(*start..*end) == Some(key)
+    fn stranger(&mut self, text: &str, null_key: NullKey, value_at: usize) -> Option<usize> {
+        let key = text.get(null_key.start..null_key.end)?;
+        let is_same = |other: &NullKey| {
+            other.serial == null_key.serial && text.get(other.start..other.end) == Some(key)
         };
         if self.strangers.len() == STRANGERS_MAX || self.strangers.iter().any(is_same) {
             return None;
         }
-        self.strangers.push(stranger);
+        self.strangers.push(null_key);
         self.exact.extend([key, ":null,"]);
         text.get(value_at..)?.starts_with("null").then_some(value_at + 4)
     }
@@ -230,8 +248,10 @@ impl Usual {
         &mut self,
         text: &str,
         start: usize,
-        (node, slot): (&mut Node, &mut Slot),
-        (at, before): (usize, usize),
+        node: &mut Node,
+        slot: &mut Slot,
+        at: usize,
+        before: usize,
     ) -> Option<(usize, bool)> {
         let first = *text.as_bytes().get(start)?;
         let void = match (first, node.kind) {
@@ -259,9 +279,9 @@ impl Usual {
         let opened = self.exact.len();
         let end = if first == b'{' {
             slot.put(at, Cell::Whole(0));
-            self.object(text, start + 1, (node, slot), at).filter(|(_, has_value)| *has_value)?.0
+            self.object(text, start + 1, node, slot, at).filter(|(_, has_value)| *has_value)?.0
         } else {
-            self.list(text, start + 1, (node, slot), at)?
+            self.list(text, start + 1, node, slot, at)?
         };
 
         if self.exact.len() == opened {
@@ -278,7 +298,8 @@ impl Usual {
         &mut self,
         text: &str,
         mut from: usize,
-        (node, slot): (&mut Node, &mut Slot),
+        node: &mut Node,
+        slot: &mut Slot,
         at: usize,
     ) -> Option<usize> {
         let item = node.fields.first_mut()?;
@@ -293,8 +314,8 @@ impl Usual {
                 if self.objects > self.objects_max {
                     return None;
                 }
-                self.nested(text, start, (item, cells), (slot.items + number, before))
-                    .filter(|(_, is_real)| *is_real)?
+                self.nested(text, start, item, cells, slot.items + number, before)
+                    .filter(|(_, has_value)| *has_value)?
                     .0
             } else {
                 single(text, start, item, cells, slot.items + number)?
@@ -360,7 +381,8 @@ fn single(text: &str, start: usize, node: &mut Node, slot: &mut Slot, at: usize)
             return Some(start + plain.len() + 2);
         }
         Kind::Long | Kind::Double
-            if let Some((end, is_negative, digits, scale)) = short_number(text.as_bytes(), start) =>
+            if let Some(ShortNumber { end, is_negative, digits, scale }) =
+                short_number(text.as_bytes(), start) =>
         {
             if node.kind == Kind::Double {
                 #[expect(clippy::cast_precision_loss, reason = "a short number has less than 53 bits")]
@@ -382,6 +404,7 @@ fn single(text: &str, start: usize, node: &mut Node, slot: &mut Slot, at: usize)
         }
         _ => {}
     }
+
     any_single(text, start, node, slot, at)
 }
 
@@ -405,7 +428,7 @@ fn any_single(text: &str, start: usize, node: &mut Node, slot: &mut Slot, at: us
 /// Reads a number without an exponent and with at most [`DIGITS_MAX`] digits.
 #[expect(clippy::inline_always, reason = "its result would go through the memory")]
 #[inline(always)]
-fn short_number(bytes: &[u8], start: usize) -> Option<(usize, bool, u64, usize)> {
+fn short_number(bytes: &[u8], start: usize) -> Option<ShortNumber> {
     let is_negative = *bytes.get(start)? == b'-';
     let first = start + usize::from(is_negative);
     let mut digits = 0_u64;
@@ -429,5 +452,10 @@ fn short_number(bytes: &[u8], start: usize) -> Option<(usize, bool, u64, usize)>
     let scale = (end - point).saturating_sub(1);
     let is_sound = whole == 1 || (whole > 1 && bytes.get(first) != Some(&b'0'));
     let has_exponent = matches!(bytes.get(end), Some(b'e' | b'E'));
-    (is_sound && !has_exponent && whole + scale <= DIGITS_MAX).then_some((end, is_negative, digits, scale))
+    (is_sound && !has_exponent && whole + scale <= DIGITS_MAX).then_some(ShortNumber {
+        end,
+        is_negative,
+        digits,
+        scale,
+    })
 }

@@ -136,9 +136,10 @@ fn a_drop_keeps_all_other_bytes_of_a_record() {
     for (before, removed, after) in cases {
         let sent = record([before, removed, after].concat());
         let kept = record([before, after].concat());
-        let mut rows = Rows::new(shape.clone());
-        rows.add(RecordRef { id: sent.id, type_no: sent.type_no, appended_at: None, bytes: &sent.bytes });
-        let (rows, shape) = (rows.take().unwrap(), rows.into_shape());
+        let mut builder = Rows::new(shape.clone());
+        builder.add(RecordRef { id: sent.id, type_no: sent.type_no, appended_at: None, bytes: &sent.bytes });
+        let rows = builder.take().unwrap();
+        let shape = builder.into_shape();
         let back = Rebuilder::new(&shape, &rows).unwrap().records().unwrap();
         assert_eq!(back[0].bytes.escape_ascii().to_string(), kept.bytes.escape_ascii().to_string());
         assert_eq!(shape.without_dropped(&kept), None);

@@ -14,7 +14,8 @@ const MOMENT: i64 = 1_772_357_400_000_000;
 type Table = (Shape, RecordBatch);
 
 /// Applies a pin as the sealer does: the rows are rewritten only if the shape says so.
-pub(super) fn repin((mut shape, rows): Table, path: &str, kind: &str) -> Table {
+pub(super) fn repin(table: Table, path: &str, kind: &str) -> Table {
+    let (mut shape, rows) = table;
     let pin = Pin::parse(path, kind).unwrap();
     let records = rebuilt(&shape, &rows);
     if shape.has_pin(&pin) || !shape.pin_after(&pin, records.len() as u64) {
@@ -29,7 +30,8 @@ fn first_micros(rows: &RecordBatch, name: &str) -> i64 {
     rows.column_by_name(name).unwrap().as_primitive::<TimestampMicrosecondType>().value(0)
 }
 
-pub(super) fn obstacle((shape, _): &Table, path: &str, kind: &str) -> String {
+pub(super) fn obstacle(table: &Table, path: &str, kind: &str) -> String {
+    let (shape, _) = table;
     shape.obstacle_to(&shape.with_keys(Pin::parse(path, kind).unwrap())).unwrap_or_default()
 }
 
@@ -257,11 +259,17 @@ fn a_dropped_value_is_in_no_part_of_its_row() {
     let dropped = ["u.pw", "labels.pw", "2026", "items[].pw", "log.pw", "host", "message.pw", "severity"];
     let pins = parsing.into_iter().chain(dropped.map(|path| (path, "dropped")));
     let pins: Vec<_> = pins.map(|(path, kind)| Pin::parse(path, kind).unwrap()).collect();
-    let mut rows = Rows::new(Shape::new(&pins));
+    let mut builder = Rows::new(Shape::new(&pins));
     for (id, (bytes, _)) in (1..).zip(cases) {
-        rows.add(RecordRef { id: TransId::new(id).unwrap(), type_no: TypeNo(0), appended_at: None, bytes });
+        builder.add(RecordRef {
+            id: TransId::new(id).unwrap(),
+            type_no: TypeNo(0),
+            appended_at: None,
+            bytes,
+        });
     }
-    let (rows, shape) = (rows.take().unwrap(), rows.into_shape());
+    let rows = builder.take().unwrap();
+    let shape = builder.into_shape();
     assert_eq!(rebuilt(&shape, &rows), cases.map(|(_, kept)| kept));
     let shown = shape.with_unused_pins().columns();
     assert!(shown.iter().all(|column| !dropped.contains(&column.path.as_str())), "{shown:?}");
@@ -285,9 +293,10 @@ fn a_value_in_an_envelope_is_dropped_and_the_rest_of_the_envelope_stays() {
         ),
     ];
     for (sent, kept) in cases.map(|(sent, kept)| (record(sent), record(kept))) {
-        let mut rows = Rows::new(shape.clone());
-        rows.add(RecordRef { id: sent.id, type_no: sent.type_no, appended_at: None, bytes: &sent.bytes });
-        let (rows, after) = (rows.take().unwrap(), rows.into_shape());
+        let mut builder = Rows::new(shape.clone());
+        builder.add(RecordRef { id: sent.id, type_no: sent.type_no, appended_at: None, bytes: &sent.bytes });
+        let rows = builder.take().unwrap();
+        let after = builder.into_shape();
         assert_eq!(Rebuilder::new(&after, &rows).unwrap().records().unwrap(), std::slice::from_ref(&kept));
         assert_eq!(shape.without_dropped(&sent).unwrap_or(sent), kept);
     }
