@@ -166,7 +166,7 @@ impl Columns {
     pub fn auto_after(pins: &[Pin], past_drops: &[PastDrop]) -> Columns {
         let past_drops = past_drops.iter().map(PastDrop::to_json).collect();
         let all = Column::new("*", ColumnKind::Json, JsonPath::new("*").expect("the path is not empty"));
-        let pins = Some(pins.iter().map(|pin| (pin.path(), pin.whole_type_text())).collect());
+        let pins = Some(pins.iter().map(|pin| (pin.path(), pin.stored_type_text())).collect());
         Columns::Typed(vec![Column { pins, past_drops, ..all }])
     }
 
@@ -183,19 +183,19 @@ impl Table {
     }
 
     /// Returns the JSON paths that the filter and the columns read.
-    pub(crate) fn places(&self) -> impl Iterator<Item = &JsonPath> {
-        self.filter.conditions.iter().map(|(place, _)| place).chain(self.column_places())
+    pub(crate) fn paths(&self) -> impl Iterator<Item = &JsonPath> {
+        self.filter.conditions.iter().map(|(path, _)| path).chain(self.column_paths())
     }
 
     /// Returns the JSON paths whose values a row preserves: those of the columns, and those that the filter fixes to
     /// one value.
-    pub(crate) fn kept_places(&self) -> impl Iterator<Item = &JsonPath> {
+    pub(crate) fn stored_paths(&self) -> impl Iterator<Item = &JsonPath> {
         let fixed = self.filter.conditions.iter().filter(|(_, values)| values.len() == 1);
-        fixed.map(|(place, _)| place).chain(self.column_places())
+        fixed.map(|(path, _)| path).chain(self.column_paths())
     }
 
     /// Returns the JSON paths that the columns read.
-    pub(crate) fn column_places(&self) -> impl Iterator<Item = &JsonPath> {
+    pub(crate) fn column_paths(&self) -> impl Iterator<Item = &JsonPath> {
         let columns = if let Columns::Typed(columns) = &self.columns { columns.as_slice() } else { &[] };
         columns.iter().map(|column| &column.from)
     }
@@ -230,7 +230,7 @@ impl Plan {
     /// Returns the plan's pins (type overrides) for the table with an inferred schema.
     pub fn pins(&self) -> Vec<Pin> {
         let written = self.tables.iter().filter_map(|table| table.columns.written_pins()).flatten();
-        written.filter_map(|(path, kind)| Pin::parse_whole(path, kind).ok()).collect()
+        written.filter_map(|(path, kind)| Pin::parse_stored(path, kind).ok()).collect()
     }
 
     pub(crate) fn past_drops(&self) -> Vec<PastDrop> {
@@ -254,7 +254,7 @@ impl Plan {
     }
 
     /// Fails if a table with an inferred schema would not have exactly one row for each record.
-    pub(crate) fn check_auto(&self) -> Result<(), Error> {
+    pub(crate) fn ensure_auto_is_valid(&self) -> Result<(), Error> {
         let Some(table) = self.auto_table() else { return Ok(()) };
         let rules = [
             ("table", self.tables.len() == 1, "must be the only table in its plan"),
@@ -275,7 +275,7 @@ impl Plan {
     pub(crate) fn reads_json(&self, type_no: u32) -> bool {
         let is_typed =
             |table: &Table| table.columns != Columns::Raw && table.columns.written_pins().is_none();
-        self.walks_json(type_no)
+        self.has_block_fields(type_no)
             || self
                 .tables
                 .iter()
@@ -283,7 +283,7 @@ impl Plan {
     }
 
     /// Whether the payloads of this type contain block numbers or links.
-    pub(crate) fn walks_json(&self, type_no: u32) -> bool {
+    pub(crate) fn has_block_fields(&self, type_no: u32) -> bool {
         let is_parent = |parent: &Parent| parent.type_no.is_none_or(|of| of == type_no);
         self.numbering != Numbering::OnePerBlock || self.parent.as_ref().is_some_and(is_parent)
     }
@@ -366,8 +366,8 @@ impl Filter {
     }
 
     pub(crate) fn takes(&self, document: &Json<'_>) -> bool {
-        self.conditions.iter().all(|(place, values)| {
-            let found = place.find(document).and_then(Json::compared);
+        self.conditions.iter().all(|(path, values)| {
+            let found = path.find(document).and_then(Json::comparison_text);
             found.is_some_and(|found| values.iter().any(|value| *value == found))
         })
     }
@@ -416,10 +416,10 @@ mod tests {
 
     #[test]
     fn all_conditions_have_to_hold_and_one_value_of_each() {
-        let place = |text| JsonPath::new(text).unwrap();
+        let path = |text| JsonPath::new(text).unwrap();
         let conditions = vec![
-            (place("kind"), vec!["log".to_owned(), "event".to_owned()]),
-            (place("meta.level"), vec!["3".to_owned()]),
+            (path("kind"), vec!["log".to_owned(), "event".to_owned()]),
+            (path("meta.level"), vec!["3".to_owned()]),
         ];
         let filter = Filter { conditions };
         for (text, is_taken) in [

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use rtrans::Record;
 
 use crate::values::envelope::Envelope;
-use crate::values::json::{Bounds, Json};
+use crate::values::json::{Json, Limits};
 
 /// This many records are enough to show the effect of a plan.
 const SHOWN: usize = 4;
@@ -54,7 +54,7 @@ impl Proposal {
         let shown = records.get(..SHOWN).unwrap_or(records);
         let block = |record: Option<&Record>| record.map_or(0, |record| record.id.get().saturating_sub(1));
         let is_json = |record: &Record| {
-            Json::parse_leniently(Envelope::value_of(record.type_no, &record.bytes), Bounds::NONE).is_some()
+            Json::parse_leniently(Envelope::value_of(record.type_no, &record.bytes), Limits::NONE).is_some()
         };
         let advice = if shown.is_empty() || shown.iter().any(is_json) { "" } else { NO_JSON };
         Proposal { first_blocks: block(shown.first())..=block(shown.last()), advice }

@@ -28,7 +28,7 @@ fn object_name(number: u64) -> String {
 const OBJECT_BYTES_MAX: u64 = 64 << 20;
 
 /// How many conflicts with other sealers are retried before a transient error is returned.
-const RACES_MAX: usize = 64;
+const CONFLICTS_MAX: usize = 64;
 
 /// How many of the newest files are searched for a column's type, if the store's lists have no types. The last chunk
 /// usually has the column.
@@ -72,7 +72,7 @@ struct Version {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FieldIds {
     /// The number of column lists that have been read.
-    known: u64,
+    lists_read: u64,
     /// The types that the store's tables use.
     pub(crate) types: TypeSet,
     pub(crate) tables: TableColumns,
@@ -94,7 +94,7 @@ impl FieldIds {
     /// Like [`FieldIds::of`], and checks that no column list is missing that the last chunk needs.
     pub(crate) fn checked(chain: &ManifestChain) -> Result<FieldIds, Error> {
         let ids = FieldIds::of(chain)?;
-        ids.expect_complete(chain, 1)?;
+        ids.ensure_complete(chain, 1)?;
         Ok(ids)
     }
 
@@ -120,7 +120,7 @@ impl FieldIds {
     /// # Errors
     /// [`Error::Plan`] if plan and store disagree on the table with an inferred schema; those of the store.
     pub(crate) fn begin_shape(&mut self, chain: &ManifestChain, plan: &Plan) -> Result<(), Error> {
-        plan.check_auto()?;
+        plan.ensure_auto_is_valid()?;
         self.follow_shape(chain)?;
         let wanted = plan.auto_table().map(|table| &table.file);
 
@@ -146,7 +146,7 @@ impl FieldIds {
 
     /// Checks that the newest chunks have no columns from a missing list. A replacement for that list could give
     /// their field ids to other columns.
-    fn expect_complete(&self, chain: &ManifestChain, chunks: usize) -> Result<(), Error> {
+    fn ensure_complete(&self, chain: &ManifestChain, chunks: usize) -> Result<(), Error> {
         for chunk in
             chain.live().into_iter().rev().take(chunks).filter(|chunk| chunk.version < shaped::VERSION)
         {
@@ -167,8 +167,8 @@ impl FieldIds {
         let number =
             |name: &String| name.strip_prefix("columns-")?.strip_suffix(".json")?.parse::<u64>().ok();
         let last = store.place().list("manifests", "columns")?.iter().filter_map(number).max();
-        let next = object_name(self.known + 1);
-        match last.filter(|last| *last > self.known + 1) {
+        let next = object_name(self.lists_read + 1);
+        match last.filter(|last| *last > self.lists_read + 1) {
             // Other sealers may have written both lists since the last refresh.
             Some(last) if store.place().get(&next, OBJECT_BYTES_MAX)?.is_none() => {
                 Err(Error::damaged(next, format!("it is missing, although {} exists", object_name(last))))
@@ -199,14 +199,14 @@ impl FieldIds {
             let Some(column) = known.iter().find(|column| column.name == *name) else {
                 let what =
                     format!("it is missing: {path} has the column {name}, which no other object lists");
-                return Err(Error::damaged(object_name(self.known + 1), what));
+                return Err(Error::damaged(object_name(self.lists_read + 1), what));
             };
             // In stores of the first releases a column could change its type.
             if column.id.to_string() != *id || (self.types == TypeSet::Common && column.kind != kind) {
                 let listed =
                     format!("it lists the column {name} with id {} and type {}", column.id, column.kind);
                 let what = format!("{listed}, but {path} has id {id} and type {kind}");
-                return Err(Error::damaged(object_name(self.known), what));
+                return Err(Error::damaged(object_name(self.lists_read), what));
             }
         }
         Ok(())
@@ -229,7 +229,7 @@ impl FieldIds {
     pub(crate) fn foresee(&mut self, chain: &ManifestChain, plan: &Plan) -> Result<(), Error> {
         self.begin_shape(chain, plan)?;
         let wanted = schemas(plan, self.types);
-        if let Some(tables) = self.with(chain, &wanted)? {
+        if let Some(tables) = self.with_columns(chain, &wanted)? {
             self.tables = tables;
         }
         Ok(())
@@ -246,17 +246,17 @@ impl FieldIds {
         wanted: impl Fn(TypeSet) -> Files,
     ) -> Result<(), Error> {
         let store = chain.store();
-        for _ in 0..RACES_MAX {
+        for _ in 0..CONFLICTS_MAX {
             // Meanwhile, a sealer of the first releases may have initialized the store, which changes the type set.
             let wanted = wanted(self.types);
-            let Some(tables) = self.with(chain, &wanted)? else { return Ok(()) };
-            let before = self.known;
+            let Some(tables) = self.with_columns(chain, &wanted)? else { return Ok(()) };
+            let before = self.lists_read;
             self.refresh(store)?;
-            if self.known == before {
+            if self.lists_read == before {
                 self.expect_no_later(store)?;
-                self.expect_complete(chain, FILES_MAX)?;
+                self.ensure_complete(chain, FILES_MAX)?;
                 // This is a conditional put. If another sealer wins, its list is read next.
-                store.place().put_new(&object_name(self.known + 1), self.encode(tables).into())?;
+                store.place().put_new(&object_name(self.lists_read + 1), self.encode(tables).into())?;
                 self.refresh(store)?;
             }
         }
@@ -267,14 +267,14 @@ impl FieldIds {
     /// Reads the column lists that were written since the last refresh.
     fn refresh(&mut self, store: &Store) -> Result<(), Error> {
         loop {
-            let name = object_name(self.known + 1);
+            let name = object_name(self.lists_read + 1);
             let Some(bytes) = store.place().get(&name, OBJECT_BYTES_MAX)? else { return Ok(()) };
             let (types, tables) = decode(&bytes).map_err(|what| Error::damaged(&name, what))?;
-            let follows = self.known == 0 || types == self.types;
+            let follows = self.lists_read == 0 || types == self.types;
             if !follows || !self.tables.iter().all(|(table, known)| continues(known, tables.get(table))) {
                 return Err(Error::damaged(name, "it does not follow the one before"));
             }
-            self.known += 1;
+            self.lists_read += 1;
             self.types = types;
             self.tables = tables;
         }
@@ -310,7 +310,7 @@ impl FieldIds {
     }
 
     /// Returns the tables with these columns added; `None` if there is no new column.
-    fn with(&mut self, chain: &ManifestChain, wanted: &Files) -> Result<Option<TableColumns>, Error> {
+    fn with_columns(&mut self, chain: &ManifestChain, wanted: &Files) -> Result<Option<TableColumns>, Error> {
         let is_wanted = |table: &str, column: &str| {
             wanted.iter().any(|(file, schema)| file == table && schema.column_with_name(column).is_some())
         };

@@ -30,7 +30,7 @@ pub(crate) struct Front {
     blake3: Box<blake3::Hasher>,
     sha256: Context,
     /// The reservation for the in-memory rest of the file, if that is large.
-    share: Option<Arc<Reservation>>,
+    reservation: Option<Arc<Reservation>>,
 }
 
 impl Default for Front {
@@ -46,26 +46,27 @@ impl Front {
             pieces: Vec::new(),
             blake3: Box::default(),
             sha256: Context::new(&SHA256),
-            share: None,
+            reservation: None,
         }
     }
 
     /// Keeps a reservation for the `rest` of the file, unless that is small. An upload may hang, and must not block
     /// other jobs for a few bytes.
-    pub(crate) fn hold(&mut self, mut share: Reservation, rest: usize) {
+    pub(crate) fn hold(&mut self, mut reservation: Reservation, rest: usize) {
         if rest > HELD_BYTES_MIN {
-            share.shrink(rest);
-            self.share = Some(Arc::new(share));
+            reservation.shrink(rest);
+            self.reservation = Some(Arc::new(reservation));
         }
     }
 
     pub(crate) fn holds_memory(&self) -> bool {
-        self.share.is_some()
+        self.reservation.is_some()
     }
 
     /// Reserves the memory to load the spilled bytes, as an upload to a bucket requires. Blocks until it is available.
     pub(crate) fn room_for_whole(&self) -> Option<Reservation> {
-        let scratch = self.scratch.as_ref().filter(|_| self.share.is_none() && !self.pieces.is_empty())?;
+        let scratch =
+            self.scratch.as_ref().filter(|_| self.reservation.is_none() && !self.pieces.is_empty())?;
         Some(scratch.memory().reserve_blocking(usize::try_from(self.len()).unwrap_or(usize::MAX)))
     }
 

@@ -11,13 +11,13 @@ pub(crate) fn join_batches(schema: &SchemaRef, batches: &[RecordBatch]) -> Resul
     let columns = match batches {
         [] => return Ok(RecordBatch::new_empty(SchemaRef::clone(schema))),
         [only] => only.columns().to_vec(),
-        _ => (0..schema.fields().len()).map(|place| join_column(batches, place)).collect::<Result<_, _>>()?,
+        _ => (0..schema.fields().len()).map(|index| join_column(batches, index)).collect::<Result<_, _>>()?,
     };
     RecordBatch::try_new(SchemaRef::clone(schema), columns)
 }
 
-fn join_column(batches: &[RecordBatch], place: usize) -> Result<ArrayRef, ArrowError> {
-    let parts: Vec<_> = batches.iter().map(|batch| batch.column(place).to_data()).collect();
+fn join_column(batches: &[RecordBatch], index: usize) -> Result<ArrayRef, ArrowError> {
+    let parts: Vec<_> = batches.iter().map(|batch| batch.column(index).to_data()).collect();
     let rows = batches.iter().map(RecordBatch::num_rows).sum();
     let mut joined = MutableArrayData::try_new(parts.iter().collect(), false, rows)?;
     for (number, part) in parts.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! `Packed`: a memory-saving form for rows that are buffered until their row group ends. Unlike Arrow arrays, it spends
+//! `PackedRows`: a memory-saving form for rows that are buffered until their row group ends. Unlike Arrow arrays, it spends
 //! almost no memory on nulls. Pure.
 
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::shape::{converted, id_of};
 const COLUMN_BYTES: usize = 400;
 
 /// A batch of rows. Columns that are entirely null are left out.
-pub(super) struct Packed {
+pub(super) struct PackedRows {
     pub(super) rows: usize,
     /// The estimated memory. It depends only on the values, so row group boundaries are deterministic.
     pub(super) bytes: usize,
@@ -34,16 +34,16 @@ enum Column {
     List(Option<NullBuffer>, OffsetBuffer<i32>, Option<Box<Column>>),
 }
 
-impl Packed {
-    pub(super) fn of(rows: &RecordBatch) -> Result<Packed, ArrowError> {
+impl PackedRows {
+    pub(super) fn of(rows: &RecordBatch) -> Result<PackedRows, ArrowError> {
         let mut bytes = 0;
         let columns = Columns::of(rows.schema_ref().fields(), rows.columns(), &mut bytes)?;
-        Ok(Packed { rows: rows.num_rows(), bytes, columns })
+        Ok(PackedRows { rows: rows.num_rows(), bytes, columns })
     }
 
     /// Unpacks a column. `field` may come from a later schema, and may select only some fields of its structs.
     pub(super) fn column(&self, field: &Field) -> Result<ArrayRef, ArrowError> {
-        unpacked(self.columns.find(field), field.data_type(), self.rows)
+        to_array(self.columns.find(field), field.data_type(), self.rows)
     }
 }
 
@@ -59,8 +59,8 @@ impl Columns {
     }
 
     fn find(&self, field: &Field) -> Option<&Column> {
-        let place = self.0.binary_search_by_key(&id_of(field), |(id, _)| *id).ok()?;
-        self.0.get(place).map(|(_, column)| column)
+        let index = self.0.binary_search_by_key(&id_of(field), |(id, _)| *id).ok()?;
+        self.0.get(index).map(|(_, column)| column)
     }
 }
 
@@ -98,7 +98,7 @@ impl Column {
     }
 }
 
-fn unpacked(column: Option<&Column>, of: &DataType, len: usize) -> Result<ArrayRef, ArrowError> {
+fn to_array(column: Option<&Column>, of: &DataType, len: usize) -> Result<ArrayRef, ArrowError> {
     match (column, of) {
         (None, _) => Ok(new_null_array(of, len)),
         (Some(Column::Dense(array)), _) => converted(array, of),
@@ -116,7 +116,7 @@ fn unpacked(column: Option<&Column>, of: &DataType, len: usize) -> Result<ArrayR
             converted(&make_array(all.freeze()), of)
         }
         (Some(Column::Struct(nulls, columns)), DataType::Struct(fields)) => {
-            let arrays = fields.iter().map(|field| unpacked(columns.find(field), field.data_type(), len));
+            let arrays = fields.iter().map(|field| to_array(columns.find(field), field.data_type(), len));
             Ok(Arc::new(StructArray::try_new(
                 fields.clone(),
                 arrays.collect::<Result<_, _>>()?,
@@ -125,7 +125,7 @@ fn unpacked(column: Option<&Column>, of: &DataType, len: usize) -> Result<ArrayR
         }
         (Some(Column::List(nulls, offsets, items)), DataType::List(field)) => {
             let count = offsets.iter().next_back().map_or(0, |end| end.as_usize());
-            let items = unpacked(items.as_deref(), field.data_type(), count)?;
+            let items = to_array(items.as_deref(), field.data_type(), count)?;
             Ok(Arc::new(ListArray::try_new(Arc::clone(field), offsets.clone(), items, nulls.clone())?))
         }
         _ => Err(ArrowError::SchemaError(format!("a column is not {of}"))),

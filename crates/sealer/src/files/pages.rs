@@ -111,16 +111,16 @@ impl<R: ChunkReader + 'static> PageIterator for Column<R> {}
 impl<R: ChunkReader> PageReader for Pages<R> {
     fn get_next_page(&mut self) -> Result<Option<Page>> {
         let Some(mut page) = self.inner.get_next_page()? else { return Ok(None) };
-        let odd = || ParquetError::General("a page was not written by Loghold".to_owned());
+        let foreign_page = || ParquetError::General("a page was not written by Loghold".to_owned());
         let (Page::DataPage { buf, .. } | Page::DictionaryPage { buf, .. }) = &mut page else {
-            return Err(odd());
+            return Err(foreign_page());
         };
         if !buf.is_empty() {
             let len = get_frame_content_size(buf)
                 .ok()
                 .flatten()
                 .filter(|len| *len <= PAGE_BYTES_MAX)
-                .ok_or_else(odd)?;
+                .ok_or_else(foreign_page)?;
             *buf = locked(&self.decompressor).decompress(buf, usize::try_from(len)?)?.into();
         }
         Ok(Some(page))

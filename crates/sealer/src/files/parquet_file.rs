@@ -25,7 +25,7 @@ use parquet::file::metadata::{
 
 use crate::files::front::Front;
 use crate::files::joining::join_batches;
-use crate::files::properties::{CREATED_BY, EXAMINED_ROWS, SHAPED_CREATED_BY, columns};
+use crate::files::properties::{CREATED_BY, SAMPLE_ROWS_MIN, SHAPED_CREATED_BY, columns};
 use crate::files::writer::Writer;
 pub(crate) use crate::files::writer::is_wide;
 use crate::files::{ngrams, pages};
@@ -103,12 +103,12 @@ impl Encoder {
     pub(crate) fn add(&mut self, batch: &RecordBatch) -> Result<(), Error> {
         self.rows += batch.num_rows() as u64;
         let portions = match &mut self.portions {
-            Some(portions) => portions.add(batch).map_err(|error| unwritten(&self.name, &error.into()))?,
+            Some(portions) => portions.add(batch).map_err(|error| write_error(&self.name, &error.into()))?,
             None => vec![batch.clone()],
         };
         for portion in &portions {
             if let Err(error) = self.write(portion, false) {
-                return Err(unwritten(&self.name, &error));
+                return Err(write_error(&self.name, &error));
             }
         }
         Ok(())
@@ -135,7 +135,7 @@ impl Encoder {
 
     /// Finishes a file whose first bytes may have been spilled. The footer is always in the part that is in memory.
     pub(crate) fn finish_after_front(mut self) -> Result<(Front, (Bytes, u64)), Error> {
-        let rest = self.finished().map_err(|error| unwritten(&self.name, &error))?;
+        let rest = self.finished().map_err(|error| write_error(&self.name, &error))?;
         Ok((self.front, (Bytes::from(rest), self.rows)))
     }
 
@@ -147,8 +147,9 @@ impl Encoder {
         let writer = self.write(&rest, true)?;
         let metadata = writer.finish()?;
         let mut bytes = mem::take(writer.bytes_mut());
-        let unlike = || ParquetError::General("its column metadata has an unexpected format".to_owned());
-        tell_older_readers(self.front.len(), &mut bytes, &metadata).ok_or_else(unlike)?;
+        let layout_error =
+            || ParquetError::General("its column metadata has an unexpected format".to_owned());
+        patch_for_older_readers(self.front.len(), &mut bytes, &metadata).ok_or_else(layout_error)?;
         Ok(bytes)
     }
 
@@ -181,14 +182,14 @@ impl Encoder {
 /// portion.
 struct Portions {
     schema: SchemaRef,
-    waiting: Vec<RecordBatch>,
+    buffered: Vec<RecordBatch>,
     rows: usize,
     bytes: usize,
 }
 
 impl Portions {
     fn new(schema: SchemaRef) -> Portions {
-        Portions { schema, waiting: Vec::new(), rows: 0, bytes: 0 }
+        Portions { schema, buffered: Vec::new(), rows: 0, bytes: 0 }
     }
 
     /// Adds rows, and returns the portions that are complete.
@@ -204,7 +205,7 @@ impl Portions {
             let end = if is_long(&most) { (start..most).find(is_long).unwrap_or(most) } else { most };
             self.rows += end - start;
             self.bytes += bytes(start..end);
-            self.waiting.push(batch.slice(start, end - start));
+            self.buffered.push(batch.slice(start, end - start));
             if self.rows >= PORTION_ROWS || self.bytes >= PORTION_BYTES {
                 portions.push(self.take()?);
             }
@@ -217,10 +218,10 @@ impl Portions {
     fn take(&mut self) -> Result<RecordBatch, ArrowError> {
         self.rows = 0;
         self.bytes = 0;
-        let waiting = mem::take(&mut self.waiting);
+        let buffered = mem::take(&mut self.buffered);
         // The batches' schema has no field ids, and Arrow treats a list with a field id as another type.
-        let schema = waiting.first().map_or_else(|| SchemaRef::clone(&self.schema), RecordBatch::schema);
-        join_batches(&schema, &waiting)
+        let schema = buffered.first().map_or_else(|| SchemaRef::clone(&self.schema), RecordBatch::schema);
+        join_batches(&schema, &buffered)
     }
 }
 
@@ -253,7 +254,7 @@ fn range<T: OffsetSizeTrait>(offsets: &[T], rows: Range<usize>) -> Range<usize> 
 ///   before 46 then rejects queries with a filter. The types 1 and 2 mean the same.
 ///
 /// `file` has the bytes from `offset` on. Returns `None` if they have an unexpected layout, and must not be used.
-fn tell_older_readers(offset: u64, file: &mut [u8], metadata: &ParquetMetaData) -> Option<()> {
+fn patch_for_older_readers(offset: u64, file: &mut [u8], metadata: &ParquetMetaData) -> Option<()> {
     const BY_TYPE: [u8; 3] = [0x1c, 0, 0];
     const BY_IEEE_754: [u8; 3] = [0x2c, 0, 0];
     let orders = metadata.file_metadata().column_orders()?;
@@ -278,7 +279,7 @@ fn tell_older_readers(offset: u64, file: &mut [u8], metadata: &ParquetMetaData) 
     Some(())
 }
 
-fn unwritten(name: &str, error: &ParquetError) -> Error {
+fn write_error(name: &str, error: &ParquetError) -> Error {
     Error::damaged(name, format!("cannot write Parquet: {error}"))
 }
 
@@ -327,7 +328,7 @@ pub(crate) fn batch_rows(footer: &ParquetMetaData) -> usize {
         .row_groups()
         .iter()
         .filter_map(rows_at_a_time)
-        .fold(rows.clamp(EXAMINED_ROWS, PORTION_ROWS), usize::min)
+        .fold(rows.clamp(SAMPLE_ROWS_MIN, PORTION_ROWS), usize::min)
 }
 
 /// Returns how many average rows of a row group have [`PORTION_BYTES`] of strings, or [`READ_ITEMS`] list items. The

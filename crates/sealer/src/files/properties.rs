@@ -38,9 +38,9 @@ const ZSTD_LEVELS: [i32; 3] = [-1, 1, ZSTD_LEVEL];
 /// The length to which strings and binary values are truncated in statistics. More would not improve pruning.
 const STATISTICS_BYTES: usize = 32;
 /// With fewer rows than this, it hardly matters which columns have dictionaries.
-pub(super) const EXAMINED_ROWS: usize = 1 << 10;
+pub(super) const SAMPLE_ROWS_MIN: usize = 1 << 10;
 /// Even with fewer rows, a column of at least this size is sampled.
-const EXAMINED_BYTES: usize = 256 << 10;
+const SAMPLE_COLUMN_BYTES_MIN: usize = 256 << 10;
 /// The page size for list items. Until a page ends, the writer buffers eight bytes for each dictionary-encoded item,
 /// which may take a single bit in the page.
 const LIST_PAGE_BYTES: usize = 128 << 10;
@@ -54,9 +54,9 @@ const SHAPED_ZSTD_LEVEL: i32 = 1;
 /// A file with one portion and more columns gets no dictionaries. Building them takes longer than writing its few rows.
 const WIDE_COLUMNS: usize = 256;
 /// A numeric column gets a dictionary up to this estimated number of distinct values: a quarter of a row group.
-const NUMBERS_MAX: f64 = 32_768.0;
+const DISTINCT_NUMBERS_MAX: f64 = 32_768.0;
 /// The false positive rate of Bloom filters. They then need two to four bytes for each distinct id.
-const FALSE_HITS: f64 = 0.002;
+const BLOOM_FALSE_POSITIVE_RATE: f64 = 0.002;
 
 /// Returns the properties that all files share. Files are sorted by their first column.
 fn common_properties() -> Result<WriterPropertiesBuilder, ParquetError> {
@@ -111,23 +111,23 @@ pub(super) fn properties_of_shape(
     for id in schema.fields().iter().filter(|field| first.is_some() && is_id(field)) {
         let path = ColumnPath::new(vec![id.name().clone()]);
         properties = properties
-            .set_column_bloom_filter_fpp(path.clone(), FALSE_HITS)
+            .set_column_bloom_filter_fpp(path.clone(), BLOOM_FALSE_POSITIVE_RATE)
             .set_column_bloom_filter_max_ndv(path, SHAPED_GROUP_ROWS as u64);
     }
 
     let Some(sample) = first.and_then(sample_of) else { return Ok(properties.build()) };
     let fast = Compression::ZSTD(ZstdLevel::try_new(SHAPED_ZSTD_LEVEL)?);
     let halves = WriterProperties::builder().set_max_row_group_row_count(Some(sample.num_rows().div_ceil(2)));
-    let differing = columns_that_differ(&sample)?;
-    let has_numbers = differing.iter().any(|column| !is_text(&column.plain));
-    let halves = has_numbers.then(|| draft(&sample, halves)).transpose()?;
+    let high_cardinality = high_cardinality_columns(&sample)?;
+    let has_numbers = high_cardinality.iter().any(|column| !is_text(&column.plain));
+    let halves = has_numbers.then(|| trial_encoding(&sample, halves)).transpose()?;
 
-    for Differing { place, plain, dictionary_bytes } in differing {
+    for HighCardinalityColumn { index, plain, dictionary_bytes } in high_cardinality {
         let half = |number: usize| {
-            dictionary_bytes_of(halves.as_ref()?.row_groups().get(number)?.columns().get(place)?)
+            dictionary_bytes_of(halves.as_ref()?.row_groups().get(number)?.columns().get(index)?)
         };
-        let comes_back = |(one, other)| has_few_numbers([one, other, dictionary_bytes]);
-        if is_text(&plain) || !half(0).zip(half(1)).is_some_and(comes_back) {
+        let is_low_cardinality = |(one, other)| has_few_distinct_values([one, other, dictionary_bytes]);
+        if is_text(&plain) || !half(0).zip(half(1)).is_some_and(is_low_cardinality) {
             properties = properties
                 .set_column_dictionary_enabled(plain.column_path().clone(), false)
                 .set_column_compression(plain.column_path().clone(), fast);
@@ -147,33 +147,37 @@ fn is_id(field: &Field) -> bool {
 
 /// Returns the part of a first portion that is worth sampling. If it has few rows, that is only its large columns.
 fn sample_of(first: &RecordBatch) -> Option<RecordBatch> {
-    if first.num_rows() >= EXAMINED_ROWS {
+    if first.num_rows() >= SAMPLE_ROWS_MIN {
         return Some(first.slice(0, first.num_rows().min(TEXT_PAGE_ROWS)));
     }
-    let is_large = |place: &usize| {
-        first.column(*place).to_data().get_slice_memory_size().is_ok_and(|bytes| bytes >= EXAMINED_BYTES)
+    let is_large = |index: &usize| {
+        first
+            .column(*index)
+            .to_data()
+            .get_slice_memory_size()
+            .is_ok_and(|bytes| bytes >= SAMPLE_COLUMN_BYTES_MIN)
     };
     let large: Vec<usize> = (0..first.num_columns()).filter(is_large).collect();
     first.project(&large).ok().filter(|_| !large.is_empty())
 }
 
-/// Estimates whether a numeric column has at most [`NUMBERS_MAX`] distinct values, from the dictionary sizes of the
+/// Estimates whether a numeric column has at most [`DISTINCT_NUMBERS_MAX`] distinct values, from the dictionary sizes of the
 /// two halves of a sample and of the whole.
 ///
 /// This is a capture-recapture (Lincoln-Petersen) estimate, based on the values that occur in both halves. Prices
 /// rarely repeat within a sample, but often within a row group. Timestamps that repeat only in adjacent rows have no
 /// overlap.
 #[expect(clippy::cast_precision_loss, reason = "it is an estimate")]
-fn has_few_numbers(sizes: [i64; 3]) -> bool {
+fn has_few_distinct_values(sizes: [i64; 3]) -> bool {
     let [one, other, whole] = sizes.map(|bytes| bytes as f64 / 8.0);
-    one * other <= NUMBERS_MAX * (one + other - whole)
+    one * other <= DISTINCT_NUMBERS_MAX * (one + other - whole)
 }
 
 /// Returns the properties for a table whose columns a plan defines, given its `first` portion.
 pub(super) fn properties(first: &RecordBatch) -> Result<WriterProperties, ParquetError> {
     let mut properties = common_properties()?;
     let (texts, numbers): (Vec<_>, Vec<_>) =
-        columns_that_differ(first)?.into_iter().map(|column| column.plain).partition(is_text);
+        high_cardinality_columns(first)?.into_iter().map(|column| column.plain).partition(is_text);
     for column in numbers {
         properties = properties.set_column_dictionary_enabled(column.column_path().clone(), false);
     }
@@ -202,28 +206,29 @@ pub(super) fn properties(first: &RecordBatch) -> Result<WriterProperties, Parque
 }
 
 /// A column whose values rarely repeat in the first rows.
-struct Differing {
+struct HighCardinalityColumn {
     /// The index among the leaf columns.
-    place: usize,
+    index: usize,
     /// The column's metadata when it is encoded without a dictionary.
     plain: ColumnChunkMetaData,
     dictionary_bytes: i64,
 }
 
 /// Returns the columns whose first rows have too many distinct values for a dictionary.
-fn columns_that_differ(first: &RecordBatch) -> Result<Vec<Differing>, ParquetError> {
+fn high_cardinality_columns(first: &RecordBatch) -> Result<Vec<HighCardinalityColumn>, ParquetError> {
     let with_dictionaries = |has| WriterProperties::builder().set_dictionary_enabled(has);
-    let listed = draft(first, with_dictionaries(true))?;
-    let plain = draft(first, with_dictionaries(false))?;
-    let differing =
-        columns(&listed).zip(columns(&plain)).enumerate().filter_map(|(place, (listed, plain))| {
+    let with_dictionary = trial_encoding(first, with_dictionaries(true))?;
+    let plain = trial_encoding(first, with_dictionaries(false))?;
+    let high_cardinality = columns(&with_dictionary).zip(columns(&plain)).enumerate().filter_map(
+        |(index, (with_dictionary, plain))| {
             // Strings benefit from a dictionary even if few of them repeat, numbers only if half of them do.
             let percent = if is_text(plain) { 95 } else { 50 };
-            let bytes = dictionary_bytes_of(listed)
+            let bytes = dictionary_bytes_of(with_dictionary)
                 .filter(|bytes| 100 * bytes > percent * plain.uncompressed_size())?;
-            Some(Differing { place, plain: plain.clone(), dictionary_bytes: bytes })
-        });
-    Ok(differing.collect())
+            Some(HighCardinalityColumn { index, plain: plain.clone(), dictionary_bytes: bytes })
+        },
+    );
+    Ok(high_cardinality.collect())
 }
 
 fn dictionary_bytes_of(column: &ColumnChunkMetaData) -> Option<i64> {
@@ -245,20 +250,20 @@ fn compressions(
     let rows = first.project(&names.map(|name| schema.index_of(name)).collect::<Result<Vec<_>, _>>()?)?;
     let page = rows.slice(0, rows.num_rows().min(TEXT_PAGE_ROWS));
 
-    let mut drafts = Vec::new();
+    let mut trials = Vec::new();
     for level in ZSTD_LEVELS {
         let compression = Compression::ZSTD(ZstdLevel::try_new(level)?);
         let properties = WriterProperties::builder()
             .set_dictionary_enabled(false)
             .set_data_page_row_count_limit(TEXT_PAGE_ROWS)
             .set_compression(compression);
-        drafts.push((compression, draft(&page, properties)?));
+        trials.push((compression, trial_encoding(&page, properties)?));
     }
 
-    let chosen = texts.iter().enumerate().filter_map(|(place, text)| {
-        let size = |draft| columns(draft).nth(place).map(ColumnChunkMetaData::compressed_size);
-        let least = drafts.iter().filter_map(|(_, draft)| size(draft)).min()?;
-        let (compression, _) = drafts.iter().find(|(_, draft)| size(draft) <= Some(least + least / 100))?;
+    let chosen = texts.iter().enumerate().filter_map(|(index, text)| {
+        let size = |trial| columns(trial).nth(index).map(ColumnChunkMetaData::compressed_size);
+        let least = trials.iter().filter_map(|(_, trial)| size(trial)).min()?;
+        let (compression, _) = trials.iter().find(|(_, trial)| size(trial) <= Some(least + least / 100))?;
         Some((text.column_path().clone(), *compression))
     });
     Ok(chosen.collect())
@@ -269,7 +274,10 @@ fn is_text(column: &ColumnChunkMetaData) -> bool {
 }
 
 /// Encodes rows as a trial, and returns only the metadata, with the sizes.
-fn draft(rows: &RecordBatch, properties: WriterPropertiesBuilder) -> Result<ParquetMetaData, ParquetError> {
+fn trial_encoding(
+    rows: &RecordBatch,
+    properties: WriterPropertiesBuilder,
+) -> Result<ParquetMetaData, ParquetError> {
     let properties = properties
         .set_dictionary_page_size_limit(ROW_GROUP_BYTES)
         .set_statistics_enabled(EnabledStatistics::None)
@@ -386,9 +394,9 @@ mod tests {
         let texts = StringArray::from_iter_values(hashes.iter().flatten().map(hex::encode));
         let columns: [(&str, ArrayRef); 2] = [("hash", Arc::new(hashes)), ("text", Arc::new(texts))];
         let rows = RecordBatch::try_from_iter(columns).unwrap();
-        let differing: Vec<_> =
-            columns_that_differ(&rows).unwrap().into_iter().map(|column| column.plain).collect();
-        let chosen = compressions(&rows, &differing).unwrap();
+        let high_cardinality: Vec<_> =
+            high_cardinality_columns(&rows).unwrap().into_iter().map(|column| column.plain).collect();
+        let chosen = compressions(&rows, &high_cardinality).unwrap();
         let zstd = |level| Compression::ZSTD(ZstdLevel::try_new(level).unwrap());
         assert_eq!(
             chosen,

@@ -50,12 +50,12 @@ fn column_range(metadata: &ParquetMetaData, column: &TableColumn) -> Option<Colu
     let mut range: Option<(Value, Value)> = None;
     let mut nulls = 0;
     for group in metadata.row_groups() {
-        let is_it = |part: &&ColumnChunkMetaData| {
+        let is_match = |part: &&ColumnChunkMetaData| {
             let path = part.column_path().parts();
             path == [column.name.as_str()]
                 || (part.column_descr().max_rep_level() == 0 && column.name.split('.').eq(path))
         };
-        let statistics = group.columns().iter().find(is_it)?.statistics()?;
+        let statistics = group.columns().iter().find(is_match)?.statistics()?;
         let nulls_of_group = statistics.null_count_opt()?;
         nulls += nulls_of_group;
         // A row group with nothing but nulls has no range.

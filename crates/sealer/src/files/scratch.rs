@@ -18,14 +18,14 @@ use crate::files::work::WorkGuard;
 /// finished. Nothing in it outlives the process. Cloning is cheap, and all clones share one memory limit.
 #[derive(Clone, Debug)]
 pub struct Scratch {
-    files: Arc<Room>,
+    files: Arc<Storage>,
     /// The memory pool of the jobs that write Parquet files.
     memory: budget::MemoryPool,
     guard: Option<Arc<dyn WorkGuard>>,
 }
 
 #[derive(Debug)]
-struct Room {
+struct Storage {
     memory_bytes_max: u64,
     /// Without a disk, all files are in memory.
     disk: Option<Disk>,
@@ -37,11 +37,11 @@ struct Room {
 
 /// The content of one temporary file. Its memory or disk space is freed when the last clone is dropped.
 #[derive(Clone, Debug)]
-pub(crate) struct Blob(Arc<Stored>);
+pub(crate) struct Blob(Arc<StoredFile>);
 
 #[derive(Debug)]
-struct Stored {
-    room: Arc<Room>,
+struct StoredFile {
+    storage: Arc<Storage>,
     len: u64,
     content: Content,
 }
@@ -69,7 +69,7 @@ impl Scratch {
     }
 
     fn new(memory_bytes_max: u64, disk: Option<Disk>) -> Scratch {
-        let files = Arc::new(Room {
+        let files = Arc::new(Storage {
             memory_bytes_max,
             disk,
             memory_bytes: AtomicU64::new(0),
@@ -121,27 +121,27 @@ impl Scratch {
 
     /// Stores a file in memory if the limit allows it or there is no disk, and otherwise on disk.
     pub(crate) fn keep(&self, bytes: &[u8]) -> io::Result<Blob> {
-        let room = Arc::clone(&self.files);
+        let storage = Arc::clone(&self.files);
         let len = bytes.len() as u64;
-        let fits = room.memory_bytes.fetch_add(len, Ordering::Relaxed) + len <= room.memory_bytes_max;
-        if fits || room.disk.is_none() {
+        let fits = storage.memory_bytes.fetch_add(len, Ordering::Relaxed) + len <= storage.memory_bytes_max;
+        if fits || storage.disk.is_none() {
             // Copy, because the caller's buffer may be much larger than its content, which the limit would not count.
             let content = Content::InMemory(Bytes::copy_from_slice(bytes));
-            return Ok(Blob(Arc::new(Stored { room, len, content })));
+            return Ok(Blob(Arc::new(StoredFile { storage, len, content })));
         }
-        room.memory_bytes.fetch_sub(len, Ordering::Relaxed);
+        storage.memory_bytes.fetch_sub(len, Ordering::Relaxed);
         self.keep_on_disk(bytes)
     }
 
     /// Stores a file on disk. Fails if there is no disk.
     pub(crate) fn keep_on_disk(&self, bytes: &[u8]) -> io::Result<Blob> {
-        let room = Arc::clone(&self.files);
+        let storage = Arc::clone(&self.files);
         let len = bytes.len() as u64;
         let disk = self.files.disk.as_ref().ok_or(io::ErrorKind::Unsupported)?;
-        room.disk_bytes.fetch_add(len, Ordering::Relaxed);
-        let name = PathBuf::from(room.written.fetch_add(1, Ordering::Relaxed).to_string());
+        storage.disk_bytes.fetch_add(len, Ordering::Relaxed);
+        let name = PathBuf::from(storage.written.fetch_add(1, Ordering::Relaxed).to_string());
         // The guard is created before the write, so that a partly written file is removed.
-        let stored = Stored { room, len, content: Content::OnDisk(name.clone()) };
+        let stored = StoredFile { storage, len, content: Content::OnDisk(name.clone()) };
         disk.create_file(&name)?.write_all_at(bytes, 0)?;
         Ok(Blob(Arc::new(stored)))
     }
@@ -169,7 +169,7 @@ impl Blob {
         let index = |offset| usize::try_from(offset).map_err(io::Error::other);
         let start = index(range.start)?;
         let end = index(range.end)?;
-        match (&self.0.content, &self.0.room.disk) {
+        match (&self.0.content, &self.0.storage.disk) {
             (Content::InMemory(bytes), _) => Ok(bytes.slice(start..end)),
             (Content::OnDisk(name), Some(disk)) => {
                 let mut bytes = vec![0; end - start];
@@ -181,14 +181,14 @@ impl Blob {
     }
 }
 
-impl Drop for Stored {
+impl Drop for StoredFile {
     fn drop(&mut self) {
-        if let (Content::OnDisk(name), Some(disk)) = (&self.content, &self.room.disk) {
+        if let (Content::OnDisk(name), Some(disk)) = (&self.content, &self.storage.disk) {
             // If this fails, the next start removes the file.
             let _may_stay = disk.remove_file(name);
-            self.room.disk_bytes.fetch_sub(self.len, Ordering::Relaxed);
+            self.storage.disk_bytes.fetch_sub(self.len, Ordering::Relaxed);
         } else {
-            self.room.memory_bytes.fetch_sub(self.len, Ordering::Relaxed);
+            self.storage.memory_bytes.fetch_sub(self.len, Ordering::Relaxed);
         }
     }
 }

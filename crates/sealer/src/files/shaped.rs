@@ -16,7 +16,7 @@ use crate::files::front::Front;
 use crate::files::parquet_file::{Encoder, is_wide, reader_of_shape, unread};
 use crate::files::scratch::Scratch;
 use crate::files::work::{Job, Work};
-use crate::shape::{Rebuilder, Rows, Shape, conform};
+use crate::shape::{Rebuilder, RowBuilder, Shape, conform};
 
 /// The version of such a chunk's manifest.
 pub(crate) const VERSION: u32 = 2;
@@ -89,10 +89,10 @@ impl Shaped {
         (scratch, job): (&Scratch, Job),
         mut feed: impl FnMut(&mut Filling<'_, '_>) -> Result<T, Error>,
     ) -> Result<(Encoded, Shaped, T), Error> {
-        let (((mut front, rest), shaped, result), share) = scratch.work(job, |work| {
+        let (((mut front, rest), shaped, result), reservation) = scratch.work(job, |work| {
             let mut schema = None;
             for _ in 0..2 {
-                let rows = Rows::new(Shape::clone(&self.shape));
+                let rows = RowBuilder::new(Shape::clone(&self.shape));
                 let is_final = schema.is_some();
                 let file = &self.file;
 
@@ -110,7 +110,7 @@ impl Shaped {
                 };
 
                 let result = feed(&mut filling)?;
-                filling.hand_over(true)?;
+                filling.flush_batch(true)?;
                 let shape = filling.rows.into_shape();
                 schema = Some(shape.file_schema());
                 if let Some(encoder) = filling.encoder.filter(|_| filling.schema == schema) {
@@ -126,7 +126,7 @@ impl Shaped {
                 is_transient: true,
             })
         })?;
-        front.hold(share, rest.0.len());
+        front.hold(reservation, rest.0.len());
         Ok(((front, rest), shaped, result))
     }
 }
@@ -136,7 +136,7 @@ pub(crate) struct Filling<'a, 's> {
     file: &'a str,
     work: &'a mut Work<'s>,
     job: Job,
-    rows: Rows,
+    rows: RowBuilder,
     /// The file's schema: that of the first batch, or the final one if an earlier attempt has found it.
     schema: Option<SchemaRef>,
     /// Whether `schema` comes from an earlier attempt.
@@ -152,14 +152,14 @@ pub(crate) struct Filling<'a, 's> {
 impl Filling<'_, '_> {
     pub(crate) fn add(&mut self, record: RecordRef<'_>) -> Result<(), Error> {
         if self.rows.is_full_for(record.bytes) {
-            self.hand_over(false)?;
+            self.flush_batch(false)?;
         }
         if record.bytes.len() > LONG_RECORD_BYTES {
-            self.need(Rows::memory_bytes_for(record.bytes))?;
+            self.need(RowBuilder::memory_bytes_for(record.bytes))?;
         }
         self.rows.add(record);
         self.need(0)?;
-        if self.rows.is_full() { self.hand_over(false) } else { Ok(()) }
+        if self.rows.is_full() { self.flush_batch(false) } else { Ok(()) }
     }
 
     #[inline]
@@ -191,10 +191,10 @@ impl Filling<'_, '_> {
     }
 
     /// Passes the current batch to the encoder.
-    fn hand_over(&mut self, is_last: bool) -> Result<(), Error> {
-        let unmade = |error| Error::damaged(self.file, format!("the table could not be built: {error}"));
+    fn flush_batch(&mut self, is_last: bool) -> Result<(), Error> {
+        let build_error = |error| Error::damaged(self.file, format!("the table could not be built: {error}"));
         let rows_bytes = self.rows.memory_bytes() + self.read_bytes;
-        let rows = self.rows.take().map_err(unmade)?;
+        let rows = self.rows.take().map_err(build_error)?;
         let schema = self.schema.get_or_insert_with(|| rows.schema());
         self.is_stale |= !self.is_final && schema != rows.schema_ref();
         if self.is_stale {
@@ -212,7 +212,7 @@ impl Filling<'_, '_> {
         });
 
         self.work.need(rows_bytes + encoder.memory_bytes())?;
-        encoder.add(&if is_wide(schema) { rows } else { conform(&rows, schema).map_err(unmade)? })?;
+        encoder.add(&if is_wide(schema) { rows } else { conform(&rows, schema).map_err(build_error)? })?;
         self.encoder_bytes = encoder.memory_bytes();
         self.work.need(self.encoder_bytes + self.read_bytes)
     }
@@ -235,8 +235,8 @@ pub(crate) fn tables_of(chunk: &Manifest) -> impl Iterator<Item = &String> {
 /// Returns whether a pin's rewrite has replaced some chunks, but not yet the last one. No epoch may begin then,
 /// because readers still need the replaced chunks.
 pub(crate) fn is_pin_under_way(chain: &ManifestChain) -> bool {
-    let present = chain.last_live().and_then(generation);
-    present.is_some() && chain.live().into_iter().any(|chunk| generation(chunk) > present)
+    let current = chain.last_live().and_then(generation);
+    current.is_some() && chain.live().into_iter().any(|chunk| generation(chunk) > current)
 }
 
 /// Returns the chunks that readers see. These are the live chunks, except during a pin's rewrite. That replaces the
@@ -245,13 +245,13 @@ pub(crate) fn is_pin_under_way(chain: &ManifestChain) -> bool {
 /// # Errors
 /// If the table [is torn](is_torn).
 pub(crate) fn shown_chunks(chain: &ManifestChain) -> Result<Vec<&Manifest>, Error> {
-    let present = chain.last_live().and_then(generation);
+    let current = chain.last_live().and_then(generation);
     let shown = if is_pin_under_way(chain) {
         before_pin(chain).map(|chunks| chunks.shown)
     } else {
         Some(chain.live())
     };
-    shown.filter(|shown| shown.iter().all(|chunk| generation(chunk) == present)).ok_or_else(|| {
+    shown.filter(|shown| shown.iter().all(|chunk| generation(chunk) == current)).ok_or_else(|| {
         let what = "a data loss has left chunks from both before and after a pin, and the table's sealer must rebuild \
              their rows";
         Error::Store { what: what.to_owned(), is_transient: true }
@@ -279,19 +279,19 @@ struct RewriteChunks<'c> {
 
 /// Traces the unfinished rewrite back to the original chunks. Returns `None` if the chain lacks one of them.
 fn before_pin(chain: &ManifestChain) -> Option<RewriteChunks<'_>> {
-    let mut ahead = chain.live();
-    let present = chain.last_live().and_then(generation);
+    let mut pending = chain.live();
+    let current = chain.last_live().and_then(generation);
     // If a chunk was published twice, its first manifest counts, so that the search only moves backwards and ends.
     let by_id: HashMap<&String, &Manifest> =
         chain.manifests().iter().rev().map(|chunk| (&chunk.chunk, chunk)).collect();
 
     let mut shown = Vec::new();
     let mut made = Vec::new();
-    while let Some(chunk) = ahead.pop() {
-        if generation(chunk) > present && !chunk.replaces.is_empty() {
+    while let Some(chunk) = pending.pop() {
+        if generation(chunk) > current && !chunk.replaces.is_empty() {
             made.push(chunk);
             for id in &chunk.replaces {
-                ahead.push(by_id.get(id)?);
+                pending.push(by_id.get(id)?);
             }
         } else {
             shown.push(chunk);

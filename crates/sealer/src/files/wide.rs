@@ -17,7 +17,7 @@ use parquet::file::properties::WriterPropertiesPtr;
 use parquet::file::writer::SerializedFileWriter;
 
 use crate::files::joining::join_batches;
-use crate::files::packed::Packed;
+use crate::files::packed::PackedRows;
 use crate::files::properties::{SHAPED_GROUP_ROWS, TEXT_PAGE_ROWS, properties_of_shape};
 
 /// A row group ends with the rows that bring it to this size.
@@ -35,7 +35,7 @@ pub(super) struct WideWriter {
     /// Each leaf column, wrapped in its structs and lists, with its writer properties once the first row group has
     /// set them.
     leaves: Vec<(FieldRef, Option<WriterPropertiesPtr>)>,
-    waiting: Vec<Packed>,
+    buffered: Vec<PackedRows>,
     rows: usize,
     bytes: usize,
 }
@@ -49,7 +49,7 @@ impl WideWriter {
         Ok(WideWriter {
             leaves: leaves.map(|leaf| (leaf, is_short.then(|| Arc::clone(&properties)))).collect(),
             file: SerializedFileWriter::new(Vec::new(), root, properties)?,
-            waiting: Vec::new(),
+            buffered: Vec::new(),
             rows: 0,
             bytes: 0,
         })
@@ -60,15 +60,15 @@ impl WideWriter {
         if self.rows + rows.num_rows() > SHAPED_GROUP_ROWS {
             self.end_group()?;
         }
-        let rows = Packed::of(rows)?;
+        let rows = PackedRows::of(rows)?;
         self.rows += rows.rows;
         self.bytes += rows.bytes;
-        self.waiting.push(rows);
+        self.buffered.push(rows);
         if self.bytes >= GROUP_BYTES { self.end_group() } else { Ok(()) }
     }
 
     pub(super) fn end_group(&mut self) -> Result<(), ParquetError> {
-        let waiting = std::mem::take(&mut self.waiting);
+        let buffered = std::mem::take(&mut self.buffered);
         self.bytes = 0;
         if std::mem::take(&mut self.rows) == 0 {
             return Ok(());
@@ -79,10 +79,12 @@ impl WideWriter {
             let schema = Arc::new(Schema::new([Arc::clone(leaf)]));
             let properties = match properties {
                 Some(known) => known,
-                none => none
-                    .insert(Arc::new(properties_of_shape(&schema, Some(&sample(&schema, leaf, &waiting)?))?)),
+                none => none.insert(Arc::new(properties_of_shape(
+                    &schema,
+                    Some(&sample(&schema, leaf, &buffered)?),
+                )?)),
             };
-            encoded(schema, leaf, Arc::clone(properties), &waiting)?.append_to_row_group(&mut group)?;
+            encoded(schema, leaf, Arc::clone(properties), &buffered)?.append_to_row_group(&mut group)?;
         }
         group.close().map(drop)
     }
@@ -143,7 +145,7 @@ pub(super) fn count_leaves(of: &DataType) -> usize {
     }
 }
 
-fn sample(schema: &SchemaRef, leaf: &Field, all: &[Packed]) -> Result<RecordBatch, ParquetError> {
+fn sample(schema: &SchemaRef, leaf: &Field, all: &[PackedRows]) -> Result<RecordBatch, ParquetError> {
     let mut batches = Vec::new();
     let mut rows = 0;
     let mut bytes = 0;
@@ -165,11 +167,11 @@ fn encoded(
     schema: SchemaRef,
     leaf: &Field,
     properties: WriterPropertiesPtr,
-    all: &[Packed],
+    all: &[PackedRows],
 ) -> Result<ArrowColumnChunk, ParquetError> {
     let root = ArrowSchemaConverter::new().convert(&schema)?.root_schema_ptr();
-    let unwritten = SerializedFileWriter::new(io::sink(), root, properties)?;
-    let writer = ArrowRowGroupWriterFactory::new(&unwritten, schema).create_column_writers(0)?.pop();
+    let dummy_file = SerializedFileWriter::new(io::sink(), root, properties)?;
+    let writer = ArrowRowGroupWriterFactory::new(&dummy_file, schema).create_column_writers(0)?.pop();
     let mut writer = writer.ok_or_else(|| ParquetError::General("a column has no values".to_owned()))?;
     for packed in all {
         compute_leaves(leaf, &packed.column(leaf)?)?.iter().try_for_each(|values| writer.write(values))?;

@@ -14,8 +14,8 @@ use chunk_store::Error;
 use crate::files::scratch::Scratch;
 
 /// A job's initial reservation, and the minimum reservation after a restart.
-const FIRST_BYTES: usize = 1 << 20;
-const AGAIN_BYTES_MIN: usize = 48 << 20;
+const INITIAL_BYTES: usize = 1 << 20;
+const RESTART_BYTES_MIN: usize = 48 << 20;
 
 /// From this reservation on, a job is *heavy*. A smaller job is unlikely to make the process run out of memory.
 const HEAVY_BYTES: usize = 16 << 20;
@@ -74,11 +74,11 @@ impl Job {
 pub(crate) struct Work<'s> {
     pub(crate) scratch: &'s Scratch,
     job: String,
-    share: Reservation,
+    reservation: Reservation,
     /// How many bytes the job may use. This exceeds the reservation if the job has reserved the whole pool.
     granted: usize,
     /// The amount that the pool could not grant. If it is set, the job restarts.
-    lacks: Option<usize>,
+    shortfall: Option<usize>,
     is_heavy: bool,
 }
 
@@ -98,22 +98,22 @@ impl Scratch {
         let mut work = Work {
             scratch: self,
             job,
-            share: Reservation::default(),
+            reservation: Reservation::default(),
             granted: 0,
-            lacks: None,
+            shortfall: None,
             is_heavy: false,
         };
 
-        let mut bytes = if is_alone { usize::MAX } else { FIRST_BYTES };
+        let mut bytes = if is_alone { usize::MAX } else { INITIAL_BYTES };
         loop {
             // Release the old reservation before waiting for the new one.
-            work.share = Reservation::default();
-            work.share = self.memory().reserve_blocking(bytes);
+            work.reservation = Reservation::default();
+            work.reservation = self.memory().reserve_blocking(bytes);
             work.grant(bytes);
             let done = run(&mut work);
-            match work.lacks.take() {
-                Some(lacking) => bytes = lacking.saturating_mul(2).max(AGAIN_BYTES_MIN),
-                None => return Ok((done?, std::mem::take(&mut work.share))),
+            match work.shortfall.take() {
+                Some(lacking) => bytes = lacking.saturating_mul(2).max(RESTART_BYTES_MIN),
+                None => return Ok((done?, std::mem::take(&mut work.reservation))),
             }
         }
     }
@@ -129,11 +129,11 @@ impl Work<'_> {
     #[cold]
     fn grow(&mut self, bytes: usize) -> Result<(), Error> {
         let more = bytes.saturating_add(bytes / 8);
-        if self.scratch.memory().try_grow(&mut self.share, more) {
+        if self.scratch.memory().try_grow(&mut self.reservation, more) {
             self.grant(more);
             return Ok(());
         }
-        self.lacks = Some(bytes);
+        self.shortfall = Some(bytes);
         Err(Error::Store { what: "other tasks are using the memory".to_owned(), is_transient: true })
     }
 
@@ -166,9 +166,9 @@ mod tests {
 
     #[test]
     fn a_job_that_lacks_memory_gives_its_own_back_and_begins_again() {
-        let room = MemoryPool::new(100 << 20, 4 << 20);
-        let scratch = Scratch::in_memory(0).within(&room);
-        let other = room.reserve_blocking(60 << 20);
+        let pool = MemoryPool::new(100 << 20, 4 << 20);
+        let scratch = Scratch::in_memory(0).within(&pool);
+        let other = pool.reserve_blocking(60 << 20);
         std::thread::scope(|scope| {
             let job = scope.spawn(|| {
                 let mut tries = 0;
@@ -176,14 +176,14 @@ mod tests {
                     tries += 1;
                     [10 << 20, 30 << 20].into_iter().try_for_each(|bytes| work.need(bytes)).map(|()| tries)
                 };
-                scratch.work(Job::Peek, run).map(|(tries, share)| (tries, share.bytes() >> 20))
+                scratch.work(Job::Peek, run).map(|(tries, reservation)| (tries, reservation.bytes() >> 20))
             });
-            while room.waiters() == 0 {
+            while pool.waiters() == 0 {
                 std::thread::yield_now();
             }
             drop(other);
             assert_eq!(job.join().unwrap().unwrap(), (2, 60));
         });
-        assert_eq!(room.reserved_bytes(), 0);
+        assert_eq!(pool.reserved_bytes(), 0);
     }
 }

@@ -25,7 +25,7 @@ const CHUNK_BYTES_MAX: u64 = 2 << 30;
 const TABLES_MAX: usize = 62;
 
 pub(super) fn parse(text: &str) -> Result<(Plan, Option<Upkeep>), Error> {
-    let mut written: WrittenPlan = toml::from_str(text).map_err(|error| unread(text, &error))?;
+    let mut written: WrittenPlan = toml::from_str(text).map_err(|error| syntax_error(text, &error))?;
     let upkeep = written.upkeep.take().map(WrittenUpkeep::check).transpose()?;
     let plan = written.check()?;
     if upkeep.is_some() && plan.layout == Layout::Sqd {
@@ -200,7 +200,7 @@ impl WrittenPlan {
             consumer,
             tables: tables(self.table, layout, zone)?,
         };
-        plan.check_auto()?;
+        plan.ensure_auto_is_valid()?;
         Ok(plan)
     }
 }
@@ -294,8 +294,8 @@ fn numbering(written: TextOr<WrittenNumbering>) -> Result<Numbering, Error> {
     if fields.is_empty() {
         return Err(Error::plan("numbering.field", "must name at least one field"));
     }
-    let places = fields.iter().map(|field| path("numbering.field", field));
-    places.collect::<Result<_, _>>().map(Numbering::Fields)
+    let paths = fields.iter().map(|field| path("numbering.field", field));
+    paths.collect::<Result<_, _>>().map(Numbering::Fields)
 }
 
 fn finality(written: TextOr<WrittenLag>) -> Result<Finality, Error> {
@@ -449,10 +449,10 @@ fn path(key: &str, text: &str) -> Result<JsonPath, Error> {
 const LINE_CHARS_MAX: usize = 200;
 
 /// Converts a TOML error to a one-line message that quotes the offending line.
-fn unread(text: &str, error: &toml::de::Error) -> Error {
+fn syntax_error(text: &str, error: &toml::de::Error) -> Error {
     let mut reason = error.message().trim_end().replace('\n', ", ");
-    if let Some(meant) = meant(&reason) {
-        reason = format!("{reason}: did you mean `{meant}`?");
+    if let Some(suggested_key) = suggested_key(&reason) {
+        reason = format!("{reason}: did you mean `{suggested_key}`?");
     }
 
     // A missing key has no line.
@@ -481,15 +481,15 @@ const OTHER_NAMES: [(&str, &str); 9] = [
 ];
 
 /// Suggests a key for a misspelled one, given `serde`'s message: "unknown field `a`, expected one of `b`, `c`".
-fn meant(reason: &str) -> Option<&str> {
+fn suggested_key(reason: &str) -> Option<&str> {
     let mut words = reason.strip_prefix("unknown field ")?.split('`').skip(1).step_by(2);
     let word = words.next()?.to_lowercase();
     let known: Vec<&str> = words.collect();
     let near = known.iter().copied().map(|key| (levenshtein(&word, key), key));
-    let near = near.filter(|(slips, key)| *slips <= key.len() / 3 + 1 && *slips < word.len());
-    let is_it =
+    let near = near.filter(|(edits, key)| *edits <= key.len() / 3 + 1 && *edits < word.len());
+    let is_alias =
         |(key, names): &&(&str, &str)| names.split(' ').any(|name| name == word) && known.contains(key);
-    let other = OTHER_NAMES.iter().find(is_it);
+    let other = OTHER_NAMES.iter().find(is_alias);
     other.map(|(key, _)| *key).or_else(|| near.min().map(|(_, key)| key))
 }
 

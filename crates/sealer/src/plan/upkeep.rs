@@ -37,7 +37,7 @@ impl Upkeep {
     pub fn age_max(&self) -> Option<Duration> {
         self.expire
             .iter()
-            .filter_map(|bound| if let Expiry::Age(age) = bound { Some(*age) } else { None })
+            .filter_map(|limit| if let Expiry::Age(age) = limit { Some(*age) } else { None })
             .min()
     }
 
@@ -50,7 +50,7 @@ impl Upkeep {
     pub(crate) fn bytes_max(&self) -> Option<u64> {
         self.expire
             .iter()
-            .filter_map(|bound| if let Expiry::Bytes(bytes) = bound { Some(*bytes) } else { None })
+            .filter_map(|limit| if let Expiry::Bytes(bytes) = limit { Some(*bytes) } else { None })
             .min()
     }
 }
@@ -62,22 +62,20 @@ impl Expiry {
     /// The text is invalid or ambiguous. The message explains the syntax.
     pub fn parse(text: &str) -> Result<Option<Expiry>, String> {
         let text = text.trim();
-        let refused = |why: &str| Err(why.to_owned());
+        let reject = |why: &str| Err(why.to_owned());
         match (parse_age(text), parse_bytes(text)) {
             _ if text == "never" => Ok(None),
             // A misread unit would delete rows permanently.
             _ if text.ends_with(['m', 'M']) => {
-                refused("m can mean months, minutes or megabytes: write 90d, 10min or 10MiB")
+                reject("m can mean months, minutes or megabytes: write 90d, 10min or 10MiB")
             }
             _ if text.ends_with(|last: char| last.is_ascii_digit()) => {
-                refused("it has no unit: write 30d, or 1TiB")
+                reject("it has no unit: write 30d, or 1TiB")
             }
-            (Ok(Duration::ZERO), _) | (_, Ok(0)) => {
-                refused("that would keep nothing; `never` keeps all rows")
-            }
+            (Ok(Duration::ZERO), _) | (_, Ok(0)) => reject("that would keep nothing; `never` keeps all rows"),
             (Ok(age), _) => Ok(Some(Expiry::Age(age))),
             (_, Ok(bytes)) => Ok(Some(Expiry::Bytes(bytes))),
-            _ => refused("expected an age such as 30d, a size such as 1TiB, or `never`"),
+            _ => reject("expected an age such as 30d, a size such as 1TiB, or `never`"),
         }
     }
 }

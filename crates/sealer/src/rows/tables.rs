@@ -13,18 +13,18 @@ use rtrans::RecordRef;
 use crate::plan::{BLOCK_NUMBER, Columns, Numbering, Plan, REJECTED, TRANSID, Table};
 use crate::rows::trial::Misfits;
 use crate::rows::untaken::TableSet;
-use crate::rows::walk::{Document, Placed};
+use crate::rows::walk::{AssignedBlock, Document};
 use crate::values::cells::Cells;
 use crate::values::column::{Column, TypeSet, timestamp};
 use crate::values::envelope::Envelope;
 use crate::values::json::Json;
 use crate::values::json_path::Keys;
-use crate::values::value::{Cell, shown};
+use crate::values::value::{Cell, preview};
 
 /// A record with its block. Its id is the one that it has in the store.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Row<'a> {
-    pub(crate) placed: &'a Placed,
+    pub(crate) placed: &'a AssignedBlock,
     pub(crate) record: RecordRef<'a>,
     pub(crate) document: &'a Document<'a>,
 }
@@ -32,7 +32,7 @@ pub(crate) struct Row<'a> {
 impl Row<'_> {
     /// Returns the block and the id of the record, with which each row begins.
     fn ids(self) -> [Cell<'static>; 2] {
-        [self.placed.block, self.record.id.get()].map(|number| Cell::Whole(number.into()))
+        [self.placed.block, self.record.id.get()].map(|number| Cell::Integer(number.into()))
     }
 }
 
@@ -52,8 +52,8 @@ const BATCH_BYTES: usize = 8 << 20;
 
 /// The builders for all tables of one chunk.
 pub(crate) struct Tables<'a> {
-    filling: Vec<(&'a Table, Filling<'a>)>,
-    rejected: Filling<'a>,
+    builders: Vec<(&'a Table, TableBuilder<'a>)>,
+    rejected: TableBuilder<'a>,
     /// Whether block numbers come from fields of the records.
     has_named_blocks: bool,
     /// The records that were rejected so far.
@@ -72,12 +72,12 @@ impl<'a> Tables<'a> {
                     columns.iter().map(|column| (column.field(types), keys.find(&column.from))).unzip()
                 }
             };
-            (table, Filling { keys, ..Filling::new(&table.file, kind, types, fields) })
+            (table, TableBuilder { keys, ..TableBuilder::new(&table.file, kind, types, fields) })
         });
         let rejected = [&raw_fields()[..], &[Field::new("reason", DataType::Utf8, false)]].concat();
         Tables {
-            filling: tables.collect(),
-            rejected: Filling::new(REJECTED, FileKind::Rejected, types, rejected),
+            builders: tables.collect(),
+            rejected: TableBuilder::new(REJECTED, FileKind::Rejected, types, rejected),
             has_named_blocks: plan.numbering != Numbering::OnePerBlock,
             misfits: None,
         }
@@ -88,28 +88,28 @@ impl<'a> Tables<'a> {
     /// the record.
     pub(crate) fn push(&mut self, row: Row<'_>) -> TableSet {
         let mut reasons: Vec<String> = row.placed.misfit.iter().cloned().collect();
-        let mut is_wanted = false;
+        let mut is_selected = false;
         let mut is_kept = false;
         let mut fitted = TableSet::default();
         let nothing = self.nothing_found(row);
 
-        for (number, (table, filling)) in self.filling.iter_mut().enumerate() {
-            if !table.wants(row) {
+        for (number, (table, builder)) in self.builders.iter_mut().enumerate() {
+            if !table.selects(row) {
                 continue;
             }
-            is_wanted = true;
+            is_selected = true;
             match &table.columns {
                 Columns::Raw => {
-                    filling.push_raw(row, None);
+                    builder.push_raw(row, None);
                     is_kept = true;
                 }
                 // Without a block of its own, the record would seem to belong to the previous block.
                 Columns::Typed(_) if row.placed.misfit.is_some() => {}
                 // The row is tried first, because a missing required column gives a better error message.
-                Columns::Typed(columns) => match (filling.push(columns, row), &nothing) {
+                Columns::Typed(columns) => match (builder.push(columns, row), &nothing) {
                     (Ok(()), None) => fitted = fitted.with(number),
                     (Ok(()), Some(reason)) => {
-                        filling.take_back(row);
+                        builder.roll_back(row);
                         reasons.push(format!("{}: {reason}", table.file));
                     }
                     (Err(reason), _) => reasons.push(format!("{}: {reason}", table.file)),
@@ -117,8 +117,8 @@ impl<'a> Tables<'a> {
             }
         }
 
-        if !is_wanted {
-            reasons.push(self.unwanted(row));
+        if !is_selected {
+            reasons.push(self.why_unselected(row));
         }
         if !reasons.is_empty() && fitted.is_empty() {
             let why = reasons.join("; ");
@@ -135,12 +135,12 @@ impl<'a> Tables<'a> {
     fn nothing_found(&self, row: Row<'_>) -> Option<String> {
         let document = row.document.as_ref().ok().filter(|_| !self.has_named_blocks)?;
         let typed =
-            || self.filling.iter().filter(|(table, _)| table.columns != Columns::Raw && table.wants(row));
-        let finds = |(table, filling): &(&Table, Filling<'_>)| {
-            let mut places = table.column_places().zip(&filling.keys);
+            || self.builders.iter().filter(|(table, _)| table.columns != Columns::Raw && table.selects(row));
+        let finds = |(table, builder): &(&Table, TableBuilder<'_>)| {
+            let mut paths = table.column_paths().zip(&builder.keys);
             !table.filter.is_empty()
-                || filling.keys.is_empty()
-                || places.any(|(place, key)| place.find_at(document, *key).is_some())
+                || builder.keys.is_empty()
+                || paths.any(|(path, key)| path.find_at(document, *key).is_some())
         };
         if typed().any(finds) || typed().next().is_none() {
             return None;
@@ -148,45 +148,46 @@ impl<'a> Tables<'a> {
 
         // The projection cannot tell null from a missing key, so parse the whole record. This case is rare.
         let whole = Json::parse(Envelope::value_of(row.record.type_no, row.record.bytes)).ok()?;
-        if typed().flat_map(|(table, _)| table.column_places()).any(|place| place.is_in(&whole)) {
+        if typed().flat_map(|(table, _)| table.column_paths()).any(|path| path.is_in(&whole)) {
             return None;
         }
-        Some(format!("it has no key of a column: {}", shown(&whole)))
+        Some(format!("it has no key of a column: {}", preview(&whole)))
     }
 
     /// Explains why no table selects a record.
-    fn unwanted(&self, row: Row<'_>) -> String {
+    fn why_unselected(&self, row: Row<'_>) -> String {
         match row.document {
             Err(reason) => reason.clone(),
-            Ok(_) if self.filling.iter().any(|(table, _)| table.takes(row.record.type_no.0)) => {
+            Ok(_) if self.builders.iter().any(|(table, _)| table.takes(row.record.type_no.0)) => {
                 "it is not what `where` asks for in any table".to_owned()
             }
             Ok(_) => format!("no table takes type {}", row.record.type_no.0),
         }
     }
 
-    fn all(&mut self) -> impl Iterator<Item = &mut Filling<'a>> {
-        self.filling.iter_mut().map(|(_, filling)| filling).chain([&mut self.rejected])
+    fn all(&mut self) -> impl Iterator<Item = &mut TableBuilder<'a>> {
+        self.builders.iter_mut().map(|(_, builder)| builder).chain([&mut self.rejected])
     }
 
     /// Finishes each full batch, and passes it to `hand_over`.
     pub(crate) fn take_many(&mut self, hand_over: &mut dyn FnMut(Filled)) -> Result<(), Error> {
         let mut full =
-            self.all().filter(|filling| filling.rows >= BATCH_ROWS || filling.bytes >= BATCH_BYTES);
-        full.try_for_each(|filling| filling.take().map(&mut *hand_over))
+            self.all().filter(|builder| builder.rows >= BATCH_ROWS || builder.bytes >= BATCH_BYTES);
+        full.try_for_each(|builder| builder.take().map(&mut *hand_over))
     }
 
     /// Returns the remaining rows of all tables of the plan, also of empty ones, and the rejected records if
     /// there are any.
     pub(crate) fn finish(mut self) -> Result<Vec<Filled>, Error> {
-        let is_left = |filling: &&mut Filling<'_>| filling.kind != FileKind::Rejected || filling.rows > 0;
-        self.all().filter(is_left).map(Filling::take).collect()
+        let is_left =
+            |builder: &&mut TableBuilder<'_>| builder.kind != FileKind::Rejected || builder.rows > 0;
+        self.all().filter(is_left).map(TableBuilder::take).collect()
     }
 }
 
 impl Table {
     /// Returns whether the record has the table's type and passes its filter.
-    fn wants(&self, row: Row<'_>) -> bool {
+    fn selects(&self, row: Row<'_>) -> bool {
         self.takes(row.record.type_no.0)
             && (self.filter.is_empty() || matches!(row.document, Ok(document) if self.filter.takes(document)))
     }
@@ -198,7 +199,7 @@ pub(crate) fn schemas(plan: &Plan, types: TypeSet) -> Vec<(String, SchemaRef)> {
         return Vec::new();
     }
     let mut tables = Tables::new(plan, types, &Keys::All);
-    tables.all().map(|filling| (filling.file.to_owned(), SchemaRef::clone(&filling.schema))).collect()
+    tables.all().map(|builder| (builder.file.to_owned(), SchemaRef::clone(&builder.schema))).collect()
 }
 
 /// The columns for unchanged records.
@@ -211,7 +212,7 @@ fn raw_fields() -> [Field; 3] {
 }
 
 /// Builds the current batch of one table.
-struct Filling<'a> {
+struct TableBuilder<'a> {
     file: &'a str,
     kind: FileKind,
     types: TypeSet,
@@ -223,15 +224,15 @@ struct Filling<'a> {
     bytes: usize,
 }
 
-impl<'a> Filling<'a> {
+impl<'a> TableBuilder<'a> {
     /// Creates a table with these columns after the block and the id of the record.
-    fn new(file: &'a str, kind: FileKind, types: TypeSet, fields: Vec<Field>) -> Filling<'a> {
+    fn new(file: &'a str, kind: FileKind, types: TypeSet, fields: Vec<Field>) -> TableBuilder<'a> {
         let id_type = if types == TypeSet::First { DataType::UInt64 } else { DataType::Int64 };
         let ids = [BLOCK_NUMBER, TRANSID].map(|name| Field::new(name, id_type.clone(), false));
         let schema = Schema::new(ids.into_iter().chain(fields).collect::<Vec<_>>());
         let columns = schema.fields().iter().map(|_| Cells::default()).collect();
         let schema = Arc::new(schema);
-        Filling { file, kind, types, schema, columns, keys: Vec::new(), rows: 0, bytes: 0 }
+        TableBuilder { file, kind, types, schema, columns, keys: Vec::new(), rows: 0, bytes: 0 }
     }
 
     /// Adds an unchanged record. Only the table of rejected records has a column for the reason.
@@ -240,8 +241,8 @@ impl<'a> Filling<'a> {
         let cells = [
             block,
             id,
-            Cell::Whole(row.record.type_no.0.into()),
-            row.record.appended_at.and_then(micros).map_or(Cell::Null, Cell::Whole),
+            Cell::Integer(row.record.type_no.0.into()),
+            row.record.appended_at.and_then(micros).map_or(Cell::Null, Cell::Integer),
             Cell::Bytes(Cow::Borrowed(row.record.bytes)),
             reason.map_or(Cell::Null, |reason| Cell::Text(Cow::Borrowed(reason))),
         ];
@@ -267,7 +268,7 @@ impl<'a> Filling<'a> {
     }
 
     /// Removes the last row, which was built from this record.
-    fn take_back(&mut self, row: Row<'_>) {
+    fn roll_back(&mut self, row: Row<'_>) {
         self.rows -= 1;
         self.bytes -= row.record.bytes.len();
         self.columns.iter_mut().for_each(|cells| cells.truncate(self.rows));
@@ -287,8 +288,8 @@ impl<'a> Filling<'a> {
             columns.map(|(cells, field)| cells.take(field.data_type()).map(make_array)).collect();
         let batch = columns.and_then(|columns| RecordBatch::try_new(SchemaRef::clone(&self.schema), columns));
         // All columns have the same length, so this does not fail.
-        let unmade = |error| Error::damaged(self.file, format!("the table could not be built: {error}"));
-        Ok(Filled { file: self.file.to_owned(), kind: self.kind, batch: batch.map_err(unmade)? })
+        let build_error = |error| Error::damaged(self.file, format!("the table could not be built: {error}"));
+        Ok(Filled { file: self.file.to_owned(), kind: self.kind, batch: batch.map_err(build_error)? })
     }
 }
 

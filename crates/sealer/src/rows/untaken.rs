@@ -7,7 +7,7 @@ use rtrans::TransId;
 
 use crate::plan::{Numbering, Plan};
 use crate::values::json::Json;
-use crate::values::json_path::{JsonPath, Keys, place_of};
+use crate::values::json_path::{JsonPath, Keys, index_of};
 
 /// More keys would not help to correct a plan, and records may have any number of them.
 const KEYS_MAX: usize = 20;
@@ -56,8 +56,8 @@ impl Untaken {
     /// Counts a key of a record. The search for it begins at `next`.
     fn count(&mut self, key: &str, id: TransId, next: &mut usize) {
         let once = UntakenCount { records: 1, first: id, last: id };
-        let count = match place_of(&self.keys, key, next) {
-            Some(place) => self.counts.get_mut(place),
+        let count = match index_of(&self.keys, key, next) {
+            Some(index) => self.counts.get_mut(index),
             None if self.keys.len() < KEYS_MAX && key.len() <= KEY_BYTES_MAX => {
                 self.keys.push(key.to_owned());
                 Some(self.counts.push_mut(once))
@@ -78,10 +78,10 @@ impl fmt::Display for Untaken {
         let others = self.others.map(|count| ("other keys".to_owned(), count));
         let all: Vec<_> = self.keys().map(|(key, count)| (name(key), count)).chain(others).collect();
         f.write_str("no column takes")?;
-        for (place, alike) in all.chunk_by(|(_, one), (_, other)| one == other).enumerate() {
+        for (index, alike) in all.chunk_by(|(_, one), (_, other)| one == other).enumerate() {
             let Some((_, UntakenCount { records, first, .. })) = alike.first() else { continue };
             let names = alike.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
-            let comma = if place == 0 { "" } else { "," };
+            let comma = if index == 0 { "" } else { "," };
             let records = counted(*records, "record");
             write!(f, "{comma} {names} (in {records}, first in record {first})")?;
         }
@@ -105,34 +105,34 @@ impl TableSet {
         self.0 == 0
     }
 
-    fn meets(self, other: TableSet) -> bool {
+    fn intersects(self, other: TableSet) -> bool {
         self.0 & other.0 != 0
     }
 }
 
 /// A node in the tree of the JSON paths that a plan reads.
 #[derive(Debug, Default)]
-struct Place {
+struct PathNode {
     /// The tables that store the whole value at this path.
     whole: TableSet,
     /// The tables that store a part of it.
     part: TableSet,
     keys: Vec<String>,
     /// One for each key.
-    below: Vec<Place>,
+    below: Vec<PathNode>,
 }
 
 /// The JSON paths whose values a plan's tables store.
 #[derive(Debug)]
 pub(crate) struct Taken {
-    root: Place,
+    root: PathNode,
     /// For each key of the projection, the tables that store its whole value. This avoids a search for nearly every
     /// value.
     whole: Vec<TableSet>,
 }
 
 /// The traversal of one record in search of unmapped values.
-struct Search<'a> {
+struct Traversal<'a> {
     untaken: &'a mut Untaken,
     id: TransId,
     tables: TableSet,
@@ -144,7 +144,7 @@ struct Search<'a> {
 impl Taken {
     /// Documents must be parsed with these `keys`.
     pub(crate) fn new(plan: &Plan, keys: &Keys) -> Taken {
-        let mut root = Place::default();
+        let mut root = PathNode::default();
         if let Numbering::Fields(fields) = &plan.numbering {
             // Each table has it as `block_number`.
             for field in fields {
@@ -152,68 +152,68 @@ impl Taken {
             }
         }
         for (number, table) in plan.tables.iter().enumerate() {
-            table.kept_places().for_each(|place| root.add(place, TableSet::default().with(number)));
+            table.stored_paths().for_each(|path| root.add(path, TableSet::default().with(number)));
         }
-        let whole = |key: &String| root.find(key, &mut 0).map(|place| place.whole).unwrap_or_default();
+        let whole = |key: &String| root.find(key, &mut 0).map(|node| node.whole).unwrap_or_default();
         Taken { whole: keys.named().iter().map(whole).collect(), root }
     }
 
     /// Counts a record's values that none of `tables` stores. These are the tables that got a row for it.
     pub(crate) fn count(&self, untaken: &mut Untaken, id: TransId, document: &Json<'_>, tables: TableSet) {
-        let mut search = Search { untaken, id, tables, above: String::new(), next: 0 };
+        let mut traversal = Traversal { untaken, id, tables, above: String::new(), next: 0 };
         let Json::Fields(keys, values) = document else {
-            if !search.enter(&self.root, document) {
-                search.note("");
+            if !traversal.enter(&self.root, document) {
+                traversal.note("");
             }
             return;
         };
         for ((key, value), whole) in keys.iter().zip(values).zip(&self.whole) {
-            if !whole.meets(tables) {
-                search.visit(&self.root, key, value, &mut 0);
+            if !whole.intersects(tables) {
+                traversal.visit(&self.root, key, value, &mut 0);
             }
         }
-        values.iter().skip(keys.len()).filter_map(Json::text).for_each(|key| search.note(key));
+        values.iter().skip(keys.len()).filter_map(Json::text).for_each(|key| traversal.note(key));
     }
 }
 
-impl Place {
+impl PathNode {
     fn add(&mut self, path: &JsonPath, tables: TableSet) {
-        let mut place = self;
+        let mut node = self;
         for key in path.as_str().split('.') {
-            place.part.0 |= tables.0;
-            let at = place_of(&place.keys, key, &mut 0).unwrap_or_else(|| {
-                place.keys.push(key.to_owned());
-                place.below.push(Place::default());
-                place.below.len() - 1
+            node.part.0 |= tables.0;
+            let at = index_of(&node.keys, key, &mut 0).unwrap_or_else(|| {
+                node.keys.push(key.to_owned());
+                node.below.push(PathNode::default());
+                node.below.len() - 1
             });
-            let Some(below) = place.below.get_mut(at) else { return };
-            place = below;
+            let Some(below) = node.below.get_mut(at) else { return };
+            node = below;
         }
-        place.whole.0 |= tables.0;
+        node.whole.0 |= tables.0;
     }
 
     /// Returns the node for a record's key. A key with dots descends several levels, as a path does.
-    fn find(&self, key: &str, next: &mut usize) -> Option<&Place> {
-        if let Some(at) = place_of(&self.keys, key, next) {
+    fn find(&self, key: &str, next: &mut usize) -> Option<&PathNode> {
+        if let Some(at) = index_of(&self.keys, key, next) {
             return self.below.get(at);
         }
         let (first, rest) = key.split_once('.')?;
-        self.below.get(place_of(&self.keys, first, &mut 0)?)?.find(rest, &mut 0)
+        self.below.get(index_of(&self.keys, first, &mut 0)?)?.find(rest, &mut 0)
     }
 }
 
-impl Search<'_> {
+impl Traversal<'_> {
     /// Visits the values in an object or a list. Returns false for any other value.
-    fn enter(&mut self, place: &Place, value: &Json<'_>) -> bool {
+    fn enter(&mut self, node: &PathNode, value: &Json<'_>) -> bool {
         let next = &mut 0;
         match value {
-            Json::Map(entries) => entries.iter().for_each(|(key, value)| self.visit(place, key, value, next)),
+            Json::Map(entries) => entries.iter().for_each(|(key, value)| self.visit(node, key, value, next)),
             Json::List(items) => {
                 let mut key = String::new();
                 for (index, item) in items.iter().enumerate() {
                     key.clear();
                     let _never_fails = write!(key, "{index}");
-                    self.visit(place, &key, item, next);
+                    self.visit(node, &key, item, next);
                 }
             }
             _ => return false,
@@ -221,16 +221,16 @@ impl Search<'_> {
         true
     }
 
-    fn visit(&mut self, above: &Place, key: &str, value: &Json<'_>, next: &mut usize) {
+    fn visit(&mut self, above: &PathNode, key: &str, value: &Json<'_>, next: &mut usize) {
         if matches!(value, Json::Null) {
             return;
         }
         match above.find(key, next) {
-            Some(place) if place.whole.meets(self.tables) => {}
-            Some(place) if place.part.meets(self.tables) => {
+            Some(node) if node.whole.intersects(self.tables) => {}
+            Some(node) if node.part.intersects(self.tables) => {
                 let length = self.above.len();
                 self.above.extend([key, "."]);
-                let has_parts = self.enter(place, value);
+                let has_parts = self.enter(node, value);
                 self.above.truncate(length);
                 if !has_parts {
                     self.note(key);

@@ -11,7 +11,7 @@ use crate::shape::Shape;
 use crate::values::envelope::Envelope;
 use crate::values::json::Json;
 use crate::values::json_path::{JsonPath, Keys};
-use crate::values::value::{shown, whole};
+use crate::values::value::{integer, preview};
 
 /// Longer payloads are not parsed as JSON, because their parsed values would need many times their size.
 const JSON_BYTES_MAX: usize = 16 << 20;
@@ -46,7 +46,7 @@ pub(crate) struct Walk {
 
 /// The block to which a record is assigned.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Placed {
+pub(crate) struct AssignedBlock {
     pub(crate) block: u64,
     /// Why the record has no valid block number. It is then assigned to the current block.
     pub(crate) misfit: Option<String>,
@@ -68,7 +68,7 @@ pub(crate) fn document_to_walk<'a>(
     type_no: u32,
     bytes: &'a [u8],
 ) -> Document<'a> {
-    if plan.walks_json(type_no) {
+    if plan.has_block_fields(type_no) {
         parse(Envelope::value_of(TypeNo(type_no), bytes), keys)
     } else {
         Ok(Json::Null)
@@ -77,18 +77,18 @@ pub(crate) fn document_to_walk<'a>(
 
 /// Returns the keys that have block numbers and links.
 pub(crate) fn keys_to_walk(plan: &Plan) -> Keys {
-    Keys::of(places_to_walk(plan))
+    Keys::of(cursor_paths(plan))
 }
 
 /// Returns the keys that the cursor and the tables read. Unless a table keeps every record, the projection includes
 /// the names of all other keys, so that unmapped values can be reported.
 pub(crate) fn keys(plan: &Plan) -> Keys {
-    let tables = plan.tables.iter().flat_map(Table::places);
-    let keys = Keys::of(places_to_walk(plan).chain(tables));
+    let tables = plan.tables.iter().flat_map(Table::paths);
+    let keys = Keys::of(cursor_paths(plan).chain(tables));
     if plan.keeps_records() { keys } else { keys.with_names() }
 }
 
-fn places_to_walk(plan: &Plan) -> impl Iterator<Item = &JsonPath> {
+fn cursor_paths(plan: &Plan) -> impl Iterator<Item = &JsonPath> {
     let numbering = if let Numbering::Fields(fields) = &plan.numbering { fields.as_slice() } else { &[] };
     numbering.iter().chain(plan.parent.iter().flat_map(|parent| [&parent.hash, &parent.parent]))
 }
@@ -147,34 +147,34 @@ impl Walk {
         id: TransId,
         type_no: u32,
         document: &Document<'_>,
-    ) -> Result<Placed, Halt> {
+    ) -> Result<AssignedBlock, Halt> {
         // The fast path: in most plans each record is a block, and there are no links.
         if matches!((&plan.numbering, &plan.parent), (Numbering::OnePerBlock, None))
             && !self.is_broken
-            && let Some(block) = self.own_block(plan, id).filter(|block| *block >= self.least)
+            && let Some(block) = self.block_of_id(plan, id).filter(|block| *block >= self.least)
         {
             self.least = block;
-            return Ok(Placed { block, misfit: None });
+            return Ok(AssignedBlock { block, misfit: None });
         }
-        self.step_by_any_plan(plan, id, type_no, document)
+        self.step_general(plan, id, type_no, document)
     }
 
     /// Returns a record's block under `one-per-block` numbering, unless the number would be too large.
     #[inline]
-    fn own_block(&self, plan: &Plan, id: TransId) -> Option<u64> {
+    fn block_of_id(&self, plan: &Plan, id: TransId) -> Option<u64> {
         let block = plan.first_block.checked_add(id.get().wrapping_add(self.shift).saturating_sub(1));
         block.filter(|block| *block <= BLOCK_MAX)
     }
 
-    fn step_by_any_plan(
+    fn step_general(
         &mut self,
         plan: &Plan,
         id: TransId,
         type_no: u32,
         document: &Document<'_>,
-    ) -> Result<Placed, Halt> {
+    ) -> Result<AssignedBlock, Halt> {
         if let Some(halt) = self.halt.as_ref().filter(|_| self.is_broken) {
-            return Ok(Placed {
+            return Ok(AssignedBlock {
                 block: self.least,
                 misfit: Some(format!("sealing stops before it: {halt}")),
             });
@@ -187,7 +187,7 @@ impl Walk {
                 if self.halt.is_none() || self.is_broken {
                     self.halt = Some(halt);
                 }
-                Ok(Placed { block: self.least, misfit })
+                Ok(AssignedBlock { block: self.least, misfit })
             }
             placed => placed,
         }
@@ -199,7 +199,7 @@ impl Walk {
         id: TransId,
         type_no: u32,
         document: &Document<'_>,
-    ) -> Result<Placed, Halt> {
+    ) -> Result<AssignedBlock, Halt> {
         let before = self.least;
         let mut placed = self.step_unlinked(plan, id, document)?;
         self.is_repeated &= placed.block == before;
@@ -229,18 +229,19 @@ impl Walk {
         plan: &Plan,
         id: TransId,
         document: &Document<'_>,
-    ) -> Result<Placed, Halt> {
+    ) -> Result<AssignedBlock, Halt> {
         let placed = match &plan.numbering {
-            Numbering::OnePerBlock => {
-                Placed { block: self.own_block(plan, id).ok_or(Halt::NumberTooLarge { id })?, misfit: None }
-            }
+            Numbering::OnePerBlock => AssignedBlock {
+                block: self.block_of_id(plan, id).ok_or(Halt::NumberTooLarge { id })?,
+                misfit: None,
+            },
             Numbering::Fields(fields) => match named_block(fields, document) {
                 Ok(block) if block < self.least && plan.late == Late::Reject => {
                     let misfit = format!("it names block {block}, and {} was reached before it", self.least);
-                    Placed { block: self.least, misfit: Some(misfit) }
+                    AssignedBlock { block: self.least, misfit: Some(misfit) }
                 }
-                Ok(block) => Placed { block, misfit: None },
-                Err(misfit) => Placed { block: self.least, misfit: Some(misfit) },
+                Ok(block) => AssignedBlock { block, misfit: None },
+                Err(misfit) => AssignedBlock { block: self.least, misfit: Some(misfit) },
             },
         };
 
@@ -290,9 +291,9 @@ fn named_block(fields: &[JsonPath], document: &Document<'_>) -> Result<u64, Stri
         let names: Vec<&str> = fields.iter().map(JsonPath::as_str).collect();
         return Err(format!("it names no block: there is no {}", names.join(" or ")));
     };
-    let number = whole(value).and_then(|number| u64::try_from(number).ok());
+    let number = integer(value).and_then(|number| u64::try_from(number).ok());
     let number = number.filter(|number| *number <= BLOCK_MAX);
-    number.ok_or_else(|| format!("it names no block: {} is {}", field.as_str(), shown(value)))
+    number.ok_or_else(|| format!("it names no block: {} is {}", field.as_str(), preview(value)))
 }
 
 #[cfg(test)]

@@ -6,8 +6,8 @@ use text_fields::Timestamp;
 
 use crate::shape::document::{quoted, text_of};
 use crate::shape::kind::{DIGITS_MAX, Kind};
-use crate::shape::names::{is_data, names_date, names_id, names_time};
-use crate::shape::number::{Number, WHOLE_IN_DOUBLE_MAX};
+use crate::shape::names::{is_date_key, is_id_key, is_time_key, looks_like_data};
+use crate::shape::number::{EXACT_INTEGER_MAX, Number};
 use crate::shape::time::{Form, MICROS, MICROS_IN_DAY, Time, Unit, is_calendar_hour};
 use crate::shape::time_pattern;
 use crate::shape::tree::{DEPTH_MAX, Node};
@@ -18,11 +18,11 @@ use crate::values::value::Cell;
 ///
 /// `key` is the last key of the column's path, which has `depth` steps. An object with more than `fields_max` keys
 /// becomes JSON.
-pub(super) fn first_kind(key: &str, depth: usize, fields_max: usize, value: &Json<'_>) -> (Kind, bool) {
+pub(super) fn infer_kind(key: &str, depth: usize, fields_max: usize, value: &Json<'_>) -> (Kind, bool) {
     let kind = match (value, Time::of(value).map(|time| time.form)) {
-        (Json::Unbuilt(_), _) => Kind::Json,
+        (Json::Unparsed(_), _) => Kind::Json,
         (Json::Map(_) | Json::List(_), _) if depth >= DEPTH_MAX => Kind::Json,
-        (Json::Map(all), _) if all.len() > fields_max || all.iter().any(|(key, _)| is_data(key)) => {
+        (Json::Map(all), _) if all.len() > fields_max || all.iter().any(|(key, _)| looks_like_data(key)) => {
             Kind::Json
         }
         (Json::Map(_), _) => Kind::Struct,
@@ -31,26 +31,26 @@ pub(super) fn first_kind(key: &str, depth: usize, fields_max: usize, value: &Jso
         (_, Some(Form::Day)) => Kind::Date,
         (_, Some(Form::Text { zone, .. })) if zone.is_empty() => Kind::LocalTime,
         (_, Some(Form::Text { .. })) => Kind::Time,
-        (_, Some(Form::Count(_))) if is_calendar_hour(value) && names_date(key) => Kind::Long,
-        (_, Some(Form::Count(unit))) if names_time(key, &unit) => Kind::Time,
+        (_, Some(Form::Count(_))) if is_calendar_hour(value) && is_date_key(key) => Kind::Long,
+        (_, Some(Form::Count(unit))) if is_time_key(key, &unit) => Kind::Time,
         (Json::Text(_), _) => Kind::Text,
         _ => Number::of(value).map_or(Kind::Text, kind_of_number),
     };
-    (kind, kind == Kind::Long && !names_id(key))
+    (kind, kind == Kind::Long && !is_id_key(key))
 }
 
 fn kind_of_number(number: Number<'_>) -> Kind {
-    match number.units(DIGITS_MAX, 0) {
+    match number.unscaled(DIGITS_MAX, 0) {
         _ if number.is_written_as_fraction() => Kind::Double,
-        Some(whole) if whole.unsigned_abs() <= WHOLE_IN_DOUBLE_MAX => Kind::Long,
+        Some(integer) if integer.unsigned_abs() <= EXACT_INTEGER_MAX => Kind::Long,
         Some(_) => Kind::Decimal(DIGITS_MAX, 0),
         None => Kind::Text,
     }
 }
 
 /// Reads `"true"`, `"FALSE"`, `1` and `"0"`.
-fn spelt_bool(value: &Json<'_>) -> Option<bool> {
-    match value.compared()?.to_ascii_lowercase().as_str() {
+fn parse_bool(value: &Json<'_>) -> Option<bool> {
+    match value.comparison_text()?.to_ascii_lowercase().as_str() {
         "true" | "1" => Some(true),
         "false" | "0" => Some(false),
         _ => None,
@@ -68,13 +68,13 @@ impl Node {
                 Some((Cell::Text(text_of(value).into()), self.kind == Kind::Json))
             }
             (Kind::Bool, Json::Bool(is_true)) => Some((Cell::Bool(*is_true), true)),
-            (Kind::Bool, _) if self.is_pinned => Some((Cell::Bool(spelt_bool(value)?), false)),
-            _ if self.zone.is_some() => Some((Cell::Whole(self.zoned_micros(value)?.into()), false)),
+            (Kind::Bool, _) if self.is_pinned => Some((Cell::Bool(parse_bool(value)?), false)),
+            _ if self.zone.is_some() => Some((Cell::Integer(self.zoned_micros(value)?.into()), false)),
             _ if let Some(unit) = self.unit => self.counted_cell(unit, value),
             _ if self.format.is_some() => self.formatted_cell(value),
             (Kind::Date | Kind::Time | Kind::LocalTime, _) => Time::of(value)
                 .or_else(|| time_pattern::read(value.text().filter(|_| self.is_pinned)?))
-                .filter(|time| self.takes(time))
+                .filter(|time| self.accepts(time))
                 .map(|time| self.time_cell(&time, value)),
             (Kind::Double, Json::Text(text)) if let Some(mark) = self.decimal_mark => {
                 Some((Cell::F64(mark.read(text)?), false))
@@ -89,7 +89,7 @@ impl Node {
 
     /// Returns whether the column accepts a timestamp: the user pinned its type, or the conversion keeps date and
     /// time of day.
-    fn takes(&self, time: &Time<'_>) -> bool {
+    fn accepts(&self, time: &Time<'_>) -> bool {
         let has_no_offset = match &time.form {
             Form::Text { zone, .. } => zone.is_empty(),
             Form::Pattern { minutes, .. } => *minutes == 0,
@@ -109,23 +109,23 @@ impl Node {
 
     fn time_cell(&mut self, time: &Time<'_>, value: &Json<'_>) -> (Cell<'static>, bool) {
         if self.kind == Kind::Date {
-            return (Cell::Whole(time.micros.div_euclid(MICROS_IN_DAY).into()), time.form == Form::Day);
+            return (Cell::Integer(time.micros.div_euclid(MICROS_IN_DAY).into()), time.form == Form::Day);
         }
         let form = self.form.get_or_insert_with(|| time.form.owned());
         let is_exact = match form {
             Form::Pattern { .. } | Form::Quoted(_) => {
                 value.text().is_some_and(|text| form.write(time.micros) == Some(quoted(text)))
             }
-            _ => time.is_whole && time.form == *form,
+            _ => time.is_lossless && time.form == *form,
         };
-        (Cell::Whole(time.micros.into()), is_exact)
+        (Cell::Integer(time.micros.into()), is_exact)
     }
 
     /// Parses a value with the pinned format, or else as RFC 3339. A number is not implicitly a Unix timestamp.
     fn formatted_cell(&mut self, value: &Json<'_>) -> Option<(Cell<'static>, bool)> {
         let format = self.format.as_ref()?;
         let standard = || Some(Timestamp { micros: Time::of(value)?.micros, offset_minutes: 0 });
-        let read = format.read(&value.compared()?).or_else(|| value.text().and_then(|_| standard()));
+        let read = format.read(&value.comparison_text()?).or_else(|| value.text().and_then(|_| standard()));
         let Timestamp { micros, offset_minutes } = read.filter(|read| MICROS.contains(&read.micros))?;
         let unit = if self.kind == Kind::Date { MICROS_IN_DAY } else { 1 };
 
@@ -138,23 +138,23 @@ impl Node {
 
         let cell = micros.div_euclid(unit);
         let is_exact = value.text().is_some_and(|text| format.writes(self.timestamp(cell * unit), text));
-        Some((Cell::Whole(cell.into()), is_exact))
+        Some((Cell::Integer(cell.into()), is_exact))
     }
 
     /// Parses a Unix timestamp in the pinned unit, or else RFC 3339.
     fn counted_cell(&self, unit: Unit, value: &Json<'_>) -> Option<(Cell<'static>, bool)> {
-        let (micros, is_whole) = match Number::of(value) {
+        let (micros, is_lossless) = match Number::of(value) {
             Some(count) => unit.read(count)?,
             None => (Time::of(value)?.micros, false),
         };
         let step = if self.kind == Kind::Date { MICROS_IN_DAY } else { 1 };
-        let is_exact = is_whole && micros % step == 0 && value.text().is_none();
-        Some((Cell::Whole(micros.div_euclid(step).into()), is_exact))
+        let is_exact = is_lossless && micros % step == 0 && value.text().is_none();
+        Some((Cell::Integer(micros.div_euclid(step).into()), is_exact))
     }
 
     fn zoned_micros(&self, value: &Json<'_>) -> Option<i64> {
         let (micros, has_zone) = match &self.format {
-            Some(format) => match format.read(&value.compared()?) {
+            Some(format) => match format.read(&value.comparison_text()?) {
                 Some(read) => (read.micros, false),
                 None => value.text().and_then(|_| time_pattern::read_any(value))?,
             },
@@ -180,24 +180,24 @@ impl Node {
     }
 
     /// Splits a timestamp into its microseconds and its sub-microsecond digits, if the cell would lose nothing else.
-    pub(super) fn finer<'v>(&self, value: &'v Json<'_>) -> Option<(i64, Cow<'v, str>)> {
+    pub(super) fn sub_micros<'v>(&self, value: &'v Json<'_>) -> Option<(i64, Cow<'v, str>)> {
         let form = self.form.as_ref().filter(|_| matches!(self.kind, Kind::Time | Kind::LocalTime))?;
-        let time = Time::of(value).filter(|time| self.takes(time))?;
-        let is_exact = time.is_whole && time.form == *form;
-        Some((time.micros, time.finer_digits(value, form).filter(|_| !is_exact)?))
+        let time = Time::of(value).filter(|time| self.accepts(time))?;
+        let is_exact = time.is_lossless && time.form == *form;
+        Some((time.micros, time.sub_micro_digits(value, form).filter(|_| !is_exact)?))
     }
 
     #[inline]
     fn number_cell(&mut self, number: Number<'_>, record: u64) -> Option<(Cell<'static>, bool)> {
         if let Kind::Decimal(digits, scale) = self.kind {
-            return Some((Cell::Whole(number.units(digits, scale)?), true));
+            return Some((Cell::Integer(number.unscaled(digits, scale)?), true));
         }
 
-        if let Some(whole) = number.units(DIGITS_MAX, 0).filter(|_| self.kind == Kind::Long) {
+        if let Some(integer) = number.unscaled(DIGITS_MAX, 0).filter(|_| self.kind == Kind::Long) {
             // Widening would round an integer beyond 2^53, so such a value removes the twin, and the column stays a
             // long.
-            self.has_twin &= whole.unsigned_abs() <= WHOLE_IN_DOUBLE_MAX;
-            return i64::try_from(whole).is_ok().then_some((Cell::Whole(whole), true));
+            self.has_twin &= integer.unsigned_abs() <= EXACT_INTEGER_MAX;
+            return i64::try_from(integer).is_ok().then_some((Cell::Integer(integer), true));
         }
 
         let (double, is_exact) = number.double().filter(|_| self.kind == Kind::Double || self.has_twin)?;
@@ -225,25 +225,27 @@ impl Node {
         // The column's first value may have been a number, such as a duration, that only looked like a Unix timestamp.
         let is_count = self.kind == Kind::Time && matches!(self.form, Some(Form::Count(_)));
 
-        let mend = match Number::of(value).filter(|_| is_numeric || is_count) {
+        let suggested_kind = match Number::of(value).filter(|_| is_numeric || is_count) {
             _ if self.kind.is_nested() => Kind::Json,
-            _ if self.has_pinned_spelling() => Kind::Text,
-            _ if self.kind == Kind::Bool && spelt_bool(value).is_some() => Kind::Bool,
+            _ if self.has_pinned_time_syntax() => Kind::Text,
+            _ if self.kind == Kind::Bool && parse_bool(value).is_some() => Kind::Bool,
             _ if matches!(self.kind, Kind::Date | Kind::LocalTime | Kind::Time) && is_time() => Kind::Time,
             Some(number) if is_count => {
-                let is_long = number.units(DIGITS_MAX, 0).is_some_and(|whole| i64::try_from(whole).is_ok());
+                let is_long =
+                    number.unscaled(DIGITS_MAX, 0).is_some_and(|integer| i64::try_from(integer).is_ok());
                 if is_long { Kind::Long } else { number.double().map_or(Kind::Text, |_| Kind::Double) }
             }
-            Some(number) if number.units(DIGITS_MAX, scale).is_some() => Kind::Decimal(DIGITS_MAX, scale),
-            Some(number) if number.units(DIGITS_MAX, 9).is_some() => Kind::Decimal(DIGITS_MAX, 9),
+            Some(number) if number.unscaled(DIGITS_MAX, scale).is_some() => Kind::Decimal(DIGITS_MAX, scale),
+            Some(number) if number.unscaled(DIGITS_MAX, 9).is_some() => Kind::Decimal(DIGITS_MAX, 9),
             _ => Kind::Text,
         };
 
         self.tally.misfits.add(record);
-        self.tally.mend = Some(match (self.tally.mend.unwrap_or(mend), mend) {
-            (known, _) if known == mend => mend,
-            (Kind::Long | Kind::Double, Kind::Long | Kind::Double) => Kind::Double,
-            _ => Kind::Text,
-        });
+        self.tally.suggested_kind =
+            Some(match (self.tally.suggested_kind.unwrap_or(suggested_kind), suggested_kind) {
+                (known, _) if known == suggested_kind => suggested_kind,
+                (Kind::Long | Kind::Double, Kind::Long | Kind::Double) => Kind::Double,
+                _ => Kind::Text,
+            });
     }
 }

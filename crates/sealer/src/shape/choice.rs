@@ -8,7 +8,7 @@ use text_fields::{LineFormat, TimeFormat, TimeZone};
 
 use crate::shape::decimal_mark::DecimalMark;
 use crate::shape::kind::Kind;
-use crate::shape::names::{TEXT, is_data};
+use crate::shape::names::{TEXT, looks_like_data};
 use crate::shape::time::Unit;
 
 /// What a pin does with its column.
@@ -91,7 +91,7 @@ impl FromStr for Parser {
         }
         let format: LineFormat = text.parse()?;
         if let Some(pattern) = format.pattern()
-            && let Some(key) = pattern.keys().find(|key| *key == TEXT || is_data(key))
+            && let Some(key) = pattern.keys().find(|key| *key == TEXT || looks_like_data(key))
         {
             return Err(format!("<{key}> would get no column of its own: give it another name"));
         }

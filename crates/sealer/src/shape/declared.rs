@@ -3,10 +3,10 @@
 
 use crate::shape::document::parse;
 use crate::shape::kind::Kind;
-use crate::shape::names::{is_data, plain_name};
+use crate::shape::names::{looks_like_data, plain_name};
 use crate::shape::pins::{ITEMS, Pin, path_text};
 use crate::shape::tree::{LEAVES_MAX, Node, Shape};
-use crate::values::json::Bounds;
+use crate::values::json::Limits;
 
 /// The state of a declared column.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub enum Declared {
 impl Kind {
     /// Returns whether a column that is pinned as this type has the same cell for two JSON values.
     pub fn gives_same_cell(self, one: &str, other: &str) -> bool {
-        let values = [one, other].map(|json| parse(json.as_bytes(), Bounds::NONE));
+        let values = [one, other].map(|json| parse(json.as_bytes(), Limits::NONE));
         let [Some((one, _)), Some((other, _))] = &values else { return false };
         let mut column = Node::new(0, "", String::new(), self, 0);
         column.is_pinned = true;
@@ -40,14 +40,14 @@ impl Pin {
 
     /// Returns whether a key gets a column only if it is pinned, because it looks like data.
     pub fn is_needed_for(key: &str) -> bool {
-        is_data(key)
+        looks_like_data(key)
     }
 }
 
 impl Shape {
     /// Returns the SQL name that a key gets without a pin, unless another column has that name.
     pub fn default_name(key: &str) -> Option<String> {
-        (!is_data(key)).then(|| plain_name(key))
+        (!looks_like_data(key)).then(|| plain_name(key))
     }
 
     /// Returns the state of each of the `declared` columns, in order. `shape` is `None` for a table without records.

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::mem;
 
-use crate::values::json::{Bounds, Json};
+use crate::values::json::{Json, Limits};
 
 /// Longer records are kept as bytes, because their parsed values would need many times their size.
 pub(super) const PARSED_BYTES_MAX: usize = 16 << 20;
@@ -13,30 +13,27 @@ pub(super) const PARSED_BYTES_MAX: usize = 16 << 20;
 const FEW_KEYS: usize = 24;
 
 /// Parses a record. Also returns whether parsing lost information: a duplicate key, or `NaN`.
-pub(super) fn parse(bytes: &[u8], bounds: Bounds) -> Option<(Json<'_>, bool)> {
-    let (mut value, has_no_number) =
-        Json::parse_leniently(bytes.get(..).filter(|all| all.len() <= PARSED_BYTES_MAX)?, bounds)?;
-    let has_equal_keys = keep_last_of_equal_keys(&mut value);
-    Some((value, has_no_number || has_equal_keys))
+pub(super) fn parse(bytes: &[u8], limits: Limits) -> Option<(Json<'_>, bool)> {
+    let (mut value, has_non_finite) =
+        Json::parse_leniently(bytes.get(..).filter(|all| all.len() <= PARSED_BYTES_MAX)?, limits)?;
+    let has_duplicate_keys = deduplicate_keys(&mut value);
+    Some((value, has_non_finite || has_duplicate_keys))
 }
 
 /// Keeps only the last value of each duplicate key. Returns whether there were duplicates.
-fn keep_last_of_equal_keys(value: &mut Json<'_>) -> bool {
+fn deduplicate_keys(value: &mut Json<'_>) -> bool {
     match value {
-        Json::List(items) => {
-            items.iter_mut().fold(false, |found, item| keep_last_of_equal_keys(item) | found)
-        }
+        Json::List(items) => items.iter_mut().fold(false, |found, item| deduplicate_keys(item) | found),
         Json::Map(entries) => {
-            let found =
-                entries.iter_mut().fold(false, |found, (_, item)| keep_last_of_equal_keys(item) | found);
-            if entries.len() <= FEW_KEYS && !has_equal_keys(entries) {
+            let found = entries.iter_mut().fold(false, |found, (_, item)| deduplicate_keys(item) | found);
+            if entries.len() <= FEW_KEYS && !has_duplicate_keys(entries) {
                 return found;
             }
             let all = entries.len();
-            let mut places = HashMap::with_capacity(entries.len());
+            let mut indexes = HashMap::with_capacity(entries.len());
             for (key, item) in mem::take(entries) {
-                let place = *places.entry(key.clone()).or_insert(entries.len());
-                match entries.get_mut(place) {
+                let index = *indexes.entry(key.clone()).or_insert(entries.len());
+                match entries.get_mut(index) {
                     Some((_, earlier)) => *earlier = item,
                     None => entries.push((key, item)),
                 }
@@ -47,17 +44,17 @@ fn keep_last_of_equal_keys(value: &mut Json<'_>) -> bool {
     }
 }
 
-fn has_equal_keys(entries: &[(Cow<'_, str>, Json<'_>)]) -> bool {
+fn has_duplicate_keys(entries: &[(Cow<'_, str>, Json<'_>)]) -> bool {
     entries.iter().enumerate().any(|(at, (key, _))| entries.iter().take(at).any(|(other, _)| other == key))
 }
 
 /// Returns whether a value is empty, and so implies no type: null, `[]`, `{}`, or any nesting of those.
 #[inline]
-pub(super) fn is_void(value: &Json<'_>) -> bool {
+pub(super) fn is_empty_value(value: &Json<'_>) -> bool {
     match value {
         Json::Null => true,
-        Json::List(items) => items.iter().all(is_void),
-        Json::Map(entries) => entries.iter().all(|(_, item)| is_void(item)),
+        Json::List(items) => items.iter().all(is_empty_value),
+        Json::Map(entries) => entries.iter().all(|(_, item)| is_empty_value(item)),
         _ => false,
     }
 }
@@ -73,22 +70,22 @@ fn write(value: &Json<'_>, out: &mut String) {
     match value {
         Json::List(items) => {
             out.push('[');
-            for (place, item) in items.iter().enumerate() {
-                out.push_str(if place == 0 { "" } else { "," });
+            for (index, item) in items.iter().enumerate() {
+                out.push_str(if index == 0 { "" } else { "," });
                 write(item, out);
             }
             out.push(']');
         }
         Json::Map(entries) => {
             out.push('{');
-            for (place, (key, item)) in entries.iter().enumerate() {
-                out.extend([if place == 0 { "" } else { "," }, &quoted(key), ":"]);
+            for (index, (key, item)) in entries.iter().enumerate() {
+                out.extend([if index == 0 { "" } else { "," }, &quoted(key), ":"]);
                 write(item, out);
             }
             out.push('}');
         }
-        Json::Unbuilt(text) => out.push_str(text),
-        single => out.push_str(&single.to_string()),
+        Json::Unparsed(text) => out.push_str(text),
+        scalar => out.push_str(&scalar.to_string()),
     }
 }
 

@@ -31,7 +31,7 @@ impl Shape {
     pub fn effect_of_drop(&self, pin: &Pin) -> DropEffect {
         let columns: Vec<String> = self.columns_dropped_by(pin).iter().map(|path| text(path)).collect();
         let path = pin.path();
-        let places = self.places_without_columns(pin);
+        let places = self.json_columns_above(pin);
         let old_values = match self.pin_on(&pin.path) {
             _ if !columns.is_empty() => {
                 format!("removed with the column {}", columns.join(" and the column "))
@@ -48,7 +48,7 @@ impl Shape {
     }
 
     /// Returns the columns whose JSON may contain the dropped key. The schema does not track keys within JSON.
-    pub(super) fn places_without_columns(&self, pin: &Pin) -> Vec<String> {
+    pub(super) fn json_columns_above(&self, pin: &Pin) -> Vec<String> {
         let above = self.columns_above(pin);
         let has_json =
             |node: &Node| node.kind == Kind::Json || (node.kind == Kind::Text && node.tally.conversions > 0);

@@ -6,13 +6,13 @@
 use rtrans::Record;
 use text_fields::{Edit, Splice, offset_in};
 
-use crate::shape::bounds::VALUES_MAX;
 use crate::shape::choice::Parser;
 use crate::shape::document::parse;
+use crate::shape::envelopes::unframed;
 use crate::shape::lines::{as_text, may_be_line, relocate_to_json, relocate_to_record, repaired};
 use crate::shape::names::TEXT;
 use crate::shape::pins::{Pin, keys_of};
-use crate::shape::sent::unframed;
+use crate::shape::record_limits::VALUES_MAX;
 use crate::shape::tree::{PastDrop, Shape};
 use crate::values::envelope::Envelope;
 use crate::values::json::Json;
@@ -191,7 +191,7 @@ impl Filter {
             b'{' => self.object(whole, json, splices),
             b'[' => Json::each_item(json, |item| self.valid_value(whole, item, splices)),
             b'"' if self.parser.is_some() => {
-                let mut within = self.string(Json::single_at(json, 0)?.0.text()?);
+                let mut within = self.string(Json::scalar_at(json, 0)?.0.text()?);
                 relocate_to_json(&mut within, offset_in(whole, json), json);
                 splices.append(&mut within);
                 Some(())
@@ -229,7 +229,7 @@ impl Filter {
 
 fn is_line(value: &[u8], has_envelope: bool) -> bool {
     let parsed = parse(value, VALUES_MAX);
-    let mended = if parsed.is_none() { repaired(value) } else { None };
-    let parsed = parsed.or_else(|| parse(mended.as_ref()?, VALUES_MAX));
+    let repaired_json = if parsed.is_none() { repaired(value) } else { None };
+    let parsed = parsed.or_else(|| parse(repaired_json.as_ref()?, VALUES_MAX));
     may_be_line(value, parsed.as_ref().map(|(json, _)| json), has_envelope)
 }

@@ -4,13 +4,13 @@ use rtrans::{RecordRef, TransId, TypeNo};
 
 use crate::shape::names::TEXT;
 use crate::shape::pins::Pin;
-use crate::shape::rows::Rows;
+use crate::shape::rows::RowBuilder;
 use crate::shape::tree::{Shape, Trial};
 
 /// Runs schema inference on records, and keeps only the resulting schema.
 #[derive(Debug)]
 pub struct DryRun {
-    rows: Rows,
+    rows: RowBuilder,
     next: TransId,
 }
 
@@ -53,7 +53,7 @@ impl DryRun {
         for pin in pins {
             shape.pin(pin);
         }
-        DryRun { rows: Rows::new(shape), next: TransId::FIRST }
+        DryRun { rows: RowBuilder::new(shape), next: TransId::FIRST }
     }
 
     /// Adds the next record.

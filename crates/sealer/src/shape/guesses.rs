@@ -80,16 +80,16 @@ impl Pin {
         self.guess.as_ref()?.position
     }
 
-    /// Serializes the type together with the attributes of a guess, for [`Pin::parse_whole`].
-    pub(crate) fn whole_type_text(&self) -> String {
+    /// Serializes the type together with the attributes of a guess, for [`Pin::parse_stored`].
+    pub(crate) fn stored_type_text(&self) -> String {
         match &self.guess {
             Some(guess) => serde_json::to_string(&(guess, &self.choice)).expect("a guess becomes JSON"),
             None => self.type_text(),
         }
     }
 
-    /// Reads what [`Pin::path`] and [`Pin::whole_type_text`] have written.
-    pub(crate) fn parse_whole(path: &str, text: &str) -> Result<Pin, String> {
+    /// Reads what [`Pin::path`] and [`Pin::stored_type_text`] have written.
+    pub(crate) fn parse_stored(path: &str, text: &str) -> Result<Pin, String> {
         match serde_json::from_str::<(Guess, String)>(text) {
             Ok((guess, kind)) => Ok(Pin { guess: Some(guess), ..Pin::parse(path, &kind)? }),
             Err(_) => Pin::parse(path, text),
@@ -143,7 +143,7 @@ impl Shape {
         let column = self.root.find(&wanted.path);
         let pins = self.effective_pins(requested);
         let known = pins.iter().copied().find(|known| known.path == wanted.path);
-        let has_format = |known: &Pin| column.map_or(!known.is_plain(), Node::has_pinned_spelling);
+        let has_format = |known: &Pin| column.map_or(!known.is_plain(), Node::has_pinned_time_syntax);
         if let Some(pin) = known.filter(|known| !known.is_guess() || has_format(known)) {
             return Err(format!("the stream has the pin of {pin}"));
         }
@@ -168,25 +168,25 @@ impl Shape {
     /// one that was declared after it. This is not the order of the files, which follows the first values.
     pub(super) fn sort_declared(&mut self) {
         let fields = &mut self.root.fields;
-        let places: HashMap<&str, usize> =
+        let indexes: HashMap<&str, usize> =
             fields.iter().zip(0..).map(|(field, at)| (field.key.as_str(), at)).collect();
         let mut positions: HashMap<usize, u32> = HashMap::new();
         for pin in &self.pins {
-            if let Some((place, position)) =
-                pin.path.first().and_then(|key| places.get(key.as_str())).zip(pin.position())
+            if let Some((index, position)) =
+                pin.path.first().and_then(|key| indexes.get(key.as_str())).zip(pin.position())
             {
-                positions.entry(*place).and_modify(|first| *first = position.min(*first)).or_insert(position);
+                positions.entry(*index).and_modify(|first| *first = position.min(*first)).or_insert(position);
             }
         }
 
         let mut declared: Vec<(u32, usize)> =
-            positions.into_iter().map(|(place, position)| (position, place)).collect();
+            positions.into_iter().map(|(index, position)| (position, index)).collect();
         declared.sort_unstable();
-        let mut order: Vec<(usize, u32)> = (0..fields.len()).map(|place| (place, 0)).collect();
+        let mut order: Vec<(usize, u32)> = (0..fields.len()).map(|index| (index, 0)).collect();
         let mut earliest = usize::MAX;
-        for (position, place) in declared.into_iter().rev() {
-            earliest = earliest.min(place);
-            if let Some(rank) = order.get_mut(place) {
+        for (position, index) in declared.into_iter().rev() {
+            earliest = earliest.min(index);
+            if let Some(rank) = order.get_mut(index) {
                 *rank = (earliest, position);
             }
         }

@@ -73,7 +73,7 @@ pub(super) fn as_text(record: &[u8]) -> Option<Cow<'_, str>> {
 /// Returns whether a record's value counts as a line, provided that it is not binary. `json` is the parsed value, if
 /// any.
 pub(super) fn may_be_line(value: &[u8], json: Option<&Json<'_>>, has_envelope: bool) -> bool {
-    !(matches!(json, Some(Json::Map(_) | Json::List(_) | Json::Unbuilt(_)))
+    !(matches!(json, Some(Json::Map(_) | Json::List(_) | Json::Unparsed(_)))
         || (has_envelope && is_framed(value)))
 }
 

@@ -14,33 +14,33 @@
 //! depends on chunk boundaries.
 
 mod arrays;
-mod bounds;
 mod cell;
 mod choice;
 mod decimal_mark;
 mod declared;
 mod document;
-mod doubles;
 mod drop_effect;
 mod drops;
 mod dry_run;
-mod formats;
+mod envelopes;
+mod format_detection;
 mod guesses;
 mod headers;
-mod inference;
+mod inferred_doubles;
 mod kind;
 mod lines;
 mod names;
+mod needed_pins;
 mod number;
-mod obstacles;
+mod pin_validation;
 mod pinning;
 mod pins;
 mod promotions;
 mod rebuild;
+mod record_limits;
 mod report;
 mod rows;
 mod schema;
-mod sent;
 #[cfg(test)]
 mod tests;
 mod time;
@@ -58,7 +58,7 @@ pub use kind::Kind;
 pub use pins::Pin;
 pub(crate) use rebuild::Rebuilder;
 pub use report::ShapedColumn;
-pub(crate) use rows::Rows;
+pub(crate) use rows::RowBuilder;
 pub(crate) use schema::{KEY, RECORD, TOMBSTONE, id_of};
 pub use tree::{PastDrop, Shape};
 pub use whole_record::{RecordCells, WholeRecord};

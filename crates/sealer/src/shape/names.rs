@@ -1,7 +1,7 @@
 //! Heuristics on JSON keys: whether a key gets a column, its SQL name, and whether it suggests a timestamp or an id.
 
 /// The reserved top-level names: system columns, names kept for future use, and the metadata columns of engines.
-const TAKEN_AT_TOP: [&str; 17] = [
+const RESERVED_TOP_LEVEL_NAMES: [&str; 17] = [
     "_record",
     "_appended_at",
     "_key",
@@ -31,7 +31,7 @@ const DURATION_WORDS: [&str; 12] =
     ["io", "cpu", "gc", "up", "wall", "idle", "busy", "wait", "blocked", "steal", "elapsed", "total"];
 
 /// Returns whether a key looks like data, such as an id, a date or a path, rather than like a field name.
-pub(super) fn is_data(key: &str) -> bool {
+pub(super) fn looks_like_data(key: &str) -> bool {
     !(1..=64).contains(&key.len())
         || key.starts_with(|first: char| first.is_ascii_digit())
         || key.contains('/')
@@ -39,7 +39,7 @@ pub(super) fn is_data(key: &str) -> bool {
 }
 
 /// Returns whether a key names a map of labels, whose keys are arbitrary, such as `app` and `app.kubernetes.io/name`.
-pub(super) fn names_labels(key: &str) -> bool {
+pub(super) fn is_labels_key(key: &str) -> bool {
     matches!(words(key).last().map(String::as_str), Some("labels" | "annotations"))
 }
 
@@ -62,7 +62,7 @@ pub(super) fn new_name<'a>(
     is_at_top: bool,
     has_rule_2: bool,
 ) -> String {
-    let system = TAKEN_AT_TOP.into_iter().filter(|_| is_at_top).map(str::to_owned);
+    let system = RESERVED_TOP_LEVEL_NAMES.into_iter().filter(|_| is_at_top).map(str::to_owned);
     let plain = plain_name(key);
     let taken: Vec<String> = others.map(str::to_lowercase).chain(system).collect();
     // ClickHouse rejects a whole table that has a struct field `null`. SQL still finds `Null` by that name.
@@ -73,7 +73,7 @@ pub(super) fn new_name<'a>(
 }
 
 /// Returns whether a key ends with a word such as `time`, which a unit may follow, and does not name a duration.
-pub(super) fn names_time(key: &str, unit: &str) -> bool {
+pub(super) fn is_time_key(key: &str, unit: &str) -> bool {
     let mut words = words(key);
     words.pop_if(|last| last == unit);
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
@@ -86,11 +86,11 @@ pub(super) fn names_time(key: &str, unit: &str) -> bool {
 }
 
 /// Returns whether a key ends with the word `date` or `datetime`.
-pub(super) fn names_date(key: &str) -> bool {
+pub(super) fn is_date_key(key: &str) -> bool {
     words(key).last().is_some_and(|last| last == "date" || last == "datetime")
 }
 
-pub(super) fn names_id(key: &str) -> bool {
+pub(super) fn is_id_key(key: &str) -> bool {
     words(key).last().is_some_and(|last| last == "id" || last == "ids")
 }
 

@@ -1,9 +1,9 @@
 //! `Number`: a JSON number, parsed without rounding.
 
-use crate::values::json::{Bounds, Json};
+use crate::values::json::{Json, Limits};
 
 /// A double represents all integers up to this one exactly.
-pub(super) const WHOLE_IN_DOUBLE_MAX: u128 = 1 << 53;
+pub(super) const EXACT_INTEGER_MAX: u128 = 1 << 53;
 
 /// The maximum length of a string that is parsed as a number.
 const QUOTED_BYTES_MAX: usize = 88;
@@ -23,12 +23,12 @@ impl<'a> Number<'a> {
     #[inline]
     pub(super) fn of(value: &'a Json<'_>) -> Option<Number<'a>> {
         match value {
-            Json::Whole(whole) => Some(Number { digits: Some(*whole), exponent: 0, text: None }),
+            Json::Integer(integer) => Some(Number { digits: Some(*integer), exponent: 0, text: None }),
             Json::Decimal(text) => Some(Number::read(text)),
             Json::Text(text) if text.len() <= QUOTED_BYTES_MAX => {
                 let is_bare =
                     text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'-' | b'+' | b'.' | b'e' | b'E'));
-                (is_bare && Json::parse_leniently(text.as_bytes(), Bounds::NONE).is_some())
+                (is_bare && Json::parse_leniently(text.as_bytes(), Limits::NONE).is_some())
                     .then(|| Number::read(text))
             }
             _ => None,
@@ -68,7 +68,7 @@ impl<'a> Number<'a> {
 
     /// Multiplies by ten to the power of `scale`, and truncates. Also returns whether the result is exact.
     #[inline]
-    pub(super) fn cut(self, scale: i64) -> Option<(i128, bool)> {
+    pub(super) fn scaled(self, scale: i64) -> Option<(i128, bool)> {
         let digits = self.digits?;
         let power = self.exponent + scale;
         if power == 0 || digits == 0 {
@@ -83,9 +83,9 @@ impl<'a> Number<'a> {
 
     /// Returns the unscaled value for a decimal with this precision and scale, if the conversion is lossless.
     #[inline]
-    pub(super) fn units(self, digits: u8, scale: u8) -> Option<i128> {
-        let (units, is_exact) = self.cut(scale.into())?;
-        (is_exact && units.unsigned_abs() < 10_u128.pow(digits.into())).then_some(units)
+    pub(super) fn unscaled(self, digits: u8, scale: u8) -> Option<i128> {
+        let (unscaled, is_exact) = self.scaled(scale.into())?;
+        (is_exact && unscaled.unsigned_abs() < 10_u128.pow(digits.into())).then_some(unscaled)
     }
 
     /// Returns the nearest double, and whether its shortest decimal representation equals this number.
@@ -102,7 +102,10 @@ impl<'a> Number<'a> {
         }
         let shortest = format!("{double:e}");
         let back = Number::read(&shortest);
-        Some((double, self.cut(-back.exponent).is_some_and(|own| Some(own) == back.digits.zip(Some(true)))))
+        Some((
+            double,
+            self.scaled(-back.exponent).is_some_and(|own| Some(own) == back.digits.zip(Some(true))),
+        ))
     }
 }
 
@@ -111,10 +114,10 @@ fn ten_to(power: u32) -> Option<i128> {
 }
 
 /// Formats the unscaled value of a decimal as a JSON number, without trailing zeros in the fraction.
-pub(super) fn decimal_text(units: i128, scale: usize) -> String {
-    let digits = format!("{:0width$}", units.unsigned_abs(), width = scale + 1);
-    let (whole, fraction) = digits.split_at(digits.len() - scale);
-    let sign = if units < 0 { "-" } else { "" };
+pub(super) fn decimal_text(unscaled: i128, scale: usize) -> String {
+    let digits = format!("{:0width$}", unscaled.unsigned_abs(), width = scale + 1);
+    let (integer, fraction) = digits.split_at(digits.len() - scale);
+    let sign = if unscaled < 0 { "-" } else { "" };
     let fraction = fraction.trim_end_matches('0');
-    format!("{sign}{whole}{}{fraction}", if fraction.is_empty() { "" } else { "." })
+    format!("{sign}{integer}{}{fraction}", if fraction.is_empty() { "" } else { "." })
 }

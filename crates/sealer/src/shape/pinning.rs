@@ -2,7 +2,7 @@
 
 use crate::shape::choice::Choice;
 use crate::shape::kind::Kind;
-use crate::shape::names::{TEXT, is_data};
+use crate::shape::names::{TEXT, looks_like_data};
 use crate::shape::pins::{ITEMS, Pin, is_similar, keys_of};
 use crate::shape::tree::{Node, PastDrop, Shape, Tally};
 
@@ -169,7 +169,7 @@ impl Shape {
         let mut node = &mut self.root;
         for step in &pin.path {
             // The key may be among those that got no column.
-            let has_refused = if pin.is_guess() && counts_refused_only_data && !is_data(step) {
+            let has_refused = if pin.is_guess() && counts_refused_only_data && !looks_like_data(step) {
                 node.tally.crowded.times > 0
             } else {
                 node.tally.without_column() > 0
@@ -231,10 +231,10 @@ impl Shape {
         let is_json = |path: &[String]| self.root.find(path).is_some_and(|node| node.kind == Kind::Json);
         let mut splits = (1..pin.path.len()).map(|depth| pin.path.split_at(depth));
         let (above, below) = splits.find(|(above, _)| is_json(above))?;
-        let is_open =
-            !below.iter().any(|step| step == ITEMS) && !below.iter().rev().skip(1).any(|step| is_data(step));
+        let is_reachable = !below.iter().any(|step| step == ITEMS)
+            && !below.iter().rev().skip(1).any(|step| looks_like_data(step));
         let may_change = !pin.is_guess() && self.pin_on(above).is_none() && self.rule_for(0) >= 2;
-        (is_open && may_change).then_some(above)
+        (is_reachable && may_change).then_some(above)
     }
 
     /// Returns whether there was such a column.

@@ -13,12 +13,12 @@ use rtrans::{Record, TransId, TypeNo};
 
 use crate::shape::arrays::conform;
 use crate::shape::document::quoted;
+use crate::shape::envelopes;
 use crate::shape::kind::Kind;
 use crate::shape::number::decimal_text;
 use crate::shape::schema::{
     APPENDED_AT, EXACT, HEADERS, KEY, PARTITION, RAW, RECORD, REST, SENT_AT, TOMBSTONE, TYPE,
 };
-use crate::shape::sent;
 use crate::shape::time::{Form, MICROS_IN_DAY};
 use crate::shape::tree::{Node, Shape};
 use crate::values::envelope::{Envelope, Stamp};
@@ -34,7 +34,7 @@ pub(crate) struct Rebuilder<'s> {
 }
 
 /// A value's parts in `_rest` and in `_exact`. They stay unparsed, because they may contain millions of values.
-type Notes<'n> = [Option<&'n str>; 2];
+type Remainder<'n> = [Option<&'n str>; 2];
 
 impl<'s> Rebuilder<'s> {
     /// `shape` must be the schema of the rows, or a later one of the same generation.
@@ -48,8 +48,9 @@ impl<'s> Rebuilder<'s> {
 
     /// Returns the records of all rows.
     pub(crate) fn records(&self) -> Result<Vec<Record>, ArrowError> {
-        let odd = |row| ArrowError::InvalidArgumentError(format!("cannot rebuild the record of row {row}"));
-        (0..self.rows.num_rows()).map(|row| self.record(row).ok_or_else(|| odd(row))).collect()
+        let error_for =
+            |row| ArrowError::InvalidArgumentError(format!("cannot rebuild the record of row {row}"));
+        (0..self.rows.num_rows()).map(|row| self.record(row).ok_or_else(|| error_for(row))).collect()
     }
 
     fn record(&self, row: usize) -> Option<Record> {
@@ -63,10 +64,10 @@ impl<'s> Rebuilder<'s> {
         } else {
             let [rest, exact] =
                 [REST, EXACT].map(|name| cell(name).map(|texts| texts.as_string::<i32>().value(row)));
-            let own = self.rows.columns().get(self.system..)?;
+            let user_columns = self.rows.columns().get(self.system..)?;
             let json = match rest.filter(|rest| !rest.starts_with('{')) {
                 Some(no_object) => no_object.to_owned(),
-                None => object(&self.shape.root, own, row, [rest, exact])?,
+                None => object(&self.shape.root, user_columns, row, [rest, exact])?,
             };
             match self.shape.has_schema_ids.then(|| long(self.shape.schema_id_name())).flatten() {
                 Some(id) => [&[0][..], &u32::try_from(id).ok()?.to_be_bytes(), json.as_bytes()].concat(),
@@ -98,11 +99,11 @@ impl<'s> Rebuilder<'s> {
                     decoded_value: encoded.map(|_| bytes.as_slice()),
                     keeps_sent_value: encoded.is_some(),
                     decoded_key: key_json.map(str::as_bytes),
-                    sent_at_ms: sent_at.map(|micros| micros / sent::MICROS_IN_MILLI),
+                    sent_at_ms: sent_at.map(|micros| micros / envelopes::MICROS_IN_MILLI),
                     stamp,
                     ..Envelope::default()
                 };
-                (others.type_no(), sent::rebuilt(text(KEY), text(HEADERS), &others)?)
+                (others.type_no(), envelopes::rebuilt(text(KEY), text(HEADERS), &others)?)
             }
             None => (TypeNo(long(TYPE).unwrap_or(0).try_into().ok()?), bytes),
         };
@@ -118,72 +119,76 @@ impl<'s> Rebuilder<'s> {
 }
 
 /// Returns the value of a column as JSON; `None` if the record did not have its key.
-fn value(node: &Node, column: &ArrayRef, at: usize, notes: Notes<'_>) -> Option<String> {
-    let whole = notes.into_iter().flatten().next();
+fn value(node: &Node, column: &ArrayRef, at: usize, remainder: Remainder<'_>) -> Option<String> {
+    let original = remainder.into_iter().flatten().next();
     if column.is_null(at) {
-        return whole.map(str::to_owned);
+        return original.map(str::to_owned);
     }
 
-    match (node.kind, whole) {
+    match (node.kind, original) {
         // A pin has split this string into fields.
         (Kind::Struct, _)
-            if let [_, Some(string)] = notes
+            if let [_, Some(string)] = remainder
                 && string.starts_with('"') =>
         {
             Some(string.to_owned())
         }
-        (Kind::Struct, _) => object(node, column.as_struct().columns(), at, notes),
+        (Kind::Struct, _) => object(node, column.as_struct().columns(), at, remainder),
         (Kind::List, _) => {
             let field = node.fields.first()?;
             let items = column.as_list::<i32>().value(at);
-            let parts = by_key(notes)?;
-            let item = |place: usize| {
+            let parts = by_key(remainder)?;
+            let item = |index: usize| {
                 value(
                     field,
                     &items,
-                    place,
-                    parts.get(place.to_string().as_str()).copied().unwrap_or_default(),
+                    index,
+                    parts.get(index.to_string().as_str()).copied().unwrap_or_default(),
                 )
             };
             Some(format!("[{}]", (0..items.len()).map(item).collect::<Option<Vec<_>>>()?.join(",")))
         }
         // No timestamp has three characters or fewer, so this is a quoted string of sub-microsecond digits.
-        (Kind::Time | Kind::LocalTime, Some(finer)) if finer.len() <= 5 && !node.has_pinned_spelling() => {
+        (Kind::Time | Kind::LocalTime, Some(sub_micros))
+            if sub_micros.len() <= 5 && !node.has_pinned_time_syntax() =>
+        {
             let micros = column.as_primitive::<TimestampMicrosecondType>().value(at);
-            node.form.as_ref()?.write_finer(micros, finer.trim_matches('"'))
+            node.form.as_ref()?.write_with_sub_micros(micros, sub_micros.trim_matches('"'))
         }
         (_, Some(exact)) => Some(exact.to_owned()),
-        (_, None) => single(node, column, at),
+        (_, None) => scalar(node, column, at),
     }
 }
 
-fn object(node: &Node, columns: &[ArrayRef], at: usize, notes: Notes<'_>) -> Option<String> {
-    let mut parts = by_key(notes)?;
+fn object(node: &Node, columns: &[ArrayRef], at: usize, remainder: Remainder<'_>) -> Option<String> {
+    let mut parts = by_key(remainder)?;
     let mut entries = Vec::new();
     for (field, column) in node.fields.iter().zip(columns) {
         let found = value(field, column, at, parts.remove(field.key.as_str()).unwrap_or_default());
         entries.extend(found.map(|found| format!("{}:{found}", quoted(&field.key))));
     }
-    for (key, notes) in parts {
-        entries.extend(notes.into_iter().flatten().next().map(|note| format!("{}:{note}", quoted(&key))));
+    for (key, remainder) in parts {
+        entries.extend(
+            remainder.into_iter().flatten().next().map(|part_text| format!("{}:{part_text}", quoted(&key))),
+        );
     }
     Some(format!("{{{}}}", entries.join(",")))
 }
 
-fn by_key(notes: Notes<'_>) -> Option<BTreeMap<Cow<'_, str>, Notes<'_>>> {
-    let mut all: BTreeMap<_, Notes<'_>> = BTreeMap::new();
-    for (which, note) in notes.into_iter().enumerate() {
-        let Some(note) = note.filter(|note| note.starts_with('{')) else { continue };
-        Json::each_entry(note, |key, part| {
-            if let Some(place) = all.entry(key).or_default().get_mut(which) {
-                *place = Some(part);
+fn by_key(remainder: Remainder<'_>) -> Option<BTreeMap<Cow<'_, str>, Remainder<'_>>> {
+    let mut all: BTreeMap<_, Remainder<'_>> = BTreeMap::new();
+    for (which, part_text) in remainder.into_iter().enumerate() {
+        let Some(part_text) = part_text.filter(|text| text.starts_with('{')) else { continue };
+        Json::each_entry(part_text, |key, part| {
+            if let Some(index) = all.entry(key).or_default().get_mut(which) {
+                *index = Some(part);
             }
         })?;
     }
     Some(all)
 }
 
-fn single(node: &Node, column: &ArrayRef, at: usize) -> Option<String> {
+fn scalar(node: &Node, column: &ArrayRef, at: usize) -> Option<String> {
     match node.kind {
         Kind::Struct | Kind::List => None,
         Kind::Json => Some(column.as_string::<i32>().value(at).to_owned()),

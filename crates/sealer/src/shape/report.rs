@@ -53,12 +53,14 @@ impl Shape {
             sorted.to_mut().sort_declared();
         }
         let mut columns = Vec::new();
-        visit(&sorted.root, &mut Vec::new(), &mut |way, node| {
-            let keys = || way.iter().map(|node| node.key.as_str());
+        visit(&sorted.root, &mut Vec::new(), &mut |ancestors, node| {
+            let keys = || ancestors.iter().map(|node| node.key.as_str());
             let tally = &node.tally;
             columns.push(ShapedColumn {
                 path: path_text(keys()),
-                name: path_text(way.iter().map(|node| if node.key == ITEMS { ITEMS } else { &node.name })),
+                name: path_text(
+                    ancestors.iter().map(|node| if node.key == ITEMS { ITEMS } else { &node.name }),
+                ),
                 kind: node.kind,
                 since: node.since,
                 widened_at: node.widened_at,
@@ -68,7 +70,7 @@ impl Shape {
                 is_renamed: node.key != ITEMS && !node.name.eq_ignore_ascii_case(&plain_name(&node.key)),
                 misfits: tally.misfits.times,
                 first_misfit: tally.misfits.first,
-                mend: tally.mend,
+                mend: tally.suggested_kind,
                 conversions: tally.conversions,
                 sent_as: sent_as(node),
             });
@@ -103,10 +105,10 @@ impl Shape {
         let framed = "had Schema Registry framing, and went into _raw, because the schema was unknown or did not \
              match; the server's log has the cause";
         let records = [
-            said(self.unread, "record", unread),
-            said(self.repaired, "record", repaired),
-            said(self.framed, "value", framed),
-            said(self.root.tally.misfits, "record", "had no JSON object, and went into _rest"),
+            count_note(self.unread, "record", unread),
+            count_note(self.repaired, "record", repaired),
+            count_note(self.framed, "value", framed),
+            count_note(self.root.tally.misfits, "record", "had no JSON object, and went into _rest"),
         ];
         let mut notes: Vec<String> = records.into_iter().flatten().collect();
         notes.extend(self.pins.iter().flat_map(|pin| self.notes_on_pin(stream, pin)));
@@ -118,8 +120,8 @@ impl Shape {
         let mut unused: Vec<_> = self.pins.iter().filter(may_be_unused).collect();
         let leaves = self.root.leaves();
         notes.extend(self.notes_on_keys(stream, "", &self.root, leaves));
-        visit(&self.root, &mut Vec::new(), &mut |way, node| {
-            let keys = || way.iter().map(|node| node.key.as_str());
+        visit(&self.root, &mut Vec::new(), &mut |ancestors, node| {
+            let keys = || ancestors.iter().map(|node| node.key.as_str());
             if node.tally.without_column() > 0 {
                 notes.extend(self.notes_on_keys(stream, &path_text(keys()), node, leaves));
             }
@@ -159,7 +161,7 @@ impl Shape {
             Some(_) => (self.root.find(&pin.path), format!("{path}.{TEXT}")),
         };
         let what = format!("did not match the pin of {pin}, and went into {place}");
-        node.and_then(|node| said(node.tally.unmatched, "value", &what)).into_iter().collect()
+        node.and_then(|node| count_note(node.tally.unmatched, "value", &what)).into_iter().collect()
     }
 
     /// Returns the notes on why keys of a struct have no column, each with the pin that fixes it.
@@ -170,19 +172,20 @@ impl Shape {
         node: &Node,
         leaves: usize,
     ) -> impl Iterator<Item = String> {
-        let is_in_doubt = node.is_closed || (!self.has_newest_rule() && node.was_full_by_rule_1(leaves));
+        let may_have_been_full =
+            node.is_closed || (!self.has_newest_rule() && node.was_full_by_rule_1(leaves));
         let crowded = if !path.is_empty() && node.fields.len() >= FIELDS_MAX {
             format!("the object has over {FIELDS_MAX} keys")
-        } else if is_in_doubt {
+        } else if may_have_been_full {
             "the object or the table was full".to_owned()
         } else {
             format!("the table has too many columns ({leaves})")
         };
-        let other_cause = if is_in_doubt { format!(", or {crowded}") } else { String::new() };
+        let other_cause = if may_have_been_full { format!(", or {crowded}") } else { String::new() };
         let refused = format!("the key looks like an id, a day or a path{other_cause}");
 
         let pin = pin_command(stream, path);
-        let (place, mend) = if path.is_empty() {
+        let (place, fix) = if path.is_empty() {
             ("at the top level".to_owned(), format!("to give one of these keys a column: {pin} KEY text"))
         } else {
             (
@@ -198,8 +201,8 @@ impl Shape {
         [(node.tally.refused, refused), (node.tally.crowded, crowded)].into_iter().filter_map(
             move |(count, cause)| {
                 Some(format!(
-                    "{}; {mend}",
-                    said(count, "value", &format!("{place} went into _rest, because {cause}"))?
+                    "{}; {fix}",
+                    count_note(count, "value", &format!("{place} went into _rest, because {cause}"))?
                 ))
             },
         )
@@ -223,16 +226,16 @@ pub(super) fn pin_command(stream: &str, path: &str) -> String {
     format!("loghold stream pin {separator}{}", shell_word(stream))
 }
 
-fn said(count: Count, noun: &str, what: &str) -> Option<String> {
+fn count_note(count: Count, noun: &str, what: &str) -> Option<String> {
     count.first.map(|first| format!("{} {what}; the first is in record {first}", counted(count.times, noun)))
 }
 
 /// Calls `each` for every descendant of `node`, with the chain of columns that leads to it, itself included.
-fn visit<'n>(node: &'n Node, way: &mut Vec<&'n Node>, each: &mut dyn FnMut(&[&'n Node], &'n Node)) {
+fn visit<'n>(node: &'n Node, ancestors: &mut Vec<&'n Node>, each: &mut dyn FnMut(&[&'n Node], &'n Node)) {
     for field in &node.fields {
-        way.push(field);
-        each(way, field);
-        visit(field, way, each);
-        way.pop();
+        ancestors.push(field);
+        each(ancestors, field);
+        visit(field, ancestors, each);
+        ancestors.pop();
     }
 }

@@ -1,11 +1,11 @@
-//! `Rows`: converts each record to exactly one Arrow row, and evolves the schema as it goes.
+//! `RowBuilder`: converts each record to exactly one Arrow row, and evolves the schema as it goes.
 //!
 //! A record first tries the [`fast_path`], and falls back to the [`general_path`].
 
 mod compact;
-mod fold;
-mod fold_parsed;
-mod usual;
+mod fast_path;
+mod general_path;
+mod parsed_fields;
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -17,19 +17,19 @@ use arrow_schema::{ArrowError, DataType, Field};
 use rtrans::{RecordRef, TypeNo};
 
 use crate::shape::arrays::converted;
-use crate::shape::bounds::{CELLS_MAX, FEW_VALUES_BYTES, VALUES_MAX, leave_out_long_lists};
 use crate::shape::document::{parse, text_of};
 use crate::shape::drops::Drops;
+use crate::shape::envelopes;
 use crate::shape::lines::{as_text, is_framed, is_meant_as_json, may_be_line, repaired};
-use crate::shape::rows::fold::{Fold, Notes};
-use crate::shape::rows::usual::{Quoted, Usual};
+use crate::shape::record_limits::{CELLS_MAX, FEW_VALUES_BYTES, VALUES_MAX, unparse_long_lists};
+use crate::shape::rows::fast_path::{FastPath, QuotedKey};
+use crate::shape::rows::general_path::{RecordSplitter, Remainder};
 use crate::shape::schema::View;
-use crate::shape::sent;
 use crate::shape::time::LastDay;
 use crate::shape::tree::{LEAVES_MAX, Node, Shape};
 use crate::values::cells::Cells;
 use crate::values::envelope::{Envelope, Stamp};
-use crate::values::json::{Bounds, Json};
+use crate::values::json::{Json, Limits};
 use crate::values::value::Cell;
 
 /// A batch is full when it reaches this many rows, bytes of records, or cells.
@@ -51,21 +51,21 @@ const COLUMN_BYTES: usize = 4 << 10;
 
 /// Builds batches of rows from records. Holds the current batch, and the schema as of its last row.
 #[derive(Debug)]
-pub(crate) struct Rows {
+pub(crate) struct RowBuilder {
     shape: Shape,
     /// During a rewrite, the schema of the rows from which the records were rebuilt.
     earlier: Option<Arc<Shape>>,
     drops: Drops,
     /// The number of leaf columns.
     leaves: usize,
-    root: Slot,
+    root: ColumnBuilder,
     /// The system columns that every table has, in the order of [`Shape::system_fields`].
     system: [Cells; 5],
     types: Cells,
     /// `_key`, `_headers`, `_sent_at` and `_tombstone`.
-    sent: [Cells; 4],
+    envelope_cells: [Cells; 4],
     /// `_partition` and `_offset`.
-    placed: [Cells; 2],
+    partition_cells: [Cells; 2],
     schema_ids: Cells,
     key_json: Cells,
     encoded: Cells,
@@ -74,7 +74,7 @@ pub(crate) struct Rows {
     /// How many items the lists of these rows have, and how many of them are objects.
     items: usize,
     objects: usize,
-    usual: Usual,
+    fast_path: FastPath,
     /// The last record's append time, and the same in microseconds. The records of one append share it.
     appended_at: Option<SystemTime>,
     appended_micros: Option<i64>,
@@ -83,15 +83,15 @@ pub(crate) struct Rows {
 /// Buffers the cells of one column. Nulls are added lazily, before the next non-null cell, so a missing key costs
 /// nothing.
 #[derive(Debug, Default)]
-struct Slot {
+struct ColumnBuilder {
     cells: Cells,
     /// For a list column, the total number of items in the batch.
     items: usize,
     /// One builder for each child column, and their indexes by key.
-    fields: Vec<Slot>,
-    places: HashMap<String, usize>,
+    fields: Vec<ColumnBuilder>,
+    indexes: HashMap<String, usize>,
     /// The column's JSON key, and the serial number of the last object in which the fast path found it.
-    key: Quoted,
+    key: QuotedKey,
     serial: u64,
     day: LastDay,
     /// For a JSON column, the last object or array that the fast path stored, and whether it is non-empty.
@@ -99,12 +99,12 @@ struct Slot {
     last_json_has_value: bool,
 }
 
-impl Rows {
-    pub(crate) fn new(shape: Shape) -> Rows {
+impl RowBuilder {
+    pub(crate) fn new(shape: Shape) -> RowBuilder {
         let leaves = shape.root.leaves() + shape.trial.as_ref().map_or(0, |trial| trial.other_leaves);
-        let root = Slot::of(&shape.root);
+        let root = ColumnBuilder::of(&shape.root);
 
-        Rows {
+        RowBuilder {
             earlier: None,
             drops: Drops::of(&shape),
             shape,
@@ -112,8 +112,8 @@ impl Rows {
             root,
             system: Default::default(),
             types: Cells::default(),
-            sent: Default::default(),
-            placed: Default::default(),
+            envelope_cells: Default::default(),
+            partition_cells: Default::default(),
             schema_ids: Cells::default(),
             key_json: Cells::default(),
             encoded: Cells::default(),
@@ -121,7 +121,7 @@ impl Rows {
             bytes: 0,
             items: 0,
             objects: 0,
-            usual: Usual::default(),
+            fast_path: FastPath::default(),
             appended_at: None,
             appended_micros: None,
         }
@@ -141,19 +141,19 @@ impl Rows {
 
     /// Discards the rows, and keeps the schema.
     pub(super) fn discard(&mut self) {
-        *self = Rows::new(std::mem::replace(&mut self.shape, Shape::empty()));
+        *self = RowBuilder::new(std::mem::replace(&mut self.shape, Shape::empty()));
     }
 
     pub(crate) fn add(&mut self, record: RecordRef<'_>) {
-        self.add_by(record, true);
+        self.add_with_path(record, true);
     }
 
     /// Adds a record, and returns whether it took the fast path.
-    pub(super) fn add_by(&mut self, record: RecordRef<'_>, may_be_usual: bool) -> bool {
+    pub(super) fn add_with_path(&mut self, record: RecordRef<'_>, may_use_fast_path: bool) -> bool {
         let envelope = Envelope::read(record.type_no, record.bytes);
         let value = envelope.as_ref().map_or(Some(record.bytes), Envelope::value_for_table);
-        let kept = value.and_then(|value| self.drops.apply(record.id.get(), value, envelope.is_some()));
-        let value = kept.as_deref().or(value);
+        let stripped = value.and_then(|value| self.drops.apply(record.id.get(), value, envelope.is_some()));
+        let value = stripped.as_deref().or(value);
 
         if self.appended_at != record.appended_at {
             let since = record.appended_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
@@ -166,12 +166,12 @@ impl Rows {
             if let Some(stamp) = envelope.stamp {
                 self.add_stamp(stamp, record.id.get());
             }
-            self.add_decoded_cells(envelope, record.id.get(), kept.is_some());
+            self.add_decoded_cells(envelope, record.id.get(), stripped.is_some());
         }
 
         let framed = value
             .filter(|_| envelope.is_some() && self.shape.rule_for(record.id.get()) >= 2)
-            .and_then(sent::unframed);
+            .and_then(envelopes::unframed);
         let json = framed.map_or(value, |(_, json)| Some(json));
         // `_schema_id` must exist before this record's keys get their column names, which must not collide with it.
         if let Some((schema_id, _)) = framed {
@@ -179,22 +179,23 @@ impl Rows {
             self.schema_ids.put_number(self.len, schema_id.into());
         }
 
-        let may_be_usual = may_be_usual && !(envelope.is_some() && json.is_some_and(begins_with_space));
-        let usual = json.filter(|value| may_be_usual && value.len() <= FEW_VALUES_BYTES);
+        let may_use_fast_path =
+            may_use_fast_path && !(envelope.is_some() && json.is_some_and(begins_with_space));
+        let small_json = json.filter(|value| may_use_fast_path && value.len() <= FEW_VALUES_BYTES);
         // A record that might exceed a per-record limit takes the general path.
-        self.usual.objects_max = OBJECTS_MAX.min((CELLS_MAX - FEW_VALUES_BYTES) / self.leaves.max(1));
-        self.usual.has_rule_2 = self.shape.rule_for(record.id.get()) >= 2;
-        let is_usual =
-            usual.is_some_and(|value| self.usual.add(&mut self.shape.root, &mut self.root, self.len, value));
-        if !is_usual {
-            self.add_any(record.id.get(), value, json, envelope.is_some());
+        self.fast_path.objects_max = OBJECTS_MAX.min((CELLS_MAX - FEW_VALUES_BYTES) / self.leaves.max(1));
+        self.fast_path.has_rule_2 = self.shape.rule_for(record.id.get()) >= 2;
+        let is_fast = small_json
+            .is_some_and(|value| self.fast_path.add(&mut self.shape.root, &mut self.root, self.len, value));
+        if !is_fast {
+            self.add_general(record.id.get(), value, json, envelope.is_some());
         }
 
         let [ids, times, _, exact, _] = &mut self.system;
-        if is_usual {
-            self.items += self.usual.items;
-            self.objects += self.usual.objects;
-            if let Some(text) = self.usual.exact() {
+        if is_fast {
+            self.items += self.fast_path.items;
+            self.objects += self.fast_path.objects;
+            if let Some(text) = self.fast_path.exact() {
                 exact.put_text(self.len, &text);
             }
         }
@@ -205,12 +206,12 @@ impl Rows {
         }
         self.len += 1;
         self.bytes += record.bytes.len();
-        is_usual
+        is_fast
     }
 
     fn add_stamp(&mut self, stamp: Stamp, id: u64) {
         self.shape.note_stamp(stamp);
-        let [partitions, offsets] = &mut self.placed;
+        let [partitions, offsets] = &mut self.partition_cells;
         partitions.put_number(self.len, stamp.partition.into());
         offsets.put_number(self.len, stamp.offset(id).cast_signed().into());
     }
@@ -229,7 +230,7 @@ impl Rows {
         if let Some(sent) = envelope.decoded_value.and(envelope.value) {
             if envelope.keeps_sent_value && !has_dropped_value {
                 shape.changes += u32::from(!std::mem::replace(&mut shape.has_encoded_values, true));
-                self.encoded.fill_up(self.len);
+                self.encoded.pad_to(self.len);
                 self.encoded.push(Cell::Bytes(Cow::Borrowed(sent)));
             } else {
                 shape.last_decoded = shape.last_decoded.max(id);
@@ -241,28 +242,28 @@ impl Rows {
     }
 
     /// Adds any record's value by the general path. `json` is the value without its Schema Registry framing.
-    fn add_any(&mut self, id: u64, value: Option<&[u8]>, json: Option<&[u8]>, has_envelope: bool) {
+    fn add_general(&mut self, id: u64, value: Option<&[u8]>, json: Option<&[u8]>, has_envelope: bool) {
         let has_rule_2 = self.shape.rule_for(id) >= 2;
-        let bounds = if has_rule_2 { VALUES_MAX } else { Bounds::NONE };
-        let parsed = json.and_then(|json| parse(json, bounds));
-        let mended = json.filter(|_| has_rule_2 && parsed.is_none()).and_then(repaired);
-        let mut parsed = parsed.or_else(|| Some((parse(mended.as_ref()?, bounds)?.0, true)));
+        let limits = if has_rule_2 { VALUES_MAX } else { Limits::NONE };
+        let parsed = json.and_then(|json| parse(json, limits));
+        let repaired_json = json.filter(|_| has_rule_2 && parsed.is_none()).and_then(repaired);
+        let mut parsed = parsed.or_else(|| Some((parse(repaired_json.as_ref()?, limits)?.0, true)));
         if let Some((record, _)) = parsed.as_mut().filter(|_| has_rule_2) {
-            leave_out_long_lists(&self.shape.root, record);
+            unparse_long_lists(&self.shape.root, record);
         }
 
-        let late_names = self.shape.late_names();
+        let unreserved_names = self.shape.unreserved_names();
         let Shape { changes, last_id, pins, unread, repaired, framed, trial, root, .. } = &mut self.shape;
         let leaves = &mut self.leaves;
         let items = &mut self.items;
         let objects = &mut self.objects;
-        let mut fold = Fold {
+        let mut splitter = RecordSplitter {
             record: id,
             earlier: self.earlier.as_ref().map(|shape| &shape.root),
             appended_micros: self.appended_micros,
             has_rule_2,
             pins,
-            late_names,
+            unreserved_names,
             last_id,
             changes,
             leaves,
@@ -273,59 +274,60 @@ impl Rows {
         };
 
         let line = || value.filter(|_| has_rule_2).and_then(as_text);
-        let mut is_repaired = parsed.is_some() && mended.is_some();
+        let mut is_repaired = parsed.is_some() && repaired_json.is_some();
         let is_line = |value: &&[u8]| may_be_line(value, parsed.as_ref().map(|(json, _)| json), has_envelope);
-        let fields =
-            value.filter(is_line).and_then(|line| fold.line_of_fields(root, &mut self.root, self.len, line));
-        let (notes, is_odd) = match parsed {
-            _ if let Some(notes) = fields => {
+        let fields = value
+            .filter(is_line)
+            .and_then(|line| splitter.line_of_fields(root, &mut self.root, self.len, line));
+        let (remainder, needs_raw) = match parsed {
+            _ if let Some(remainder) = fields => {
                 is_repaired = value.is_some_and(|line| simdutf8::basic::from_utf8(line).is_err());
-                (notes, true)
+                (remainder, true)
             }
-            Some((Json::Map(all), is_odd)) => {
+            Some((Json::Map(all), needs_raw)) => {
                 let may_be_binary = has_envelope && json.is_some_and(begins_with_space);
-                (fold.object(root, &mut self.root, self.len, None, all), is_odd || may_be_binary)
+                (splitter.object(root, &mut self.root, self.len, None, all), needs_raw || may_be_binary)
             }
-            Some((other, is_odd)) => {
+            Some((other, needs_raw)) => {
                 // A line such as `404` is JSON only by chance.
-                let line = if matches!(other, Json::List(_) | Json::Unbuilt(_)) { None } else { line() };
-                if !line.is_some_and(|line| fold.line(root, &mut self.root, self.len, &line)) {
+                let line = if matches!(other, Json::List(_) | Json::Unparsed(_)) { None } else { line() };
+                if !line.is_some_and(|line| splitter.line(root, &mut self.root, self.len, &line)) {
                     root.tally.misfits.add(id);
                 }
                 // A Kafka value may be binary, so it must be rebuilt byte for byte.
-                let is_odd = is_odd || (has_envelope && value != Some(text_of(&other).as_bytes()));
-                (Notes { rest: Some(other), exact: None }, is_odd)
+                let needs_raw = needs_raw || (has_envelope && value != Some(text_of(&other).as_bytes()));
+                (Remainder { rest: Some(other), exact: None }, needs_raw)
             }
-            None if value.is_none() => (Notes::default(), false),
+            None if value.is_none() => (Remainder::default(), false),
             None if has_envelope && value.is_some_and(is_framed) => {
                 framed.add(id);
-                (Notes::default(), true)
+                (Remainder::default(), true)
             }
             None => {
-                let line = line().filter(|line| fold.line(root, &mut self.root, self.len, line));
+                let line = line().filter(|line| splitter.line(root, &mut self.root, self.len, line));
                 is_repaired = matches!(line, Some(Cow::Owned(_)));
                 if line.is_none_or(|line| is_meant_as_json(&line)) {
                     unread.add(id);
                 }
-                (Notes::default(), true)
+                (Remainder::default(), true)
             }
         };
 
         if is_repaired {
             repaired.add(id);
         }
-        self.add_notes(notes, value.filter(|_| is_odd));
+        self.add_remainder(remainder, value.filter(|_| needs_raw));
     }
 
     /// Fills `_rest`, `_exact` and `_raw`.
-    fn add_notes(&mut self, notes: Notes<'_>, raw: Option<&[u8]>) {
-        let text = |note: Json<'_>| Cell::Text(text_of(&note).into());
+    fn add_remainder(&mut self, remainder: Remainder<'_>, raw: Option<&[u8]>) {
+        let text = |part: Json<'_>| Cell::Text(text_of(&part).into());
         let raw = raw.map(|value| Cell::Bytes(Cow::Borrowed(value)));
         for (column, cell) in
-            self.system.iter_mut().skip(2).zip([notes.rest.map(text), notes.exact.map(text), raw])
+            self.system.iter_mut().skip(2).zip([remainder.rest.map(text), remainder.exact.map(text), raw])
         {
             if let Some(cell) = cell {
-                column.fill_up(self.len);
+                column.pad_to(self.len);
                 column.push(cell);
             }
         }
@@ -334,18 +336,18 @@ impl Rows {
     /// Fills the system columns that a table only gets with the first record that needs them.
     fn add_optional_cells(&mut self, type_no: TypeNo, envelope: Option<&Envelope<'_>>) {
         let put = |column: &mut Cells, cell: Cell<'_>| {
-            column.fill_up(self.len);
+            column.pad_to(self.len);
             column.push(cell);
         };
         let has_columns = if let Some(envelope) = envelope {
-            for (column, cell) in self.sent.iter_mut().zip(sent::cells(envelope)) {
+            for (column, cell) in self.envelope_cells.iter_mut().zip(envelopes::cells(envelope)) {
                 if let Some(cell) = cell {
                     put(column, cell);
                 }
             }
             &mut self.shape.has_envelopes
         } else if type_no.0 != 0 {
-            put(&mut self.types, Cell::Whole(type_no.0.into()));
+            put(&mut self.types, Cell::Integer(type_no.0.into()));
             &mut self.shape.has_types
         } else {
             return;
@@ -364,9 +366,9 @@ impl Rows {
     /// Returns whether the batch must end before this record, because each column that it creates adds a null to
     /// every row.
     pub(crate) fn is_full_for(&self, record: &[u8]) -> bool {
-        let is_much = |keys: usize| (self.len + self.items) * keys.min(LEAVES_MAX) > BATCH_CELLS;
+        let is_too_many = |keys: usize| (self.len + self.items) * keys.min(LEAVES_MAX) > BATCH_CELLS;
         // A key with its value has at least five bytes, of which one is a colon.
-        is_much(record.len() / 5) && is_much(memchr::memchr_iter(b':', record).count())
+        is_too_many(record.len() / 5) && is_too_many(memchr::memchr_iter(b':', record).count())
     }
 
     /// Estimates the batch's peak memory, including its conversion to Arrow arrays.
@@ -387,20 +389,20 @@ impl Rows {
     pub(crate) fn take(&mut self) -> Result<RecordBatch, ArrowError> {
         let mut columns = Vec::new();
         let types = self.shape.has_types.then_some(&mut self.types);
-        let sent = self.shape.has_envelopes.then_some(&mut self.sent);
-        let placed = self.shape.partitions.is_some().then_some(&mut self.placed);
+        let sent = self.shape.has_envelopes.then_some(&mut self.envelope_cells);
+        let partition_cells = self.shape.partitions.is_some().then_some(&mut self.partition_cells);
         let system = self.system.iter_mut().chain(types).chain(sent.into_iter().flatten());
         let system = system
-            .chain(placed.into_iter().flatten())
+            .chain(partition_cells.into_iter().flatten())
             .chain(self.shape.has_schema_ids.then_some(&mut self.schema_ids))
             .chain(self.shape.has_decoded_keys.then_some(&mut self.key_json))
             .chain(self.shape.has_encoded_values.then_some(&mut self.encoded));
         for (field, cells) in self.shape.system_fields().iter().zip(system) {
-            columns.push(make_array(cells.take_filled(field.data_type(), self.len)?));
+            columns.push(make_array(cells.take_padded(field.data_type(), self.len)?));
         }
 
         let root = &self.shape.root;
-        columns.extend(self.root.take_fields(root, &root.own_fields(View::File), self.len)?);
+        columns.extend(self.root.take_fields(root, &root.child_fields(View::File), self.len)?);
 
         self.len = 0;
         self.bytes = 0;
@@ -416,20 +418,20 @@ fn begins_with_space(json: &[u8]) -> bool {
     json.first().is_some_and(u8::is_ascii_whitespace)
 }
 
-impl Slot {
-    fn of(node: &Node) -> Slot {
-        let places = node.fields.iter().enumerate().map(|(place, field)| (field.key.clone(), place));
-        Slot {
-            fields: node.fields.iter().map(Slot::of).collect(),
-            places: places.collect(),
-            key: Quoted::new(&node.key),
-            ..Slot::default()
+impl ColumnBuilder {
+    fn of(node: &Node) -> ColumnBuilder {
+        let indexes = node.fields.iter().enumerate().map(|(index, field)| (field.key.clone(), index));
+        ColumnBuilder {
+            fields: node.fields.iter().map(ColumnBuilder::of).collect(),
+            indexes: indexes.collect(),
+            key: QuotedKey::new(&node.key),
+            ..ColumnBuilder::default()
         }
     }
 
     #[inline]
     fn put(&mut self, at: usize, cell: Cell<'_>) {
-        self.cells.fill_up(at);
+        self.cells.pad_to(at);
         self.cells.push(cell);
     }
 
@@ -441,8 +443,8 @@ impl Slot {
         len: usize,
     ) -> Result<Vec<ArrayRef>, ArrowError> {
         let mut columns = Vec::new();
-        for ((slot, node), field) in self.fields.iter_mut().zip(&node.fields).zip(wanted) {
-            columns.push(slot.take(node, field.data_type(), len)?);
+        for ((builder, node), field) in self.fields.iter_mut().zip(&node.fields).zip(wanted) {
+            columns.push(builder.take(node, field.data_type(), len)?);
         }
         let longs = node.fields.iter().zip(&columns).filter(|(field, _)| field.items().has_twin);
         let twins = longs.zip(wanted.iter().skip(columns.len()));
@@ -455,11 +457,11 @@ impl Slot {
         let (fields, inner_len): (Vec<Field>, _) = match of {
             DataType::Struct(fields) => (fields.iter().map(|field| Field::clone(field)).collect(), len),
             DataType::List(items) => (vec![Field::clone(items)], std::mem::take(&mut self.items)),
-            _ => return self.cells.take_filled(of, len).map(make_array),
+            _ => return self.cells.take_padded(of, len).map(make_array),
         };
-        self.cells.fill_up(len);
+        self.cells.pad_to(len);
         let content =
             self.take_fields(node, &fields, inner_len)?.iter().map(|column| column.to_data()).collect();
-        self.cells.take_around(of, content).map(make_array)
+        self.cells.take_nested(of, content).map(make_array)
     }
 }

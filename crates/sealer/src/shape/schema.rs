@@ -51,12 +51,12 @@ pub(super) enum View {
 impl Shape {
     /// Returns the columns of a file. The system columns come first, because rows are sorted by the first.
     pub(crate) fn file_schema(&self) -> SchemaRef {
-        Arc::new(Schema::new([self.system_fields(), self.root.own_fields(View::File)].concat()))
+        Arc::new(Schema::new([self.system_fields(), self.root.child_fields(View::File)].concat()))
     }
 
     /// Returns the columns that engines see. The user's come first.
     pub(crate) fn table_fields(&self) -> Fields {
-        [self.root.own_fields(View::Table), self.system_fields()].concat().into()
+        [self.root.child_fields(View::Table), self.system_fields()].concat().into()
     }
 
     /// Returns the schema version, which increases with each change of the columns.
@@ -115,7 +115,7 @@ impl Shape {
     }
 
     /// Returns the table's system column names that are not reserved. A user's key gets such a name if it comes first.
-    pub(super) fn late_names(&self) -> [Option<&'static str>; 4] {
+    pub(super) fn unreserved_names(&self) -> [Option<&'static str>; 4] {
         [
             self.partitions.is_some().then_some(OFFSET),
             self.has_schema_ids.then_some(SCHEMA_ID),
@@ -133,7 +133,7 @@ impl Shape {
 
 impl Node {
     /// Returns the fields of a struct in their order, and then their twins.
-    pub(super) fn own_fields(&self, view: View) -> Vec<Field> {
+    pub(super) fn child_fields(&self, view: View) -> Vec<Field> {
         let twins = self.fields.iter().filter(|field| view == View::File && field.items().has_twin);
         let twins = twins.map(|field| field.twin().with_name(format!("_twin_{}", field.id + 1)));
         self.fields.iter().map(|field| field.field(view)).chain(twins).collect()
@@ -142,7 +142,7 @@ impl Node {
     fn field(&self, view: View) -> Field {
         let of = match (self.kind, self.fields.first()) {
             (Kind::List, Some(items)) => DataType::List(Arc::new(items.field(view))),
-            (Kind::Struct | Kind::List, _) => DataType::Struct(self.own_fields(view).into()),
+            (Kind::Struct | Kind::List, _) => DataType::Struct(self.child_fields(view).into()),
             (Kind::Json | Kind::Text, _) => DataType::Utf8,
             (Kind::Bool, _) => DataType::Boolean,
             (Kind::Long, _) => DataType::Int64,
@@ -152,7 +152,7 @@ impl Node {
             (Kind::Time, _) => timestamp(TimeUnit::Microsecond),
             (Kind::LocalTime, _) => DataType::Timestamp(TimeUnit::Microsecond, None),
         };
-        numbered(&self.name, of, self.shown_id())
+        numbered(&self.name, of, self.visible_id())
     }
 
     /// Returns this column's field as a double, or as a list of doubles.

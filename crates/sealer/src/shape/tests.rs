@@ -12,18 +12,18 @@ use rtrans::{RecordRef, TransId, TypeNo};
 use super::*;
 use crate::shape::document::parse;
 use crate::values::envelope::{Envelope, Stamp};
-use crate::values::json::{Bounds, Json};
+use crate::values::json::{Json, Limits};
 
 /// Folds records, and takes the rows out wherever `cuts` says so. Returns them with the last shape's columns.
 fn fold(shape: Shape, records: &[String], cuts: &mut dyn FnMut() -> bool) -> (Shape, RecordBatch) {
-    let mut rows = Rows::new(shape);
+    let mut rows = RowBuilder::new(shape);
     let mut batches = Vec::new();
     for (id, bytes) in (1..).zip(records) {
         let id = TransId::new(id).unwrap();
         rows.add(RecordRef { id, type_no: TypeNo(0), appended_at: None, bytes: bytes.as_bytes() });
         if cuts() {
             batches.push(rows.take().unwrap());
-            rows = Rows::new(Shape::decode(&rows.into_shape().encode()).unwrap());
+            rows = RowBuilder::new(Shape::decode(&rows.into_shape().encode()).unwrap());
         }
     }
     batches.push(rows.take().unwrap());
@@ -61,7 +61,7 @@ fn texts<'a>(rows: &'a RecordBatch, name: &str) -> Vec<Option<&'a str>> {
 fn canonical(record: &str) -> String {
     fn of(value: &Json<'_>) -> String {
         match value {
-            Json::Whole(_) | Json::Decimal(_) => {
+            Json::Integer(_) | Json::Decimal(_) => {
                 let text = value.to_string().to_lowercase();
                 let (mantissa, power) = text.split_once('e').unwrap_or((&text, "0"));
                 let (whole, fraction) =
@@ -85,7 +85,7 @@ fn canonical(record: &str) -> String {
             other => other.to_string(),
         }
     }
-    parse(record.as_bytes(), Bounds::NONE)
+    parse(record.as_bytes(), Limits::NONE)
         .filter(|(_, is_odd)| !is_odd)
         .map_or(record.to_owned(), |(value, _)| of(&value))
 }
@@ -272,11 +272,11 @@ fn the_items_of_lists_fill_a_batch_long_before_their_bytes_do() {
         appended_at: None,
         bytes: record.as_bytes(),
     };
-    for may_be_usual in [true, false] {
-        let mut rows = Rows::new(Shape::new(&[]));
+    for may_use_fast_path in [true, false] {
+        let mut rows = RowBuilder::new(Shape::new(&[]));
         for _ in 0..2 {
             while !rows.is_full() {
-                rows.add_by(record, may_be_usual);
+                rows.add_with_path(record, may_use_fast_path);
             }
             assert_eq!(rows.take().unwrap().num_rows(), (1_usize << 17).div_ceil(1_001));
         }
@@ -316,7 +316,7 @@ fn an_envelope_has_columns_of_its_own_and_comes_back_whole() {
         envelope.write(&mut bytes);
         records.insert(records.len() - 1, (Envelope::TYPE, bytes));
     }
-    let mut builder = Rows::new(Shape::new(&[]));
+    let mut builder = RowBuilder::new(Shape::new(&[]));
     for (id, (type_no, bytes)) in (1..).zip(&records) {
         builder.add(RecordRef { id: TransId::new(id).unwrap(), type_no: *type_no, appended_at: None, bytes });
     }
@@ -359,7 +359,7 @@ fn similar_value(model: &mut Random, random: &mut Random, values: &[&str], depth
 }
 
 #[test]
-fn a_usual_record_makes_the_row_that_the_general_way_makes() {
+fn the_fast_path_builds_the_same_row_as_the_general_path() {
     let more =
         "-0.0 123456789012345 1234567890123456 0.000001234 -12.50 01 1. - nul tru 1e \"\\ud800\" \"é\" false";
     let all: Vec<&str> = VALUES.split_whitespace().chain(more.split(' ')).collect();
@@ -370,18 +370,18 @@ fn a_usual_record_makes_the_row_that_the_general_way_makes() {
         let values: Vec<&str> = (0..2 + seed % 5).map(|_| pick(&mut random, &all)).collect();
         let kinds = ["text", "json", "bool", "long", "double", "decimal(20,2)", "date", "time", "local_time"];
         let pin = Pin::new(pick(&mut random, &["a", "b", "id", "at"]), pick(&mut random, &kinds)).unwrap();
-        let mut both = [(); 2].map(|()| Rows::new(Shape::new(std::slice::from_ref(&pin))));
+        let mut both = [(); 2].map(|()| RowBuilder::new(Shape::new(std::slice::from_ref(&pin))));
         for id in 1..=40 {
             let record = similar_value(&mut Random::new(seed), &mut random, &values, 0);
             let id = TransId::new(id).unwrap();
             let record = RecordRef { id, type_no: TypeNo(0), appended_at: None, bytes: record.as_bytes() };
-            usual += usize::from(both[0].add_by(record, true));
-            both[1].add_by(record, false);
+            usual += usize::from(both[0].add_with_path(record, true));
+            both[1].add_with_path(record, false);
             if id.get().is_multiple_of(20) {
                 assert_eq!(both[0].take().unwrap(), both[1].take().unwrap(), "seed {seed}");
             }
         }
-        let [one, other] = both.map(Rows::into_shape);
+        let [one, other] = both.map(RowBuilder::into_shape);
         assert_eq!(one, other, "seed {seed}");
     }
     assert!(3 * usual as u64 > 20 * seeds, "only {usual} records were usual");
@@ -407,7 +407,7 @@ fn a_bad_character_costs_one_character_and_a_line_is_text() {
         b"\x08\x01\x12\x02",
         b"[1]",
     ];
-    let mut builder = Rows::new(Shape::new(&[]));
+    let mut builder = RowBuilder::new(Shape::new(&[]));
     for (id, bytes) in (1..).zip(records) {
         builder.add(RecordRef {
             id: TransId::new(id).unwrap(),
@@ -521,9 +521,9 @@ fn a_key_that_rule_1_has_refused_gets_no_column_later() {
 }
 
 #[test]
-fn a_column_of_json_takes_the_usual_way_only_for_what_it_would_show_unchanged() {
-    let mut rows = Rows::new(Shape::new(&[Pin::new("j", "json").unwrap()]));
-    let mut is_usual = |value: &str| {
+fn a_column_of_json_takes_the_fast_path_only_for_what_it_would_show_unchanged() {
+    let mut rows = RowBuilder::new(Shape::new(&[Pin::new("j", "json").unwrap()]));
+    let mut is_fast = |value: &str| {
         let record = format!(r#"{{"j":{value}}}"#);
         let record = RecordRef {
             id: TransId::new(1).unwrap(),
@@ -532,13 +532,13 @@ fn a_column_of_json_takes_the_usual_way_only_for_what_it_would_show_unchanged() 
             bytes: record.as_bytes(),
         };
         // After a failure, some records are not tried.
-        (0..200).fold(false, |any, _| rows.add_by(record, true) | any)
+        (0..200).fold(false, |any, _| rows.add_with_path(record, true) | any)
     };
     for value in [r#"{"a":{"a":[1.50,"\n",null]},"b":{}}"#, "[]", "[-0]"] {
-        assert!(is_usual(value), "{value}");
+        assert!(is_fast(value), "{value}");
     }
     for value in [r#"{"a":1,"a":2}"#, r#"{"a": 1}"#, r#"["\u0041"]"#, "[NaN]", "[01]", "[1,]", "[1}"] {
-        assert!(!is_usual(value), "{value}");
+        assert!(!is_fast(value), "{value}");
     }
 }
 
@@ -552,7 +552,7 @@ fn a_stamp_and_the_frame_of_a_registry_get_columns_and_a_key_keeps_the_name_that
     ];
     let stamps = [None, Some((2, 40)), Some((0, 1)), Some((2, 41))]
         .map(|own| own.map(|(partition, count)| Stamp { partition, count }));
-    let mut builder = Rows::new(Shape::new(&[]));
+    let mut builder = RowBuilder::new(Shape::new(&[]));
     let mut records = Vec::new();
     for ((id, value), stamp) in (1..).zip(values).zip(stamps) {
         let envelope = Envelope { value: Some(value), stamp, ..Envelope::default() };

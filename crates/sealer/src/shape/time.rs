@@ -59,7 +59,7 @@ pub(super) struct Time<'a> {
     pub(super) micros: i64,
     pub(super) form: Form<'a>,
     /// Whether `micros` is known to lose no digits.
-    pub(super) is_whole: bool,
+    pub(super) is_lossless: bool,
 }
 
 /// Caches the date of a column's last timestamp, which the next one usually shares: the date's text including the
@@ -77,14 +77,19 @@ impl<'a> Time<'a> {
 
     pub(super) fn of_count(number: Number<'_>) -> Option<Time<'static>> {
         UNITS.iter().find_map(|(unit, power)| {
-            let (micros, is_whole) = number.cut(*power).filter(|(micros, _)| COUNTS.contains(micros))?;
-            Some(Time { micros: micros.try_into().ok()?, form: Form::Count(Cow::Borrowed(unit)), is_whole })
+            let (micros, is_lossless) =
+                number.scaled(*power).filter(|(micros, _)| COUNTS.contains(micros))?;
+            Some(Time {
+                micros: micros.try_into().ok()?,
+                form: Form::Count(Cow::Borrowed(unit)),
+                is_lossless,
+            })
         })
     }
 
     /// Returns the one to three sub-microsecond digits of `value`, from which this timestamp was parsed. Returns
     /// `None` if the value differs from `form` in more than these digits.
-    pub(super) fn finer_digits<'v>(&self, value: &'v Json<'_>, form: &Form<'_>) -> Option<Cow<'v, str>> {
+    pub(super) fn sub_micro_digits<'v>(&self, value: &'v Json<'_>, form: &Form<'_>) -> Option<Cow<'v, str>> {
         match (&self.form, form) {
             (
                 Form::Text { separator, digits: digits @ 7.., zone },
@@ -93,8 +98,8 @@ impl<'a> Time<'a> {
                 value.text()?.get(FRACTION_AT + 6..FRACTION_AT + digits).map(Cow::Borrowed)
             }
             (Form::Count(unit), Form::Count(own)) if unit == own => {
-                let (nanos, is_whole) = Number::of(value)?.cut(power_of(unit)? + 3)?;
-                is_whole.then(|| format!("{:03}", nanos % 1000).into())
+                let (nanos, is_lossless) = Number::of(value)?.scaled(power_of(unit)? + 3)?;
+                is_lossless.then(|| format!("{:03}", nanos % 1000).into())
             }
             _ => None,
         }
@@ -106,7 +111,7 @@ impl<'a> Time<'a> {
         let separator = match text.as_bytes().get(10) {
             None => {
                 let micros = day.and_hms_opt(0, 0, 0)?.and_utc().timestamp_micros();
-                return Some(Time { micros, form: Form::Day, is_whole: true });
+                return Some(Time { micros, form: Form::Day, is_lossless: true });
             }
             Some(separator @ (b'T' | b' ')) => char::from(*separator),
             Some(_) => return None,
@@ -126,7 +131,7 @@ impl<'a> Time<'a> {
         let micros = day.and_hms_opt(hour, minute, second)?.and_utc().timestamp_micros();
         let micros = Some(micros + nanos / 1000 - offset(zone)?).filter(|micros| MICROS.contains(micros))?;
         let form = Form::Text { separator, digits, zone: Cow::Borrowed(zone) };
-        Some(Time { micros, form, is_whole: nanos % 1000 == 0 })
+        Some(Time { micros, form, is_lossless: nanos % 1000 == 0 })
     }
 }
 
@@ -148,11 +153,11 @@ impl Unit {
 
     /// Converts a number in this unit to microseconds. Also returns whether that is lossless.
     pub(super) fn read(self, count: Number<'_>) -> Option<(i64, bool)> {
-        let (micros, is_whole) = match power_of(self.name()) {
-            Some(power) => count.cut(power)?,
-            None => (count.units(DIGITS_MAX, 0)?.checked_mul(MICROS_IN_DAY.into())?, true),
+        let (micros, is_lossless) = match power_of(self.name()) {
+            Some(power) => count.scaled(power)?,
+            None => (count.unscaled(DIGITS_MAX, 0)?.checked_mul(MICROS_IN_DAY.into())?, true),
         };
-        Some((i64::try_from(micros).ok().filter(|micros| MICROS.contains(micros))?, is_whole))
+        Some((i64::try_from(micros).ok().filter(|micros| MICROS.contains(micros))?, is_lossless))
     }
 
     pub(super) fn write(self, micros: i64) -> Option<String> {
@@ -249,13 +254,15 @@ impl Form<'_> {
     }
 
     /// Like [`Form::write`], and adds sub-microsecond digits.
-    pub(super) fn write_finer(&self, micros: i64, finer: &str) -> Option<String> {
+    pub(super) fn write_with_sub_micros(&self, micros: i64, sub_micros: &str) -> Option<String> {
         match self {
-            Form::Count(unit) => count_text(i128::from(micros) * 1000 + finer.parse::<i128>().ok()?, unit),
+            Form::Count(unit) => {
+                count_text(i128::from(micros) * 1000 + sub_micros.parse::<i128>().ok()?, unit)
+            }
             Form::Text { separator, zone, .. } => {
                 let mut text = Form::Text { separator: *separator, digits: 6, zone: Cow::Borrowed(zone) }
                     .write(micros)?;
-                text.insert_str(text.len() - zone.len() - 1, finer);
+                text.insert_str(text.len() - zone.len() - 1, sub_micros);
                 Some(text)
             }
             _ => None,
@@ -265,7 +272,7 @@ impl Form<'_> {
 
 /// Returns whether a number is a valid YYYYMMDDHH, such as 2026030109. As a Unix timestamp it would be in the 2030s.
 pub(super) fn is_calendar_hour(value: &Json<'_>) -> bool {
-    let Json::Whole(digits @ 2_000_000_000..2_100_000_000) = value else { return false };
+    let Json::Integer(digits @ 2_000_000_000..2_100_000_000) = value else { return false };
     let part = |divisor: i128, modulus: i128| u32::try_from(digits / divisor % modulus).unwrap_or(0);
     let day =
         NaiveDate::from_ymd_opt(part(1_000_000, 10_000).cast_signed(), part(10_000, 100), part(100, 100));
@@ -322,8 +329,8 @@ pub(super) fn offset(zone: &str) -> Option<i64> {
 fn numbers<const N: usize>(text: &str, lengths: [usize; N], separator: u8) -> Option<[u32; N]> {
     let mut bytes = text.bytes();
     let mut found = [0; N];
-    for (place, (number, length)) in found.iter_mut().zip(lengths).enumerate() {
-        if place > 0 && bytes.next()? != separator {
+    for (index, (number, length)) in found.iter_mut().zip(lengths).enumerate() {
+        if index > 0 && bytes.next()? != separator {
             return None;
         }
         for _ in 0..length {
@@ -356,7 +363,7 @@ mod tests {
                     [format!("{start}{new}{rest}"), format!("{start}{new}{after}"), format!("{start}{after}")]
                 {
                     assert_eq!(day.read(first, &form), Some(micros));
-                    let alone = Time::of_text(&text).filter(|time| time.is_whole && time.form == form);
+                    let alone = Time::of_text(&text).filter(|time| time.is_lossless && time.form == form);
                     assert_eq!(day.read(&text, &form), alone.map(|time| time.micros), "{text} after {first}");
                 }
             }

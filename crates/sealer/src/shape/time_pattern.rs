@@ -15,7 +15,7 @@ const BYTES_MAX: usize = 96;
 
 /// The parser's state: the components found so far, and the `strftime` pattern that would reproduce the text.
 #[derive(Default)]
-struct Reading<'t> {
+struct PatternParser<'t> {
     rest: &'t str,
     pattern: String,
     year: Option<u32>,
@@ -48,10 +48,10 @@ fn read_with_zone(text: &str) -> Option<(Time<'static>, bool)> {
     if let Some(Time { micros, form: Form::Count(unit), .. }) =
         Number::of(&Json::Text(text.into())).and_then(Time::of_count)
     {
-        return Some((Time { micros, form: Form::Quoted(unit), is_whole: false }, true));
+        return Some((Time { micros, form: Form::Quoted(unit), is_lossless: false }, true));
     }
 
-    let mut read = Reading { rest: text, ..Reading::default() };
+    let mut read = PatternParser { rest: text, ..PatternParser::default() };
     while let Some(first) = read.rest.bytes().next() {
         match first {
             b'0'..=b'9' => read.number()?,
@@ -64,11 +64,11 @@ fn read_with_zone(text: &str) -> Option<(Time<'static>, bool)> {
     let micros =
         day.and_hms_opt(0, 0, 0)?.and_utc().timestamp_micros() + read.clock.unwrap_or(0) - read.offset;
     let form = Form::Pattern { pattern: read.pattern, minutes: read.offset / MICROS_IN_MINUTE };
-    MICROS.contains(&micros).then_some((Time { micros, form, is_whole: false }, read.has_zone))
+    MICROS.contains(&micros).then_some((Time { micros, form, is_lossless: false }, read.has_zone))
 }
 
 /// Returns the longest prefix whose bytes all satisfy `fits`.
-fn run(text: &str, fits: fn(&u8) -> bool) -> &str {
+fn prefix_while(text: &str, fits: fn(&u8) -> bool) -> &str {
     text.split_at(text.bytes().take_while(fits).count()).0
 }
 
@@ -77,7 +77,7 @@ fn set<T>(part: &mut Option<T>, value: T) -> Option<()> {
     part.replace(value).is_none().then_some(())
 }
 
-impl Reading<'_> {
+impl PatternParser<'_> {
     /// Consumes `len` bytes, and copies them into the pattern as literals.
     fn keep(&mut self, len: usize) {
         let (kept, rest) = self.rest.split_at(len);
@@ -94,14 +94,15 @@ impl Reading<'_> {
 
     /// Consumes `len` digits, and adds the directive `written_as` to the pattern.
     fn take(&mut self, len: usize, written_as: &str) -> Option<u32> {
-        let (digits, rest) = run(self.rest, u8::is_ascii_digit).get(..len).zip(self.rest.get(len..))?;
+        let (digits, rest) =
+            prefix_while(self.rest, u8::is_ascii_digit).get(..len).zip(self.rest.get(len..))?;
         self.pattern.push_str(written_as);
         self.rest = rest;
         digits.parse().ok()
     }
 
     fn number(&mut self) -> Option<()> {
-        let len = run(self.rest, u8::is_ascii_digit).len();
+        let len = prefix_while(self.rest, u8::is_ascii_digit).len();
         match len {
             1 | 2 if self.rest.as_bytes().get(len) == Some(&b':') => self.clock(len),
             6 if self.day.is_some() && self.year.is_some() => self.clock(2),
@@ -132,7 +133,7 @@ impl Reading<'_> {
     }
 
     fn word(&mut self) -> Option<()> {
-        let word = run(self.rest, u8::is_ascii_alphabetic);
+        let word = prefix_while(self.rest, u8::is_ascii_alphabetic);
         let is_short = word.len() == 3;
         let rest = self.rest.get(word.len()..)?;
         let written_as = if let Ok(month) = word.parse::<Month>() {
@@ -158,7 +159,7 @@ impl Reading<'_> {
         if !has_colons || self.keep_mark(b":") {
             second = self.take(2, "%S")?;
             if self.keep_mark(b".,") {
-                let digits = run(self.rest, u8::is_ascii_digit);
+                let digits = prefix_while(self.rest, u8::is_ascii_digit);
                 micros = format!("{digits:0<6.6}").parse().ok()?;
                 self.pattern.push_str(if digits.len() <= 3 {
                     "%3f"
@@ -171,12 +172,12 @@ impl Reading<'_> {
             }
         }
 
-        let (blanks, word) = self.next_word();
+        let (spaces, word) = self.next_word();
         if let Some(half) = ["am", "pm"].iter().position(|half| half.eq_ignore_ascii_case(word)) {
             hour = Some(hour).filter(|hour| (1..=12).contains(hour))? % 12 + if half == 0 { 0 } else { 12 };
             let twelve = self.pattern.split_off(hour_at).replacen('H', "I", 1);
             self.pattern.push_str(&twelve);
-            self.keep(blanks);
+            self.keep(spaces);
             self.pattern.push_str("%p");
             self.rest = self.rest.get(2..)?;
         }
@@ -194,22 +195,23 @@ impl Reading<'_> {
     }
 
     fn zone(&mut self) -> Option<()> {
-        let (blanks, word) = self.next_word();
+        let (spaces, word) = self.next_word();
         let is_named = ["Z", "UTC", "GMT", "UT"].iter().any(|name| name.eq_ignore_ascii_case(word));
-        self.keep(blanks + if is_named { word.len() } else { 0 });
+        self.keep(spaces + if is_named { word.len() } else { 0 });
         let has_offset = self.rest.starts_with(['+', '-']);
         self.has_zone = has_offset || is_named;
         if has_offset {
-            let len = 1 + run(self.rest.get(1..)?, |byte| byte.is_ascii_digit() || *byte == b':').len();
+            let len =
+                1 + prefix_while(self.rest.get(1..)?, |byte| byte.is_ascii_digit() || *byte == b':').len();
             self.offset = offset(self.rest.get(..len)?)?;
             self.keep(len);
             // Go appends the zone's abbreviation, which is redundant.
-            let (blanks, word) = self.next_word();
+            let (spaces, word) = self.next_word();
             if word.len() <= 5
                 && word.bytes().all(|letter| letter.is_ascii_uppercase())
                 && word.parse::<Month>().is_err()
             {
-                self.keep(blanks + word.len());
+                self.keep(spaces + word.len());
             }
         }
 
@@ -222,11 +224,11 @@ impl Reading<'_> {
     }
 }
 
-impl<'t> Reading<'t> {
+impl<'t> PatternParser<'t> {
     /// Returns the number of spaces that follow, and the word after them.
     fn next_word(&self) -> (usize, &'t str) {
         let after = self.rest.trim_start_matches(' ');
-        (self.rest.len() - after.len(), run(after, u8::is_ascii_alphabetic))
+        (self.rest.len() - after.len(), prefix_while(after, u8::is_ascii_alphabetic))
     }
 }
 

@@ -167,7 +167,8 @@ pub(super) struct Node {
 pub(super) struct Tally {
     pub(super) misfits: Count,
     /// The type that would have accepted all misfits.
-    pub(super) mend: Option<Kind>,
+    #[serde(rename = "mend")]
+    pub(super) suggested_kind: Option<Kind>,
     /// The values whose cell has a converted form, and whose original is in `_exact`.
     pub(super) conversions: u64,
     /// The values in a struct whose keys got no column, because the keys look like data, such as ids. The keys are
@@ -378,7 +379,7 @@ impl Node {
     }
 
     /// Returns whether a pin sets the format, zone or unit of the column's dates or timestamps.
-    pub(super) fn has_pinned_spelling(&self) -> bool {
+    pub(super) fn has_pinned_time_syntax(&self) -> bool {
         self.format.is_some() || self.zone.is_some() || self.unit.is_some()
     }
 
@@ -388,7 +389,7 @@ impl Node {
     }
 
     /// Returns the field id that the column's name refers to: that of its twin, once the column or its items are widened.
-    pub(super) fn shown_id(&self) -> u32 {
+    pub(super) fn visible_id(&self) -> u32 {
         self.id + u32::from(self.items().widened_at.is_some())
     }
 

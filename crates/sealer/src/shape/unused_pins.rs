@@ -6,12 +6,12 @@
 use std::borrow::Cow;
 
 use crate::shape::kind::Kind;
-use crate::shape::names::{TEXT, is_data, new_name, plain_name};
+use crate::shape::names::{TEXT, looks_like_data, new_name, plain_name};
 use crate::shape::pins::{ITEMS, Pin};
 use crate::shape::tree::{FIELDS_MAX, NESTED_LEAVES_MAX, Node, Shape};
 
 /// Field ids and schema versions from this number on are reserved for placeholders.
-const UNREAL: u32 = 1 << 24;
+const PLACEHOLDER_MIN: u32 = 1 << 24;
 
 impl Shape {
     /// Returns the schema that engines see, with the placeholder columns.
@@ -19,13 +19,16 @@ impl Shape {
         if self.pins.is_empty() {
             return Cow::Borrowed(self);
         }
-        let mut shown = self.clone();
-        let mut last_id = UNREAL;
+        let mut visible = self.clone();
+        let mut last_id = PLACEHOLDER_MIN;
         let is_crowded = self.root.leaves() >= NESTED_LEAVES_MAX;
 
         // Two columns of one name would make the table unreadable, so such a pin waits for its first value.
         let is_taken = |step: &String| {
-            self.late_names().into_iter().flatten().any(|name| name.eq_ignore_ascii_case(&plain_name(step)))
+            self.unreserved_names()
+                .into_iter()
+                .flatten()
+                .any(|name| name.eq_ignore_ascii_case(&plain_name(step)))
         };
         let drops: Vec<&Pin> = self.pins.iter().filter(|pin| pin.is_dropped()).collect();
         let is_dropped = |pin: &Pin| drops.iter().any(|dropped| dropped.drops(pin));
@@ -35,18 +38,18 @@ impl Shape {
         pins.sort_by_key(|pin| (pin.is_untyped(), pin.position()));
 
         for pin in pins {
-            add(&mut shown.root, pin, &pin.path, is_crowded, &mut last_id);
+            add(&mut visible.root, pin, &pin.path, is_crowded, &mut last_id);
         }
-        shown.sort_declared();
+        visible.sort_declared();
 
-        if last_id > UNREAL {
+        if last_id > PLACEHOLDER_MIN {
             // ClickHouse caches columns by schema version, so each set of placeholders needs its own version.
             let digest = blake3::hash(format!("{} {:?}", self.changes, self.pins).as_bytes());
             let number = digest.as_bytes().first_chunk().map_or(0, |bytes| u32::from_le_bytes(*bytes));
-            shown.last_id = last_id;
-            shown.changes = UNREAL + (number >> 2);
+            visible.last_id = last_id;
+            visible.changes = PLACEHOLDER_MIN + (number >> 2);
         }
-        Cow::Owned(shown)
+        Cow::Owned(visible)
     }
 }
 
@@ -62,7 +65,7 @@ fn add(parent: &mut Node, pin: &Pin, path: &[String], is_crowded: bool, last_id:
 
     let is_at_top = path.len() == pin.path.len();
     let is_full = is_crowded || (!is_at_top && (parent.is_closed || parent.fields.len() >= FIELDS_MAX));
-    if !rest.is_empty() && (is_full || path.iter().rev().skip(1).any(|step| is_data(step))) {
+    if !rest.is_empty() && (is_full || path.iter().rev().skip(1).any(|step| looks_like_data(step))) {
         return;
     }
 

@@ -4,12 +4,12 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use crate::shape::document::{PARSED_BYTES_MAX, is_void};
+use crate::shape::document::{PARSED_BYTES_MAX, is_empty_value};
+use crate::shape::envelopes::unframed;
 use crate::shape::lines::{as_text, may_be_line, repaired};
 use crate::shape::number::Number;
-use crate::shape::sent::unframed;
 use crate::shape::time::Time;
-use crate::values::json::{Bounds, Json};
+use crate::values::json::{Json, Limits};
 
 /// The bytes of a record that a row keeps as a whole.
 #[derive(Clone, Copy, Debug)]
@@ -59,7 +59,7 @@ fn with_valid_characters(bytes: &[u8]) -> Cow<'_, [u8]> {
 /// Keeps all entries of a repeated key.
 fn parse(bytes: &[u8]) -> Option<Json<'_>> {
     let bytes = Some(bytes).filter(|bytes| bytes.len() <= PARSED_BYTES_MAX)?;
-    Json::parse_leniently(bytes, Bounds::NONE).map(|(json, _)| json)
+    Json::parse_leniently(bytes, Limits::NONE).map(|(json, _)| json)
 }
 
 fn are_equal(own: &Json<'_>, shown: &Json<'_>) -> bool {
@@ -68,7 +68,8 @@ fn are_equal(own: &Json<'_>, shown: &Json<'_>) -> bool {
             let last: BTreeMap<&str, &Json<'_>> =
                 entries.iter().map(|(key, value)| (&**key, value)).collect();
             // A null has no cell, so it does not show that the column of an overwritten value is still there.
-            let may_hide_value = last.len() < entries.len() && last.values().any(|value| is_void(value));
+            let may_hide_value =
+                last.len() < entries.len() && last.values().any(|value| is_empty_value(value));
             !may_hide_value
                 && last.len() == shown.len()
                 && shown.iter().all(|(key, shown)| last.get(&**key).is_some_and(|own| are_equal(own, shown)))

@@ -19,7 +19,7 @@ pub(crate) struct Cells {
     /// For each cell: its integer value, the bits of its float, or its length in bytes or items.
     numbers: Vec<i128>,
     /// For each cell, whether it is not null.
-    is_there: Vec<bool>,
+    is_valid: Vec<bool>,
     /// The contents of all strings or binary values, concatenated.
     bytes: Vec<u8>,
     /// The items of all lists.
@@ -30,11 +30,11 @@ impl Cells {
     #[expect(clippy::inline_always, reason = "most callers know which kind of cell they have")]
     #[inline(always)]
     pub(crate) fn push(&mut self, cell: Cell<'_>) {
-        self.is_there.push(!matches!(cell, Cell::Null));
+        self.is_valid.push(!matches!(cell, Cell::Null));
         let number = match cell {
             Cell::Null => 0,
             Cell::Bool(is_true) => is_true.into(),
-            Cell::Whole(number) => number,
+            Cell::Integer(number) => number,
             Cell::F64(number) => number.to_bits().into(),
             Cell::Text(text) => self.add_bytes(text.as_bytes()),
             Cell::Bytes(bytes) => self.add_bytes(&bytes),
@@ -46,9 +46,9 @@ impl Cells {
     /// Appends an integer, or the bits of a float, as cell `at`. Missing cells before it become null.
     #[inline]
     pub(crate) fn put_number(&mut self, at: usize, number: i128) {
-        self.fill_up(at);
+        self.pad_to(at);
         self.numbers.push(number);
-        self.is_there.push(true);
+        self.is_valid.push(true);
     }
 
     /// Like [`Cells::put_number`], for a string.
@@ -64,7 +64,7 @@ impl Cells {
     }
 
     /// Like [`Cells::truncate`], but does nothing if there are at most `len` cells.
-    pub(crate) fn keep_first(&mut self, len: usize) {
+    pub(crate) fn truncate_if_longer(&mut self, len: usize) {
         if self.numbers.len() > len {
             self.truncate(len);
         }
@@ -87,10 +87,10 @@ impl Cells {
 
     /// Appends nulls until there are `len` cells.
     #[inline]
-    pub(crate) fn fill_up(&mut self, len: usize) {
+    pub(crate) fn pad_to(&mut self, len: usize) {
         if self.numbers.len() < len {
             self.numbers.resize(len, 0);
-            self.is_there.resize(len, false);
+            self.is_valid.resize(len, false);
         }
     }
 
@@ -101,12 +101,12 @@ impl Cells {
     }
 
     /// Finishes a struct or list column, given its finished children. Each cell of a list is the number of its items.
-    pub(crate) fn take_around(
+    pub(crate) fn take_nested(
         &mut self,
         of: &DataType,
         content: Vec<ArrayData>,
     ) -> Result<ArrayData, ArrowError> {
-        let nulls = NullBuffer::from(self.is_there.as_slice());
+        let nulls = NullBuffer::from(self.is_valid.as_slice());
         let column =
             ArrayData::builder(of.clone()).len(self.numbers.len()).nulls(Some(nulls)).child_data(content);
         let column =
@@ -117,7 +117,7 @@ impl Cells {
 
     /// Removes the cells after the first `len`.
     pub(crate) fn truncate(&mut self, len: usize) {
-        self.is_there.truncate(len);
+        self.is_valid.truncate(len);
         let removed = self.numbers.split_off(len);
         let parts = || narrow::<usize>(removed.iter().sum());
         if let Some(items) = &mut self.items {
@@ -128,20 +128,20 @@ impl Cells {
     }
 
     /// Like [`Cells::take`], and first pads the column with nulls to `len` cells.
-    pub(crate) fn take_filled(&mut self, of: &DataType, len: usize) -> Result<ArrayData, ArrowError> {
+    pub(crate) fn take_padded(&mut self, of: &DataType, len: usize) -> Result<ArrayData, ArrowError> {
         if self.numbers.is_empty() {
             *self = Cells::default();
             return Ok(ArrayData::new_null(of, len));
         }
-        self.fill_up(len);
+        self.pad_to(len);
         self.take(of)
     }
 
     /// Finishes the column as an array of type `of`, and leaves the buffer empty.
     pub(crate) fn take(&mut self, of: &DataType) -> Result<ArrayData, ArrowError> {
         let column = ArrayData::builder(of.clone()).len(self.numbers.len());
-        let room = Vec::with_capacity(self.bytes.len().min(KEPT_BYTES_MAX));
-        let bytes = Buffer::from_vec(mem::replace(&mut self.bytes, room));
+        let next_bytes = Vec::with_capacity(self.bytes.len().min(KEPT_BYTES_MAX));
+        let bytes = Buffer::from_vec(mem::replace(&mut self.bytes, next_bytes));
 
         let column = match of {
             DataType::Boolean => column.add_buffer(self.numbers.iter().map(|number| *number != 0).collect()),
@@ -174,17 +174,17 @@ impl Cells {
     /// keep the memory of its largest batch.
     fn clear(&mut self) {
         self.numbers.shrink_to(2 * self.numbers.len());
-        self.is_there.shrink_to(2 * self.is_there.len());
+        self.is_valid.shrink_to(2 * self.is_valid.len());
         self.numbers.clear();
-        self.is_there.clear();
+        self.is_valid.clear();
     }
 
     fn nulls(&self) -> Option<NullBuffer> {
         // Unlike `contains`, a fold has no early exit, so the compiler can vectorize it.
         let (all, any) =
-            self.is_there.iter().fold((true, false), |(all, any), is_there| (all & is_there, any | is_there));
+            self.is_valid.iter().fold((true, false), |(all, any), is_valid| (all & is_valid, any | is_valid));
         (!all).then(|| {
-            if any { self.is_there.as_slice().into() } else { NullBuffer::new_null(self.is_there.len()) }
+            if any { self.is_valid.as_slice().into() } else { NullBuffer::new_null(self.is_valid.len()) }
         })
     }
 

@@ -10,7 +10,7 @@ use chrono::FixedOffset;
 
 use crate::values::json::Json;
 use crate::values::json_path::JsonPath;
-use crate::values::value::{Cell, Spelling, fill, shown, units};
+use crate::values::value::{Cell, ParseOptions, fill, preview, unscaled};
 
 /// A column of a typed table. [`Plan::parse`](crate::Plan::parse) and [`Column::new`] create it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -266,24 +266,24 @@ impl Column {
         key: Option<usize>,
         types: TypeSet,
     ) -> Result<(), String> {
-        let Some(value) = self.from.find_at(document, key) else { return self.expect_optional(types) };
-        let spelling = Spelling { types, encoding: self.encoding, zone: self.zone };
+        let Some(value) = self.from.find_at(document, key) else { return self.ensure_optional(types) };
+        let options = ParseOptions { types, encoding: self.encoding, zone: self.zone };
         // A simple type owns nothing, so skipping its destructor is safe, and saves a call for each value.
         let simple = ManuallyDrop::new(Type::Simple(self.kind));
-        match fill(cell, self.other_type().unwrap_or(&simple), value, spelling) {
-            Ok(()) if matches!(cell, Cell::Null) => self.expect_optional(types),
+        match fill(cell, self.other_type().unwrap_or(&simple), value, options) {
+            Ok(()) if matches!(cell, Cell::Null) => self.ensure_optional(types),
             Ok(()) => Ok(()),
             Err(advice) => Err(self.misfit(value, advice)),
         }
     }
 
-    fn expect_optional(&self, types: TypeSet) -> Result<(), String> {
+    fn ensure_optional(&self, types: TypeSet) -> Result<(), String> {
         if self.is_required(types) { Err(format!("{} is missing", self.from.as_str())) } else { Ok(()) }
     }
 
     #[cold]
     fn misfit(&self, value: &Json<'_>, advice: &str) -> String {
-        let reason = format!("{} is no {}: {}", self.from.as_str(), self.type_name(), shown(value));
+        let reason = format!("{} is no {}: {}", self.from.as_str(), self.type_name(), preview(value));
         if advice.is_empty() { reason } else { format!("{reason} ({advice})") }
     }
 }
@@ -322,7 +322,7 @@ impl Decimal {
 
     /// Converts a number, or a string with a decimal or hexadecimal number. Returns `None` if it would lose digits.
     pub(crate) fn read(self, value: &Json<'_>) -> Option<i128> {
-        units(value, self.scale).and_then(|units| self.fits(units))
+        unscaled(value, self.scale).and_then(|units| self.fits(units))
     }
 
     /// Converts an unscaled value in big-endian two's complement, as Debezium and Avro write it.
@@ -375,7 +375,7 @@ mod tests {
             assert_eq!(read(from, None, TypeSet::First), Err(format!("{from} is missing")));
             assert_eq!(read(from, Some(true), TypeSet::Common), Err(format!("{from} is missing")));
         }
-        assert_eq!(read("c", Some(true), TypeSet::Common), Ok(Cell::Whole(1)));
+        assert_eq!(read("c", Some(true), TypeSet::Common), Ok(Cell::Integer(1)));
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::fmt;
 
 use serde::de::Error;
 
-use crate::values::json_path::{Keys, place_of};
+use crate::values::json_path::{Keys, index_of};
 
 /// A JSON value. Strings without escapes are borrowed from the payload.
 #[derive(Clone, Debug, PartialEq)]
@@ -16,7 +16,7 @@ pub(crate) enum Json<'a> {
     Null,
     Bool(bool),
     /// An integer that fits into 64 bits, signed or unsigned.
-    Whole(i128),
+    Integer(i128),
     /// Any other number, as it is written.
     Decimal(&'a str),
     Text(Cow<'a, str>),
@@ -26,24 +26,24 @@ pub(crate) enum Json<'a> {
     /// A projection of an object: its values for these keys, with null for a missing key. With
     /// [`Keys::TheseAndNames`], the names of its other keys follow as strings.
     Fields(&'a [String], Vec<Json<'a>>),
-    /// An array or an object that exceeds the [`Bounds`], and so stays unparsed, as compact JSON text.
-    Unbuilt(Box<str>),
+    /// An array or an object that exceeds the [`Limits`], and so stays unparsed, as compact JSON text.
+    Unparsed(Box<str>),
 }
 
 /// Limits how many values of a document are parsed into a tree. A value of two bytes may need eighty bytes in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Bounds {
-    /// The values within arrays, at any depth. The outermost array that exceeds this limit stays [`Json::Unbuilt`].
+pub(crate) struct Limits {
+    /// The values within arrays, at any depth. The outermost array that exceeds this limit stays [`Json::Unparsed`].
     pub(crate) in_lists: usize,
-    /// The values within nested objects outside arrays. The object that exceeds this limit stays [`Json::Unbuilt`].
+    /// The values within nested objects outside arrays. The object that exceeds this limit stays [`Json::Unparsed`].
     pub(crate) in_objects: usize,
     /// The top-level keys. A document with more is rejected.
     pub(crate) at_top: usize,
 }
 
-impl Bounds {
-    pub(crate) const NONE: Bounds =
-        Bounds { in_lists: usize::MAX, in_objects: usize::MAX, at_top: usize::MAX };
+impl Limits {
+    pub(crate) const NONE: Limits =
+        Limits { in_lists: usize::MAX, in_objects: usize::MAX, at_top: usize::MAX };
 }
 
 impl<'a> Json<'a> {
@@ -56,23 +56,23 @@ impl<'a> Json<'a> {
     pub(crate) fn parse_keys(bytes: &'a [u8], keys: &'a Keys) -> Result<Json<'a>, serde_json::Error> {
         let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
         let document = simdutf8::basic::from_utf8(bytes).ok().and_then(|text| scan(text, keys));
-        document.ok_or_else(|| reason(bytes))
+        document.ok_or_else(|| parse_error(bytes))
     }
 
     /// Like `parse`, but accepts numbers of any size, and `NaN` and `Infinity`, which Python and JavaScript write.
     /// These two become null. Also returns whether one of them occurred.
-    pub(crate) fn parse_leniently(bytes: &'a [u8], bounds: Bounds) -> Option<(Json<'a>, bool)> {
+    pub(crate) fn parse_leniently(bytes: &'a [u8], limits: Limits) -> Option<(Json<'a>, bool)> {
         let text = simdutf8::basic::from_utf8(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)).ok()?;
-        let mut scan = Scan { left: bounds, ..Scan::lenient(text) };
+        let mut scan = Scanner { left: limits, ..Scanner::lenient(text) };
         let mut document = Json::Null;
         let (first, at) = scan.next(0)?;
         let end = scan.value(first, at, Some(&mut document))?;
-        scan.next(end).is_none().then_some((document, scan.has_no_number?))
+        scan.next(end).is_none().then_some((document, scan.has_non_finite?))
     }
 
     /// Parses the string, number or boolean that starts at `at`. Also returns its end.
-    pub(crate) fn single_at(text: &'a str, at: usize) -> Option<(Json<'a>, usize)> {
-        let mut scan = Scan::lenient(text);
+    pub(crate) fn scalar_at(text: &'a str, at: usize) -> Option<(Json<'a>, usize)> {
+        let mut scan = Scanner::lenient(text);
         let mut value = Json::Null;
         let first = scan.byte(at).filter(|first| !matches!(first, b'{' | b'['))?;
         let end = scan.value(first, at + 1, Some(&mut value))?;
@@ -82,9 +82,9 @@ impl<'a> Json<'a> {
     /// Calls `each` with every key of an object and the unparsed text of its value. Returns `None` if `text` is not
     /// an object.
     pub(crate) fn each_entry(text: &'a str, mut each: impl FnMut(Cow<'a, str>, &'a str)) -> Option<()> {
-        let mut scan = Scan::lenient(text);
+        let mut scan = Scanner::lenient(text);
         let (b'{', at) = scan.next(0)? else { return None };
-        let entry = |scan: &mut Scan<'a>, first, at| {
+        let entry = |scan: &mut Scanner<'a>, first, at| {
             let (key, first, at) = scan.key(first, at)?;
             let end = scan.value(first, at, None)?;
             each(key, text.get(at - 1..end)?);
@@ -95,9 +95,9 @@ impl<'a> Json<'a> {
 
     /// Like [`Json::each_entry`], for the items of a list.
     pub(crate) fn each_item(text: &'a str, mut each: impl FnMut(&'a str)) -> Option<()> {
-        let mut scan = Scan::lenient(text);
+        let mut scan = Scanner::lenient(text);
         let (b'[', at) = scan.next(0)? else { return None };
-        let item = |scan: &mut Scan<'a>, first, at| {
+        let item = |scan: &mut Scanner<'a>, first, at| {
             let end = scan.value(first, at, None)?;
             each(text.get(at - 1..end)?);
             Some(end)
@@ -106,10 +106,10 @@ impl<'a> Json<'a> {
     }
 
     /// Returns a string, an integer or a boolean as the string by which a plan's filters compare it.
-    pub(crate) fn compared(&self) -> Option<Cow<'_, str>> {
+    pub(crate) fn comparison_text(&self) -> Option<Cow<'_, str>> {
         match self {
             Json::Text(text) => Some(Cow::Borrowed(text)),
-            Json::Whole(_) | Json::Bool(_) => Some(self.to_string().into()),
+            Json::Integer(_) | Json::Bool(_) => Some(self.to_string().into()),
             _ => None,
         }
     }
@@ -129,9 +129,9 @@ impl fmt::Display for Json<'_> {
         match self {
             Json::Null => f.write_str("null"),
             Json::Bool(is_true) => is_true.fmt(f),
-            Json::Whole(number) => number.fmt(f),
+            Json::Integer(number) => number.fmt(f),
             Json::Decimal(text) => f.write_str(text),
-            Json::Unbuilt(text) => f.write_str(text),
+            Json::Unparsed(text) => f.write_str(text),
             Json::Text(text) => write_text(f, text),
             Json::List(list) => {
                 f.write_str("[")?;
@@ -166,7 +166,7 @@ fn write_text(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
 }
 
 /// Parses invalid JSON again with `serde_json`, to get an error message. This is rare, so its cost does not matter.
-fn reason(bytes: &[u8]) -> serde_json::Error {
+fn parse_error(bytes: &[u8]) -> serde_json::Error {
     let read = serde_json::from_slice::<serde_json::Value>(bytes);
     read.err().unwrap_or_else(|| serde_json::Error::custom("it is not read as JSON"))
 }
@@ -177,12 +177,12 @@ const DEPTH_MAX: u8 = 128;
 const SHORT_NUMBER: usize = 300;
 const LONG_DOCUMENT: usize = 64 << 10;
 /// The capacity reserved for the names of an object's other keys, because growing the vector would copy all its values.
-const NAMES_USUAL: usize = 4;
+const NAMES_CAPACITY: usize = 4;
 
 /// Parses a document in one pass, and keeps only these keys if it is an object. Other values are only validated.
 /// Returns `None` if the text is not JSON.
 fn scan<'a>(text: &'a str, keys: &'a Keys) -> Option<Json<'a>> {
-    let mut scan = Scan { has_no_number: None, ..Scan::lenient(text) };
+    let mut scan = Scanner { has_non_finite: None, ..Scanner::lenient(text) };
     let mut document = Json::Null;
     let end = match (scan.next(0)?, keys) {
         ((b'{', at), Keys::These(_) | Keys::TheseAndNames(_)) => scan.fields(at, keys, &mut document)?,
@@ -195,58 +195,58 @@ fn scan<'a>(text: &'a str, keys: &'a Keys) -> Option<Json<'a>> {
 ///
 /// Each method starts at an index, and returns the index after what it has read. Values are written to `target`,
 /// because returning them would cost as much as parsing them. Without a target, a value is validated and skipped.
-struct Scan<'a> {
+struct Scanner<'a> {
     text: &'a str,
     /// The number of open lists and objects.
     depth: u8,
     /// The last string with its escapes resolved, or `None` if it had no escapes.
     unescaped: Option<String>,
     /// Whether `NaN` or `Infinity` was found. `None` in a strict scan, which rejects them.
-    has_no_number: Option<bool>,
+    has_non_finite: Option<bool>,
     /// How many more values may be built.
-    left: Bounds,
+    left: Limits,
     /// Whether the scan of an array or an object has just failed because `left` was used up.
-    is_spent: bool,
+    is_over_limit: bool,
     is_in_list: bool,
 }
 
-impl<'a> Scan<'a> {
-    fn lenient(text: &'a str) -> Scan<'a> {
+impl<'a> Scanner<'a> {
+    fn lenient(text: &'a str) -> Scanner<'a> {
         let unescaped = None;
-        let has_no_number = Some(false);
-        let left = Bounds::NONE;
-        Scan { text, depth: 0, unescaped, has_no_number, left, is_spent: false, is_in_list: false }
+        let has_non_finite = Some(false);
+        let left = Limits::NONE;
+        Scanner { text, depth: 0, unescaped, has_non_finite, left, is_over_limit: false, is_in_list: false }
     }
 
     /// Counts a value against the limits, before it is built. Returns `None` if its limit is used up.
     #[inline]
-    fn spend(&mut self) -> Option<()> {
-        let Bounds { in_lists, in_objects, at_top } = &mut self.left;
+    fn count_value(&mut self) -> Option<()> {
+        let Limits { in_lists, in_objects, at_top } = &mut self.left;
         let left = match (self.is_in_list, self.depth) {
             (true, _) => in_lists,
             (false, 1) => at_top,
             (false, _) => in_objects,
         };
-        self.is_spent = *left == 0;
+        self.is_over_limit = *left == 0;
         left.checked_sub(1).map(|less| *left = less)
     }
 
     /// Parses an array or an object outside any array. If it exceeds the limits, it is scanned again, and stays
     /// unparsed.
-    fn within_bounds(&mut self, first: u8, at: usize, place: &mut Json<'a>) -> Option<usize> {
+    fn within_limits(&mut self, first: u8, at: usize, target: &mut Json<'a>) -> Option<usize> {
         let left = self.left;
         let depth = self.depth;
         self.is_in_list = first == b'[';
-        let built = if first == b'[' { self.list(at, Some(place)) } else { self.object(at, Some(place)) };
+        let built = if first == b'[' { self.list(at, Some(target)) } else { self.object(at, Some(target)) };
         self.is_in_list = false;
-        if built.is_some() || !std::mem::take(&mut self.is_spent) || (depth == 0 && first == b'{') {
+        if built.is_some() || !std::mem::take(&mut self.is_over_limit) || (depth == 0 && first == b'{') {
             return built;
         }
 
         self.left = left;
         self.depth = depth;
         let end = self.value(first, at, None)?;
-        *place = Json::Unbuilt(compacted(self.text.get(at - 1..end)?).into());
+        *target = Json::Unparsed(compacted(self.text.get(at - 1..end)?).into());
         Some(end)
     }
 
@@ -266,51 +266,51 @@ impl<'a> Scan<'a> {
     }
 
     /// Reads a value whose first byte was read already.
-    fn value(&mut self, first: u8, at: usize, place: Option<&mut Json<'a>>) -> Option<usize> {
+    fn value(&mut self, first: u8, at: usize, target: Option<&mut Json<'a>>) -> Option<usize> {
         match first {
             b'"' => {
                 let end = self.text_end(at)?;
-                let text = self.meant(at, end)?;
-                put(place, Json::Text(text));
+                let text = self.take_string(at, end)?;
+                put(target, Json::Text(text));
                 Some(end + 1)
             }
-            b'-' if self.byte(at) == Some(b'I') => self.no_number("Infinity", at, place),
-            b'-' | b'0'..=b'9' => self.number(at - 1, place),
-            b'N' => self.no_number("aN", at, place),
-            b'I' => self.no_number("nfinity", at, place),
-            b'{' | b'[' if !self.is_in_list && place.is_some() => self.within_bounds(first, at, place?),
-            b'{' => self.object(at, place),
-            b'[' => self.list(at, place),
-            b't' => self.word("rue", at, Json::Bool(true), place),
-            b'f' => self.word("alse", at, Json::Bool(false), place),
-            b'n' => self.word("ull", at, Json::Null, place),
+            b'-' if self.byte(at) == Some(b'I') => self.non_finite("Infinity", at, target),
+            b'-' | b'0'..=b'9' => self.number(at - 1, target),
+            b'N' => self.non_finite("aN", at, target),
+            b'I' => self.non_finite("nfinity", at, target),
+            b'{' | b'[' if !self.is_in_list && target.is_some() => self.within_limits(first, at, target?),
+            b'{' => self.object(at, target),
+            b'[' => self.list(at, target),
+            b't' => self.word("rue", at, Json::Bool(true), target),
+            b'f' => self.word("alse", at, Json::Bool(false), target),
+            b'n' => self.word("ull", at, Json::Null, target),
             _ => None,
         }
     }
 
-    fn word(&self, rest: &str, at: usize, value: Json<'a>, place: Option<&mut Json<'a>>) -> Option<usize> {
-        let is_there = self.text.get(at..)?.starts_with(rest);
-        put(place, value);
-        is_there.then_some(at + rest.len())
+    fn word(&self, rest: &str, at: usize, value: Json<'a>, target: Option<&mut Json<'a>>) -> Option<usize> {
+        let is_match = self.text.get(at..)?.starts_with(rest);
+        put(target, value);
+        is_match.then_some(at + rest.len())
     }
 
-    fn no_number(&mut self, rest: &str, at: usize, place: Option<&mut Json<'a>>) -> Option<usize> {
-        *self.has_no_number.as_mut()? = true;
-        self.word(rest, at, Json::Null, place)
+    fn non_finite(&mut self, rest: &str, at: usize, target: Option<&mut Json<'a>>) -> Option<usize> {
+        *self.has_non_finite.as_mut()? = true;
+        self.word(rest, at, Json::Null, target)
     }
 
-    fn object(&mut self, at: usize, place: Option<&mut Json<'a>>) -> Option<usize> {
+    fn object(&mut self, at: usize, target: Option<&mut Json<'a>>) -> Option<usize> {
         let mut object = Vec::new();
         let end = self.items(at, b'}', |scan, first, at| {
             let (key, first, at) = scan.key(first, at)?;
-            if place.is_none() {
+            if target.is_none() {
                 return scan.value(first, at, None);
             }
-            scan.spend()?;
+            scan.count_value()?;
             scan.value(first, at, Some(&mut object.push_mut((key, Json::Null)).1))
         })?;
-        self.fit(&mut object);
-        put(place, Json::Map(object));
+        self.shrink(&mut object);
+        put(target, Json::Map(object));
         Some(end)
     }
 
@@ -318,17 +318,17 @@ impl<'a> Scan<'a> {
     fn fields(&mut self, at: usize, keys: &'a Keys, document: &mut Json<'a>) -> Option<usize> {
         let wants_names = matches!(keys, Keys::TheseAndNames(_));
         let keys = keys.named();
-        let mut values = Vec::with_capacity(keys.len() + usize::from(wants_names) * NAMES_USUAL);
+        let mut values = Vec::with_capacity(keys.len() + usize::from(wants_names) * NAMES_CAPACITY);
         let mut next = 0;
         values.resize_with(keys.len(), || Json::Null);
 
         let end = self.items(at, b'}', |scan, first, at| {
             let (key, first, at) = scan.key(first, at)?;
-            let place = place_of(keys, &key, &mut next);
-            if place.is_none() && wants_names && first != b'n' {
+            let index = index_of(keys, &key, &mut next);
+            if index.is_none() && wants_names && first != b'n' {
                 values.push(Json::Text(key));
             }
-            scan.value(first, at, place.and_then(|place| values.get_mut(place)))
+            scan.value(first, at, index.and_then(|index| values.get_mut(index)))
         })?;
 
         *document = Json::Fields(keys, values);
@@ -340,29 +340,29 @@ impl<'a> Scan<'a> {
     #[inline(always)]
     fn key(&mut self, first: u8, at: usize) -> Option<(Cow<'a, str>, u8, usize)> {
         let end = if first == b'"' { self.text_end(at)? } else { return None };
-        let key = self.meant(at, end)?;
+        let key = self.take_string(at, end)?;
         let (b':', at) = self.next(end + 1)? else { return None };
         let (first, at) = self.next(at)?;
         Some((key, first, at))
     }
 
-    fn list(&mut self, at: usize, place: Option<&mut Json<'a>>) -> Option<usize> {
+    fn list(&mut self, at: usize, target: Option<&mut Json<'a>>) -> Option<usize> {
         let mut list = Vec::new();
         let end = self.items(at, b']', |scan, first, at| {
-            if place.is_none() {
+            if target.is_none() {
                 return scan.value(first, at, None);
             }
-            scan.spend()?;
+            scan.count_value()?;
             scan.value(first, at, Some(list.push_mut(Json::Null)))
         })?;
-        self.fit(&mut list);
-        put(place, Json::List(list));
+        self.shrink(&mut list);
+        put(target, Json::List(list));
         Some(end)
     }
 
     /// Frees spare capacity. A vector allocates at least four items, and a long document may have very many with only
     /// one.
-    fn fit<T>(&self, items: &mut Vec<T>) {
+    fn shrink<T>(&self, items: &mut Vec<T>) {
         if self.text.len() > LONG_DOCUMENT {
             items.shrink_to_fit();
         }
@@ -373,7 +373,7 @@ impl<'a> Scan<'a> {
         &mut self,
         at: usize,
         bracket: u8,
-        mut item: impl FnMut(&mut Scan<'a>, u8, usize) -> Option<usize>,
+        mut item: impl FnMut(&mut Scanner<'a>, u8, usize) -> Option<usize>,
     ) -> Option<usize> {
         self.depth += 1;
         let (mut first, mut at) = self.next(at)?;
@@ -395,11 +395,11 @@ impl<'a> Scan<'a> {
         Some(at)
     }
 
-    fn number(&self, start: usize, place: Option<&mut Json<'a>>) -> Option<usize> {
+    fn number(&self, start: usize, target: Option<&mut Json<'a>>) -> Option<usize> {
         let first = if self.byte(start) == Some(b'-') { start + 1 } else { start };
         // No digit may follow a leading zero. If there is one, the caller rejects it.
-        let whole_end = if self.byte(first) == Some(b'0') { first + 1 } else { self.digits(first)? };
-        let mut end = whole_end;
+        let integer_end = if self.byte(first) == Some(b'0') { first + 1 } else { self.digits(first)? };
+        let mut end = integer_end;
         if self.byte(end) == Some(b'.') {
             end = self.digits(end + 1)?;
         }
@@ -410,12 +410,12 @@ impl<'a> Scan<'a> {
             end = self.digits(if is_signed { end + 2 } else { end + 1 })?;
         }
         let text = self.text.get(start..end)?;
-        if (has_exponent || text.len() > SHORT_NUMBER) && self.has_no_number.is_none() {
+        if (has_exponent || text.len() > SHORT_NUMBER) && self.has_non_finite.is_none() {
             serde_json::from_str::<f64>(text).ok()?;
         }
-        if let Some(place) = place {
-            let whole = (end == whole_end).then(|| whole(text)).flatten();
-            *place = whole.map_or(Json::Decimal(text), Json::Whole);
+        if let Some(target) = target {
+            let integer = (end == integer_end).then(|| integer(text)).flatten();
+            *target = integer.map_or(Json::Decimal(text), Json::Integer);
         }
         Some(end)
     }
@@ -431,7 +431,7 @@ impl<'a> Scan<'a> {
     #[expect(clippy::inline_always, reason = "each call of it would take as long as most texts")]
     #[inline(always)]
     fn text_end(&mut self, start: usize) -> Option<usize> {
-        let end = start + special(self.text.as_bytes().get(start..)?)?;
+        let end = start + find_special(self.text.as_bytes().get(start..)?)?;
         if self.byte(end) == Some(b'"') { Some(end) } else { self.escaped_text_end(start, end) }
     }
 
@@ -440,14 +440,14 @@ impl<'a> Scan<'a> {
         while self.byte(end)? == b'\\' {
             // The escaped character may be a quote, so it is skipped.
             end += 2;
-            end += special(self.text.as_bytes().get(end..)?)?;
+            end += find_special(self.text.as_bytes().get(end..)?)?;
         }
         self.unescaped = Some(serde_json::from_str(self.text.get(start - 1..=end)?).ok()?);
         Some(end)
     }
 
     /// Returns the string that was just scanned, with its escapes resolved.
-    fn meant(&mut self, start: usize, end: usize) -> Option<Cow<'a, str>> {
+    fn take_string(&mut self, start: usize, end: usize) -> Option<Cow<'a, str>> {
         match self.unescaped.take() {
             Some(text) => Some(Cow::Owned(text)),
             None => self.text.get(start..end).map(Cow::Borrowed),
@@ -483,21 +483,21 @@ fn compacted(mut rest: &str) -> String {
 }
 
 #[inline]
-fn put<'a>(place: Option<&mut Json<'a>>, value: Json<'a>) {
-    if let Some(place) = place {
-        *place = value;
+fn put<'a>(target: Option<&mut Json<'a>>, value: Json<'a>) {
+    if let Some(target) = target {
+        *target = value;
     }
 }
 
 /// Parses an integer that fits into 64 bits, signed or unsigned. `-0` is rejected, because it would lose its sign.
-fn whole(text: &str) -> Option<i128> {
+fn integer(text: &str) -> Option<i128> {
     let signed = text.parse::<i64>().map(i128::from);
     signed.or_else(|_| text.parse::<u64>().map(i128::from)).ok().filter(|_| text != "-0")
 }
 
 /// Returns the index of the first quote, backslash or control character. Examines eight bytes at a time.
 #[inline]
-pub(crate) fn special(bytes: &[u8]) -> Option<usize> {
+pub(crate) fn find_special(bytes: &[u8]) -> Option<usize> {
     const fn eight(byte: u8) -> u64 {
         u64::from_le_bytes([byte; 8])
     }
@@ -606,7 +606,7 @@ mod tests {
         r#""\ud800""#,
         "\"\t\"",
     ];
-    const PLACES: [&str; 8] = ["a", "b", "a.b", "a.b.0", "b.1", "b.a.a", "é", "0.a"];
+    const PATHS: [&str; 8] = ["a", "b", "a.b", "a.b.0", "b.1", "b.a.a", "é", "0.a"];
 
     /// Writes a random document, in which some value may be broken.
     fn write(text: &mut String, dice: &mut Random, depth: u64) {
@@ -654,10 +654,10 @@ mod tests {
                 let at = usize::try_from(dice.below(bytes.len() as u64)).unwrap();
                 bytes[at] = b"\"\\{}[],:0 e\x1f\x80"[usize::try_from(dice.below(13)).unwrap()];
             }
-            let places = PLACES.iter().filter(|_| dice.once_in(2)).filter_map(|place| JsonPath::new(place));
-            let places = places.collect::<Vec<_>>();
+            let paths = PATHS.iter().filter(|_| dice.once_in(2)).filter_map(|path| JsonPath::new(path));
+            let paths = paths.collect::<Vec<_>>();
             let context = format!("seed {seed}: {}", String::from_utf8_lossy(&bytes));
-            let keys = Keys::of(&places);
+            let keys = Keys::of(&paths);
             let whole = Json::parse(&bytes);
             let part = Json::parse_keys(&bytes, &keys);
             match serde_json::from_slice::<Value>(&bytes) {
@@ -669,8 +669,8 @@ mod tests {
                         expected,
                         "{context}"
                     );
-                    for place in &places {
-                        assert_eq!(place.find(&part), place.find(&whole), "{context}");
+                    for path in &paths {
+                        assert_eq!(path.find(&part), path.find(&whole), "{context}");
                     }
                     good += 1;
                 }

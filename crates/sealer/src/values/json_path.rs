@@ -23,7 +23,7 @@ impl JsonPath {
 
     /// Returns whether a fully parsed document has this path. A null counts, also at an ancestor.
     pub(crate) fn is_in(&self, document: &Json<'_>) -> bool {
-        beginnings(&self.text).any(|(part, rest)| {
+        prefix_splits(&self.text).any(|(part, rest)| {
             find(document, part).is_some_and(|value| rest.is_empty() || matches!(value, Json::Null))
         })
     }
@@ -45,7 +45,7 @@ impl JsonPath {
 }
 
 /// Returns each way to split a path into a key and the rest: `a` and `.b.c`, `a.b` and `.c`, `a.b.c`.
-fn beginnings(path: &str) -> impl Iterator<Item = (&str, &str)> {
+fn prefix_splits(path: &str) -> impl Iterator<Item = (&str, &str)> {
     let ends = path.match_indices('.').map(|(end, _)| end).chain([path.len()]);
     ends.map(|end| path.split_at(end))
 }
@@ -54,7 +54,7 @@ fn find<'a, 'b>(value: &'a Json<'b>, path: &str) -> Option<&'a Json<'b>> {
     if !path.bytes().any(|byte| byte == b'.') {
         return child(value, path);
     }
-    beginnings(path).find_map(|(part, rest)| match rest.strip_prefix('.') {
+    prefix_splits(path).find_map(|(part, rest)| match rest.strip_prefix('.') {
         Some(rest) => find(child(value, part)?, rest),
         None => child(value, part),
     })
@@ -65,7 +65,7 @@ fn child<'a, 'b>(value: &'a Json<'b>, part: &str) -> Option<&'a Json<'b>> {
     match value {
         // If a key occurs twice, the last one counts.
         Json::Map(map) => map.iter().rev().find(|(key, _)| is_same(key, part)).map(|(_, value)| value),
-        Json::Fields(keys, values) => values.get(place_of(keys, part, &mut 0)?),
+        Json::Fields(keys, values) => values.get(index_of(keys, part, &mut 0)?),
         Json::List(list) => list.get(part.parse::<usize>().ok()?),
         _ => None,
     }
@@ -78,15 +78,15 @@ fn is_same(one: &str, other: &str) -> bool {
 
 /// Returns the index of a key. The search begins at `next`, which is then set to the index after the key.
 #[inline]
-pub(crate) fn place_of(keys: &[String], key: &str, next: &mut usize) -> Option<usize> {
+pub(crate) fn index_of(keys: &[String], key: &str, next: &mut usize) -> Option<usize> {
     let (before, from_next) = keys.split_at_checked(*next)?;
-    let is_it = |known: &String| is_same(known, key);
-    let place = match from_next.iter().position(is_it) {
-        Some(place) => before.len() + place,
-        None => before.iter().position(is_it)?,
+    let is_match = |known: &String| is_same(known, key);
+    let index = match from_next.iter().position(is_match) {
+        Some(index) => before.len() + index,
+        None => before.iter().position(is_match)?,
     };
-    *next = place + 1;
-    Some(place)
+    *next = index + 1;
+    Some(index)
 }
 
 /// A projection: the top-level keys whose values the parser keeps.
@@ -100,9 +100,9 @@ pub(crate) enum Keys {
 
 impl Keys {
     /// Returns the top-level keys that these paths may start with, in order: `a.b` is within `a`, or a key itself.
-    pub(crate) fn of<'a>(places: impl IntoIterator<Item = &'a JsonPath>) -> Keys {
+    pub(crate) fn of<'a>(paths: impl IntoIterator<Item = &'a JsonPath>) -> Keys {
         let mut keys: Vec<String> = Vec::new();
-        for (key, _) in places.into_iter().flat_map(|place| beginnings(&place.text)) {
+        for (key, _) in paths.into_iter().flat_map(|path| prefix_splits(&path.text)) {
             if !keys.iter().any(|known| known == key) {
                 keys.push(key.to_owned());
             }
@@ -124,8 +124,8 @@ impl Keys {
     }
 
     /// Returns the index of a path's key. Returns `None` for a path with dots, whose value may be nested.
-    pub(crate) fn find(&self, place: &JsonPath) -> Option<usize> {
-        place_of(self.named(), &place.text, &mut 0).filter(|_| !place.text.contains('.'))
+    pub(crate) fn find(&self, path: &JsonPath) -> Option<usize> {
+        index_of(self.named(), &path.text, &mut 0).filter(|_| !path.text.contains('.'))
     }
 }
 
@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_is_found_through_objects_and_arrays() {
+    fn a_path_is_found_through_objects_and_arrays() {
         let document = Json::parse(
             br#"{"a": 1, "a": {"b": [1, {"c": true}]}, "n": null, "a.b.x": 2, "t.u": {"v.w": 3}}"#,
         )

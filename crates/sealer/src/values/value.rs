@@ -20,7 +20,7 @@ pub(crate) enum Cell<'a> {
     Null,
     Bool(bool),
     /// An integer, the unscaled value of a decimal, a date in days since 1970, or a timestamp.
-    Whole(i128),
+    Integer(i128),
     F64(f64),
     Text(Cow<'a, str>),
     Bytes(Cow<'a, [u8]>),
@@ -29,7 +29,7 @@ pub(crate) enum Cell<'a> {
 
 /// The options for converting a value, besides the type of its column.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Spelling {
+pub(crate) struct ParseOptions {
     pub(crate) types: TypeSet,
     pub(crate) encoding: Encoding,
     /// The zone of timestamps that have none.
@@ -50,17 +50,17 @@ pub(crate) fn fill<'a>(
     cell: &mut Cell<'a>,
     of: &Type,
     value: &'a Json<'_>,
-    spelling: Spelling,
+    options: ParseOptions,
 ) -> Result<(), Advice> {
     let same = match (of, value) {
         (Type::Simple(ColumnKind::Utf8), Json::Text(text)) => Cell::Text(Cow::Borrowed(text)),
-        (Type::Simple(ColumnKind::I64), Json::Whole(number)) if i64::try_from(*number).is_ok() => {
-            Cell::Whole(*number)
+        (Type::Simple(ColumnKind::I64), Json::Integer(number)) if i64::try_from(*number).is_ok() => {
+            Cell::Integer(*number)
         }
-        (Type::Simple(ColumnKind::U64), Json::Whole(number)) if u64::try_from(*number).is_ok() => {
-            Cell::Whole(*number)
+        (Type::Simple(ColumnKind::U64), Json::Integer(number)) if u64::try_from(*number).is_ok() => {
+            Cell::Integer(*number)
         }
-        _ => return convert(cell, of, value, spelling),
+        _ => return convert(cell, of, value, options),
     };
     // The old cell is null and owns nothing, so forgetting it saves the call of its destructor.
     mem::forget(mem::replace(cell, same));
@@ -72,7 +72,7 @@ fn convert<'a>(
     cell: &mut Cell<'a>,
     of: &Type,
     value: &'a Json<'_>,
-    spelling: Spelling,
+    options: ParseOptions,
 ) -> Result<(), Advice> {
     let is_text = matches!(of, Type::Simple(ColumnKind::Utf8 | ColumnKind::Json));
     if !is_text && value.text().is_some_and(|text| text.chars().all(char::is_whitespace)) {
@@ -80,20 +80,20 @@ fn convert<'a>(
     }
 
     *cell = match of {
-        Type::Simple(kind) => return fill_simple(cell, *kind, value, spelling),
-        Type::Decimal(decimal) if spelling.encoding == Encoding::Base64 => {
+        Type::Simple(kind) => return fill_simple(cell, *kind, value, options),
+        Type::Decimal(decimal) if options.encoding == Encoding::Base64 => {
             let bytes = value.text().and_then(base64).ok_or("")?;
-            Cell::Whole(decimal.of_bytes(&bytes).ok_or("")?)
+            Cell::Integer(decimal.of_bytes(&bytes).ok_or("")?)
         }
-        Type::Decimal(decimal) => Cell::Whole(decimal.read(value).ok_or("")?),
-        Type::Date => Cell::Whole(date(value).ok_or("")?.into()),
+        Type::Decimal(decimal) => Cell::Integer(decimal.read(value).ok_or("")?),
+        Type::Date => Cell::Integer(date(value).ok_or("")?.into()),
         Type::List(items) => {
             let Json::List(list) = value else { return Err("it is no list") };
             let mut cells = Vec::with_capacity(list.len());
             for item in list {
                 let cell = cells.push_mut(Cell::Null);
                 if !matches!(item, Json::Null) {
-                    fill(cell, items, item, spelling)?;
+                    fill(cell, items, item, options)?;
                 }
             }
             Cell::List(cells)
@@ -106,48 +106,52 @@ fn fill_simple<'a>(
     cell: &mut Cell<'a>,
     kind: ColumnKind,
     value: &'a Json<'_>,
-    spelling: Spelling,
+    options: ParseOptions,
 ) -> Result<(), Advice> {
     *cell = match (kind, value) {
-        (ColumnKind::Bool, _) => Cell::Bool(truth(value).ok_or("")?),
-        (ColumnKind::I64, _) => Cell::Whole(i64::try_from(whole(value).ok_or("")?).map_err(|_| "")?.into()),
-        (ColumnKind::U64, _) => Cell::Whole(u64::try_from(whole(value).ok_or("")?).map_err(|_| "")?.into()),
+        (ColumnKind::Bool, _) => Cell::Bool(boolean(value).ok_or("")?),
+        (ColumnKind::I64, _) => {
+            Cell::Integer(i64::try_from(integer(value).ok_or("")?).map_err(|_| "")?.into())
+        }
+        (ColumnKind::U64, _) => {
+            Cell::Integer(u64::try_from(integer(value).ok_or("")?).map_err(|_| "")?.into())
+        }
         (ColumnKind::F64, _) => Cell::F64(float(value).ok_or("")?),
         (ColumnKind::Utf8, Json::Text(text)) => Cell::Text(Cow::Borrowed(text)),
-        (ColumnKind::Utf8, Json::Whole(_) | Json::Decimal(_)) => Cell::Text(number_text(value).ok_or("")?),
+        (ColumnKind::Utf8, Json::Integer(_) | Json::Decimal(_)) => Cell::Text(number_text(value).ok_or("")?),
         (ColumnKind::Utf8, Json::Bool(is_true)) => Cell::Text(is_true.to_string().into()),
         (ColumnKind::Utf8, _) => return Err("`json` takes any value"),
         (ColumnKind::Json, _) => Cell::Text(value.to_string().into()),
         (ColumnKind::Binary, Json::Text(text)) => {
-            let bytes = match spelling.encoding {
+            let bytes = match options.encoding {
                 Encoding::Hex => bytes_of_hex(text.strip_prefix("0x").unwrap_or(text)),
                 Encoding::Base64 => base64(text),
             };
             Cell::Bytes(bytes.ok_or("")?.into())
         }
         (ColumnKind::Binary, _) => return Err(""),
-        (ColumnKind::Timestamp(unit), _) => Cell::Whole(time(value, unit, spelling)?.into()),
+        (ColumnKind::Timestamp(unit), _) => Cell::Integer(time(value, unit, options)?.into()),
     };
     Ok(())
 }
 
 /// The maximum number of characters of a value in a message.
-const SHOWN_CHARS_MAX: usize = 80;
+const PREVIEW_CHARS_MAX: usize = 80;
 
 /// Formats a value for a message, truncated if it is long.
-pub(crate) fn shown(value: &Json<'_>) -> String {
+pub(crate) fn preview(value: &Json<'_>) -> String {
     let text = value.to_string();
-    let mut shown: String = text.chars().take(SHOWN_CHARS_MAX).collect();
-    if shown.len() < text.len() {
-        shown.push('…');
+    let mut preview: String = text.chars().take(PREVIEW_CHARS_MAX).collect();
+    if preview.len() < text.len() {
+        preview.push('…');
     }
-    shown
+    preview
 }
 
 /// Returns the text of a number, or a trimmed string, which may contain a number.
 fn number_text<'a>(value: &'a Json<'_>) -> Option<Cow<'a, str>> {
     match value {
-        Json::Whole(number) => Some(number.to_string().into()),
+        Json::Integer(number) => Some(number.to_string().into()),
         Json::Decimal(text) => Some(Cow::Borrowed(text)),
         Json::Text(text) => Some(Cow::Borrowed(text.trim())),
         _ => None,
@@ -155,10 +159,10 @@ fn number_text<'a>(value: &'a Json<'_>) -> Option<Cow<'a, str>> {
 }
 
 /// Returns the number times 10^`places`, if that is an integer. The number may be a string, in decimal or with `0x`.
-pub(crate) fn units(value: &Json<'_>, places: u8) -> Option<i128> {
+pub(crate) fn unscaled(value: &Json<'_>, places: u8) -> Option<i128> {
     let factor = || 10i128.checked_pow(places.into());
     match value {
-        Json::Whole(number) => number.checked_mul(factor()?),
+        Json::Integer(number) => number.checked_mul(factor()?),
         Json::Decimal(text) => scaled(text, places.into()),
         Json::Text(text) => {
             let text = text.trim();
@@ -176,20 +180,20 @@ pub(crate) fn units(value: &Json<'_>, places: u8) -> Option<i128> {
 
 /// Returns the number if it is an integer.
 #[inline]
-pub(crate) fn whole(value: &Json<'_>) -> Option<i128> {
-    if let Json::Whole(number) = value { Some(*number) } else { units(value, 0) }
+pub(crate) fn integer(value: &Json<'_>) -> Option<i128> {
+    if let Json::Integer(number) = value { Some(*number) } else { unscaled(value, 0) }
 }
 
 fn float(value: &Json<'_>) -> Option<f64> {
     let text = number_text(value)?;
-    nearest(&text).or_else(|| nearest(&whole(value)?.to_string()))
+    nearest(&text).or_else(|| nearest(&integer(value)?.to_string()))
 }
 
-fn truth(value: &Json<'_>) -> Option<bool> {
+fn boolean(value: &Json<'_>) -> Option<bool> {
     match value {
         Json::Bool(is_true) => Some(*is_true),
-        Json::Whole(0) => Some(false),
-        Json::Whole(1) => Some(true),
+        Json::Integer(0) => Some(false),
+        Json::Integer(1) => Some(true),
         Json::Text(text) => match text.trim().to_ascii_lowercase().as_str() {
             "true" | "t" | "yes" | "1" => Some(true),
             "false" | "f" | "no" | "0" => Some(false),
@@ -203,9 +207,9 @@ fn truth(value: &Json<'_>) -> Option<bool> {
 fn base64(text: &str) -> Option<Vec<u8>> {
     const CONFIG: GeneralPurposeConfig =
         GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
-    const OF_FILES: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, CONFIG);
-    const OF_ADDRESSES: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, CONFIG);
-    OF_FILES.decode(text).or_else(|_| OF_ADDRESSES.decode(text)).ok()
+    const STANDARD: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, CONFIG);
+    const URL_SAFE: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, CONFIG);
+    STANDARD.decode(text).or_else(|_| URL_SAFE.decode(text)).ok()
 }
 
 /// The last day of the year 9999, in days since 1970.
@@ -216,7 +220,7 @@ fn date(value: &Json<'_>) -> Option<i32> {
     if let Some(days) = value.text().and_then(date_of_text) {
         return Some(days);
     }
-    let number = whole(value)?;
+    let number = integer(value)?;
     if (10_000_101..=99_991_231).contains(&number) {
         return date_of_text(&number.to_string());
     }
@@ -227,10 +231,10 @@ fn date(value: &Json<'_>) -> Option<i32> {
 const SECONDS_MAX: i128 = 253_402_300_799;
 
 /// How many excess digits of a timestamp may be truncated. Programs that keep seconds in a double print this many.
-const DIGITS_CUT_MAX: u8 = 15;
+const TRUNCATED_DIGITS_MAX: u8 = 15;
 
 /// Converts a timestamp to the unit in which the table stores it. A number is in `unit`.
-fn time(value: &Json<'_>, unit: TimeUnit, spelling: Spelling) -> Result<i64, Advice> {
+fn time(value: &Json<'_>, unit: TimeUnit, options: ParseOptions) -> Result<i64, Advice> {
     // The decimal places of a second in the input, and in the table.
     let given: u8 = match unit {
         TimeUnit::Second => 0,
@@ -238,14 +242,14 @@ fn time(value: &Json<'_>, unit: TimeUnit, spelling: Spelling) -> Result<i64, Adv
         TimeUnit::Microsecond => 6,
         TimeUnit::Nanosecond => 9,
     };
-    let (kept, cut_max) = match spelling.types {
-        TypeSet::Common => (6, DIGITS_CUT_MAX),
+    let (kept, cut_max) = match options.types {
+        TypeSet::Common => (6, TRUNCATED_DIGITS_MAX),
         // Seconds are stored as milliseconds, and nothing is truncated.
         TypeSet::First => (given.max(3), 0),
     };
     let power = |places: u8| 10i128.pow(places.into());
 
-    let text = value.text().map_or(TextTime::None, |text| time_in_text(text, spelling.zone));
+    let text = value.text().map_or(TextTime::None, |text| time_in_text(text, options.zone));
     let units = match text {
         TextTime::Nanos(nanos) => {
             let unit = power(9 - kept);
@@ -254,7 +258,7 @@ fn time(value: &Json<'_>, unit: TimeUnit, spelling: Spelling) -> Result<i64, Adv
         TextTime::None => {
             let more = kept.saturating_sub(given);
             let less = given.saturating_sub(kept);
-            let cut = |digits| Some(units(value, more + digits)?.div_euclid(power(digits)));
+            let cut = |digits| Some(unscaled(value, more + digits)?.div_euclid(power(digits)));
             (0..=cut_max).find_map(cut).map(|units| units.div_euclid(power(less)))
         }
         TextTime::NoZone => {
@@ -293,16 +297,16 @@ fn scaled(text: &str, places: i64) -> Option<i128> {
 
     // Trailing zeros go into the exponent, so that `1200e-2` is an integer.
     let part = part.trim_end_matches('0');
-    let front = if part.is_empty() { whole.trim_end_matches('0') } else { whole };
+    let leading = if part.is_empty() { whole.trim_end_matches('0') } else { whole };
     let factor = 10i128.checked_pow(u32::try_from(part.len()).ok()?);
-    let digits = match (unsigned(front)?, unsigned(part)?) {
+    let digits = match (unsigned(leading)?, unsigned(part)?) {
         (0, 0) => return Some(0),
         (0, part) => part,
-        (front, part) => front.checked_mul(factor?)?.checked_add(part)?,
+        (leading, part) => leading.checked_mul(factor?)?.checked_add(part)?,
     };
 
     let zeros =
-        i64::try_from(whole.len() - front.len()).ok()?.checked_sub(i64::try_from(part.len()).ok()?)?;
+        i64::try_from(whole.len() - leading.len()).ok()?.checked_sub(i64::try_from(part.len()).ok()?)?;
     let zeros = u32::try_from(zeros.checked_add(exponent)?.checked_add(places)?).ok()?;
     let value = digits.checked_mul(10i128.checked_pow(zeros)?)?;
     Some(if is_negative { -value } else { value })
@@ -343,17 +347,17 @@ mod tests {
 
     use super::*;
 
-    fn read(kind: &str, json: &str, spelling: Spelling) -> Result<Cell<'static>, Advice> {
+    fn read(kind: &str, json: &str, options: ParseOptions) -> Result<Cell<'static>, Advice> {
         let document = Json::parse(json.as_bytes()).unwrap();
         let mut cell = Cell::Null;
-        fill(&mut cell, &Type::of_name(kind).unwrap(), &document, spelling).map(|()| owned(cell))
+        fill(&mut cell, &Type::of_name(kind).unwrap(), &document, options).map(|()| owned(cell))
     }
 
     fn owned(cell: Cell<'_>) -> Cell<'static> {
         match cell {
             Cell::Null => Cell::Null,
             Cell::Bool(value) => Cell::Bool(value),
-            Cell::Whole(value) => Cell::Whole(value),
+            Cell::Integer(value) => Cell::Integer(value),
             Cell::F64(value) => Cell::F64(value),
             Cell::Text(text) => Cell::Text(text.into_owned().into()),
             Cell::Bytes(bytes) => Cell::Bytes(bytes.into_owned().into()),
@@ -361,21 +365,21 @@ mod tests {
         }
     }
 
-    const PLAIN: Spelling = Spelling { types: TypeSet::Common, encoding: Encoding::Hex, zone: None };
-    const FIRST: Spelling = Spelling { types: TypeSet::First, ..PLAIN };
+    const PLAIN: ParseOptions = ParseOptions { types: TypeSet::Common, encoding: Encoding::Hex, zone: None };
+    const FIRST: ParseOptions = ParseOptions { types: TypeSet::First, ..PLAIN };
 
     #[test]
     fn one_value_has_the_same_spellings_in_each_type_of_number() {
         for spelled in
             ["255", "255.0", "2.55e2", "\"255\"", "\" 255 \"", "\"0xff\"", "\"0XFF\"", "\"+255.0\""]
         {
-            assert_eq!(read("i64", spelled, PLAIN), Ok(Cell::Whole(255)), "{spelled}");
-            assert_eq!(read("u64", spelled, PLAIN), Ok(Cell::Whole(255)), "{spelled}");
-            assert_eq!(read("u64", spelled, FIRST), Ok(Cell::Whole(255)), "{spelled}");
+            assert_eq!(read("i64", spelled, PLAIN), Ok(Cell::Integer(255)), "{spelled}");
+            assert_eq!(read("u64", spelled, PLAIN), Ok(Cell::Integer(255)), "{spelled}");
+            assert_eq!(read("u64", spelled, FIRST), Ok(Cell::Integer(255)), "{spelled}");
             assert_eq!(read("f64", spelled, PLAIN), Ok(Cell::F64(255.0)), "{spelled}");
-            assert_eq!(read("decimal(10, 2)", spelled, PLAIN), Ok(Cell::Whole(25_500)), "{spelled}");
-            assert_eq!(read("timestamp_s", spelled, PLAIN), Ok(Cell::Whole(255_000_000)), "{spelled}");
-            assert_eq!(read("date", spelled, PLAIN), Ok(Cell::Whole(255)), "{spelled}");
+            assert_eq!(read("decimal(10, 2)", spelled, PLAIN), Ok(Cell::Integer(25_500)), "{spelled}");
+            assert_eq!(read("timestamp_s", spelled, PLAIN), Ok(Cell::Integer(255_000_000)), "{spelled}");
+            assert_eq!(read("date", spelled, PLAIN), Ok(Cell::Integer(255)), "{spelled}");
         }
         for kind in ["i64", "u64", "f64", "decimal(10, 2)", "timestamp_s", "date", "bool"] {
             assert_eq!(read(kind, "\"\"", PLAIN), Ok(Cell::Null), "{kind}");
@@ -389,8 +393,8 @@ mod tests {
     #[test]
     fn values_fit_their_columns_without_loss() {
         for (kind, json, expected) in [
-            ("u64", "18446744073709551615", Cell::Whole(u64::MAX.into())),
-            ("i64", "\"-5\"", Cell::Whole(-5)),
+            ("u64", "18446744073709551615", Cell::Integer(u64::MAX.into())),
+            ("i64", "\"-5\"", Cell::Integer(-5)),
             ("utf8", "12", Cell::Text("12".into())),
             ("utf8", "1.50", Cell::Text("1.50".into())),
             ("utf8", "true", Cell::Text("true".into())),
@@ -400,10 +404,14 @@ mod tests {
             ("f64", "\"0.00001000\"", Cell::F64(1e-5)),
             ("bool", "1", Cell::Bool(true)),
             ("bool", "\"False\"", Cell::Bool(false)),
-            ("list(i64)", "[1, \"0x2\", null]", Cell::List(vec![Cell::Whole(1), Cell::Whole(2), Cell::Null])),
-            ("date", "\"2024-05-01\"", Cell::Whole(19_844)),
-            ("date", "20240501", Cell::Whole(19_844)),
-            ("date", "\"2024-05-01T00:00:00Z\"", Cell::Whole(19_844)),
+            (
+                "list(i64)",
+                "[1, \"0x2\", null]",
+                Cell::List(vec![Cell::Integer(1), Cell::Integer(2), Cell::Null]),
+            ),
+            ("date", "\"2024-05-01\"", Cell::Integer(19_844)),
+            ("date", "20240501", Cell::Integer(19_844)),
+            ("date", "\"2024-05-01T00:00:00Z\"", Cell::Integer(19_844)),
         ] {
             assert_eq!(read(kind, json, PLAIN), Ok(expected), "{kind} {json}");
         }
@@ -428,15 +436,15 @@ mod tests {
 
     #[test]
     fn base64_is_read_where_the_plan_says_so() {
-        let spelling = Spelling { encoding: Encoding::Base64, ..PLAIN };
+        let options = ParseOptions { encoding: Encoding::Base64, ..PLAIN };
         for (json, bytes) in
             [("\"wP/u\"", vec![0xc0, 0xff, 0xee]), ("\"_w==\"", vec![255]), ("\"_w\"", vec![255])]
         {
-            assert_eq!(read("binary", json, spelling), Ok(Cell::Bytes(bytes.into())), "{json}");
+            assert_eq!(read("binary", json, options), Ok(Cell::Bytes(bytes.into())), "{json}");
         }
-        assert_eq!(read("decimal(10, 2)", "\"AfQ=\"", spelling), Ok(Cell::Whole(500)));
-        assert_eq!(read("decimal(10, 2)", "\"/w==\"", spelling), Ok(Cell::Whole(-1)));
-        assert!(read("binary", "\"%\"", spelling).is_err());
+        assert_eq!(read("decimal(10, 2)", "\"AfQ=\"", options), Ok(Cell::Integer(500)));
+        assert_eq!(read("decimal(10, 2)", "\"/w==\"", options), Ok(Cell::Integer(-1)));
+        assert!(read("binary", "\"%\"", options).is_err());
     }
 
     #[test]
@@ -452,27 +460,33 @@ mod tests {
             ("timestamp_ns", "1699999999123456789"),
             ("timestamp_us", "\"2023-11-14T22:13:19.123456789Z\""),
         ] {
-            assert_eq!(read(kind, json, PLAIN), Ok(Cell::Whole(MICROS)), "{kind} {json}");
+            assert_eq!(read(kind, json, PLAIN), Ok(Cell::Integer(MICROS)), "{kind} {json}");
         }
-        assert_eq!(read("timestamp_s", "\"0x64b03553\"", PLAIN), Ok(Cell::Whole(1_689_269_587_000_000)));
-        assert_eq!(read("timestamp_s", "\"1534614057.321\"", PLAIN), Ok(Cell::Whole(1_534_614_057_321_000)));
+        assert_eq!(read("timestamp_s", "\"0x64b03553\"", PLAIN), Ok(Cell::Integer(1_689_269_587_000_000)));
+        assert_eq!(
+            read("timestamp_s", "\"1534614057.321\"", PLAIN),
+            Ok(Cell::Integer(1_534_614_057_321_000))
+        );
         assert!(read("timestamp_s", "1689269891000", PLAIN).unwrap_err().contains("another unit"));
         assert_eq!(read("timestamp_s", "\"2023\"", PLAIN), Err("it is a year"));
     }
 
     #[test]
     fn a_time_without_a_zone_has_that_of_the_plan() {
-        let zone = |text: &str| Spelling { zone: Some(text.parse().unwrap()), ..PLAIN };
+        let zone = |text: &str| ParseOptions { zone: Some(text.parse().unwrap()), ..PLAIN };
         let noon = 1_714_557_600_000_000;
         assert!(read("timestamp_us", "\"2024-05-01 10:00:00\"", PLAIN).unwrap_err().contains("zone"));
         assert!(read("timestamp_us", "\"2024-05-01\"", PLAIN).unwrap_err().contains("`date`"));
-        assert_eq!(read("timestamp_us", "\"2024-05-01 10:00:00\"", zone("+00:00")), Ok(Cell::Whole(noon)));
-        assert_eq!(read("timestamp_us", "\"2024-05-01T12:00:00.0\"", zone("+02:00")), Ok(Cell::Whole(noon)));
+        assert_eq!(read("timestamp_us", "\"2024-05-01 10:00:00\"", zone("+00:00")), Ok(Cell::Integer(noon)));
+        assert_eq!(
+            read("timestamp_us", "\"2024-05-01T12:00:00.0\"", zone("+02:00")),
+            Ok(Cell::Integer(noon))
+        );
         assert_eq!(
             read("timestamp_us", "\"2024-05-01\"", zone("+14:00")),
-            Ok(Cell::Whole(noon - 24 * 3_600_000_000))
+            Ok(Cell::Integer(noon - 24 * 3_600_000_000))
         );
-        assert_eq!(read("timestamp_us", "\"2024-05-01 10:00:00Z\"", zone("+05:00")), Ok(Cell::Whole(noon)));
+        assert_eq!(read("timestamp_us", "\"2024-05-01 10:00:00Z\"", zone("+05:00")), Ok(Cell::Integer(noon)));
     }
 
     #[test]
@@ -485,14 +499,14 @@ mod tests {
             ("timestamp_us", "0.5", None),
             ("timestamp_ns", "\"1970-01-01T00:00:01.000000005Z\"", Some(1_000_000_005)),
         ] {
-            assert_eq!(read(kind, json, FIRST).ok(), expected.map(Cell::Whole), "{kind} {json}");
+            assert_eq!(read(kind, json, FIRST).ok(), expected.map(Cell::Integer), "{kind} {json}");
         }
     }
 
     #[test]
     fn a_long_value_is_shown_by_its_beginning() {
         let long = format!("\"{}\"", "x".repeat(100));
-        assert_eq!(shown(&Json::parse(long.as_bytes()).unwrap()), format!("{}…", &long[..80]));
+        assert_eq!(preview(&Json::parse(long.as_bytes()).unwrap()), format!("{}…", &long[..80]));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //! JSON
 //! column unchanged.
 
-use crate::values::json::special;
+use crate::values::json::find_special;
 
 /// Deeper values and larger objects are left to the general path. The check for duplicate keys is quadratic.
 const DEPTH_MAX: usize = 32;
@@ -10,13 +10,13 @@ const KEYS_MAX: usize = 256;
 
 /// Accepts only JSON without whitespace, duplicate keys, `NaN`, or non-canonical escapes.
 #[derive(Debug, Default)]
-pub(super) struct Compact {
+pub(super) struct CompactScanner {
     /// The start and length of each key of the open objects.
     keys: Vec<(usize, usize)>,
     has_value: bool,
 }
 
-impl Compact {
+impl CompactScanner {
     /// Returns where the value ends, and whether it has more than nulls and brackets.
     pub(super) fn read(&mut self, bytes: &[u8], start: usize) -> Option<(usize, bool)> {
         self.keys.clear();
@@ -74,7 +74,7 @@ impl Compact {
 fn text_end(bytes: &[u8], start: usize) -> Option<usize> {
     let mut at = (*bytes.get(start)? == b'"').then_some(start + 1)?;
     loop {
-        at += special(bytes.get(at..)?)?;
+        at += find_special(bytes.get(at..)?)?;
         match bytes.get(at..)? {
             [b'"', ..] => return Some(at + 1),
             [b'\\', b'"' | b'\\' | b'b' | b'f' | b'n' | b'r' | b't', ..] => at += 2,

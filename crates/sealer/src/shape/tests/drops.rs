@@ -136,7 +136,7 @@ fn a_drop_keeps_all_other_bytes_of_a_record() {
     for (before, removed, after) in cases {
         let sent = record([before, removed, after].concat());
         let kept = record([before, after].concat());
-        let mut builder = Rows::new(shape.clone());
+        let mut builder = RowBuilder::new(shape.clone());
         builder.add(RecordRef { id: sent.id, type_no: sent.type_no, appended_at: None, bytes: &sent.bytes });
         let rows = builder.take().unwrap();
         let shape = builder.into_shape();

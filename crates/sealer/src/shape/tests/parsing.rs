@@ -3,8 +3,8 @@
 use arrow_array::types::{Date32Type, TimestampMicrosecondType};
 
 use super::*;
-use crate::shape::bounds::VALUES_MAX;
 use crate::shape::document::{quoted, text_of};
+use crate::shape::record_limits::VALUES_MAX;
 
 const ACCESS: &str = r#"10.0.0.1 - - [01/Mar/2026:10:30:00 +0100] "GET /a HTTP/1.1" 200 5 "-" "curl""#;
 
@@ -259,7 +259,7 @@ fn a_dropped_value_is_in_no_part_of_its_row() {
     let dropped = ["u.pw", "labels.pw", "2026", "items[].pw", "log.pw", "host", "message.pw", "severity"];
     let pins = parsing.into_iter().chain(dropped.map(|path| (path, "dropped")));
     let pins: Vec<_> = pins.map(|(path, kind)| Pin::parse(path, kind).unwrap()).collect();
-    let mut builder = Rows::new(Shape::new(&pins));
+    let mut builder = RowBuilder::new(Shape::new(&pins));
     for (id, (bytes, _)) in (1..).zip(cases) {
         builder.add(RecordRef {
             id: TransId::new(id).unwrap(),
@@ -293,7 +293,7 @@ fn a_value_in_an_envelope_is_dropped_and_the_rest_of_the_envelope_stays() {
         ),
     ];
     for (sent, kept) in cases.map(|(sent, kept)| (record(sent), record(kept))) {
-        let mut builder = Rows::new(shape.clone());
+        let mut builder = RowBuilder::new(shape.clone());
         builder.add(RecordRef { id: sent.id, type_no: sent.type_no, appended_at: None, bytes: &sent.bytes });
         let rows = builder.take().unwrap();
         let after = builder.into_shape();

@@ -6,16 +6,16 @@ use quantity::shell_word;
 use rtrans::Record;
 use text_fields::LineFormat;
 
-use crate::shape::bounds::VALUES_MAX;
 use crate::shape::choice::{Choice, Parser};
-use crate::shape::document::{is_void, parse};
+use crate::shape::document::{is_empty_value, parse};
+use crate::shape::envelopes::unframed;
 use crate::shape::kind::Kind;
 use crate::shape::lines::{as_text, may_be_line};
-use crate::shape::names::{TEXT, names_time};
+use crate::shape::names::{TEXT, is_time_key};
 use crate::shape::number::Number;
 use crate::shape::pins::Pin;
+use crate::shape::record_limits::VALUES_MAX;
 use crate::shape::report::pin_command;
-use crate::shape::sent::unframed;
 use crate::shape::time::{Form, Time, Unit};
 use crate::shape::time_pattern;
 use crate::shape::tree::{Node, Shape};
@@ -85,7 +85,9 @@ fn sample(parent: &Node, above: &[String], key: &str, value: &Json<'_>, samples:
     let path = [above, &[key.to_owned()]].concat();
     let has_odd_values = column.tally.misfits.times + column.tally.conversions > 0;
     match (column.kind, value) {
-        (Kind::Date | Kind::Time | Kind::LocalTime, _) if has_odd_values && !column.has_pinned_spelling() => {
+        (Kind::Date | Kind::Time | Kind::LocalTime, _)
+            if has_odd_values && !column.has_pinned_time_syntax() =>
+        {
             samples.entry(path).or_default().extend(time_spelling(column, value).map(Some));
         }
         _ if column.is_pinned => {}
@@ -124,11 +126,11 @@ fn recognize(key: &str, text: &str) -> Option<Choice> {
     if let Some(date) = day_with_zone(text) {
         return Some(date);
     }
-    if names_time(key, "") && time_pattern::read(text).is_some() {
+    if is_time_key(key, "") && time_pattern::read(text).is_some() {
         return Some(Choice::Type(Kind::Time));
     }
     let parser = match parse(text.as_bytes(), VALUES_MAX) {
-        Some((object @ Json::Map(_), _)) => (!is_void(&object)).then_some(Parser::Json),
+        Some((object @ Json::Map(_), _)) => (!is_empty_value(&object)).then_some(Parser::Json),
         _ => LineFormat::recognize(text).map(Parser::Line),
     };
     parser.map(Choice::Fields)

@@ -30,12 +30,15 @@ impl Shape {
             if node.kind != if step == ITEMS { Kind::List } else { Kind::Struct } {
                 let above = path_text(pin.path.iter().take(depth).map(String::as_str));
                 let kind = node.kind;
-                let way = if kind == Kind::Json {
+                let hint = if kind == Kind::Json {
                     format!(": a query finds its keys with {above}->>'KEY'")
                 } else {
                     String::new()
                 };
-                return Some(format!("{above} is {kind}, so {} cannot have its own column{way}", pin.path()));
+                return Some(format!(
+                    "{above} is {kind}, so {} cannot have its own column{hint}",
+                    pin.path()
+                ));
             }
             node = node.fields.iter().find(|field| field.key == *step)?;
         }
@@ -105,17 +108,17 @@ impl Shape {
         if self.root.find(std::slice::from_ref(first)).is_some() {
             return None;
         }
-        let way = if [REST, EXACT, RAW].iter().any(|name| name.eq_ignore_ascii_case(first)) {
+        let hint = if [REST, EXACT, RAW].iter().any(|name| name.eq_ignore_ascii_case(first)) {
             "drop a key by its path in the record, which also removes it there"
         } else {
             "to remove such values, erase their rows with `loghold stream erase`"
         };
-        Some(format!("{first} is a system column, which cannot be dropped, not even in part: {way}"))
+        Some(format!("{first} is a system column, which cannot be dropped, not even in part: {hint}"))
     }
 
     /// Rejects a drop within a string that no pin parses, because it would remove nothing.
     fn within_text(&self, pin: &Pin) -> Option<String> {
-        if !self.places_without_columns(pin).is_empty() {
+        if !self.json_columns_above(pin).is_empty() {
             return None;
         }
         let path = pin.path();

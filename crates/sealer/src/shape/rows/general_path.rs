@@ -1,17 +1,17 @@
-//! `Fold`: the general path from a record to its row. It splits parsed JSON into cells and a remainder for `_rest` and
+//! `RecordSplitter`: the general path from a record to its row. It splits parsed JSON into cells and a remainder for `_rest` and
 //! `_exact`, and creates the columns that are missing.
 //!
 //! Throughout, `at` is the index of a cell in its column: the row number, or the item number within a list column.
 
 use std::borrow::Cow;
 
-use crate::shape::cell::first_kind;
-use crate::shape::document::is_void;
+use crate::shape::cell::infer_kind;
+use crate::shape::document::is_empty_value;
 use crate::shape::kind::Kind;
-use crate::shape::names::{TEXT, is_data, names_id, names_labels, new_name};
+use crate::shape::names::{TEXT, is_id_key, is_labels_key, looks_like_data, new_name};
 use crate::shape::pins::{ITEMS, Pin};
-use crate::shape::rows::Slot;
-use crate::shape::rows::usual::Quoted;
+use crate::shape::rows::ColumnBuilder;
+use crate::shape::rows::fast_path::QuotedKey;
 use crate::shape::tree::{
     Count, DEPTH_MAX, FIELDS_MAX, FIELDS_MAX_OF_RULE_1, LEAVES_MAX, NESTED_LEAVES_MAX, Node,
     SHALLOW_LEAVES_MAX,
@@ -20,14 +20,14 @@ use crate::values::json::Json;
 use crate::values::value::Cell;
 
 /// The state that all columns share while one record is split. Most fields borrow from the schema or the batch.
-pub(super) struct Fold<'s> {
+pub(super) struct RecordSplitter<'s> {
     pub(super) record: u64,
     /// During a rewrite, the root of the columns from which the record was rebuilt.
     pub(super) earlier: Option<&'s Node>,
     pub(super) appended_micros: Option<i64>,
     pub(super) has_rule_2: bool,
     pub(super) pins: &'s [Pin],
-    pub(super) late_names: [Option<&'static str>; 4],
+    pub(super) unreserved_names: [Option<&'static str>; 4],
     pub(super) last_id: &'s mut u32,
     pub(super) changes: &'s mut u32,
     pub(super) leaves: &'s mut usize,
@@ -41,45 +41,45 @@ pub(super) struct Fold<'s> {
 #[derive(Clone, Copy)]
 pub(super) struct Path<'p> {
     pub(super) step: &'p str,
-    pub(super) above: Option<&'p Path<'p>>,
+    pub(super) parent_path: Option<&'p Path<'p>>,
 }
 
 /// The parts of a value that go into `_rest` and `_exact`. List items are keyed by their index.
 #[derive(Default)]
-pub(super) struct Notes<'a> {
+pub(super) struct Remainder<'a> {
     pub(super) rest: Option<Json<'a>>,
     pub(super) exact: Option<Json<'a>>,
 }
 
-impl<'s> Fold<'s> {
+impl<'s> RecordSplitter<'s> {
     /// Stores a value in the column's cell `at`, and returns what the cell cannot represent.
     #[inline]
     fn split<'a>(
         &mut self,
         node: &mut Node,
-        slot: &mut Slot,
+        builder: &mut ColumnBuilder,
         at: usize,
         path: &Path<'_>,
         value: Json<'a>,
-    ) -> Notes<'a> {
-        if is_void(&value) && (node.kind != Kind::Json || value == Json::Null) {
+    ) -> Remainder<'a> {
+        if is_empty_value(&value) && (node.kind != Kind::Json || value == Json::Null) {
             if node.kind == Kind::List && matches!(&value, Json::List(items) if items.is_empty()) {
-                slot.put(at, Cell::Whole(0));
+                builder.put(at, Cell::Integer(0));
             }
-            return Notes { rest: None, exact: Some(value) };
+            return Remainder { rest: None, exact: Some(value) };
         }
 
         let value = match (node.kind, value) {
             (Kind::Struct, Json::Map(entries)) => {
-                slot.put(at, Cell::Whole(0));
-                return self.object(node, slot, at, Some(path), entries);
+                builder.put(at, Cell::Integer(0));
+                return self.object(node, builder, at, Some(path), entries);
             }
             (Kind::Struct, Json::Text(text)) if let Some(parser) = self.parser_at(path) => {
-                return self.string(node, slot, at, path, parser, text);
+                return self.string(node, builder, at, path, parser, text);
             }
             (Kind::List, Json::List(items)) if objects_in(&items) <= self.objects_left => {
                 self.objects_left -= objects_in(&items);
-                return self.list(node, slot, at, path, items);
+                return self.list(node, builder, at, path, items);
             }
             (_, value) => value,
         };
@@ -91,12 +91,12 @@ impl<'s> Fold<'s> {
             *self.changes += 1;
         }
         if node.kind != kind_before {
-            slot.cells.widen();
+            builder.cells.widen();
         }
 
         let Some((cell, is_exact)) = cell else {
             node.count_misfit(&value, self.record);
-            return Notes { rest: Some(value), exact: None };
+            return Remainder { rest: Some(value), exact: None };
         };
         if let Some(rounded) = &mut self.rounded
             && !is_exact
@@ -105,21 +105,27 @@ impl<'s> Fold<'s> {
             rounded.add(self.record);
         }
 
-        slot.put(at, cell);
+        builder.put(at, cell);
         if !is_exact
             && self.has_rule_2
-            && let Some((_, digits)) = node.finer(&value)
+            && let Some((_, digits)) = node.sub_micros(&value)
         {
-            return Notes { rest: None, exact: Some(Json::Text(digits.into_owned().into())) };
+            return Remainder { rest: None, exact: Some(Json::Text(digits.into_owned().into())) };
         }
         node.tally.conversions += u64::from(!is_exact);
-        Notes { rest: None, exact: (!is_exact).then_some(value) }
+        Remainder { rest: None, exact: (!is_exact).then_some(value) }
     }
 
     /// Stores a line of text in `_text`. Returns false if the table is full, or that column has another type.
-    pub(super) fn line(&mut self, root: &mut Node, slot: &mut Slot, at: usize, text: &str) -> bool {
-        let place = slot.places.get(TEXT).copied();
-        let fits = match place.and_then(|place| root.fields.get(place)) {
+    pub(super) fn line(
+        &mut self,
+        root: &mut Node,
+        builder: &mut ColumnBuilder,
+        at: usize,
+        text: &str,
+    ) -> bool {
+        let index = builder.indexes.get(TEXT).copied();
+        let fits = match index.and_then(|index| root.fields.get(index)) {
             Some(column) => column.kind == Kind::Text,
             None => {
                 *self.leaves < LEAVES_MAX
@@ -127,7 +133,14 @@ impl<'s> Fold<'s> {
             }
         };
         if fits {
-            self.field(root, slot, place, at, &Path { step: TEXT, above: None }, Json::Text(text.into()));
+            self.field(
+                root,
+                builder,
+                index,
+                at,
+                &Path { step: TEXT, parent_path: None },
+                Json::Text(text.into()),
+            );
         }
         fits
     }
@@ -135,50 +148,50 @@ impl<'s> Fold<'s> {
     pub(super) fn object<'a>(
         &mut self,
         node: &mut Node,
-        slot: &mut Slot,
+        builder: &mut ColumnBuilder,
         at: usize,
-        above: Option<&Path<'_>>,
+        parent_path: Option<&Path<'_>>,
         entries: Vec<(Cow<'a, str>, Json<'a>)>,
-    ) -> Notes<'a> {
-        let mut notes = Notes::default();
+    ) -> Remainder<'a> {
+        let mut remainder = Remainder::default();
         let mut expected = 0;
         for (key, value) in entries {
             // Most records have their keys in the same order as the first record.
             let is_expected = node.fields.get(expected).is_some_and(|field| field.key == key);
-            let place = if is_expected { Some(expected) } else { slot.places.get(&*key).copied() };
-            expected = place.map_or(expected, |place| place + 1);
-            let own = self.field(node, slot, place, at, &Path { step: &key, above }, value);
-            notes.add(own, || key.clone());
+            let index = if is_expected { Some(expected) } else { builder.indexes.get(&*key).copied() };
+            expected = index.map_or(expected, |index| index + 1);
+            let of_field = self.field(node, builder, index, at, &Path { step: &key, parent_path }, value);
+            remainder.add(of_field, || key.clone());
         }
-        notes
+        remainder
     }
 
     fn list<'a>(
         &mut self,
         node: &mut Node,
-        slot: &mut Slot,
+        builder: &mut ColumnBuilder,
         at: usize,
-        above: &Path<'_>,
+        parent_path: &Path<'_>,
         items: Vec<Json<'a>>,
-    ) -> Notes<'a> {
-        let mut notes = Notes::default();
-        let path = Path { step: ITEMS, above: Some(above) };
-        let start = slot.items;
-        slot.put(at, Cell::Whole(items.len() as i128));
-        slot.items += items.len();
+    ) -> Remainder<'a> {
+        let mut remainder = Remainder::default();
+        let path = Path { step: ITEMS, parent_path: Some(parent_path) };
+        let start = builder.items;
+        builder.put(at, Cell::Integer(items.len() as i128));
+        builder.items += items.len();
         *self.items += items.len();
 
         for (number, item) in items.into_iter().enumerate() {
-            let place = (!node.fields.is_empty()).then_some(0);
-            let own = self.field(node, slot, place, start + number, &path, item);
-            notes.add(own, || number.to_string().into());
+            let index = (!node.fields.is_empty()).then_some(0);
+            let of_field = self.field(node, builder, index, start + number, &path, item);
+            remainder.add(of_field, || number.to_string().into());
         }
 
         // In a list of structs, every item needs a cell in all columns, even if it is not an object.
         if node.fields.first().is_some_and(|element| element.kind == Kind::Struct) {
-            *self.objects += slot.items - start;
+            *self.objects += builder.items - start;
         }
-        notes
+        remainder
     }
 
     /// Splits a field of a struct or an item of a list. `index` is that of its column, if the column exists.
@@ -186,32 +199,32 @@ impl<'s> Fold<'s> {
     pub(super) fn field<'a>(
         &mut self,
         node: &mut Node,
-        slot: &mut Slot,
-        place: Option<usize>,
+        builder: &mut ColumnBuilder,
+        index: Option<usize>,
         at: usize,
         path: &Path<'_>,
         value: Json<'a>,
-    ) -> Notes<'a> {
-        let place = match place {
-            None if is_void(&value) => match self.column_for_empty(node, slot, path, &value) {
-                None => return Notes { rest: None, exact: Some(value) },
+    ) -> Remainder<'a> {
+        let index = match index {
+            None if is_empty_value(&value) => match self.column_for_empty(node, builder, path, &value) {
+                None => return Remainder { rest: None, exact: Some(value) },
                 declared => declared,
             },
-            None => self.new_column(node, slot, path, &value),
-            known => known,
+            None => self.new_column(node, builder, path, &value),
+            existing => existing,
         };
 
-        if let Some((field, cells)) =
-            place.and_then(|place| node.fields.get_mut(place).zip(slot.fields.get_mut(place)))
+        if let Some((field, field_builder)) =
+            index.and_then(|index| node.fields.get_mut(index).zip(builder.fields.get_mut(index)))
         {
-            return self.split(field, cells, at, path, value);
+            return self.split(field, field_builder, at, path, value);
         }
-        if is_data(path.step) {
+        if looks_like_data(path.step) {
             node.tally.refused.add(self.record);
         } else {
             node.tally.crowded.add(self.record);
         }
-        Notes { rest: Some(value), exact: None }
+        Remainder { rest: Some(value), exact: None }
     }
 
     /// Creates the column for an empty list or empty JSON, if a guess declares its type.
@@ -219,7 +232,7 @@ impl<'s> Fold<'s> {
     fn column_for_empty(
         &mut self,
         parent: &mut Node,
-        slot: &mut Slot,
+        builder: &mut ColumnBuilder,
         path: &Path<'_>,
         value: &Json<'_>,
     ) -> Option<usize> {
@@ -227,22 +240,22 @@ impl<'s> Fold<'s> {
             return None;
         }
         let below = self.pins.iter().filter(|pin| pin.is_guess() && !pin.is_untyped()).find_map(|pin| {
-            let (above, below) = pin.path.split_at_checked(path.steps().count())?;
+            let (prefix, below) = pin.path.split_at_checked(path.steps().count())?;
             let shows_value = match below.first() {
                 Some(step) => step == ITEMS && matches!(value, Json::List(items) if items.is_empty()),
                 None => pin.kind() == Kind::Json,
             };
-            let is_open = !below.iter().rev().skip(1).any(|step| is_data(step));
-            (shows_value && is_open && path.is(above)).then_some(below)
+            let is_reachable = !below.iter().rev().skip(1).any(|step| looks_like_data(step));
+            (shows_value && is_reachable && path.is(prefix)).then_some(below)
         })?;
-        self.columns_down_to(parent, slot, path, below)
+        self.columns_down_to(parent, builder, path, below)
     }
 
     /// Creates the column at `path`, and its descendants along the steps `below`.
     fn columns_down_to(
         &mut self,
         parent: &mut Node,
-        slot: &mut Slot,
+        builder: &mut ColumnBuilder,
         path: &Path<'_>,
         below: &[String],
     ) -> Option<usize> {
@@ -251,15 +264,15 @@ impl<'s> Fold<'s> {
             Some(_) => Json::Map(Vec::new()),
             None => Json::Null,
         };
-        let place = self.new_column(parent, slot, path, &empty)?;
+        let index = self.new_column(parent, builder, path, &empty)?;
         if let Some((step, rest)) = below.split_first()
-            && let Some((node, slot)) = parent.fields.get_mut(place).zip(slot.fields.get_mut(place))
+            && let Some((node, builder)) = parent.fields.get_mut(index).zip(builder.fields.get_mut(index))
             && node.kind.is_nested()
             && node.fields.is_empty()
         {
-            self.columns_down_to(node, slot, &Path { step, above: Some(path) }, rest);
+            self.columns_down_to(node, builder, &Path { step, parent_path: Some(path) }, rest);
         }
-        Some(place)
+        Some(index)
     }
 
     /// Creates the column for a key's first value, and returns its index. A key that is rejected once is always
@@ -268,7 +281,7 @@ impl<'s> Fold<'s> {
     pub(super) fn new_column(
         &mut self,
         parent: &mut Node,
-        slot: &mut Slot,
+        builder: &mut ColumnBuilder,
         path: &Path<'_>,
         value: &Json<'_>,
     ) -> Option<usize> {
@@ -286,7 +299,7 @@ impl<'s> Fold<'s> {
             (parent.is_closed || *self.leaves >= leaves_max || parent.fields.len() >= fields_max)
                 && !parent.fields.is_empty()
         };
-        if is_in_struct && pin.is_none() && (is_full || is_data(path.step)) {
+        if is_in_struct && pin.is_none() && (is_full || looks_like_data(path.step)) {
             return None;
         }
 
@@ -299,15 +312,15 @@ impl<'s> Fold<'s> {
         let below = self.step_to_pin(path).filter(|_| may_be_struct && pin.is_none());
         let was_double =
             self.earlier.and_then(|root| path.find_in(root)).is_some_and(Node::is_inferred_double);
-        let inferred = match first_kind(key, depth, fields_max, value) {
+        let inferred = match infer_kind(key, depth, fields_max, value) {
             (Kind::Long | Kind::Decimal(..), _) if was_double => (Kind::Double, false),
             inferred => inferred,
         };
         let (kind, has_twin) = match (pin, inferred) {
-            (Some(pin), _) => (pin.kind(), pin.is_guess() && pin.kind() == Kind::Long && !names_id(key)),
+            (Some(pin), _) => (pin.kind(), pin.is_guess() && pin.kind() == Kind::Long && !is_id_key(key)),
             (None, _) if self.has_rule_2 && is_at_top && key == TEXT => (Kind::Text, false),
             (None, _) if below.is_some() => (Kind::Struct, false),
-            (None, (Kind::Struct, _)) if self.has_rule_2 && names_labels(path.step) => (Kind::Json, false),
+            (None, (Kind::Struct, _)) if self.has_rule_2 && is_labels_key(path.step) => (Kind::Json, false),
             (None, (kind, _)) if kind.is_nested() && (is_long || is_crowded) => (Kind::Json, false),
             (None, chosen) => chosen,
         };
@@ -315,16 +328,19 @@ impl<'s> Fold<'s> {
         *self.last_id += 2;
         *self.changes += 1;
         *self.leaves += usize::from(!kind.is_nested());
-        let late_names = self.late_names.into_iter().flatten().filter(|_| is_at_top);
-        let others =
-            parent.fields.iter().map(|field| field.name.as_str()).chain(late_names.map(|name| name as &str));
+        let unreserved_names = self.unreserved_names.into_iter().flatten().filter(|_| is_at_top);
+        let others = parent
+            .fields
+            .iter()
+            .map(|field| field.name.as_str())
+            .chain(unreserved_names.map(|name| name as &str));
         let name = if parent.kind == Kind::List {
             "element".to_owned()
         } else {
             new_name(path.step, others, is_at_top, self.has_rule_2)
         };
-        slot.places.insert(path.step.to_owned(), parent.fields.len());
-        slot.fields.push(Slot { key: Quoted::new(path.step), ..Slot::default() });
+        builder.indexes.insert(path.step.to_owned(), parent.fields.len());
+        builder.fields.push(ColumnBuilder { key: QuotedKey::new(path.step), ..ColumnBuilder::default() });
 
         let mut node = Node {
             has_twin,
@@ -336,7 +352,7 @@ impl<'s> Fold<'s> {
             is_guessed: pin.is_some_and(Pin::is_guess),
             ..Node::new(*self.last_id, path.step, name, kind, self.record)
         };
-        if self.has_rule_2 && !is_void(value) {
+        if self.has_rule_2 && !is_empty_value(value) {
             node.set_inferred_double(inferred.0 == Kind::Double);
         }
         parent.fields.push(node);
@@ -345,12 +361,14 @@ impl<'s> Fold<'s> {
         // data, or a string may not match its parser. So create one field now.
         let first_field = match pin {
             Some(_) => Some((TEXT, Json::Text("".into()))),
-            None => below.map(|step| (step, self.first_value(&Path { step, above: Some(path) }, value))),
+            None => {
+                below.map(|step| (step, self.first_value(&Path { step, parent_path: Some(path) }, value)))
+            }
         };
         if let Some((step, value)) = first_field.filter(|_| kind == Kind::Struct)
-            && let Some((node, slot)) = parent.fields.last_mut().zip(slot.fields.last_mut())
+            && let Some((node, builder)) = parent.fields.last_mut().zip(builder.fields.last_mut())
         {
-            self.new_column(node, slot, &Path { step, above: Some(path) }, &value);
+            self.new_column(node, builder, &Path { step, parent_path: Some(path) }, &value);
         }
         Some(parent.fields.len() - 1)
     }
@@ -371,12 +389,14 @@ impl<'s> Fold<'s> {
     /// Returns the next key on the way to a pinned column within an object, which then has to be a struct.
     fn step_to_pin(&self, path: &Path<'_>) -> Option<&'s str> {
         self.pins.iter().find_map(|pin| {
-            let (above, below) = pin.path.split_at_checked(path.steps().count())?;
-            let is_open = !below.iter().any(|step| step == ITEMS)
-                && !below.iter().rev().skip(1).any(|step| is_data(step));
+            let (prefix, below) = pin.path.split_at_checked(path.steps().count())?;
+            let is_reachable = !below.iter().any(|step| step == ITEMS)
+                && !below.iter().rev().skip(1).any(|step| looks_like_data(step));
             below
                 .first()
-                .filter(|_| is_open && path.is(above) && !self.pins.iter().any(|other| other.drops(pin)))
+                .filter(|_| {
+                    is_reachable && path.is(prefix) && !self.pins.iter().any(|other| other.drops(pin))
+                })
                 .map(String::as_str)
         })
     }
@@ -401,21 +421,21 @@ impl Path<'_> {
     }
 
     fn find_in<'n>(&self, root: &'n Node) -> Option<&'n Node> {
-        let parent = match self.above {
-            Some(above) => above.find_in(root)?,
+        let parent = match self.parent_path {
+            Some(parent_path) => parent_path.find_in(root)?,
             None => root,
         };
         parent.fields.iter().find(|field| field.key == self.step)
     }
 
     fn steps(&self) -> impl Iterator<Item = &str> {
-        std::iter::successors(Some(self), |path| path.above).map(|path| path.step)
+        std::iter::successors(Some(self), |path| path.parent_path).map(|path| path.step)
     }
 }
 
-impl<'a> Notes<'a> {
+impl<'a> Remainder<'a> {
     #[inline]
-    pub(super) fn add(&mut self, of_field: Notes<'a>, key: impl Fn() -> Cow<'a, str>) {
+    pub(super) fn add(&mut self, of_field: Remainder<'a>, key: impl Fn() -> Cow<'a, str>) {
         if of_field.rest.is_none() && of_field.exact.is_none() {
             return;
         }

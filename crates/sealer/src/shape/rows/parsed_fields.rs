@@ -7,21 +7,21 @@ use std::borrow::Cow;
 
 use text_fields::{Field, Hint, LineFormat};
 
-use crate::shape::bounds::{VALUES_MAX, leave_out_long_lists};
 use crate::shape::choice::Parser;
 use crate::shape::document::{parse, text_of};
 use crate::shape::kind::Kind;
 use crate::shape::lines::as_text;
-use crate::shape::names::{TEXT, names_id};
-use crate::shape::rows::Slot;
-use crate::shape::rows::fold::{Fold, Notes, Path};
+use crate::shape::names::{TEXT, is_id_key};
+use crate::shape::record_limits::{VALUES_MAX, unparse_long_lists};
+use crate::shape::rows::ColumnBuilder;
+use crate::shape::rows::general_path::{Path, RecordSplitter, Remainder};
 use crate::shape::time::MICROS_IN_DAY;
 use crate::shape::time_pattern;
 use crate::shape::tree::Node;
 use crate::values::json::Json;
 use crate::values::value::Cell;
 
-impl<'s> Fold<'s> {
+impl<'s> RecordSplitter<'s> {
     pub(super) fn parser_at(&self, path: &Path<'_>) -> Option<&'s Parser> {
         self.pins.iter().find_map(|pin| pin.parser().filter(|_| path.is(&pin.path)))
     }
@@ -30,55 +30,55 @@ impl<'s> Fold<'s> {
     pub(super) fn line_of_fields(
         &mut self,
         root: &mut Node,
-        slot: &mut Slot,
+        builder: &mut ColumnBuilder,
         at: usize,
         line: &[u8],
-    ) -> Option<Notes<'static>> {
-        let parser = self.parser_at(&Path { step: TEXT, above: None })?;
-        self.fields(root, slot, at, None, parser, &as_text(line)?)
+    ) -> Option<Remainder<'static>> {
+        let parser = self.parser_at(&Path { step: TEXT, parent_path: None })?;
+        self.fields(root, builder, at, None, parser, &as_text(line)?)
     }
 
     /// Parses a string into the fields of a struct. A string that does not match goes into the struct's `_text`.
     pub(super) fn string<'a>(
         &mut self,
         node: &mut Node,
-        slot: &mut Slot,
+        builder: &mut ColumnBuilder,
         at: usize,
         path: &Path<'_>,
         parser: &Parser,
         text: Cow<'a, str>,
-    ) -> Notes<'a> {
-        slot.put(at, Cell::Whole(0));
-        let notes = self.fields(node, slot, at, Some(path), parser, &text).unwrap_or_else(|| {
+    ) -> Remainder<'a> {
+        builder.put(at, Cell::Integer(0));
+        let remainder = self.fields(node, builder, at, Some(path), parser, &text).unwrap_or_else(|| {
             let unmatched = vec![(Cow::Borrowed(TEXT), Json::Text(Cow::Borrowed(&text)))];
-            detached(&self.object(node, slot, at, Some(path), unmatched))
+            owned_misfits(&self.object(node, builder, at, Some(path), unmatched))
         });
-        Notes { rest: notes.rest, exact: Some(Json::Text(text)) }
+        Remainder { rest: remainder.rest, exact: Some(Json::Text(text)) }
     }
 
     /// Stores the fields of a string in a struct's columns, and returns their misfits, or `None` if it does not match.
     fn fields(
         &mut self,
         node: &mut Node,
-        slot: &mut Slot,
+        builder: &mut ColumnBuilder,
         at: usize,
-        above: Option<&Path<'_>>,
+        parent_path: Option<&Path<'_>>,
         parser: &Parser,
         text: &str,
-    ) -> Option<Notes<'static>> {
+    ) -> Option<Remainder<'static>> {
         match parser {
             Parser::Json => {
                 if let Some((mut object, _)) = parse(text.as_bytes(), VALUES_MAX) {
-                    leave_out_long_lists(node, &mut object);
+                    unparse_long_lists(node, &mut object);
                     if let Json::Map(entries) = object {
-                        return Some(detached(&self.object(node, slot, at, above, entries)));
+                        return Some(owned_misfits(&self.object(node, builder, at, parent_path, entries)));
                     }
                 }
             }
             Parser::Line(format) => {
                 if let Some(fields) = format.parse(text, self.appended_micros) {
                     let may_repeat_keys = *format == LineFormat::Logfmt;
-                    return Some(self.line_fields(node, slot, at, above, &fields, may_repeat_keys));
+                    return Some(self.line_fields(node, builder, at, parent_path, &fields, may_repeat_keys));
                 }
             }
         }
@@ -89,13 +89,13 @@ impl<'s> Fold<'s> {
     fn line_fields(
         &mut self,
         node: &mut Node,
-        slot: &mut Slot,
+        builder: &mut ColumnBuilder,
         at: usize,
-        above: Option<&Path<'_>>,
+        parent_path: Option<&Path<'_>>,
         mut fields: &[Field<'_>],
         may_repeat_keys: bool,
-    ) -> Notes<'static> {
-        let mut notes = Notes::default();
+    ) -> Remainder<'static> {
+        let mut remainder = Remainder::default();
         let mut expected = 0;
         while let Some((field, later)) = fields.split_first() {
             fields = later;
@@ -104,34 +104,35 @@ impl<'s> Fold<'s> {
                 continue;
             }
 
-            let path = Path { step: field.key, above };
+            let path = Path { step: field.key, parent_path };
             let is_expected = node.fields.get(expected).is_some_and(|column| column.key == field.key);
-            let mut place = if is_expected { Some(expected) } else { slot.places.get(field.key).copied() };
-            if place.is_none() {
+            let mut index =
+                if is_expected { Some(expected) } else { builder.indexes.get(field.key).copied() };
+            if index.is_none() {
                 if self.pins.iter().any(|pin| path.is_dropped_by(pin)) {
                     continue;
                 }
-                place = self.new_parsed_column(node, slot, &path, field);
+                index = self.new_parsed_column(node, builder, &path, field);
             }
-            expected = place.map_or(expected, |place| place + 1);
+            expected = index.map_or(expected, |index| index + 1);
             if field.text.is_empty() {
                 continue;
             }
 
-            let column = place.and_then(|place| node.fields.get(place));
+            let column = index.and_then(|index| node.fields.get(index));
             if let Some(number) = column.and_then(|column| time_cell(column, field))
-                && let Some(cells) = place.and_then(|place| slot.fields.get_mut(place))
+                && let Some(cells) = index.and_then(|index| builder.fields.get_mut(index))
             {
-                cells.put(at, Cell::Whole(number.into()));
+                cells.put(at, Cell::Integer(number.into()));
                 continue;
             }
 
             let takes_text = column.is_some_and(|column| matches!(column.kind, Kind::Text | Kind::Struct));
             let value = if takes_text { Json::Text(Cow::Borrowed(&field.text)) } else { typed(field) };
-            let rest = self.field(node, slot, place, at, &path, value).rest;
-            notes.add(Notes { rest, exact: None }, || Cow::Borrowed(field.key));
+            let rest = self.field(node, builder, index, at, &path, value).rest;
+            remainder.add(Remainder { rest, exact: None }, || Cow::Borrowed(field.key));
         }
-        detached(&notes)
+        owned_misfits(&remainder)
     }
 
     /// Creates the column of a parsed field. If the format defines the field's type, even an empty value creates it.
@@ -139,7 +140,7 @@ impl<'s> Fold<'s> {
     fn new_parsed_column(
         &mut self,
         node: &mut Node,
-        slot: &mut Slot,
+        builder: &mut ColumnBuilder,
         path: &Path<'_>,
         field: &Field<'_>,
     ) -> Option<usize> {
@@ -147,7 +148,7 @@ impl<'s> Fold<'s> {
         let time = Json::Text("1970-01-01T00:00:00Z".into());
         let first_value = match field.hint {
             Hint::Text => text,
-            Hint::Integer => Json::Whole(0),
+            Hint::Integer => Json::Integer(0),
             Hint::Time(_) | Hint::LocalTime(_) => time,
             _ if field.text.is_empty() => return None,
             _ if let Some((_, has_zone)) = timestamp(field) => {
@@ -158,12 +159,12 @@ impl<'s> Fold<'s> {
                 }
             }
             // Ids and versions stay strings: the next id may have letters, and version 1.10 is not 1.1.
-            _ if names_id(field.key) || field.key.to_ascii_lowercase().ends_with("version") => text,
+            _ if is_id_key(field.key) || field.key.to_ascii_lowercase().ends_with("version") => text,
             _ => typed(field),
         };
-        let place = self.new_column(node, slot, path, &first_value)?;
-        node.fields.get_mut(place)?.is_parsed = path.above.is_none();
-        Some(place)
+        let index = self.new_column(node, builder, path, &first_value)?;
+        node.fields.get_mut(index)?.is_parsed = path.parent_path.is_none();
+        Some(index)
     }
 }
 
@@ -200,7 +201,7 @@ fn timestamp(field: &Field<'_>) -> Option<(i64, bool)> {
 fn typed<'f>(field: &'f Field<'_>) -> Json<'f> {
     match &*field.text {
         text if field.is_number() => {
-            text.parse::<i64>().map_or(Json::Decimal(text), |whole| Json::Whole(whole.into()))
+            text.parse::<i64>().map_or(Json::Decimal(text), |whole| Json::Integer(whole.into()))
         }
         text @ ("true" | "false") if field.hint == Hint::Bare => Json::Bool(text == "true"),
         text => Json::Text(Cow::Borrowed(text)),
@@ -208,6 +209,6 @@ fn typed<'f>(field: &'f Field<'_>) -> Json<'f> {
 }
 
 /// Returns an owned copy of the misfits, which no longer borrows from the parsed string.
-fn detached(notes: &Notes<'_>) -> Notes<'static> {
-    Notes { rest: notes.rest.as_ref().map(|rest| Json::Unbuilt(text_of(rest).into())), exact: None }
+fn owned_misfits(remainder: &Remainder<'_>) -> Remainder<'static> {
+    Remainder { rest: remainder.rest.as_ref().map(|rest| Json::Unparsed(text_of(rest).into())), exact: None }
 }

@@ -14,7 +14,7 @@ pub(super) fn cells<'a>(envelope: &Envelope<'a>) -> [Option<Cell<'a>>; 4] {
     [
         envelope.key.map(|key| Cell::Text(Envelope::text_of(key))),
         (!envelope.headers.is_empty()).then(|| Cell::Text(headers_as_json(envelope).into())),
-        envelope.sent_at_ms.map(|time| Cell::Whole((time * MICROS_IN_MILLI).into())),
+        envelope.sent_at_ms.map(|time| Cell::Integer((time * MICROS_IN_MILLI).into())),
         Some(Cell::Bool(envelope.value.is_none())),
     ]
 }

@@ -1,5 +1,5 @@
 //! The fast path from a record to its row. It scans the JSON text once and builds no tree, but handles only records
-//! whose values fit their columns exactly and do not change the schema. For any other record it rolls back its cells.
+//! whose values fit their columns exactly and do not change the schema. For any other record it rolls back its child.
 //!
 //! The fast and the general path must produce the same row, because a chunk's bytes depend only on its records.
 //!
@@ -10,10 +10,10 @@
 use std::borrow::Cow;
 
 use crate::shape::kind::Kind;
-use crate::shape::rows::Slot;
-use crate::shape::rows::compact::Compact;
+use crate::shape::rows::ColumnBuilder;
+use crate::shape::rows::compact::CompactScanner;
 use crate::shape::tree::Node;
-use crate::values::json::{Json, special};
+use crate::values::json::{Json, find_special};
 use crate::values::value::Cell;
 
 /// A number with this many digits is exact as a double, and so is the power of ten by which it is divided.
@@ -22,17 +22,17 @@ const POWERS: [f64; DIGITS_MAX + 1] =
     [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15];
 
 /// The maximum number of null-valued keys without a column in one record. The check for duplicates is quadratic.
-const STRANGERS_MAX: usize = 32;
+const NULL_KEYS_MAX: usize = 32;
 
 /// The longest value that a JSON column caches, to compare it with the next one.
-const REMEMBERED_BYTES_MAX: usize = 2 << 10;
+const CACHED_BYTES_MAX: usize = 2 << 10;
 
 /// The maximum backoff: how many records skip the fast path after repeated failures.
-const PAUSE_MAX: u32 = 64;
+const SKIPS_MAX: u32 = 64;
 
 /// A key in JSON syntax, with its quotes, prepared for fast comparison.
 #[derive(Debug, Default)]
-pub(super) struct Quoted {
+pub(super) struct QuotedKey {
     text: String,
     /// The first 16 bytes of `text`, and a mask of those that exist.
     head: u128,
@@ -41,20 +41,20 @@ pub(super) struct Quoted {
 
 /// The state of the fast path, which is reused between records.
 #[derive(Debug, Default)]
-pub(super) struct Usual {
+pub(super) struct FastPath {
     /// The current record's `_exact`, without the outer braces. It has the nulls, the empty lists and the nanoseconds.
     exact: String,
     /// Increases with each object. A column stores the last serial number that it saw, to detect duplicate keys.
     serial: u64,
     /// The current record's keys that have no column.
-    strangers: Vec<NullKey>,
+    null_keys: Vec<NullKey>,
     /// How many items the current record's lists have, and how many of them are objects.
     pub(super) items: usize,
     pub(super) objects: usize,
     /// A record with more objects in its lists takes the general path.
     pub(super) objects_max: usize,
     pub(super) has_rule_2: bool,
-    compact: Compact,
+    compact: CompactScanner,
     /// How many more records skip the fast path.
     skips_left: u32,
     /// How many records will skip it after the next failure. This backoff grows with failures, and shrinks with successes.
@@ -81,8 +81,8 @@ struct ShortNumber {
     scale: usize,
 }
 
-impl Quoted {
-    pub(super) fn new(key: &str) -> Quoted {
+impl QuotedKey {
+    pub(super) fn new(key: &str) -> QuotedKey {
         let text = crate::shape::document::quoted(key);
         let mut head = [0; 16];
         let mut mask = [0; 16];
@@ -90,7 +90,7 @@ impl Quoted {
             *head = byte;
             *mask = u8::MAX;
         }
-        Quoted { text, head: u128::from_le_bytes(head), mask: u128::from_le_bytes(mask) }
+        QuotedKey { text, head: u128::from_le_bytes(head), mask: u128::from_le_bytes(mask) }
     }
 
     #[inline]
@@ -104,35 +104,45 @@ impl Quoted {
     }
 }
 
-impl Usual {
+impl FastPath {
     /// Stores a record in the cells of row `at`. Returns false, and leaves the cells unchanged, if it needs the
     /// general path.
-    pub(super) fn add(&mut self, root: &mut Node, slot: &mut Slot, at: usize, bytes: &[u8]) -> bool {
+    pub(super) fn add(
+        &mut self,
+        root: &mut Node,
+        builder: &mut ColumnBuilder,
+        at: usize,
+        bytes: &[u8],
+    ) -> bool {
         if let Some(left) = self.skips_left.checked_sub(1) {
             self.skips_left = left;
             return false;
         }
 
         self.exact.clear();
-        self.strangers.clear();
+        self.null_keys.clear();
         self.items = 0;
         self.objects = 0;
         let mut read = || {
             let text = simdutf8::basic::from_utf8(bytes).ok()?;
-            let start = next(text, 0).filter(|(first, _)| *first == b'{')?.1;
-            let (end, _) = self.object(text, start + 1, root, slot, at)?;
-            next(text, end).is_none().then_some(())
+            let start = next_token(text, 0).filter(|(first, _)| *first == b'{')?.1;
+            let (end, _) = self.object(text, start + 1, root, builder, at)?;
+            next_token(text, end).is_none().then_some(())
         };
 
-        let is_usual = read().is_some();
-        if is_usual {
+        let is_fast = read().is_some();
+        if is_fast {
             self.next_skips /= 2;
         } else {
-            slot.fields.iter_mut().zip(&root.fields).for_each(|(slot, node)| slot.take_back(node, at));
+            builder
+                .fields
+                .iter_mut()
+                .zip(&root.fields)
+                .for_each(|(builder, node)| builder.roll_back(node, at));
             self.skips_left = self.next_skips;
-            self.next_skips = (2 * self.next_skips + 1).min(PAUSE_MAX);
+            self.next_skips = (2 * self.next_skips + 1).min(SKIPS_MAX);
         }
-        is_usual
+        is_fast
     }
 
     /// Returns the cell of `_exact` for the record that was just added.
@@ -146,52 +156,52 @@ impl Usual {
         text: &str,
         from: usize,
         node: &mut Node,
-        slot: &mut Slot,
+        builder: &mut ColumnBuilder,
         at: usize,
     ) -> Option<(usize, bool)> {
         self.serial += 1;
         let serial = self.serial;
-        let mut place = 0;
+        let mut index = 0;
         let mut has_value = false;
-        let mut start = next(text, from)?.1;
+        let mut start = next_token(text, from)?.1;
 
         loop {
             // Most records have their keys in the same order as the first record.
             let rest = text.as_bytes().get(start..)?;
-            let expected = slot.fields.get(place).filter(|field| field.key.begins(rest));
+            let expected = builder.fields.get(index).filter(|field| field.key.begins(rest));
             let (key_end, found) = if let Some(field) = expected {
-                (start + field.key.text.len(), Some(place))
+                (start + field.key.text.len(), Some(index))
             } else {
-                let key = plain_text(text, start)?;
-                (start + key.len() + 2, slot.places.get(key).copied())
+                let key = unescaped_string(text, start)?;
+                (start + key.len() + 2, builder.indexes.get(key).copied())
             };
 
-            let colon = next(text, key_end).filter(|(byte, _)| *byte == b':')?.1;
-            let (first, value_at) = next(text, colon + 1)?;
+            let colon = next_token(text, key_end).filter(|(byte, _)| *byte == b':')?.1;
+            let (first, value_at) = next_token(text, colon + 1)?;
             let end = if let Some(found) = found {
                 let field = node.fields.get_mut(found)?;
-                let cells = slot.fields.get_mut(found)?;
-                if std::mem::replace(&mut cells.serial, serial) == serial {
+                let child = builder.fields.get_mut(found)?;
+                if std::mem::replace(&mut child.serial, serial) == serial {
                     return None;
                 }
-                place = found + 1;
+                index = found + 1;
                 if matches!(first, b'n' | b'{' | b'[') {
                     let before = self.exact.len();
-                    self.exact.extend([cells.key.text.as_str(), ":"]);
-                    let (end, field_has_value) = self.nested(text, value_at, field, cells, at, before)?;
+                    self.exact.extend([child.key.text.as_str(), ":"]);
+                    let (end, field_has_value) = self.nested(text, value_at, field, child, at, before)?;
                     has_value |= field_has_value;
                     end
                 } else {
                     has_value = true;
-                    single(text, value_at, field, cells, at)
-                        .or_else(|| self.finer(text, value_at, field, cells, at))?
+                    scalar(text, value_at, field, child, at)
+                        .or_else(|| self.sub_micros(text, value_at, field, child, at))?
                 }
             } else {
-                self.stranger(text, NullKey { serial, start, end: key_end }, value_at)?
+                self.read_null_key(text, NullKey { serial, start, end: key_end }, value_at)?
             };
 
-            match next(text, end)? {
-                (b',', comma) => start = next(text, comma + 1)?.1,
+            match next_token(text, end)? {
+                (b',', comma) => start = next_token(text, comma + 1)?.1,
                 (b'}', brace) => return Some((brace + 1, has_value)),
                 _ => return None,
             }
@@ -200,42 +210,55 @@ impl Usual {
 
     /// Reads a timestamp with sub-microsecond digits, which go into `_exact`.
     #[inline(never)]
-    fn finer(&mut self, text: &str, start: usize, node: &Node, slot: &mut Slot, at: usize) -> Option<usize> {
-        let (value, end) = Json::single_at(text, start).filter(|_| self.has_rule_2)?;
-        let (micros, digits) = node.finer(&value)?;
-        slot.cells.put_number(at, micros.into());
-        self.exact.extend([&slot.key.text, ":\"", &digits, "\","]);
+    fn sub_micros(
+        &mut self,
+        text: &str,
+        start: usize,
+        node: &Node,
+        builder: &mut ColumnBuilder,
+        at: usize,
+    ) -> Option<usize> {
+        let (value, end) = Json::scalar_at(text, start).filter(|_| self.has_rule_2)?;
+        let (micros, digits) = node.sub_micros(&value)?;
+        builder.cells.put_number(at, micros.into());
+        self.exact.extend([&builder.key.text, ":\"", &digits, "\","]);
         Some(end)
     }
 
     /// Reads an object or an array into a JSON column. Returns its end, and whether it is non-empty.
-    fn json(&mut self, text: &str, start: usize, slot: &mut Slot, at: usize) -> Option<(usize, bool)> {
-        let last = &mut slot.last_json;
+    fn json(
+        &mut self,
+        text: &str,
+        start: usize,
+        builder: &mut ColumnBuilder,
+        at: usize,
+    ) -> Option<(usize, bool)> {
+        let last = &mut builder.last_json;
         // Consecutive records often repeat a value, such as the attributes of their sender.
         if last.is_empty() || !text.get(start..)?.starts_with(&**last) {
             let (end, has_value) = self.compact.read(text.as_bytes(), start)?;
             let json = text.get(start..end)?;
-            if json.len() > REMEMBERED_BYTES_MAX {
-                slot.cells.put_text(at, json);
+            if json.len() > CACHED_BYTES_MAX {
+                builder.cells.put_text(at, json);
                 return Some((end, has_value));
             }
             json.clone_into(last);
-            slot.last_json_has_value = has_value;
+            builder.last_json_has_value = has_value;
         }
-        slot.cells.put_text(at, last);
-        Some((start + last.len(), slot.last_json_has_value))
+        builder.cells.put_text(at, last);
+        Some((start + last.len(), builder.last_json_has_value))
     }
 
     /// Reads the value of a key without a column, which has to be null.
-    fn stranger(&mut self, text: &str, null_key: NullKey, value_at: usize) -> Option<usize> {
+    fn read_null_key(&mut self, text: &str, null_key: NullKey, value_at: usize) -> Option<usize> {
         let key = text.get(null_key.start..null_key.end)?;
         let is_same = |other: &NullKey| {
             other.serial == null_key.serial && text.get(other.start..other.end) == Some(key)
         };
-        if self.strangers.len() == STRANGERS_MAX || self.strangers.iter().any(is_same) {
+        if self.null_keys.len() == NULL_KEYS_MAX || self.null_keys.iter().any(is_same) {
             return None;
         }
-        self.strangers.push(null_key);
+        self.null_keys.push(null_key);
         self.exact.extend([key, ":null,"]);
         text.get(value_at..)?.starts_with("null").then_some(value_at + 4)
     }
@@ -249,39 +272,39 @@ impl Usual {
         text: &str,
         start: usize,
         node: &mut Node,
-        slot: &mut Slot,
+        builder: &mut ColumnBuilder,
         at: usize,
         before: usize,
     ) -> Option<(usize, bool)> {
         let first = *text.as_bytes().get(start)?;
-        let void = match (first, node.kind) {
+        let empty = match (first, node.kind) {
             (b'n', _) => Some(("null,", text.get(start..)?.starts_with("null").then_some(start + 4)?)),
             (b'[', Kind::List) => {
-                next(text, start + 1).filter(|(byte, _)| *byte == b']').map(|(_, end)| ("[],", end + 1))
+                next_token(text, start + 1).filter(|(byte, _)| *byte == b']').map(|(_, end)| ("[],", end + 1))
             }
             (b'{', Kind::Struct) => None,
             (_, Kind::Json) => {
                 self.exact.truncate(before);
-                return self.json(text, start, slot, at);
+                return self.json(text, start, builder, at);
             }
             _ => return None,
         };
 
-        if let Some((void, end)) = void {
+        if let Some((empty, end)) = empty {
             if first == b'[' {
-                slot.put(at, Cell::Whole(0));
+                builder.put(at, Cell::Integer(0));
             }
-            self.exact.push_str(void);
+            self.exact.push_str(empty);
             return Some((end, false));
         }
 
         self.exact.push('{');
         let opened = self.exact.len();
         let end = if first == b'{' {
-            slot.put(at, Cell::Whole(0));
-            self.object(text, start + 1, node, slot, at).filter(|(_, has_value)| *has_value)?.0
+            builder.put(at, Cell::Integer(0));
+            self.object(text, start + 1, node, builder, at).filter(|(_, has_value)| *has_value)?.0
         } else {
-            self.list(text, start + 1, node, slot, at)?
+            self.list(text, start + 1, node, builder, at)?
         };
 
         if self.exact.len() == opened {
@@ -299,14 +322,14 @@ impl Usual {
         text: &str,
         mut from: usize,
         node: &mut Node,
-        slot: &mut Slot,
+        builder: &mut ColumnBuilder,
         at: usize,
     ) -> Option<usize> {
         let item = node.fields.first_mut()?;
-        let cells = slot.fields.first_mut()?;
+        let child = builder.fields.first_mut()?;
 
         for number in 0.. {
-            let (first, start) = next(text, from)?;
+            let (first, start) = next_token(text, from)?;
             let end = if matches!(first, b'{' | b'[') {
                 let before = self.exact.len();
                 self.exact.extend(["\"", &number.to_string(), "\":"]);
@@ -314,18 +337,18 @@ impl Usual {
                 if self.objects > self.objects_max {
                     return None;
                 }
-                self.nested(text, start, item, cells, slot.items + number, before)
+                self.nested(text, start, item, child, builder.items + number, before)
                     .filter(|(_, has_value)| *has_value)?
                     .0
             } else {
-                single(text, start, item, cells, slot.items + number)?
+                scalar(text, start, item, child, builder.items + number)?
             };
 
-            match next(text, end)? {
+            match next_token(text, end)? {
                 (b',', comma) => from = comma + 1,
                 (b']', bracket) => {
-                    slot.put(at, Cell::Whole(number as i128 + 1));
-                    slot.items += number + 1;
+                    builder.put(at, Cell::Integer(number as i128 + 1));
+                    builder.items += number + 1;
                     self.items += number + 1;
                     return Some(bracket + 1);
                 }
@@ -336,23 +359,23 @@ impl Usual {
     }
 }
 
-impl Slot {
+impl ColumnBuilder {
     /// Truncates this column to `len` cells, and its child columns accordingly.
-    fn take_back(&mut self, node: &Node, mut len: usize) {
+    fn roll_back(&mut self, node: &Node, mut len: usize) {
         if node.kind == Kind::List {
             self.items -= self.cells.sum_from(len);
-            self.cells.keep_first(len);
+            self.cells.truncate_if_longer(len);
             len = self.items;
         } else {
-            self.cells.keep_first(len);
+            self.cells.truncate_if_longer(len);
         }
-        self.fields.iter_mut().zip(&node.fields).for_each(|(slot, node)| slot.take_back(node, len));
+        self.fields.iter_mut().zip(&node.fields).for_each(|(builder, node)| builder.roll_back(node, len));
     }
 }
 
 /// Returns the next byte that is not whitespace, and its index.
 #[inline]
-fn next(text: &str, mut at: usize) -> Option<(u8, usize)> {
+fn next_token(text: &str, mut at: usize) -> Option<(u8, usize)> {
     loop {
         let byte = *text.as_bytes().get(at)?;
         if byte > b' ' || !matches!(byte, b' ' | b'\t' | b'\n' | b'\r') {
@@ -365,19 +388,25 @@ fn next(text: &str, mut at: usize) -> Option<(u8, usize)> {
 /// Returns the string that begins with the quote at `start`, if it has no escapes.
 #[expect(clippy::inline_always, reason = "each call of it would take as long as most texts")]
 #[inline(always)]
-fn plain_text(text: &str, start: usize) -> Option<&str> {
+fn unescaped_string(text: &str, start: usize) -> Option<&str> {
     let (b'"', rest) = text.as_bytes().get(start..)?.split_first()? else { return None };
-    let len = special(rest).filter(|len| rest.get(*len) == Some(&b'"'))?;
+    let len = find_special(rest).filter(|len| rest.get(*len) == Some(&b'"'))?;
     text.get(start + 1..start + 1 + len)
 }
 
 /// Stores a string, a number or a boolean in its cell, and returns its end.
 #[expect(clippy::inline_always, reason = "each call of it would take as long as most values")]
 #[inline(always)]
-fn single(text: &str, start: usize, node: &mut Node, slot: &mut Slot, at: usize) -> Option<usize> {
+fn scalar(
+    text: &str,
+    start: usize,
+    node: &mut Node,
+    builder: &mut ColumnBuilder,
+    at: usize,
+) -> Option<usize> {
     match node.kind {
-        Kind::Text if let Some(plain) = plain_text(text, start) => {
-            slot.cells.put_text(at, plain);
+        Kind::Text if let Some(plain) = unescaped_string(text, start) => {
+            builder.cells.put_text(at, plain);
             return Some(start + plain.len() + 2);
         }
         Kind::Long | Kind::Double
@@ -387,41 +416,47 @@ fn single(text: &str, start: usize, node: &mut Node, slot: &mut Slot, at: usize)
             if node.kind == Kind::Double {
                 #[expect(clippy::cast_precision_loss, reason = "a short number has less than 53 bits")]
                 let double = digits as f64 / POWERS.get(scale)?;
-                slot.cells.put_number(at, if is_negative { -double } else { double }.to_bits().into());
+                builder.cells.put_number(at, if is_negative { -double } else { double }.to_bits().into());
                 return Some(end);
             } else if scale == 0 {
-                slot.cells.put_number(at, if is_negative { -i128::from(digits) } else { digits.into() });
+                builder.cells.put_number(at, if is_negative { -i128::from(digits) } else { digits.into() });
                 return Some(end);
             }
         }
         Kind::Time | Kind::LocalTime
             if let Some(form) = &node.form
-                && let Some(plain) = plain_text(text, start)
-                && let Some(micros) = slot.day.read(plain, form) =>
+                && let Some(plain) = unescaped_string(text, start)
+                && let Some(micros) = builder.day.read(plain, form) =>
         {
-            slot.cells.put_number(at, micros.into());
+            builder.cells.put_number(at, micros.into());
             return Some(start + plain.len() + 2);
         }
         _ => {}
     }
 
-    any_single(text, start, node, slot, at)
+    convert_scalar(text, start, node, builder, at)
 }
 
 /// Like [`scalar`], with the general conversion instead of the shortcuts.
 #[inline(never)]
-fn any_single(text: &str, start: usize, node: &mut Node, slot: &mut Slot, at: usize) -> Option<usize> {
+fn convert_scalar(
+    text: &str,
+    start: usize,
+    node: &mut Node,
+    builder: &mut ColumnBuilder,
+    at: usize,
+) -> Option<usize> {
     // The value could change the schema, by removing the twin or by setting the column's timestamp form.
     let lacks_form = matches!(node.kind, Kind::Time | Kind::LocalTime) && node.form.is_none();
     if node.has_twin || (lacks_form && node.unit.is_none()) {
         return None;
     }
-    let (value, end) = match plain_text(text, start) {
+    let (value, end) = match unescaped_string(text, start) {
         Some(plain) => (Json::Text(Cow::Borrowed(plain)), start + plain.len() + 2),
-        None => Json::single_at(text, start)?,
+        None => Json::scalar_at(text, start)?,
     };
     let (cell, _) = node.cell(&value, 0).filter(|(_, is_exact)| *is_exact)?;
-    slot.put(at, cell);
+    builder.put(at, cell);
     Some(end)
 }
 
@@ -450,9 +485,9 @@ fn short_number(bytes: &[u8], start: usize) -> Option<ShortNumber> {
 
     let whole = point - first;
     let scale = (end - point).saturating_sub(1);
-    let is_sound = whole == 1 || (whole > 1 && bytes.get(first) != Some(&b'0'));
+    let is_valid = whole == 1 || (whole > 1 && bytes.get(first) != Some(&b'0'));
     let has_exponent = matches!(bytes.get(end), Some(b'e' | b'E'));
-    (is_sound && !has_exponent && whole + scale <= DIGITS_MAX).then_some(ShortNumber {
+    (is_valid && !has_exponent && whole + scale <= DIGITS_MAX).then_some(ShortNumber {
         end,
         is_negative,
         digits,

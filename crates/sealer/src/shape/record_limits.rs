@@ -5,14 +5,14 @@
 
 use std::collections::HashMap;
 
-use crate::shape::document::{is_void, text_of};
+use crate::shape::document::{is_empty_value, text_of};
 use crate::shape::kind::Kind;
-use crate::shape::names::is_data;
+use crate::shape::names::looks_like_data;
 use crate::shape::tree::{DEPTH_MAX, FIELDS_MAX, LEAVES_MAX, Node};
-use crate::values::json::{Bounds, Json};
+use crate::values::json::{Json, Limits};
 
 /// The maximum numbers of a record's values that are parsed individually.
-pub(super) const VALUES_MAX: Bounds = Bounds { in_lists: 1 << 19, in_objects: 1 << 16, at_top: 1 << 17 };
+pub(super) const VALUES_MAX: Limits = Limits { in_lists: 1 << 19, in_objects: 1 << 16, at_top: 1 << 17 };
 
 /// A record of up to this size cannot exceed [`VALUES_MAX`].
 pub(super) const FEW_VALUES_BYTES: usize = 256 << 10;
@@ -22,20 +22,20 @@ pub(super) const CELLS_MAX: usize = 1 << 20;
 
 /// Estimates the cells of a value: a tree of the columns that it has or may get, with the item counts of its lists.
 #[derive(Default)]
-struct Sketch<'k> {
+struct CellEstimate<'k> {
     /// Whether this is an existing leaf column, whose values never get child columns.
     is_leaf: bool,
     items: usize,
-    element: Option<Box<Sketch<'k>>>,
-    fields: HashMap<&'k str, Sketch<'k>>,
+    element: Option<Box<CellEstimate<'k>>>,
+    fields: HashMap<&'k str, CellEstimate<'k>>,
 }
 
 /// Replaces each list of a record by raw JSON if its cells, with those of the lists before it, would exceed
 /// [`CELLS_MAX`].
-pub(super) fn leave_out_long_lists(root: &Node, record: &mut Json<'_>) {
+pub(super) fn unparse_long_lists(root: &Node, record: &mut Json<'_>) {
     if matches!(record, Json::Map(_)) && items_in(record) * LEAVES_MAX > CELLS_MAX {
         let mut cells_left = CELLS_MAX;
-        leave_out(Some(root), record, &mut cells_left);
+        unparse_within(Some(root), record, &mut cells_left);
     }
 }
 
@@ -47,39 +47,40 @@ fn items_in(value: &Json<'_>) -> usize {
     }
 }
 
-fn leave_out(column: Option<&Node>, value: &mut Json<'_>, cells_left: &mut usize) {
+fn unparse_within(column: Option<&Node>, value: &mut Json<'_>, cells_left: &mut usize) {
     let may_be = |kind| column.is_none_or(|column| column.kind == kind);
     match value {
         Json::Map(entries) if may_be(Kind::Struct) => {
             let fields = column.iter().flat_map(|column| &column.fields);
             let fields: HashMap<&str, &Node> = fields.map(|field| (field.key.as_str(), field)).collect();
             for (key, item) in entries {
-                leave_out(fields.get(&**key).copied(), item, cells_left);
+                unparse_within(fields.get(&**key).copied(), item, cells_left);
             }
         }
-        Json::List(_) if may_be(Kind::List) && !is_void(value) => {
-            let mut sketch = column.map(Sketch::of).unwrap_or_default();
+        Json::List(_) if may_be(Kind::List) && !is_empty_value(value) => {
+            let mut estimate = column.map(CellEstimate::of).unwrap_or_default();
             let mut new_left = DEPTH_MAX * LEAVES_MAX;
-            sketch.add(value, DEPTH_MAX, &mut new_left);
-            let cells = if new_left == 0 { items_in(value) * LEAVES_MAX } else { sketch.cells() };
+            estimate.add(value, DEPTH_MAX, &mut new_left);
+            let cells = if new_left == 0 { items_in(value) * LEAVES_MAX } else { estimate.cells() };
             match cells_left.checked_sub(cells) {
                 Some(less) => *cells_left = less,
-                None => *value = Json::Unbuilt(text_of(value).into()),
+                None => *value = Json::Unparsed(text_of(value).into()),
             }
         }
         _ => {}
     }
 }
 
-impl<'k> Sketch<'k> {
-    fn of(column: &'k Node) -> Sketch<'k> {
-        let fields = column.fields.iter().map(|field| (field.key.as_str(), Sketch::of(field)));
+impl<'k> CellEstimate<'k> {
+    fn of(column: &'k Node) -> CellEstimate<'k> {
+        let fields = column.fields.iter().map(|field| (field.key.as_str(), CellEstimate::of(field)));
         match column.kind {
-            Kind::List => {
-                Sketch { element: fields.map(|(_, items)| Box::new(items)).next(), ..Sketch::default() }
-            }
-            Kind::Struct => Sketch { fields: fields.collect(), ..Sketch::default() },
-            _ => Sketch { is_leaf: true, ..Sketch::default() },
+            Kind::List => CellEstimate {
+                element: fields.map(|(_, items)| Box::new(items)).next(),
+                ..CellEstimate::default()
+            },
+            Kind::Struct => CellEstimate { fields: fields.collect(), ..CellEstimate::default() },
+            _ => CellEstimate { is_leaf: true, ..CellEstimate::default() },
         }
     }
 
@@ -100,8 +101,8 @@ impl<'k> Sketch<'k> {
                     if is_new
                         && (*new_left == 0
                             || self.fields.len() >= FIELDS_MAX
-                            || is_void(item)
-                            || is_data(key))
+                            || is_empty_value(item)
+                            || looks_like_data(key))
                     {
                         continue;
                     }
@@ -115,11 +116,11 @@ impl<'k> Sketch<'k> {
 
     /// Returns how many cells each value needs. An inner list needs one, besides those of its items.
     fn width(&self) -> usize {
-        self.fields.values().map(Sketch::width).sum::<usize>().clamp(1, LEAVES_MAX)
+        self.fields.values().map(CellEstimate::width).sum::<usize>().clamp(1, LEAVES_MAX)
     }
 
     fn cells(&self) -> usize {
         let own = self.element.as_ref().map_or(0, |element| self.items * element.width() + element.cells());
-        own + self.fields.values().map(Sketch::cells).sum::<usize>()
+        own + self.fields.values().map(CellEstimate::cells).sum::<usize>()
     }
 }
