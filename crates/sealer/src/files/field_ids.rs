@@ -431,6 +431,7 @@ fn continues(before: &[TableColumn], after: Option<&Vec<TableColumn>>) -> bool {
     after.is_some_and(|after| after.len() >= before.len() && before.iter().zip(after).all(is_same))
 }
 
+/// Parses a column list of either version.
 fn decode(bytes: &[u8]) -> Result<(TypeSet, TableColumns), String> {
     let wrong = |error: serde_json::Error| format!("not a valid column list: {error}");
     let Version { version } = serde_json::from_slice(bytes).map_err(wrong)?;

@@ -1,5 +1,5 @@
-//! `PackedRows`: a memory-saving form for rows that are buffered until their row group ends. Unlike Arrow arrays, it spends
-//! almost no memory on nulls. Pure.
+//! `PackedRows`: a memory-saving form for rows that are buffered until their row group ends. Unlike Arrow arrays, it
+//! spends almost no memory on nulls. Pure.
 
 use std::sync::Arc;
 
@@ -41,7 +41,7 @@ impl PackedRows {
         Ok(PackedRows { rows: rows.num_rows(), bytes, columns })
     }
 
-    /// Unpacks a column. `field` may come from a later schema, and may select only some fields of its structs.
+    /// Returns a column as an array. `field` may come from a later schema, and may select only some struct fields.
     pub(super) fn column(&self, field: &Field) -> Result<ArrayRef, ArrowError> {
         to_array(self.columns.find(field), field.data_type(), self.rows)
     }

@@ -63,6 +63,7 @@ pub(crate) struct Encoder {
 }
 
 impl Encoder {
+    /// Returns an encoder for a table whose columns a plan defines.
     pub(crate) fn new(name: &str, schema: SchemaRef) -> Encoder {
         Encoder {
             portions: Some(Portions::new(SchemaRef::clone(&schema))),
@@ -153,6 +154,7 @@ impl Encoder {
         Ok(bytes)
     }
 
+    /// Encodes one portion. The first one creates the writer, and the last one ends the row group and adds the filter.
     fn write(&mut self, portion: &RecordBatch, is_last: bool) -> Result<&mut Writer, ParquetError> {
         let writer = match &mut self.writer {
             Some(writer) => writer,
@@ -383,6 +385,7 @@ pub(crate) fn footer(store: &Store, chunk: &Manifest, file: &str) -> Result<Parq
     }
 }
 
+/// Returns the error for a file that cannot be read as Parquet.
 pub(crate) fn unread(name: &str, error: impl fmt::Display) -> Error {
     Error::damaged(name, format!("not a Parquet file written by Loghold: {error}"))
 }

@@ -161,8 +161,8 @@ fn sample_of(first: &RecordBatch) -> Option<RecordBatch> {
     first.project(&large).ok().filter(|_| !large.is_empty())
 }
 
-/// Estimates whether a numeric column has at most [`DISTINCT_NUMBERS_MAX`] distinct values, from the dictionary sizes of the
-/// two halves of a sample and of the whole.
+/// Estimates whether a numeric column has at most [`DISTINCT_NUMBERS_MAX`] distinct values, from the dictionary sizes
+/// of the two halves of a sample and of the whole.
 ///
 /// This is a capture-recapture (Lincoln-Petersen) estimate, based on the values that occur in both halves. Prices
 /// rarely repeat within a sample, but often within a row group. Timestamps that repeat only in adjacent rows have no

@@ -166,6 +166,7 @@ impl Walk {
         block.filter(|block| *block <= BLOCK_MAX)
     }
 
+    /// The general path of [`Walk::step`]. A lenient cursor turns each halt into a misfit here.
     fn step_general(
         &mut self,
         plan: &Plan,
@@ -252,6 +253,7 @@ impl Walk {
         Ok(placed)
     }
 
+    /// Checks that a block's parent hash is that of the last block, and remembers its own hash.
     fn link(
         &mut self,
         fields: &Parent,

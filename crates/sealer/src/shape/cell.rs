@@ -107,6 +107,7 @@ impl Node {
         }
     }
 
+    /// Converts a parsed timestamp. The column's first timestamp sets its `form`.
     fn time_cell(&mut self, time: &Time<'_>, value: &Json<'_>) -> (Cell<'static>, bool) {
         if self.kind == Kind::Date {
             return (Cell::Integer(time.micros.div_euclid(MICROS_IN_DAY).into()), time.form == Form::Day);
@@ -152,6 +153,7 @@ impl Node {
         Some((Cell::Integer(micros.div_euclid(step).into()), is_exact))
     }
 
+    /// Parses a timestamp for a column with a pinned zone, and converts it to UTC.
     fn zoned_micros(&self, value: &Json<'_>) -> Option<i64> {
         let (micros, has_zone) = match &self.format {
             Some(format) => match format.read(&value.comparison_text()?) {
@@ -187,6 +189,7 @@ impl Node {
         Some((time.micros, time.sub_micro_digits(value, form).filter(|_| !is_exact)?))
     }
 
+    /// Converts a number. One with a fraction widens a long column to a double, if the column has a twin.
     #[inline]
     fn number_cell(&mut self, number: Number<'_>, record: u64) -> Option<(Cell<'static>, bool)> {
         if let Kind::Decimal(digits, scale) = self.kind {

@@ -87,6 +87,7 @@ impl Shape {
             .filter(|known| !known.is_auto())
     }
 
+    /// Returns the pins that the table will have once it has applied those `requested`.
     pub(super) fn effective_pins<'a>(&'a self, requested: &'a [Pin]) -> Vec<&'a Pin> {
         let mut pins: Vec<&Pin> = requested.iter().collect();
         pins.extend(self.pins.iter().filter(|pin| requested.iter().all(|other| other.path != pin.path)));

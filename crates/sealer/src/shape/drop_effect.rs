@@ -58,6 +58,7 @@ impl Shape {
         columns.chain(has_rest.then(|| REST.to_owned())).collect()
     }
 
+    /// Returns the value of [`DropEffect::unreached`].
     fn unreached_by(&self, pin: &Pin) -> Vec<String> {
         let system = pin.path.first().filter(|first| is_system_name(first));
         let mut places: Vec<String> =

@@ -32,8 +32,8 @@ struct Filter {
 }
 
 impl Shape {
-    /// Returns the last record whose row may lack values because of a dropped column: 0 if none ever was, and `u64::MAX`
-    /// while one is. Such a record cannot be rebuilt from its row.
+    /// Returns the last record whose row may lack values because of a dropped column: 0 if none ever was, and
+    /// `u64::MAX` while one is. Such a record cannot be rebuilt from its row.
     pub fn last_incomplete_record(&self) -> u64 {
         if self.pins.iter().any(Pin::is_dropped) {
             return u64::MAX;

@@ -26,8 +26,8 @@ use crate::values::json::Json;
 type Samples = BTreeMap<Vec<String>, Vec<Option<Choice>>>;
 
 impl Shape {
-    /// Returns a sentence for each unpinned text column in which most values of these records have one known format, and for
-    /// each column of dates or timestamps that needs a unit or a format for them.
+    /// Returns a sentence for each unpinned text column in which most values of these records have one known format,
+    /// and for each column of dates or timestamps that needs a unit or a format for them.
     pub fn notes_on_formats(&self, stream: &str, records: &[Record]) -> Vec<String> {
         let mut samples = Samples::new();
         for record in records {
@@ -80,6 +80,7 @@ impl Shape {
     }
 }
 
+/// Adds the pin type that would parse a value, or each value within it, to the samples of its column.
 fn sample(parent: &Node, above: &[String], key: &str, value: &Json<'_>, samples: &mut Samples) {
     let Some(column) = parent.fields.iter().find(|field| field.key == key) else { return };
     let path = [above, &[key.to_owned()]].concat();

@@ -164,8 +164,8 @@ impl Shape {
         }
     }
 
-    /// Puts the top-level columns in the order of their declaration. A declared column moves only forwards, up to the first
-    /// one that was declared after it. This is not the order of the files, which follows the first values.
+    /// Puts the top-level columns in the order of their declaration. A declared column moves only forwards, up to the
+    /// first one that was declared after it. This is not the order of the files, which follows the first values.
     pub(super) fn sort_declared(&mut self) {
         let fields = &mut self.root.fields;
         let indexes: HashMap<&str, usize> =

@@ -61,7 +61,8 @@ pub(super) fn relocate_to_json(splices: &mut [Splice], start: usize, quoted: &st
     });
 }
 
-/// Returns a record as text, unless it is empty or binary. The text is borrowed unless it has a U+FFFD that the record lacks.
+/// Returns a record as text, unless it is empty or binary. The text is borrowed unless it has a U+FFFD that the record
+/// lacks.
 pub(super) fn as_text(record: &[u8]) -> Option<Cow<'_, str>> {
     // Log lines contain tabs and ANSI colour escapes.
     let controls = record.iter().filter(|byte| **byte < b' ' && !b"\t\n\r\x1b".contains(byte)).count();

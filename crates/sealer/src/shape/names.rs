@@ -26,7 +26,8 @@ pub(super) const TEXT: &str = "_text";
 
 const TIME_WORDS: [&str; 8] = ["time", "timestamp", "ts", "at", "date", "datetime", "created", "updated"];
 
-/// Before the word `time`, these name a duration. Counters of milliseconds or nanoseconds often grow to the size of a Unix time.
+/// Before the word `time`, these name a duration. Counters of milliseconds or nanoseconds often grow to the size of a
+/// Unix time.
 const DURATION_WORDS: [&str; 12] =
     ["io", "cpu", "gc", "up", "wall", "idle", "busy", "wait", "blocked", "steal", "elapsed", "total"];
 

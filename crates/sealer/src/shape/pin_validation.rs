@@ -23,6 +23,7 @@ impl Shape {
         self.dropped_field(pin).or_else(wrong_parent)
     }
 
+    /// Rejects a pin below a column whose type cannot contain it.
     fn wrong_parent(&self, pin: &Pin) -> Option<String> {
         let shown = self.with_unused_pins();
         let mut node = &shown.root;

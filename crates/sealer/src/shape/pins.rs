@@ -32,13 +32,13 @@ pub struct Pin {
 impl Pin {
     /// Parses a path of keys such as `price`, `user.id`, `items[].price` or `"key.with.dots"`, and a type.
     ///
-    /// Besides a [`Kind`], the type can be `date(FORMAT)` or `timestamp(FORMAT)` with strftime directives, `fields(FORMAT)`
-    /// with `json`, `logfmt`, `access_log`, `syslog`, `cri` or a pattern, or `auto`, which removes the path's pin.
-    /// `double(1,234.5)` and `double(1.234,5)` read strings with that decimal mark, and `time in ZONE` reads local times.
-    /// `time(us)` and `date(days)` read numbers in that unit, which can also be `s`, `ms` or `ns`.
+    /// Besides a [`Kind`], the type can be `date(FORMAT)` or `timestamp(FORMAT)` with strftime directives,
+    /// `fields(FORMAT)` with `json`, `logfmt`, `access_log`, `syslog`, `cri` or a pattern, or `auto`, which removes the
+    /// path's pin. `double(1,234.5)` and `double(1.234,5)` read strings with that decimal mark, and `time in ZONE`
+    /// reads local times. `time(us)` and `date(days)` read numbers in that unit, which can also be `s`, `ms` or `ns`.
     ///
-    /// `fields(FORMAT)` always means version 1 of a format here, so a program's tables keep their rows after an upgrade.
-    /// `fields_v2(FORMAT)` ignores padding, and takes whole timestamps.
+    /// `fields(FORMAT)` always means version 1 of a format here, so a program's tables keep their rows after an
+    /// upgrade. `fields_v2(FORMAT)` ignores padding, and takes whole timestamps.
     ///
     /// # Errors
     /// The path or the type is invalid. The message explains the syntax.
@@ -53,8 +53,8 @@ impl Pin {
         Ok(pin)
     }
 
-    /// Like [`Pin::new`], for a table that has the `stored` pins. `fields(FORMAT)` means the newest version of the format,
-    /// unless one of them is exactly that pin, so repeating a command changes nothing.
+    /// Like [`Pin::new`], for a table that has the `stored` pins. `fields(FORMAT)` means the newest version of the
+    /// format, unless one of them is exactly that pin, so repeating a command changes nothing.
     ///
     /// # Errors
     /// Those of [`Pin::new`].
@@ -268,6 +268,7 @@ pub(super) fn is_similar(one: &[String], other: &[String]) -> bool {
     keys_of(one).map(name).eq(keys_of(other).map(name))
 }
 
+/// Parses a path into its steps: keys, and [`ITEMS`].
 fn steps(mut text: &str) -> Option<Vec<String>> {
     let mut steps = Vec::new();
     loop {
@@ -292,6 +293,7 @@ fn steps(mut text: &str) -> Option<Vec<String>> {
     }
 }
 
+/// Formats the steps of a path, with quotes around the keys that need them.
 pub(super) fn path_text<'a>(steps: impl Iterator<Item = &'a str>) -> String {
     let mut text = String::new();
     for step in steps {

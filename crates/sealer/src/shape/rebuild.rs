@@ -133,6 +133,7 @@ fn value(node: &Node, column: &ArrayRef, at: usize, remainder: Remainder<'_>) ->
         {
             Some(string.to_owned())
         }
+
         (Kind::Struct, _) => object(node, column.as_struct().columns(), at, remainder),
         (Kind::List, _) => {
             let field = node.fields.first()?;
@@ -148,6 +149,7 @@ fn value(node: &Node, column: &ArrayRef, at: usize, remainder: Remainder<'_>) ->
             };
             Some(format!("[{}]", (0..items.len()).map(item).collect::<Option<Vec<_>>>()?.join(",")))
         }
+
         // No timestamp has three characters or fewer, so this is a quoted string of sub-microsecond digits.
         (Kind::Time | Kind::LocalTime, Some(sub_micros))
             if sub_micros.len() <= 5 && !node.has_pinned_time_syntax() =>
@@ -160,6 +162,7 @@ fn value(node: &Node, column: &ArrayRef, at: usize, remainder: Remainder<'_>) ->
     }
 }
 
+/// Rebuilds a struct as a JSON object, from its columns and from the keys that only the remainder has.
 fn object(node: &Node, columns: &[ArrayRef], at: usize, remainder: Remainder<'_>) -> Option<String> {
     let mut parts = by_key(remainder)?;
     let mut entries = Vec::new();
@@ -175,6 +178,7 @@ fn object(node: &Node, columns: &[ArrayRef], at: usize, remainder: Remainder<'_>
     Some(format!("{{{}}}", entries.join(",")))
 }
 
+/// Splits the remainder of an object or a list into that of each key or index.
 fn by_key(remainder: Remainder<'_>) -> Option<BTreeMap<Cow<'_, str>, Remainder<'_>>> {
     let mut all: BTreeMap<_, Remainder<'_>> = BTreeMap::new();
     for (which, part_text) in remainder.into_iter().enumerate() {
@@ -188,6 +192,7 @@ fn by_key(remainder: Remainder<'_>) -> Option<BTreeMap<Cow<'_, str>, Remainder<'
     Some(all)
 }
 
+/// Formats the cell of a leaf column as JSON.
 fn scalar(node: &Node, column: &ArrayRef, at: usize) -> Option<String> {
     match node.kind {
         Kind::Struct | Kind::List => None,

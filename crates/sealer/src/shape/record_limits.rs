@@ -119,6 +119,7 @@ impl<'k> CellEstimate<'k> {
         self.fields.values().map(CellEstimate::width).sum::<usize>().clamp(1, LEAVES_MAX)
     }
 
+    /// Returns the total number of cells in all lists within this value.
     fn cells(&self) -> usize {
         let own = self.element.as_ref().map_or(0, |element| self.items * element.width() + element.cells());
         own + self.fields.values().map(CellEstimate::cells).sum::<usize>()

@@ -61,6 +61,7 @@ pub(crate) struct RowBuilder {
     root: ColumnBuilder,
     /// The system columns that every table has, in the order of [`Shape::system_fields`].
     system: [Cells; 5],
+    /// `_type`.
     types: Cells,
     /// `_key`, `_headers`, `_sent_at` and `_tombstone`.
     envelope_cells: [Cells; 4],
@@ -69,6 +70,7 @@ pub(crate) struct RowBuilder {
     schema_ids: Cells,
     key_json: Cells,
     encoded: Cells,
+    /// The number of rows in the batch, and the size of their records.
     len: usize,
     bytes: usize,
     /// How many items the lists of these rows have, and how many of them are objects.
@@ -279,7 +281,10 @@ impl RowBuilder {
         let fields = value
             .filter(is_line)
             .and_then(|line| splitter.line_of_fields(root, &mut self.root, self.len, line));
+
+        // `needs_raw` says that the record cannot be rebuilt from its cells, so `_raw` must keep its bytes.
         let (remainder, needs_raw) = match parsed {
+            // A line that a pin has parsed into fields.
             _ if let Some(remainder) = fields => {
                 is_repaired = value.is_some_and(|line| simdutf8::basic::from_utf8(line).is_err());
                 (remainder, true)
@@ -298,11 +303,15 @@ impl RowBuilder {
                 let needs_raw = needs_raw || (has_envelope && value != Some(text_of(&other).as_bytes()));
                 (Remainder { rest: Some(other), exact: None }, needs_raw)
             }
+
+            // A tombstone.
             None if value.is_none() => (Remainder::default(), false),
+            // Binary data with Schema Registry framing, which was not decoded.
             None if has_envelope && value.is_some_and(is_framed) => {
                 framed.add(id);
                 (Remainder::default(), true)
             }
+            // A line of text, or binary data.
             None => {
                 let line = line().filter(|line| splitter.line(root, &mut self.root, self.len, line));
                 is_repaired = matches!(line, Some(Cow::Owned(_)));
@@ -412,8 +421,8 @@ impl RowBuilder {
     }
 }
 
-/// Returns whether a JSON text may be a binary message by chance. A Protobuf message whose first field holds a JSON object
-/// begins with a line feed, and its length may be another whitespace character.
+/// Returns whether a JSON text may be a binary message by chance. A Protobuf message whose first field holds a JSON
+/// object begins with a line feed, and its length may be another whitespace character.
 fn begins_with_space(json: &[u8]) -> bool {
     json.first().is_some_and(u8::is_ascii_whitespace)
 }

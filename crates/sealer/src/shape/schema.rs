@@ -163,6 +163,7 @@ impl Node {
     }
 }
 
+/// Returns a nullable field with a Parquet field id.
 fn numbered(name: &str, of: DataType, id: u32) -> Field {
     let id = HashMap::from([(PARQUET_FIELD_ID_META_KEY.to_owned(), id.to_string())]);
     Field::new(name, of, true).with_metadata(id)

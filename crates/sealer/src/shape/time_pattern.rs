@@ -101,6 +101,8 @@ impl PatternParser<'_> {
         digits.parse().ok()
     }
 
+    /// Parses a run of digits as a year, a month, a day or a time of day, depending on its length and on what came
+    /// before.
     fn number(&mut self) -> Option<()> {
         let len = prefix_while(self.rest, u8::is_ascii_digit).len();
         match len {
@@ -132,6 +134,7 @@ impl PatternParser<'_> {
         }
     }
 
+    /// Parses the name of a month or a weekday, or a word that separates date and time.
     fn word(&mut self) -> Option<()> {
         let word = prefix_while(self.rest, u8::is_ascii_alphabetic);
         let is_short = word.len() == 3;
@@ -149,6 +152,7 @@ impl PatternParser<'_> {
         Some(())
     }
 
+    /// Parses a time of day, with optional seconds, fraction, AM or PM, and zone.
     fn clock(&mut self, hour_len: usize) -> Option<()> {
         let hour_at = self.pattern.len();
         let mut hour = self.take(hour_len, if hour_len == 1 { "%-H" } else { "%H" })?;

@@ -263,6 +263,7 @@ impl Shape {
         }
     }
 
+    /// Returns whether the table follows at least rule 2. The later rules only add features to it.
     pub(crate) fn has_newest_rule(&self) -> bool {
         self.rule >= RULE
     }
@@ -388,7 +389,8 @@ impl Node {
         self.fields.first().filter(|_| self.kind == Kind::List).map_or(self, Node::items)
     }
 
-    /// Returns the field id that the column's name refers to: that of its twin, once the column or its items are widened.
+    /// Returns the field id that the column's name refers to: that of its twin, once the column or its items are
+    /// widened.
     pub(super) fn visible_id(&self) -> u32 {
         self.id + u32::from(self.items().widened_at.is_some())
     }
@@ -400,12 +402,14 @@ impl Node {
         self.tally.without_column() > 0 && if is_root { leaves >= LEAVES_MAX } else { is_full }
     }
 
+    /// Returns the number of leaf columns, which are those that hold values.
     pub(super) fn leaves(&self) -> usize {
         if self.kind.is_nested() { self.fields.iter().map(Node::leaves).sum() } else { 1 }
     }
 }
 
 impl Tally {
+    /// Returns the number of values whose keys got no column.
     pub(super) fn without_column(&self) -> u64 {
         self.refused.times + self.crowded.times
     }

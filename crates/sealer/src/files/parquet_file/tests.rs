@@ -116,13 +116,13 @@ fn what_does_not_look_as_expected_is_refused() {
     let metadata = writer.finish().unwrap();
     let mut bytes = mem::take(writer.inner_mut());
     assert_eq!(
-        tell_older_readers((0, &mut bytes.clone()[1..]), &metadata),
+        patch_for_older_readers(0, &mut bytes.clone()[1..], &metadata),
         None,
         "the page index is elsewhere"
     );
-    assert_eq!(tell_older_readers((0, &mut bytes), &metadata), Some(()));
-    assert_eq!(tell_older_readers((0, &mut bytes), &metadata), None, "it was told already");
-    assert_eq!(tell_older_readers((0, &mut []), &metadata), None);
+    assert_eq!(patch_for_older_readers(0, &mut bytes, &metadata), Some(()));
+    assert_eq!(patch_for_older_readers(0, &mut bytes, &metadata), None, "it was told already");
+    assert_eq!(patch_for_older_readers(0, &mut [], &metadata), None);
 }
 
 #[test]

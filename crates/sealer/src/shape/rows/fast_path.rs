@@ -1,5 +1,5 @@
 //! The fast path from a record to its row. It scans the JSON text once and builds no tree, but handles only records
-//! whose values fit their columns exactly and do not change the schema. For any other record it rolls back its child.
+//! whose values fit their columns exactly and do not change the schema. For any other record it rolls back its cells.
 //!
 //! The fast and the general path must produce the same row, because a chunk's bytes depend only on its records.
 //!
@@ -57,7 +57,8 @@ pub(super) struct FastPath {
     compact: CompactScanner,
     /// How many more records skip the fast path.
     skips_left: u32,
-    /// How many records will skip it after the next failure. This backoff grows with failures, and shrinks with successes.
+    /// How many records will skip it after the next failure. This backoff grows with failures, and shrinks with
+    /// successes.
     next_skips: u32,
 }
 

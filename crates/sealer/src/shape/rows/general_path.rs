@@ -1,5 +1,5 @@
-//! `RecordSplitter`: the general path from a record to its row. It splits parsed JSON into cells and a remainder for `_rest` and
-//! `_exact`, and creates the columns that are missing.
+//! `RecordSplitter`: the general path from a record to its row. It splits parsed JSON into cells and a remainder for
+//! `_rest` and `_exact`, and creates the columns that are missing.
 //!
 //! Throughout, `at` is the index of a cell in its column: the row number, or the item number within a list column.
 
@@ -21,6 +21,7 @@ use crate::values::value::Cell;
 
 /// The state that all columns share while one record is split. Most fields borrow from the schema or the batch.
 pub(super) struct RecordSplitter<'s> {
+    /// The record's id.
     pub(super) record: u64,
     /// During a rewrite, the root of the columns from which the record was rebuilt.
     pub(super) earlier: Option<&'s Node>,
@@ -31,7 +32,9 @@ pub(super) struct RecordSplitter<'s> {
     pub(super) last_id: &'s mut u32,
     pub(super) changes: &'s mut u32,
     pub(super) leaves: &'s mut usize,
+    /// In a dry run, counts the numbers that a double column has rounded.
     pub(super) rounded: Option<&'s mut Count>,
+    /// How many more objects in this record's lists may get cells.
     pub(super) objects_left: usize,
     pub(super) items: &'s mut usize,
     pub(super) objects: &'s mut usize,
@@ -145,6 +148,7 @@ impl<'s> RecordSplitter<'s> {
         fits
     }
 
+    /// Splits each entry of an object into its column of the struct `node`.
     pub(super) fn object<'a>(
         &mut self,
         node: &mut Node,
@@ -166,6 +170,7 @@ impl<'s> RecordSplitter<'s> {
         remainder
     }
 
+    /// Stores a list's length in its cell, and splits each item into the item column.
     fn list<'a>(
         &mut self,
         node: &mut Node,
@@ -285,6 +290,7 @@ impl<'s> RecordSplitter<'s> {
         path: &Path<'_>,
         value: &Json<'_>,
     ) -> Option<usize> {
+        // Only a pinned key gets a column if the key looks like data, or there is no space for it.
         let depth = path.steps().count();
         let is_in_struct = parent.kind == Kind::Struct;
         let is_at_top = depth == 1;
@@ -303,6 +309,7 @@ impl<'s> RecordSplitter<'s> {
             return None;
         }
 
+        // Choose the type: the pinned one, or else the inferred one with some exceptions.
         let pin = pin.filter(|pin| !pin.is_untyped());
         let key = path.steps().find(|step| *step != ITEMS).unwrap_or_default();
         let is_long = matches!(value, Json::List(items) if objects_in(items) > self.objects_left);
@@ -413,6 +420,7 @@ impl Path<'_> {
         steps.iter().rev().map(String::as_str).eq(self.steps())
     }
 
+    /// Returns whether a pin drops exactly this path.
     pub(super) fn is_dropped_by(&self, pin: &Pin) -> bool {
         // This runs for each line, so the expensive comparison comes last.
         pin.is_dropped()
@@ -434,6 +442,7 @@ impl Path<'_> {
 }
 
 impl<'a> Remainder<'a> {
+    /// Adds the remainder of one field or item under its key.
     #[inline]
     pub(super) fn add(&mut self, of_field: Remainder<'a>, key: impl Fn() -> Cow<'a, str>) {
         if of_field.rest.is_none() && of_field.exact.is_none() {
