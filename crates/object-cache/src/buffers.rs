@@ -1,4 +1,4 @@
-//! `Buffers`: memory for the bytes that are read, which is used again and again.
+//! `BufferPool`: reusable buffers for reads from local files.
 
 use std::sync::{Arc, Mutex};
 
@@ -8,13 +8,13 @@ use host::locked;
 /// How many free buffers are kept.
 const FREE_MAX: usize = 64;
 
-/// The pool. Cloning is cheap.
+/// Cloning is cheap, and the clones share their buffers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Buffers {
     free: Arc<Mutex<Vec<Vec<u8>>>>,
 }
 
-/// A buffer that returns to the pool when its last part was sent.
+/// A buffer that returns to the pool when the last `Bytes` that refers to it is dropped.
 struct Lent {
     buffer: Vec<u8>,
     len: usize,

@@ -1,4 +1,4 @@
-//! `Cache`: a directory of cached objects, and the room that they may take.
+//! `Cache`: a directory of cached objects, with the accounting that keeps it within its disk space limits.
 
 use std::collections::HashMap;
 use std::io;
@@ -19,31 +19,32 @@ use crate::journal::{Journal, Noted};
 use crate::room::{Eviction, Held, PAGE_BYTES, room_of, victims};
 use crate::sizes::BLOCK_BYTES;
 
-/// The default for `free_bytes_min`. On a small disk it is a tenth of the disk instead. The byte above 1 GiB
-/// distinguishes the default from 1 GiB as a caller's choice, which counts on every disk.
+/// The default of `free_bytes_min`. On a small disk, a tenth of the disk applies instead. The extra byte distinguishes
+/// the default from an explicit 1 GiB, which applies on every disk.
 const FREE_BYTES_MIN: u64 = (1 << 30) + 1;
 const SMALL_DISK_SHARE: u64 = 10;
 
-/// The journal has this share of the cache, but no more than the bytes that it needs for all known objects.
+/// The journal gets 1/32 of the cache, but no more than it needs for a full object table.
 const JOURNAL_SHARE: u64 = 32;
 const JOURNAL_BYTES_MAX: u64 = 64 << 20;
 
-/// Entries leave this much more of the disk free, or this share of a small one. So the journal can grow while
-/// they fill the disk.
+/// Entries leave this much additional disk space free, or 1/64 of a small disk, so that the journal can still grow when
+/// they have filled the disk.
 const MARGIN_BYTES: u64 = 1 << 20;
 const MARGIN_SHARE: u64 = 64;
 
-/// This many entries of earlier processes are counted before the cache is open. A thread counts the others.
+/// How many existing entries are scanned before `open` returns. A background thread scans the rest.
 const COUNTED_AT_ONCE: usize = 1_000;
 
-/// How much room a cache may take.
+/// The disk space limits of a cache.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct CacheOptions {
-    /// The most bytes that its files take on the disk, where even a tiny object takes 12 KiB. What is read
-    /// beyond that replaces what was read long ago.
+    /// The maximum disk space of the cache's files. Even a tiny object takes 12 KiB. At the limit, new data evicts
+    /// the least
+    /// recently used.
     pub bytes_max: u64,
-    /// How many bytes stay free on the disk. What would need them is not kept.
+    /// How many bytes must stay free on the disk. Data that would need them is not cached.
     pub free_bytes_min: u64,
 }
 
@@ -54,29 +55,29 @@ impl Default for CacheOptions {
     }
 }
 
-/// What a cache has done since it was opened.
+/// The metrics of a cache. Transfers are counted since it was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Counters {
-    /// Bytes that came from stores.
+    /// Bytes downloaded from stores.
     pub source_bytes: u64,
-    /// Bytes that came from this machine's disks.
+    /// Bytes read from local disks.
     pub local_bytes: u64,
     /// Bytes of objects that are in the cache now.
     pub held_bytes: u64,
-    /// Bytes that the files of these objects take on the disk.
+    /// The disk space that the files of these objects use.
     pub disk_bytes: u64,
 }
 
-/// Keeps the objects that are read in a directory of its own. Cloning is cheap.
+/// A directory of cached objects. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub struct Cache {
-    /// The first field, so that its thread has ended when the lock is released.
+    /// Declared first, so that the thread has ended before the directory lock is released.
     _scan: Arc<ScanThread>,
     pub(crate) shared: Arc<Shared>,
 }
 
-/// The thread that examines the entries of earlier processes.
+/// The thread that scans the entries left by earlier processes. Dropping it stops the scan.
 #[derive(Debug)]
 struct ScanThread {
     is_over: Arc<AtomicBool>,
@@ -101,27 +102,28 @@ pub(crate) struct Shared {
     entries: Mutex<Entries>,
     pub(crate) buffers: Buffers,
     source_bytes: AtomicU64,
-    /// It begins as that of the options.
+    /// The current limit. It starts as `options.bytes_max`.
     bytes_max: AtomicU64,
     local_bytes: AtomicU64,
     journal: Journal,
-    /// Whether a failure to create an entry was logged. One line is enough.
+    /// Whether a failure to create an entry was logged. Only the first one is.
     has_warned: AtomicBool,
     _lock: DirLock,
 }
 
+/// The in-memory index of all entries.
 #[derive(Debug, Default)]
 struct Entries {
     by_name: HashMap<String, Held>,
+    /// The total of the cached bytes.
     bytes: u64,
-    /// The room that they take.
+    /// The disk space that the entries use.
     room: u64,
-    /// The room for bytes that are being written.
+    /// The disk space that is reserved for running writes.
     promised: u64,
-    /// Entries that were removed while somebody reads them. Their files take room until they are closed.
+    /// Entries that were removed while being read. Their files use disk space until they are closed.
     leaving: Vec<(Weak<Entry>, u64)>,
-    /// Whether those of earlier processes are counted. Until then it is not known how much room is left, so
-    /// nothing new is kept.
+    /// Whether the startup scan has finished. Until then the free space is unknown, so nothing new is cached.
     are_counted: bool,
 }
 
@@ -135,8 +137,9 @@ fn held(entry: &Entry) -> io::Result<Held> {
 }
 
 impl Cache {
-    /// Opens a cache, or creates it. One process at a time can have it open. A separate thread examines the
-    /// existing entries.
+    /// Opens or creates a cache. Only one process at a time can have it open. If there are many existing entries, a
+    /// background
+    /// thread scans them.
     ///
     /// # Errors
     /// `WouldBlock` when another process has it open; errors of the disk.
@@ -151,6 +154,7 @@ impl Cache {
                 io::Error::new(io::ErrorKind::WouldBlock, format!("{}: {held}", disk.root().display()))
             }
         })?;
+
         let journal = Journal::open(&disk, journal_room(options.bytes_max), unix_s(&clock))?;
         let mut names = entry_names(&disk)?;
         let shared = Shared {
@@ -167,9 +171,11 @@ impl Cache {
             _lock: lock,
         };
         let shared = Arc::new(shared);
+
         let is_over = Arc::new(AtomicBool::new(false));
         let others = names.split_off(names.len().min(COUNTED_AT_ONCE));
         shared.count(names, &is_over, others.is_empty());
+
         let looked = Arc::clone(&shared);
         let is_ended = Arc::clone(&is_over);
         let thread = std::thread::Builder::new().name("object-cache".to_owned());
@@ -178,19 +184,19 @@ impl Cache {
         Ok(Cache { _scan: Arc::new(ScanThread { is_over, thread: thread.transpose()? }), shared })
     }
 
-    /// Changes the most bytes that it keeps. If it has more, they go now, which blocks the thread.
+    /// Changes the size limit. Any excess is evicted at once, which blocks the thread.
     pub fn set_bytes_max(&self, bytes_max: u64) {
         self.shared.bytes_max.store(bytes_max, Ordering::Relaxed);
         self.shared.make_room(&mut self.shared.entries(), "", 0);
     }
 
-    /// Returns true if this many bytes can be written to its disk, without taking those that have to stay free.
+    /// Returns true if this many bytes can be written to the cache's disk without going below `free_bytes_min`.
     pub fn has_free(&self, bytes: u64) -> bool {
         self.shared.lacking_on_disk(bytes, 0) == 0
     }
 
-    /// Removes all versions of the objects whose keys `is_unwanted` chooses. `store` is the name of a
-    /// [`CachedStore`](crate::CachedStore). Those who are reading an object can finish.
+    /// Removes all versions of the objects whose keys match `is_unwanted`. `store` is the name of a
+    /// [`CachedStore`](crate::CachedStore). Current readers of an object can finish.
     ///
     /// This opens each file of the cache, and blocks the thread.
     ///
@@ -201,7 +207,7 @@ impl Cache {
         for name in entry_names(disk)? {
             let identity = match Entry::open(disk, &name) {
                 Ok(entry) => entry.identity,
-                // It is being made or removed, and has no bytes of an object.
+                // The file is being created or removed, and has no object data.
                 Err(error) if matches!(error.kind(), NotFound | InvalidData | UnexpectedEof) => continue,
                 Err(error) => return Err(error),
             };
@@ -212,7 +218,7 @@ impl Cache {
         Ok(())
     }
 
-    /// Returns what the cache has done, and how much it holds.
+    /// Returns the cache's metrics.
     pub fn counters(&self) -> Counters {
         let entries = self.shared.entries();
         Counters {
@@ -227,12 +233,12 @@ impl Cache {
         unix_s(&self.shared.clock)
     }
 
-    /// Returns the lines of the journal about a store, the oldest first.
+    /// Returns the journal's lines about a store, oldest first.
     pub(crate) fn noted(&self, store: &str) -> Vec<Noted> {
         self.shared.journal.read(store)
     }
 
-    /// Adds a line to the journal.
+    /// Appends a line to the journal, and compacts a full journal in the background.
     pub(crate) fn note(&self, noted: &Noted) {
         let most = journal_room(self.shared.bytes_max.load(Ordering::Relaxed));
         if self.shared.journal.note(noted, most, || self.has_free(PAGE_BYTES)) {
@@ -249,8 +255,8 @@ impl Cache {
         self.shared.local_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    /// Returns the entry of a version, which is created if needed. `None` if that fails: then the version is
-    /// read without one.
+    /// Opens or creates the entry of a version. Returns `None` on failure, and the version is then read without
+    /// caching.
     pub(crate) fn entry(&self, identity: &Identity) -> Option<Arc<Entry>> {
         let name = identity.name();
         let mut entries = self.shared.entries();
@@ -258,6 +264,7 @@ impl Cache {
         if let Some(entry) = open.filter(|entry| !entry.is_gone()) {
             return Some(entry);
         }
+
         let mut found = self.shared.find_or_make(&mut entries, identity, &name)?;
         found.verified = entries.by_name.get(&name).map(|held| held.verified.clone()).unwrap_or_default();
         let held = held(&found).ok()?;
@@ -267,7 +274,7 @@ impl Cache {
         Some(entry)
     }
 
-    /// Notes that a range of an entry is read. Opening it does not count as a use.
+    /// Records a read of a range, for the order of eviction. Only opening an entry does not count as a use.
     pub(crate) fn note_use(&self, entry: &Entry, range: &Range<u64>) {
         let now_s = self.unix_s();
         let mut entries = self.shared.entries();
@@ -275,12 +282,12 @@ impl Cache {
         held.blocks.note_read(range, now_s);
         if let Some(usage) = used(held.usage, now_s) {
             held.usage = usage;
-            // A failure only affects the order in which entries are removed.
+            // A failure only affects the order of eviction.
             let _unnoted = entry.note_use(usage);
         }
     }
 
-    /// Notes that an entry has a new object. It is recent, but no query has read it.
+    /// Records that an entry's object was just written. The entry becomes recent, but its number of uses stays.
     pub(crate) fn note_written(&self, entry: &Entry) {
         if let Some(held) = self.shared.entries().by_name.get_mut(&entry.name) {
             held.usage = Use { last_s: self.unix_s(), ..held.usage };
@@ -288,8 +295,9 @@ impl Cache {
         }
     }
 
-    /// Keeps whole blocks of an entry, and makes room for them. Returns true if they were kept. One object
-    /// can take half of the room at most.
+    /// Writes whole blocks to an entry, and evicts others to make space. Returns true if the blocks were cached. One
+    /// object
+    /// can take at most half of the cache.
     pub(crate) fn keep(&self, entry: &Entry, at: u64, bytes: &[u8]) -> bool {
         let room = room_of(entry.identity.size, bytes.len() as u64) - room_of(entry.identity.size, 0);
         let mut entries = self.shared.entries();
@@ -301,11 +309,12 @@ impl Cache {
         }
         entries.promised += room;
         drop(entries);
+
         let written = entry.write(at, bytes);
         let mut entries = self.shared.entries();
         entries.promised -= room;
         let Ok(new) = written else {
-            // The disk is full or fails. This reader continues without the entry, and the next one tries again.
+            // The disk is full or failing. This reader continues without the entry, and the next reader retries.
             entry.give_up();
             return false;
         };
@@ -325,9 +334,10 @@ impl Shared {
         match Entry::open(&self.disk, name) {
             Ok(entry) if entry.identity == *identity => return Some(entry),
             Err(error) if error.kind() == NotFound => drop(entries.take(name)),
-            // The entry is damaged, or a crash left it unfinished.
+            // The entry is corrupt, or a crash left it incomplete.
             _ => self.remove(entries, name).ok()?,
         }
+
         if !self.make_room(entries, name, room_of(identity.size, 0)) {
             return None;
         }
@@ -340,11 +350,12 @@ impl Shared {
         Entry::create(&self.disk, identity).inspect_err(failed).ok()
     }
 
-    /// Makes room for more bytes of an entry. Returns true if there is enough.
+    /// Evicts other entries until `bytes` more fit for the entry `name`. Returns true if they fit.
     fn make_room(&self, entries: &mut Entries, name: &str, bytes: u64) -> bool {
         if !entries.are_counted {
             return false;
         }
+
         let most = self.bytes_max.load(Ordering::Relaxed);
         let lacking = |entries: &mut Entries| {
             let taken = entries.room + entries.leaving_bytes();
@@ -356,7 +367,8 @@ impl Shared {
         if missing == 0 {
             return true;
         }
-        // Some more is freed at once, because it takes a look at all entries to find out which ones to remove.
+
+        // Free an extra 5%, because selecting the victims has to examine all entries.
         let others = entries.by_name.iter().filter(|(other, _)| *other != name);
         for (name, eviction) in
             victims(others, missing + entries.room / 20, entries.room, unix_s(&self.clock))
@@ -377,6 +389,7 @@ impl Shared {
         let usage = known.usage;
         let blocks = std::mem::take(&mut known.blocks);
         self.remove(entries, name)?;
+
         let new = Entry::create(&self.disk, &old.identity)?;
         let mut hot: Vec<u64> = blocks.hot(unix_s(&self.clock)).collect();
         hot.sort_unstable();
@@ -386,18 +399,19 @@ impl Shared {
                 new.write(at, &bytes)?;
             }
         }
+
         new.note_use(usage)?;
         entries.put(name.to_owned(), Held { blocks, ..held(&new)? });
         Ok(())
     }
 
-    /// Counts entries of earlier processes. After the last of them, those beyond the limit are removed.
+    /// Adds existing files to the index, and deletes invalid ones. After the last batch, evicts down to the limit.
     fn count(&self, names: Vec<String>, is_over: &AtomicBool, are_last: bool) {
         for name in names {
             if is_over.load(Ordering::Relaxed) {
                 return;
             }
-            // While this is locked, nobody creates or removes the entry.
+            // The lock keeps others from creating or removing the entry meanwhile.
             let mut entries = self.entries();
             if entries.by_name.contains_key(&name) {
                 continue;
@@ -410,6 +424,7 @@ impl Shared {
                 Err(_) => {}
             }
         }
+
         let mut entries = self.entries();
         entries.are_counted = are_last;
         self.make_room(&mut entries, "", 0);
@@ -425,18 +440,18 @@ impl Shared {
         self.disk.remove_file(Path::new(name))
     }
 
-    /// Returns how many bytes are missing on the disk for this many more, and for a margin.
+    /// Returns how many bytes must be freed on the disk so that `bytes` and a margin fit.
     fn lacking_on_disk(&self, bytes: u64, margin: u64) -> u64 {
         let Ok(space) = self.disk.space() else { return 0 };
         let floor = self.options.free_bytes_min;
-        // The default is too large for a small disk, where nothing would ever be kept.
+        // The default is too large for a small disk, where nothing would ever be cached.
         let floor = if floor == FREE_BYTES_MIN { floor.min(space.total / SMALL_DISK_SHARE) } else { floor };
         floor.saturating_add(bytes + margin.min(space.total / MARGIN_SHARE)).saturating_sub(space.free)
     }
 }
 
 impl Entries {
-    /// Returns the size of the files that were removed, but are still open.
+    /// Returns the disk space of the files that were removed, but are still open.
     fn leaving_bytes(&mut self) -> u64 {
         self.leaving.retain(|(entry, _)| entry.strong_count() > 0);
         self.leaving.iter().map(|(_, bytes)| bytes).sum()

@@ -1,4 +1,4 @@
-//! Where the bytes of a version are kept: in an entry of the cache, or in a file that somebody else manages.
+//! The local sources of a version's bytes: a cache entry, or a copy in a file that the cache does not manage.
 
 use std::any::Any;
 use std::ops::Range;
@@ -15,37 +15,36 @@ use crate::buffers::Buffers;
 use crate::entry::{Entry, Map, ReadAt};
 use crate::sizes::PIECE_BYTES;
 
-/// Finds files that contain objects.
+/// Finds existing local files that contain objects, so that they need not be downloaded.
 pub trait Copies: fmt::Debug + Send + Sync + 'static {
-    /// Returns a file with exactly the bytes of this version. It may wait for a disk.
+    /// Returns a file with exactly the bytes of this version. It may block on disk I/O.
     fn find(&self, meta: &ObjectMeta) -> Option<LocalCopy>;
 
-    /// Returns the metadata of an object that never changes, so that its store need not be asked. It may wait
-    /// for a disk.
+    /// Returns the metadata of an immutable object, which saves a request to its store. It may block on disk I/O.
     fn meta(&self, _location: &Path) -> Option<ObjectMeta> {
         None
     }
 }
 
-/// A file, and a pin that keeps it unchanged while it is read.
+/// A local file with the bytes of an object, and a pin (a guard) that keeps it unchanged while it is read.
 #[derive(Debug)]
 pub struct LocalCopy {
     file: File,
     map: Map,
-    /// The length and the time of a file that may be overwritten in place.
+    /// The expected length and modification time, if the file may be overwritten in place.
     stamp: Option<(u64, SystemTime)>,
     _pin: Box<dyn Any + Send + Sync>,
 }
 
 impl LocalCopy {
-    /// Creates a copy. The pin is dropped when nobody reads the file any more. An open file needs no pin
-    /// against its removal.
+    /// Creates a copy. The pin is dropped after the last reader. An open file needs no pin against its deletion.
     pub fn new(file: File, pin: impl Any + Send + Sync) -> LocalCopy {
         LocalCopy { file, map: Map::default(), stamp: None, _pin: Box::new(pin) }
     }
 
-    /// Creates a copy from a file that may be overwritten in place. It has the right bytes while it has the
-    /// length and the time of this version. Both are compared after each read, so it is never sent unread.
+    /// Creates a copy from a file that may be overwritten in place. The file is trusted while it has the size and
+    /// modification
+    /// time of `meta`. Both are checked after each read, so it is never sent zero-copy.
     pub fn changeable(file: File, meta: &ObjectMeta) -> LocalCopy {
         LocalCopy { stamp: Some((meta.size, meta.last_modified.into())), ..LocalCopy::new(file, ()) }
     }
@@ -55,12 +54,12 @@ impl LocalCopy {
     }
 }
 
-/// Where the bytes of a version are kept.
+/// The local source of a version's bytes.
 #[derive(Clone, Debug)]
 pub(crate) enum VersionCopy {
     Entry(Arc<Entry>),
     File(Arc<LocalCopy>),
-    /// Nowhere: there is no room, or the store does not distinguish versions.
+    /// There is none: the cache has no space, or the version has no ETag.
     Nowhere,
 }
 
@@ -77,7 +76,7 @@ impl VersionCopy {
         matches!(self, VersionCopy::Entry(entry) if entry.is_gone())
     }
 
-    /// Returns the entry in which more bytes can be kept.
+    /// Returns the cache entry, if it still accepts writes.
     pub(crate) fn entry(&self) -> Option<&Arc<Entry>> {
         match self {
             VersionCopy::Entry(entry) if !entry.is_gone() => Some(entry),
@@ -85,7 +84,7 @@ impl VersionCopy {
         }
     }
 
-    /// Returns the bytes from `at` on that are here, up to `end` and [`PIECE_BYTES`].
+    /// Reads the local bytes from `at` on, up to `end` and at most [`PIECE_BYTES`]. Returns `None` on a miss.
     pub(crate) fn read(
         &self,
         read: ReadAt,
@@ -104,8 +103,7 @@ impl VersionCopy {
         }
     }
 
-    /// Returns the bytes with which a range begins without reading them, if a socket can take them from their
-    /// file. `size` is that of the object.
+    /// Returns a prefix of the range memory-mapped, if a zero-copy send is possible. `size` is the size of the object.
     pub(crate) fn sendable(&self, size: u64, range: Range<u64>) -> Option<Bytes> {
         match self {
             VersionCopy::Entry(entry) => {
@@ -117,8 +115,7 @@ impl VersionCopy {
     }
 }
 
-/// Bytes of an entry on their way to a socket. The entry counts as being read until they are sent, because its
-/// file takes room until then.
+/// Mapped bytes that keep their entry open until they are sent, because the file uses disk space until then.
 struct Sent(Bytes, #[expect(dead_code, reason = "it is only held")] Arc<Entry>);
 
 impl AsRef<[u8]> for Sent {

@@ -1,5 +1,5 @@
-//! `Entry`: one version of an object, as far as it is cached, in a file with a checksum for each block.
-//! `docs/formats/objects.md` describes the file.
+//! `Entry`: the cache file of one version of an object. It is a sparse file with a checksum for each block, as
+//! `docs/formats/objects.md` describes.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
@@ -22,15 +22,16 @@ pub(crate) const NAME_LEN: usize = 32;
 
 const MAGIC: &[u8; 8] = b"LHOBJ\0\0\x01";
 pub(crate) const HEADER_BYTES: u64 = 4096;
-/// The place in the header that says when the object was last read, and how often.
+/// The offset of the header field with the time of the last read and the number of uses.
 const USE_AT: u64 = HEADER_BYTES - 16;
-/// The magic number, a length and a checksum precede the text, and the last use follows it.
+/// The space for the header's JSON. It follows 16 bytes of magic number, length and checksum, and precedes 16 bytes
+/// of usage.
 const TEXT_BYTES_MAX: usize = 4096 - 16 - 16;
 
-/// Requests that are fewer seconds apart belong to one query, which counts as one use.
+/// Requests that are fewer seconds apart than this are taken for one query, and count as one use.
 pub(crate) const QUERY_S: u64 = 10;
 
-/// In the table of checksums: this block is present. The lower half is its CRC-32.
+/// The bit of a checksum table slot that marks its block as present. The lower 32 bits are the block's CRC-32.
 const IS_HERE: u64 = 1 << 32;
 const SUM_BYTES: u64 = 8;
 
@@ -44,7 +45,7 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// Returns the same value for all versions of an object.
+    /// Returns a hash of the store and the key, which all versions of an object share.
     pub(crate) fn object(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         (&self.store, &self.key).hash(&mut hasher);
@@ -63,38 +64,38 @@ impl Identity {
     }
 }
 
-/// How an object was used. This decides what is removed first.
+/// How recently and how often something was read. This decides the order of eviction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Use {
-    /// Seconds since 1970.
+    /// The Unix time of the last use, in seconds.
     pub(crate) last_s: u64,
     pub(crate) times: u64,
 }
 
-/// Returns the usage after another read. `None` if nothing has to be noted.
+/// Returns the usage after another read, or `None` if the read belongs to the previous use.
 pub(crate) fn used(before: Use, now_s: u64) -> Option<Use> {
     let is_another = before.times == 0 || now_s.abs_diff(before.last_s) >= QUERY_S;
     is_another.then(|| Use { last_s: now_s, times: before.times.saturating_add(1) })
 }
 
-/// Fills a buffer from an offset in a file: [`File::read_exact_at`], or [`File::read_cached_at`] where
-/// waiting is not allowed.
+/// A positioned read: [`File::read_exact_at`], or [`File::read_cached_at`] where blocking is not allowed.
 pub(crate) type ReadAt = fn(&File, &mut [u8], u64) -> io::Result<()>;
 
+/// An open cache file.
 #[derive(Debug)]
 pub(crate) struct Entry {
     pub(crate) identity: Identity,
     /// The name of the file.
     pub(crate) name: String,
     file: File,
-    /// Whether it was removed to make room. Its readers continue, but no more bytes are kept in it.
+    /// Whether the entry was evicted, or its file has failed. Current readers continue, but no more blocks are written.
     is_gone: AtomicBool,
-    /// How many bytes are present. 0 until they were counted.
+    /// How many bytes are present. It is 0 until [`Entry::count_cached_bytes`] has run.
     held: AtomicU64,
     pub(crate) fetches: Arc<Fetches>,
-    /// Those who keep it open between requests.
+    /// The owners that keep the entry open between requests.
     holders: Mutex<Vec<Weak<dyn Holder>>>,
-    /// Allows one write at a time. Otherwise the system lets the other writers spin until the file is free.
+    /// Serializes writes. Without it, concurrent writers spin in the kernel on the file's lock.
     turn: Mutex<()>,
     pub(crate) verified: Verified,
     map: Map,
@@ -102,17 +103,18 @@ pub(crate) struct Entry {
 
 /// Keeps an entry open between requests.
 pub(crate) trait Holder: Send + Sync {
-    /// Closes the entry, so that its room becomes free.
+    /// Drops the reference to the entry, so that its disk space can be freed.
     fn close(&self);
 }
 
-/// A file as bytes for a socket. It is mapped when it is first needed.
+/// A lazily created memory map of a file, for zero-copy sends.
 #[derive(Debug, Default)]
 pub(crate) struct Map(OnceLock<Option<Bytes>>);
 
 impl Map {
-    /// Returns a range of a file of this length, which is not empty. The error is `WouldBlock` if its ends are
-    /// not in memory, because the socket would then wait for the device.
+    /// Returns a non-empty range of a file of length `len`, or `None` if the file cannot be mapped. Fails with
+    /// `WouldBlock`
+    /// if the range's first or last byte is not in the page cache, because the send would then block on the disk.
     pub(crate) fn part(&self, file: &File, len: u64, range: Range<u64>) -> io::Result<Option<Bytes>> {
         let Some(map) = self.0.get_or_init(|| file.sendable(len).map(Bytes::from_owner)) else {
             return Ok(None);
@@ -135,9 +137,11 @@ impl Entry {
         if text.len() > TEXT_BYTES_MAX {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "the object's key is too long"));
         }
+
         let file = disk.create_file(Path::new(&identity.name()))?;
         let entry = Entry::new(file, identity.clone());
         entry.file.set_len(entry.data_at() + identity.size)?;
+
         let mut header = MAGIC.to_vec();
         header.extend(u32::try_from(text.len()).unwrap_or(u32::MAX).to_le_bytes());
         header.extend(crc32fast::hash(&text).to_le_bytes());
@@ -146,7 +150,7 @@ impl Entry {
         Ok(entry)
     }
 
-    /// Opens a file, and reads its header. Returns `InvalidData` if it is not an entry, or was not finished.
+    /// Opens a file, and reads its header. Returns `InvalidData` if it is not an entry, or is incomplete.
     pub(crate) fn open(disk: &Disk, name: &str) -> io::Result<Entry> {
         let no_entry = || io::Error::new(io::ErrorKind::InvalidData, "not a cache entry");
         let file = disk.edit_file(Path::new(name))?;
@@ -157,8 +161,9 @@ impl Entry {
         if entry.name == name && entry.file.len()? == len { Ok(entry) } else { Err(no_entry()) }
     }
 
-    /// Returns the bytes from `at` on that are present without a gap, up to `end` and [`PIECE_BYTES`]. `None`
-    /// if the first one is missing.
+    /// Reads and verifies the contiguous cached bytes from `at` on, up to `end` and at most [`PIECE_BYTES`]. Returns
+    /// `None`
+    /// if the first block is missing or corrupt. A corrupt block is marked as missing.
     pub(crate) fn read(
         &self,
         read: ReadAt,
@@ -175,6 +180,7 @@ impl Entry {
         if to <= at {
             return Ok(None);
         }
+
         let bytes = buffers.filled(cast(to - from), |room| read(&self.file, room, self.data_at() + from))?;
         let mut sound = 0;
         for (index, (block, sum)) in bytes.chunks(cast(BLOCK_BYTES)).zip(&sums).enumerate() {
@@ -186,12 +192,15 @@ impl Entry {
             sound += block.len();
         }
         self.verified.add(cast(first)..cast(first) + sound.div_ceil(cast(BLOCK_BYTES)));
+
         let begin = cast(at - from);
         let stop = sound.min(cast(end - from));
         Ok((begin < stop).then(|| bytes.slice(begin..stop)))
     }
 
-    /// Returns the verified bytes with which a range begins, for a socket. `None` if they have to be read.
+    /// Returns the already verified prefix of a range, memory-mapped for a zero-copy send. Returns `None` if the
+    /// caller has
+    /// to read the bytes instead.
     pub(crate) fn sendable(&self, range: Range<u64>) -> Option<Bytes> {
         let blocks = cast(range.start / BLOCK_BYTES)..cast(range.end.div_ceil(BLOCK_BYTES));
         let end = range.end.min(self.verified.end_in(&self.file, blocks) as u64 * BLOCK_BYTES);
@@ -199,12 +208,14 @@ impl Entry {
         let range = Some(range.start..end).filter(|range| !range.is_empty())?;
         let in_file = data_at + range.start..data_at + range.end;
         let part = self.map.part(&self.file, data_at + self.identity.size, in_file);
-        // The device may return other bytes than memory had, also for the blocks that the system reads ahead.
+        // Bytes that come from the disk again may differ from those that were verified. Because of read-ahead, that
+        // also applies to other blocks.
         part.inspect_err(|_| self.verified.clear()).ok()?
     }
 
-    /// Returns the end of the gap that begins with the block at `at`: the next block that is present, or the
-    /// end of the block that contains `end`.
+    /// Returns the end of the gap that starts with the block at `at`: the next present block, or else `end` rounded
+    /// up to
+    /// a block boundary.
     pub(crate) fn gap_end(&self, at: u64, end: u64) -> io::Result<u64> {
         let first = at / BLOCK_BYTES;
         let sums = self.sums(File::read_exact_at, first..end.div_ceil(BLOCK_BYTES))?;
@@ -212,13 +223,13 @@ impl Entry {
         Ok(((first + blocks) * BLOCK_BYTES).min(self.identity.size))
     }
 
-    /// Keeps whole blocks from `at` on, where a block must begin. Returns how many of the bytes were missing
-    /// before.
+    /// Writes whole blocks at the block boundary `at`. Returns how many of the bytes were not cached before.
     pub(crate) fn write(&self, at: u64, bytes: &[u8]) -> io::Result<u64> {
         debug_assert!(at.is_multiple_of(BLOCK_BYTES), "a block starts at {at}");
         let first = at / BLOCK_BYTES;
         let blocks: Vec<&[u8]> = bytes.chunks(cast(BLOCK_BYTES)).collect();
         let sums: Vec<u64> = blocks.iter().map(|block| u64::from(crc32fast::hash(block)) | IS_HERE).collect();
+
         let _turn = locked(&self.turn);
         let known = self.sums(File::read_exact_at, first..first + blocks.len() as u64)?;
         let new = blocks.iter().zip(&known).filter(|(_, sum)| **sum & IS_HERE == 0);
@@ -268,13 +279,14 @@ impl Entry {
         self.is_gone.load(Ordering::Relaxed)
     }
 
+    /// Stops all further writes, and makes the holders close the entry.
     pub(crate) fn give_up(&self) {
         self.is_gone.store(true, Ordering::Relaxed);
         let holders = std::mem::take(&mut *locked(&self.holders));
         holders.iter().filter_map(Weak::upgrade).for_each(|holder| holder.close());
     }
 
-    /// The table of checksums follows the header, and the bytes follow the table.
+    /// Returns the file offset of the object's bytes, which follow the header and the checksum table.
     fn data_at(&self) -> u64 {
         HEADER_BYTES + table_bytes(self.identity.size)
     }
@@ -291,7 +303,7 @@ impl Entry {
     }
 }
 
-/// Returns the length of the table of checksums for an object of this size.
+/// Returns the length of the checksum table for an object of this size.
 pub(crate) fn table_bytes(size: u64) -> u64 {
     (size.div_ceil(BLOCK_BYTES) * SUM_BYTES).next_multiple_of(HEADER_BYTES)
 }
@@ -301,12 +313,12 @@ fn number_at(bytes: &[u8], at: usize) -> u64 {
     u64::from_le_bytes(bytes.unwrap_or_default())
 }
 
-/// Converts the length of something that is in memory.
+/// Converts a length that is known to fit into memory.
 fn cast(bytes: u64) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
-/// Returns the text of a header, if it is whole.
+/// Returns the JSON in a header, if the magic number and the checksum match.
 fn text_of(header: &[u8]) -> Option<&[u8]> {
     let (len, rest) = header.strip_prefix(MAGIC)?.split_first_chunk()?;
     let (sum, rest) = rest.split_first_chunk()?;

@@ -1,5 +1,5 @@
-//! `Fetches`: the ranges of one version that are on their way from the store, and which of them a reader waits
-//! for instead of asking the store itself.
+//! Request coalescing. `Fetches` tracks the in-flight downloads of one version of an object, so that a reader can wait
+//! for another reader's download instead of requesting the same bytes.
 
 use std::ops::Range;
 use std::pin::pin;
@@ -13,52 +13,53 @@ use tokio::time::Instant;
 
 use crate::sizes::{BLOCK_BYTES, WHOLE_BYTES};
 
-/// A reader waits for a fetch that has at most this many bytes to go before those of the reader. No object that is
-/// fetched whole is longer, so all its readers share one fetch.
+/// A reader only waits for a fetch that is at most this far from the reader's first byte. No object that is fetched
+/// whole is larger, so all readers of such an object share one fetch.
 const AHEAD_BYTES_MAX: u64 = WHOLE_BYTES;
 
-/// How long a reader waits for another one that has begun to fetch the next bytes, and does not take them.
+/// How long a reader waits for a fetch whose own reader has stopped consuming the response.
 const COMING_MAX: Duration = Duration::from_secs(1);
 
 /// A fetch for which the store has sent nothing for this long counts as stalled.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
-/// How often a waiting reader looks whether the fetch has stalled.
+/// How often a waiting reader checks whether the fetch has stalled.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// How the wait for another reader's fetch has ended.
+/// The result of waiting for another reader's fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Waited {
-    /// No fetch brings the bytes.
+    /// No fetch covers the bytes.
     NotAtAll,
-    /// The bytes may be here now, or else they are worth another wait.
+    /// The bytes may be cached now. If they are not, it is worth waiting again.
     AWhile,
-    /// The other reader does not take the bytes that the store sends.
+    /// The fetch's reader is not consuming the response.
     InVain,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Fetches {
     running: Mutex<Vec<Arc<Coming>>>,
-    /// Tells readers that more bytes have arrived, or that a fetch has ended.
+    /// Wakes waiting readers when blocks were written, or a fetch has ended.
     moved: Notify,
     /// How many fetches have ended.
     ended: AtomicU64,
 }
 
-/// A range that is being fetched.
+/// The progress of one fetch.
 #[derive(Debug)]
 struct Coming {
     range: Range<u64>,
     /// The offset of the next bytes that the store will send.
     reached: AtomicU64,
-    /// Since when its reader is waiting for the store, if it is.
+    /// Since when the fetch has been waiting for the store. `None` while it waits for its own reader.
     awaited: Mutex<Option<Instant>>,
 }
 
 impl Coming {
-    /// Returns true if a reader of this range gains by waiting for its first bytes. Fetches cover whole
-    /// blocks, so the fetch of one column ends within the next column. A reader that merely begins in the last block
-    /// needs a request of its own in any case, and would only send it later.
+    /// Returns true if a reader of `wanted` benefits from waiting for this fetch.
+    ///
+    /// Fetches cover whole blocks, so the fetch of one Parquet column ends inside the next column. A reader that only
+    /// starts in the last block needs its own request anyway, and waiting would just delay that request.
     fn brings(&self, wanted: &Range<u64>) -> bool {
         self.range.contains(&wanted.start)
             && wanted.start.saturating_sub(self.reached.load(Ordering::Relaxed)) <= AHEAD_BYTES_MAX
@@ -71,7 +72,7 @@ impl Coming {
 }
 
 impl Fetches {
-    /// Announces that these bytes are being fetched.
+    /// Registers a fetch of this range.
     pub(crate) fn begin(self: &Arc<Self>, range: Range<u64>) -> Fetch {
         let awaited = Some(Instant::now()).into();
         let coming = Arc::new(Coming { reached: range.start.into(), range, awaited });
@@ -79,30 +80,31 @@ impl Fetches {
         Fetch { coming, all: Arc::clone(self) }
     }
 
-    /// Returns true if a fetch will soon bring the bytes with which this range begins. A stalled fetch does not
-    /// count, so one more reader asks. If its fetch stalls too, the store is slow, and more requests would not help.
+    /// Returns true if a fetch will soon deliver the start of this range. A single stalled fetch does not count, so one
+    /// more reader sends a (hedged) request. If that stalls too, the store is slow, and more requests would not help.
     pub(crate) fn bring(&self, wanted: &Range<u64>) -> bool {
         let running = locked(&self.running);
         let mut bringing = running.iter().filter(|coming| coming.brings(wanted));
         bringing.next().is_some_and(|first| !first.is_stalled() || bringing.next().is_some())
     }
 
-    /// Returns how many fetches have ended. A fetch is counted here before [`Fetches::bring`] stops seeing it.
+    /// Returns how many fetches have ended. A fetch is counted before [`Fetches::will_deliver`] stops seeing it.
     pub(crate) fn ended(&self) -> u64 {
         self.ended.load(Ordering::SeqCst)
     }
 
-    /// If there is such a fetch, waits until any fetch has moved.
+    /// If a fetch will deliver the start of this range, waits until any fetch makes progress, or a timeout expires.
     pub(crate) async fn wait_for(&self, wanted: &Range<u64>) -> Waited {
         let mut moved = pin!(self.moved.notified());
         moved.as_mut().enable();
         if !self.bring(wanted) {
             return Waited::NotAtAll;
         }
+
         let is_slow_store = self.wait_for_store(wanted);
         let time_max = if is_slow_store { LOOK_EVERY } else { COMING_MAX };
         let is_stuck = tokio::time::timeout(time_max, moved).await.is_err();
-        // If the store's answer has come just now, its reader has had no time to take it.
+        // If the store has responded only just now, the fetch's reader has had no time to consume the bytes.
         if is_stuck && !is_slow_store && !self.wait_for_store(wanted) {
             Waited::InVain
         } else {
@@ -110,17 +112,17 @@ impl Fetches {
         }
     }
 
-    /// Returns true if there is such a fetch, and its reader is waiting for the store.
+    /// Returns true if a fetch that covers this range is waiting for the store, and not for its reader.
     fn wait_for_store(&self, wanted: &Range<u64>) -> bool {
         let is_it = |coming: &Arc<Coming>| coming.brings(wanted) && locked(&coming.awaited).is_some();
         locked(&self.running).iter().any(is_it)
     }
 }
 
-/// A range that is being fetched, until this is dropped.
+/// The guard of a registered fetch. Dropping it ends the fetch.
 #[derive(Debug)]
 pub(crate) struct Fetch {
-    /// The one in `all`. Another fetch may have an equal range, so its address identifies it.
+    /// This fetch's element of `all`. It is identified by address, because another fetch may have the same range.
     coming: Arc<Coming>,
     all: Arc<Fetches>,
 }
@@ -134,8 +136,9 @@ impl Fetch {
         self.coming.reached.store(offset, Ordering::Relaxed);
     }
 
-    /// Reports that some of its bytes have arrived. If they were not kept, no reader waits for this range any
-    /// more.
+    /// Wakes the waiting readers after a write. If the blocks were not cached, the fetch is unregistered, because
+    /// waiting
+    /// for it is useless.
     pub(crate) fn note(&self, is_kept: bool) {
         if !is_kept {
             locked(&self.all.running).retain(|coming| !Arc::ptr_eq(coming, &self.coming));

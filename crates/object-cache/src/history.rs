@@ -1,14 +1,16 @@
-//! `History`: the versions of one object, and which of them a request gets. The caller passes the time.
+//! `History`: the versions of one object, and the rules that select a version for a request. The caller passes the
+//! time.
 //!
-//! The rules look only at the request, and never at who has sent it.
+//! A query reads an object with several range requests, usually without `If-Match`. If the object is replaced in
+//! between, the query must not get a mix of two versions. The rules use only the request, and never who has sent it.
 //!
 //! 1. A request gets the version that the store had at most [`FRESH`] before it.
-//! 2. It gets an earlier version only if it can mean nothing else: it names that version, or it is a range of an
-//!    object that is gone, or the range fits only the earlier Parquet footer. That ends after [`EARLIER_MAX`].
-//! 3. While a version is being read whose ranges also fit the new one, requests that begin a query wait, so that
-//!    running queries can end. They have [`ENDING`] for that. Those of Parquet have up to [`LATE_MAX`] while nobody
-//!    waits. Then ranges that fit both are refused. The new version is shown once the old one was not read for a
-//!    [`PAUSE`].
+//! 2. It gets an earlier version only if it is unambiguous: it names that version's ETag, or it reads a range of a
+//!    deleted object, or its range matches only the earlier Parquet footer. That ends after [`EARLIER_MAX`].
+//! 3. A new version stays *pending* while a *conflicting* version is being read, one whose ranges also match the new
+//!    version. Requests that start a query then wait, so that running queries can drain. These get [`DRAIN_TIME`]. For
+//!    Parquet, they get up to [`STALE_MAX`] while no query waits. After that, ranges that match both versions are
+//!    rejected. The new version becomes *visible* once the old one was not read for a [`PAUSE`].
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,110 +20,116 @@ use object_store::ObjectMeta;
 
 use crate::version::{Version, is_same};
 
-/// A request gets the version that the store has, or had at most this long ago.
+/// The maximum staleness: a request gets the version that the store has, or had at most this long ago.
 pub const FRESH: Duration = Duration::from_secs(2);
 
-/// The same for a query that begins with a version that is not completely cached: if that is replaced now, its
-/// missing bytes are lost.
+/// The maximum staleness for the start of a query on a version that is only partly cached. It is short, because the
+/// missing bytes are lost if the version has been replaced.
 const FRESH_IN_PART: Duration = Duration::from_millis(100);
 
-/// A Parquet file counts as being read for this long after a request. Files that nobody has read for this long
-/// are closed.
+/// The idle timeout. A Parquet file counts as being read for this long after a request, and its file is closed
+/// afterwards.
 pub const QUIET: Duration = Duration::from_secs(10);
 
-/// The requests of one query are usually closer together than this. Other formats than Parquet count as being
-/// read for this long after a request.
+/// The requests of one query are usually closer together than this. An object that is not Parquet counts as being read
+/// for this long after a request.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// A request that may also mean the new version gets the old one at most this long after the store last had it.
+/// An ambiguous request gets the old version for at most this long after the store last had it.
 pub(crate) const LATE_MAX: Duration = Duration::from_secs(10);
 
-/// How long running queries have to end, while no other may begin.
+/// How long running queries get to finish while new queries wait.
 const ENDING: Duration = Duration::from_secs(2);
 
 /// A version is served for at most this long after the store last had it.
 const EARLIER_MAX: Duration = Duration::from_mins(10);
 
-/// How many earlier versions of an object are known.
+/// How many earlier versions of an object are remembered.
 const EARLIER_COUNT_MAX: usize = 8;
 
-/// `DuckDB` reads so many of a file's last bytes for the footer, and leaves them out of its request for the last
+/// The sizes of the tail that `DuckDB` reads to get the footer. It omits these bytes from its request for the last
 /// columns.
 const DUCKDB_TAIL_BYTES: [u64; 5] = [16 << 10, 32 << 10, 64 << 10, 128 << 10, 256 << 10];
 
-/// What a request wants.
+/// The kind of a read request, as far as it matters for selecting a version.
 #[derive(Clone, Debug)]
 pub(crate) enum Want<'a> {
-    /// The version with one of these tags.
+    /// A read of the version with one of these comma-separated ETags.
     Named(&'a str),
-    /// All bytes in one answer.
+    /// A read of the whole object in one response.
     Whole,
-    /// The length or the last bytes. Queries begin like this.
+    /// A read of the size or the last bytes, with which queries start.
     Beginning,
-    /// The bytes at a known place.
+    /// A read at absolute offsets.
     Part(Range<u64>),
 }
 
-/// What a request gets.
+/// The result of selecting a version.
 #[derive(Debug)]
 pub(crate) enum Choice {
     Version(Arc<Version>),
-    /// The request has to wait this long, and to choose again.
+    /// The request must wait this long, and then select again.
     Wait(Duration),
     /// There is no such object.
     Absent,
-    /// The range may be one of the old version or of the new one.
+    /// The range could belong to the old or the new version.
     Unclear,
 }
 
+/// A version, with the times that the rules need.
 #[derive(Debug)]
 struct Kept {
     version: Arc<Version>,
-    /// When the store was last asked and had this version.
+    /// The send time of the last request for which the store reported this version.
     confirmed: Duration,
-    /// When it was last read by a request that does not name it, and that others may follow.
+    /// When a query last read the version without naming its ETag, with a request that others may follow.
     read: Duration,
-    /// Whether it is only known from before a restart, when it may have been read.
+    /// Whether the version was restored from the journal and not read since. `last_read` is then only a guess.
     is_from_before: bool,
-    /// Whether its headers are known. A list does not have them.
+    /// Whether the version's headers are known. A listing does not include them.
     is_described: bool,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct History {
-    /// The version that queries begin with. `None` if there is no such object, or if that is not known.
+    /// The version with which new queries start. `None` if the object does not exist, or its state is unknown.
     shown: Option<Kept>,
-    /// The version of the store while it waits to be shown, and since when.
+    /// The store's current version, while it waits to become visible.
     next: Option<Box<(Kept, Duration)>>,
-    /// Since when a query waits to begin with that version.
+    /// Since when a query has been waiting to start with the pending version.
     awaited: Option<Duration>,
-    /// The newest first.
+    /// The replaced versions, newest first.
     earlier: Vec<Kept>,
-    /// When the store was asked for its last answer. `None` if the object was written since.
+    /// The send time of the request with the latest recorded response. `None` if the object was written since.
     told: Option<Duration>,
-    /// When it was last asked for the object itself, and permitted that. A list does not show this right.
+    /// The send time of the last request for the object that the store has authorized. A listing does not count,
+    /// because it
+    /// needs another permission.
     permitted: Option<Duration>,
-    /// Answers to requests that were sent before this time are known to be out of date.
+    /// Responses to requests that were sent before this time are outdated.
     valid_from: Duration,
-    /// When the store refused access, until it permits a request that was sent later.
+    /// When the store denied access. It is cleared when the store authorizes a request that was sent later.
     refused: Option<Duration>,
 }
 
 impl Kept {
-    /// Measures how well a range fits: 0 beyond the end, else 1, and one more for each end at a bound.
+    /// Scores how well a range matches this version: 0 if it starts beyond the end, otherwise 1, plus 1 for each of its
+    /// two ends that lies on a part boundary.
     fn fit(&self, range: &Range<u64>) -> usize {
         let size = self.version.meta.size;
         let (starts, ends) = self.bounds_of(range).unwrap_or_default();
         if range.start < size { 1 + usize::from(starts) + usize::from(ends || range.end == size) } else { 0 }
     }
 
-    /// Returns true if it is Parquet, and a range consists of whole parts of it or reaches exactly its last byte.
+    /// Returns true if this version is Parquet, and the range consists of whole parts or ends exactly at the end of
+    /// the file.
     fn has_exactly(&self, range: &Range<u64>) -> bool {
         self.bounds_of(range).is_some_and(|fit| range.end == self.version.meta.size || fit == (true, true))
     }
 
-    /// Returns whether a range begins at a bound, and whether it ends at one, if this is Parquet. A range that begins
-    /// at one may also end where the tail begins that was read for the footer.
+    /// Returns which ends of a range lie on part boundaries, or `None` if this version is not Parquet. If the range
+    /// starts on
+    /// a boundary, the start of `DuckDB`'s footer tail also counts as one for its end.
     fn bounds_of(&self, range: &Range<u64>) -> Option<(bool, bool)> {
         let (starts, ends) = self.version.parquet()?.fit(range);
         let rest = self.version.meta.size.saturating_sub(range.end);
@@ -134,8 +142,9 @@ impl Kept {
 }
 
 impl History {
-    /// Returns the history of an object to which the store has refused access. An answer that was on its way may
-    /// still bring a version, and so may a list. No other request gets that version without the store's permission.
+    /// Returns the history of an object to which the store has denied access. An in-flight response or a listing may
+    /// still
+    /// add a version, but no other request gets that version until the store authorizes one.
     pub(crate) fn refused(now: Duration) -> History {
         History { refused: Some(now), ..History::default() }
     }
@@ -144,35 +153,38 @@ impl History {
         self.next.iter().map(|next| &next.0).chain(&self.shown).chain(&self.earlier)
     }
 
-    /// Returns the version that the store had when it answered last.
+    /// Returns the version that the store reported last.
     pub(crate) fn newest(&self) -> Option<&Arc<Version>> {
         self.shown.as_ref().and(self.all().next()).map(|kept| &kept.version)
     }
 
-    /// Returns the version that queries begin with, and when the store last had it.
+    /// Returns the version with which new queries start, and when the store last had it.
     pub(crate) fn shown(&self) -> Option<(&Arc<Version>, Duration)> {
         self.shown.as_ref().map(|kept| (&kept.version, kept.confirmed))
     }
 
-    /// Returns when the store was asked for its last answer. `None` if that must not be repeated in an outage.
+    /// Returns the time of the store's latest response, or `None` if that must not be served during an outage.
     pub(crate) fn told(&self) -> Option<Duration> {
         self.told.filter(|_| self.refused.is_none())
     }
 
-    /// Returns when the bytes of any version were last asked for.
+    /// Returns when the bytes of any version were last requested.
     pub(crate) fn used(&self) -> Duration {
         self.all().map(|kept| kept.version.content.used()).max().unwrap_or_default()
     }
 
-    /// Returns true if the store has permitted a request for the newest version, and nothing has cast doubt on it since.
+    /// Returns true if the newest version is visible, the store has authorized a request, and nothing has invalidated
+    /// that
+    /// response since. Its age does not matter.
     pub(crate) fn is_confirmed(&self) -> bool {
         self.shown.is_some() && self.next.is_none() && self.is_fresh(&Want::Part(0..0), Duration::ZERO)
     }
 
-    /// Returns true if the store need not be asked for a request that has arrived at this time.
+    /// Returns true if a request that arrived at this time needs no revalidation.
     pub(crate) fn is_fresh(&self, want: &Want<'_>, arrived: Duration) -> bool {
         let is_valid = |asked: &Duration| *asked >= self.valid_from && self.refused.is_none();
         let Some(asked) = self.permitted.filter(is_valid) else { return false };
+
         let newest = self.shown.as_ref().and(self.all().next());
         let time = match (want, newest) {
             (_, Some(newest)) if !newest.is_described || newest.version.meta.e_tag.is_none() => return false,
@@ -186,13 +198,15 @@ impl History {
         arrived < asked + time
     }
 
-    /// Notes the answer to a request that was sent at `asked`: a version, and whether its headers came with it.
+    /// Records the version that the store reported for a request that was sent at `sent_at`.
     pub(crate) fn record(&mut self, found: Version, is_described: bool, asked: Duration, now: Duration) {
         if is_described {
             self.permit(asked);
         }
+
         if !self.takes(asked) {
-            // A later list has confirmed the version, and this answer has the headers for it.
+            // The response is outdated. But if a later listing has shown the same version, it still supplies the
+            // headers.
             let same = self.shown.as_mut().filter(|kept| !kept.is_described && is_described);
             if let Some(kept) = same.filter(|kept| is_alike(&kept.version.meta, &found.meta)) {
                 kept.version = Arc::new(found.with_content_of(&kept.version));
@@ -200,10 +214,14 @@ impl History {
             }
             return;
         }
+
         if found.meta.e_tag.is_none() {
-            // Such versions cannot be told apart or kept, so each request gets the store's own answer.
+            // Versions without an ETag cannot be distinguished or cached, so each request gets its own response from
+            // the store.
             self.shown = None;
         }
+
+        // Take the version out of the history if it is already there. Any other pending version becomes an earlier one.
         let is_it = |kept: &Kept| is_same(&kept.version.meta, &found.meta);
         let since = self.next.as_ref().map_or(now, |next| next.1);
         self.awaited = self.awaited.filter(|_| self.next.is_some());
@@ -213,6 +231,7 @@ impl History {
             None => self.shown.take_if(|shown| is_it(shown)),
         };
         self.earlier.truncate(EARLIER_COUNT_MAX);
+
         let kept = match known {
             Some(kept) if !is_described && is_alike(&kept.version.meta, &found.meta) => kept,
             Some(kept) => {
@@ -226,6 +245,7 @@ impl History {
                 Kept { version, confirmed: asked, read, is_from_before: false, is_described }
             }
         };
+
         let kept = Kept { confirmed: asked, ..kept };
         match &self.shown {
             Some(_) => self.next = Some(Box::new((kept, since))),
@@ -233,7 +253,7 @@ impl History {
         }
     }
 
-    /// Notes that the store had no such object when it was asked.
+    /// Records that the store had no such object for a request that was sent at `sent_at`.
     pub(crate) fn record_absence(&mut self, asked: Duration) {
         self.permit(asked);
         if self.takes(asked) {
@@ -241,8 +261,8 @@ impl History {
         }
     }
 
-    /// Notes what the store had before a restart. It has to be asked again. `read` is now, if the version may
-    /// still have readers.
+    /// Restores a version, or its absence, from the journal after a restart. It needs revalidation before it is served.
+    /// `last_read` is `now` if the version may still have readers.
     pub(crate) fn recall(
         &mut self,
         found: Option<Version>,
@@ -261,12 +281,12 @@ impl History {
         self.earlier.retain(|kept| now.saturating_sub(kept.confirmed) < EARLIER_MAX);
     }
 
-    /// Notes that the last answer of the store is out of date.
+    /// Marks the store's latest response as outdated, so that the next request revalidates.
     pub(crate) fn expire(&mut self, now: Duration) {
         self.valid_from = now.max(self.permitted.unwrap_or_default() + Duration::from_nanos(1));
     }
 
-    /// Notes that the object was written through this store. Its writer gets the new version at once.
+    /// Records a write through this cache. The writer gets the new version at once (read-your-writes).
     pub(crate) fn note_write(&mut self, now: Duration) {
         self.retire();
         self.told = None;
@@ -274,7 +294,7 @@ impl History {
         self.valid_from = now;
     }
 
-    /// Notes that a request has got a version, and that other requests of its query may follow.
+    /// Records that a version was served to a request which others of the same query may follow.
     pub(crate) fn note_read(&mut self, version: &Version, now: Duration) {
         if self.next.is_some() && now >= self.end(now) {
             return;
@@ -286,7 +306,7 @@ impl History {
         }
     }
 
-    /// Returns the versions whose footers [`History::choose`] needs, the newest first, if there are any.
+    /// Returns the older versions whose footers [`History::choose`] needs, newest first.
     pub(crate) fn compared(&self, want: &Want<'_>, now: Duration) -> Vec<Arc<Version>> {
         let is_part = matches!(want, Want::Part(_));
         let is_needed = |kept: &&Kept| {
@@ -297,12 +317,13 @@ impl History {
         older.map(|kept| Arc::clone(&kept.version)).collect()
     }
 
-    /// Returns what a request gets. The last answer of the store counts, however old it is.
+    /// Selects the version for a request. It relies on the store's latest response, however old that is.
     pub(crate) fn choose(&mut self, want: &Want<'_>, now: Duration) -> Choice {
         if self.rivals(now).next().is_none() {
             self.show_next();
         }
         self.earlier.retain(|kept| now.saturating_sub(kept.confirmed) < EARLIER_MAX);
+
         let version = match want {
             Want::Named(tags) => {
                 self.all().map(|kept| &kept.version).find(|one| one.is_named(tags)).or(self.newest())
@@ -317,18 +338,22 @@ impl History {
 
     fn choose_part(&mut self, range: &Range<u64>, now: Duration) -> Choice {
         let Some(shown) = &self.shown else {
-            // Of equally good ones, this finds the newest. A new reader may ask for the first bytes too.
+            // The object is deleted. Of equally good versions, this finds the newest. A range at offset 0 needs a
+            // better
+            // score, because it could also come from a new reader.
             let best = self.earlier.iter().rev().max_by_key(|kept| kept.fit(range));
             let best = best.filter(|kept| kept.fit(range) > usize::from(range.start == 0));
             return best.map_or(Choice::Absent, |kept| Choice::Version(Arc::clone(&kept.version)));
         };
+
         let earlier = self.earlier.iter().rev().filter(|kept| kept.has_exactly(range));
         let earlier = earlier.max_by_key(|kept| kept.fit(range));
         let best = earlier.filter(|kept| kept.fit(range) > shown.fit(range)).unwrap_or(shown);
+
         let Some((next, _)) = self.next.as_deref() else { return Choice::Version(Arc::clone(&best.version)) };
         let is_clear = best.has_exactly(range) && best.fit(range) > next.fit(range);
         if next.fit(range) > best.fit(range) {
-            // This reader knows the new version already, so its next ranges have to find it.
+            // This reader already knows the new version, so its next ranges must get that too.
             self.show_next();
             self.choose(&Want::Whole, now)
         } else if is_clear || now < self.end(now) {
@@ -340,7 +365,8 @@ impl History {
         }
     }
 
-    /// Shows the next version, as soon as its rivals were not read for a moment.
+    /// Makes the pending version visible once no conflicting version was read for a [`PAUSE`]. Until then, the
+    /// request waits.
     fn after_pause(&mut self, now: Duration) -> Choice {
         let left = self.rivals(now).map(|(kept, _)| (kept.read + PAUSE).saturating_sub(now)).max();
         if let Some(left) = left.filter(|left| !left.is_zero()) {
@@ -351,8 +377,9 @@ impl History {
         self.choose(&Want::Whole, now)
     }
 
-    /// Returns the versions that are being read, and whose ranges also fit the next one, each with whether it
-    /// is Parquet.
+    /// Returns the versions that are being read and whose ranges also match the pending version, each with whether it
+    /// is
+    /// Parquet.
     fn rivals(&self, now: Duration) -> impl Iterator<Item = (&Kept, bool)> {
         let next = self.next.as_ref().map(|next| &next.0.version);
         self.shown.iter().chain(&self.earlier).enumerate().filter_map(move |(place, kept)| {
@@ -365,7 +392,7 @@ impl History {
         })
     }
 
-    /// Returns until when queries may continue with the old version.
+    /// Returns the deadline until which running queries may continue with the old version.
     fn end(&self, now: Duration) -> Duration {
         let latest = self.shown.as_ref().map(|kept| kept.confirmed).unwrap_or_default() + LATE_MAX;
         let is_parquet = self.rivals(now).any(|(_, is_parquet)| is_parquet);
@@ -380,20 +407,21 @@ impl History {
         }
     }
 
-    /// Notes that the store has permitted a request that was sent at `asked`.
+    /// Records that the store has authorized a request that was sent at `sent_at`.
     fn permit(&mut self, asked: Duration) {
         self.permitted = self.permitted.max(Some(asked));
         self.refused.take_if(|refused| asked >= *refused);
     }
 
-    /// Makes all versions earlier ones.
+    /// Moves the pending and the visible version to the earlier ones.
     fn retire(&mut self) {
         self.awaited = None;
         self.earlier.splice(..0, self.next.take().map(|next| next.0).into_iter().chain(self.shown.take()));
         self.earlier.truncate(EARLIER_COUNT_MAX);
     }
 
-    /// Returns true, and notes the time, unless a later request or write has a result that is at least as new.
+    /// Returns false if a later request or write has superseded the response to a request that was sent at `sent_at`.
+    /// Otherwise records that time.
     fn takes(&mut self, asked: Duration) -> bool {
         let is_newest = self.told.map_or(asked >= self.valid_from, |told| asked >= told);
         if is_newest {
@@ -403,7 +431,7 @@ impl History {
     }
 }
 
-/// Returns true if the bytes are the same, and were written at the same time. Headers have whole seconds.
+/// Returns true if two versions have the same bytes and modification time. HTTP headers have only whole seconds.
 fn is_alike(one: &ObjectMeta, other: &ObjectMeta) -> bool {
     is_same(one, other) && one.last_modified.timestamp() == other.last_modified.timestamp()
 }

@@ -12,7 +12,7 @@ const TRACKED_BYTES: u64 = 1 << 30;
 /// A block is no longer hot if it has not been read for this long.
 const HOT_FOR_S: u64 = 24 * 3600;
 
-/// The use of each block that this process has read. It is not stored.
+/// The usage of each block that this process has read, by block number. It is not persisted.
 #[derive(Debug, Default)]
 pub(crate) struct HotBlocks(HashMap<u64, Use>);
 

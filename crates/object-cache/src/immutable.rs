@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// An extension of [`GetOptions`](object_store::GetOptions) which says that the object's name depends on its content.
+/// An extension of [`GetOptions`](object_store::GetOptions) which says that the object is content-addressed.
 ///
 /// Once the cache knows a version, it does not revalidate it, so cached bytes cost no request. They are served even
 /// after the object was deleted or repaired, until [`CachedStore::revalidate`](crate::CachedStore::revalidate).
@@ -13,7 +13,7 @@ pub struct Immutable {
 }
 
 impl Immutable {
-    /// Returns how many bytes have come from the store for the requests with this value or one of its clones.
+    /// Returns how many bytes were downloaded for the requests with this value or one of its clones.
     pub fn downloaded_bytes(&self) -> u64 {
         self.downloaded_bytes.load(Ordering::Relaxed)
     }

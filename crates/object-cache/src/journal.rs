@@ -1,5 +1,5 @@
-//! `Journal`: what the stores have said about the objects that were read. After a restart, their readers can
-//! continue, also while the store is away. If a part of it is lost, some readers get an error.
+//! `Journal`: an append-only file with the metadata of the objects that were read. It lets readers continue after a
+//! restart, even while the store is unreachable. It is not synced: if lines are lost, some readers get an error.
 
 use std::collections::HashSet;
 use std::io;
@@ -16,21 +16,21 @@ use serde::{Deserialize, Serialize};
 use crate::room::PAGE_BYTES;
 use crate::version::Version;
 
-/// Versions that were read within this time before a restart are still known after it, as far as the journal has
-/// room. Older ones are only known if they were the last of their object.
+/// The retention of object versions across a restart. A version that was read within this time is remembered if the
+/// journal has space. An older version is only remembered if it was the latest of its object.
 pub const VERSION_TIME_MAX: Duration = Duration::from_hours(24);
 
 const NAME: &str = "versions";
 
-/// These precede the name of the store if the object does not exist, or may not be read. Programs that do not
-/// know such a line ignore it, because it seems to belong to another store.
+/// Prefixes of the store name, for an object that does not exist or to which access is denied. Older releases ignore
+/// such a line, because it seems to belong to another store.
 const ABSENT: &str = "absent ";
 const REFUSED: &str = "refused ";
 
 /// A longer file is not read.
 const READ_BYTES_MAX: u64 = 128 << 20;
 
-/// What a store has said about an object.
+/// The state of an object, as the store reported it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum State<'a> {
     Version(&'a Version),
@@ -38,7 +38,7 @@ pub(crate) enum State<'a> {
     Refused,
 }
 
-/// A line of the journal, which is JSON.
+/// One line of the journal, stored as JSON.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Noted {
     store: String,
@@ -46,11 +46,11 @@ pub(crate) struct Noted {
     etag: String,
     size: u64,
     modified_unix_ms: i64,
-    /// When the store said it.
+    /// The Unix time of the store's response, in seconds.
     pub(crate) read_unix: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     version: Option<String>,
-    /// Each byte of a value is written as the character with its number.
+    /// The names and values of the object's headers. Values are decoded as Latin-1, so that any bytes survive.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     headers: Vec<(String, String)>,
 }
@@ -66,9 +66,10 @@ impl Noted {
         let Version { meta, stored, .. } = match state {
             State::Version(version) if version.meta.e_tag.is_some() => version,
             State::Absent => return line(ABSENT),
-            // A version without a tag cannot be kept, so the object is unknown too.
+            // A version without an ETag cannot be cached, so it cancels the earlier lines like a denial does.
             State::Version(_) | State::Refused => return line(REFUSED),
         };
+
         let text = |bytes: &[u8]| bytes.iter().copied().map(char::from).collect();
         Noted {
             etag: meta.e_tag.clone().unwrap_or_default(),
@@ -106,7 +107,7 @@ impl Noted {
         ))
     }
 
-    /// Returns the name of the store.
+    /// Returns the name of the store, without a prefix.
     fn of(&self) -> &str {
         [ABSENT, REFUSED].iter().find_map(|mark| self.store.strip_prefix(mark)).unwrap_or(&self.store)
     }
@@ -120,13 +121,14 @@ pub(crate) struct Journal {
 
 #[derive(Debug)]
 struct End {
+    /// The offset of the next line.
     at: u64,
-    /// New lines, while the file is being shortened.
+    /// The lines that are appended during a compaction. `None` if no compaction is due or running.
     waiting: Option<Vec<u8>>,
 }
 
 impl Journal {
-    /// Opens the journal, or creates it, and shortens it to the lines that still count.
+    /// Opens or creates the journal, and compacts it.
     pub(crate) fn open(disk: &Disk, bytes_max: u64, now_s: u64) -> io::Result<Journal> {
         let path = Path::new(NAME);
         let file = disk.edit_file(path).or_else(|_| {
@@ -138,17 +140,18 @@ impl Journal {
         Ok(journal)
     }
 
-    /// Returns the lines about a store, the oldest first.
+    /// Returns the lines about a store, oldest first.
     pub(crate) fn read(&self, store: &str) -> Vec<Noted> {
         let text = self.file.read_all(READ_BYTES_MAX).unwrap_or_default();
         lines(&text).map(|(_, noted)| noted).filter(|noted| noted.of() == store).collect()
     }
 
-    /// Adds a line. `may_grow` is asked before the file takes another page of the disk. Returns true if the
-    /// journal is full: then the caller has to call [`Journal::shorten`].
+    /// Appends a line. It is dropped if the file would need another disk page and `may_grow` returns false, unless it
+    /// records a denial. Returns true if the journal is full, in which case the caller must call [`Journal::compact`].
     pub(crate) fn note(&self, noted: &Noted, bytes_max: u64, may_grow: impl FnOnce() -> bool) -> bool {
         let Ok(mut line) = serde_json::to_vec(noted) else { return false };
         line.push(b'\n');
+
         let mut end = locked(&self.end);
         if let Some(waiting) = &mut end.waiting {
             waiting.append(&mut line);
@@ -159,6 +162,7 @@ impl Journal {
             end.waiting = Some(line);
             return true;
         }
+
         let has_room = after <= end.at.next_multiple_of(PAGE_BYTES) || noted.is_refusal() || may_grow();
         if has_room && self.file.write_all_at(&line, end.at).is_ok() {
             end.at = after;
@@ -166,7 +170,8 @@ impl Journal {
         false
     }
 
-    /// Keeps the newest lines that still count, in up to three quarters of its room. It blocks the thread.
+    /// Rewrites the journal with the last line of each object and of each recent version. It keeps the newest of these
+    /// that fit into three quarters of `bytes_max`. Blocks the thread.
     pub(crate) fn shorten(&self, bytes_max: u64, now_s: u64) {
         let text = self.file.read_all(READ_BYTES_MAX).unwrap_or_default();
         let (mut objects, mut versions, mut kept) = (HashSet::new(), HashSet::new(), Vec::new());
@@ -184,6 +189,7 @@ impl Journal {
         }
         kept.reverse();
         let mut kept = kept.concat();
+
         let mut end = locked(&self.end);
         kept.append(&mut end.waiting.take().unwrap_or_default());
         let written = self.file.set_len(0).and_then(|()| self.file.write_all_at(&kept, 0));
@@ -191,7 +197,7 @@ impl Journal {
     }
 }
 
-/// Returns each line as text, and parsed. A power cut may have left an incomplete line, which is skipped.
+/// Returns each line, both raw and parsed. An incomplete line, as a power failure can leave it, is skipped.
 fn lines(text: &[u8]) -> impl DoubleEndedIterator<Item = (&[u8], Noted)> {
     let whole = text.split_inclusive(|byte| *byte == b'\n').filter(|line| line.ends_with(b"\n"));
     whole.filter_map(|line| Some((line, serde_json::from_slice(line).ok()?)))

@@ -1,4 +1,4 @@
-//! `Known`: the objects of a store that are remembered, and the files that are open for them. Both have a bound.
+//! `ObjectTable`: the in-memory metadata of a store's objects, and their open files. Both are limited in number.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,28 +10,28 @@ use crate::entry::Holder;
 use crate::history::{History, QUIET};
 use crate::version::Content;
 
-/// The highest number of objects. Beyond it, a tenth is forgotten: first those that were only listed, and then
-/// those that were asked for the longest ago.
+/// The maximum number of objects. At the limit a tenth is evicted: first those that were only listed, and then the
+/// least recently requested.
 const OBJECTS_MAX: usize = 200_000;
 
-/// An object that was only listed is remembered while there are fewer objects than this.
+/// A listing only adds objects while the table has fewer than this.
 const LISTED_MAX: usize = 50_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Object {
     pub(crate) history: History,
-    /// When a request last asked for it. Zero if it was only listed.
+    /// When the object was last requested. Zero if it was only listed.
     pub(crate) wanted: Duration,
-    /// What the journal says: the time at which the store had it, and a hash of its state.
+    /// The object's last line in the journal, if it has one.
     pub(crate) noted: Option<(Duration, u64)>,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Known {
     objects: HashMap<Path, Object>,
-    /// The versions that have opened a file. The cache may have closed some since.
+    /// The versions that have opened a file. Eviction may have closed some of them since.
     open: Vec<Arc<Content>>,
-    /// Whether a task is waiting to close those that are not read any more.
+    /// Whether a background task is closing idle files.
     is_watched: bool,
 }
 
@@ -40,7 +40,7 @@ impl Known {
         self.objects.get_mut(location)
     }
 
-    /// Returns an object that a request asks for.
+    /// Returns an object, which is added if necessary, and marks it as requested.
     pub(crate) fn wanted(&mut self, location: &Path, now: Duration) -> &mut Object {
         if self.objects.len() >= OBJECTS_MAX {
             self.forget_oldest(OBJECTS_MAX / 10);
@@ -50,7 +50,7 @@ impl Known {
         object
     }
 
-    /// Returns an object of a list, unless it is new and there is no room for it.
+    /// Returns an object that a listing has shown. A new one is only added below [`LISTED_MAX`].
     pub(crate) fn listed(&mut self, location: &Path) -> Option<&mut Object> {
         if self.objects.len() < LISTED_MAX {
             return Some(self.objects.entry(location.clone()).or_default());
@@ -58,7 +58,7 @@ impl Known {
         self.objects.get_mut(location)
     }
 
-    /// Forgets all about an object but that the store has refused it. Returns what was known.
+    /// Resets an object to the state "access denied", and returns its previous state.
     pub(crate) fn refuse(&mut self, location: &Path, now: Duration) -> Object {
         let refused = Object { history: History::refused(now), wanted: now, noted: None };
         std::mem::replace(self.wanted(location, now), refused)
@@ -76,9 +76,9 @@ impl Known {
         }
     }
 
-    /// Counts one more open file. If there are more than `max`, the half that was read the longest ago is
-    /// closed. Returns true if the caller has to see to it that [`Known::close_unread`] is called until it
-    /// returns false.
+    /// Registers an open file. If there are more than `max`, the least recently used half is closed. Returns true if
+    /// the
+    /// caller must start a task that calls [`ObjectTable::close_idle`] until that returns false.
     pub(crate) fn note_open(&mut self, content: &Arc<Content>, max: usize) -> bool {
         self.open.push(Arc::clone(content));
         if self.open.len() > max {
@@ -92,8 +92,9 @@ impl Known {
         self.open.drain(..).for_each(|content| content.close());
     }
 
-    /// Closes files that nobody has read for a while, because their owner may want to remove them. Returns
-    /// true if others are left.
+    /// Closes the files that were not read for [`QUIET`], because their owner may want to delete them. Returns true
+    /// if any
+    /// stay open.
     pub(crate) fn close_unread(&mut self, now: Duration) -> bool {
         let unread = self.open.extract_if(.., |content| now.saturating_sub(content.used()) >= QUIET);
         unread.for_each(|content| content.close());

@@ -1,5 +1,4 @@
-//! An [`ObjectStore`](object_store::ObjectStore) that caches another one: what is read stays on a local disk,
-//! and comes from there the next time.
+//! A read-through disk cache for any [`ObjectStore`](object_store::ObjectStore). This is Loghold's bucket cache.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -29,21 +28,19 @@
 //! |---|---|
 //! | [`Cache`] | one directory with a size limit, for any number of stores |
 //! | [`CachedStore`] | a store that is read through the cache |
-//! | [`Copies`], [`LocalCopy`] | objects that are on this machine already, as files that the cache does not
-//! manage |
+//! | [`Copies`], [`LocalCopy`] | local files that already contain objects, and that the cache does not manage |
 //!
-//! **Versions.** A request gets the version that the store has, or had at most [`FRESH`] ago. For up to ten
-//! minutes it gets an earlier one, but only if it can mean nothing else: it names that version in `if_match`, or
-//! it is a range of an object that is gone, or the range fits only the earlier Parquet footer. If the ranges of
-//! a version that is being read also fit the new one, new queries wait for up to three seconds. Bytes of an
-//! earlier version that are not cached are lost, and their reader gets `Error::Precondition`. A program that
-//! writes through the same [`CachedStore`] reads what it wrote. A request that is marked as [`Immutable`] gets
-//! the known version without a question to the store.
+//! **Consistency.** A request gets the version that the store has, or had at most [`FRESH`] ago. For up to ten minutes
+//! it can get an earlier version, but only if the request is unambiguous: it names that version in `if_match`, or it
+//! reads a range of a deleted object, or its range matches only the earlier Parquet footer. If the ranges of a version
+//! that is being read also match the new version, new queries wait for up to three seconds. Bytes of an earlier version
+//! that are not cached are lost, and their reader gets `Error::Precondition`. A program that writes through the same
+//! [`CachedStore`] reads its own writes. A request that is marked as [`Immutable`] gets the cached version without
+//! revalidation.
 //!
-//! **Bytes.** They are kept in blocks of 32 KiB, each with a checksum that is compared at every read, unless
-//! the reader passes them to a socket unread. A damaged block is fetched again.
-//! Nothing is synced: after a power cut, a block that did not reach the disk
-//! counts as missing.
+//! **Integrity.** Objects are cached in blocks of 32 KiB. Each block has a checksum, which is verified at every read,
+//! unless the reader passes the bytes straight to a socket. A corrupt block is fetched again. Nothing is synced: after
+//! a power failure, a block that did not reach the disk counts as missing.
 
 mod buffers;
 mod cache;

@@ -1,5 +1,5 @@
-//! `PartBounds`: where the parts of a Parquet file begin and end. Engines read whole column chunks and pages,
-//! so a range shows to which version of the file it belongs.
+//! `PartBounds`: the offsets of the parts of a Parquet file, which are its column chunks, pages, indexes, Bloom filters
+//! and footer. Engines read whole parts, so a requested range reveals which version of the file its reader expects.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -10,7 +10,7 @@ use parquet::file::metadata::{PageIndexPolicy, ParquetMetaData, ParquetMetaDataR
 
 /// How much of the end of a file is read first.
 const TAIL_BYTES: u64 = 64 << 10;
-/// A file with a longer footer counts as one of another format.
+/// A file with a longer footer is treated as not being Parquet.
 const FOOTER_BYTES_MAX: u64 = 32 << 20;
 
 /// The offsets at which parts begin and end. Empty if the file is not Parquet.
@@ -21,7 +21,9 @@ pub(crate) struct PartBounds {
 }
 
 impl PartBounds {
-    /// Reads a footer. `last` returns the last bytes of the file. The result is `None` if it lacks some of the footer.
+    /// Parses a footer. `last(n)` returns the last `n` bytes of the file, if they are available. The result is `None`
+    /// if too
+    /// few are available to tell.
     pub(crate) async fn read<E, F>(size: u64, last: impl Fn(u64) -> F) -> Result<Option<PartBounds>, E>
     where
         F: Future<Output = Result<Option<Bytes>, E>>,
@@ -39,6 +41,7 @@ impl PartBounds {
             };
             tail = more;
         }
+
         let mut bounds = reader.finish().map(|metadata| PartBounds::of(&metadata)).unwrap_or_default();
         // The footer itself is a part too. Its length and the magic number follow it.
         let len = tail.len().checked_sub(8).and_then(|at| tail.get(at..at + 4)?.try_into().ok());
@@ -58,6 +61,7 @@ impl PartBounds {
                 bounds.ends.insert(start.saturating_add(len));
             }
         };
+
         for (number, group) in metadata.row_groups().iter().enumerate() {
             let pages = metadata.page_index_for_row_group(number);
             for (column, chunk) in group.columns().iter().enumerate() {
@@ -91,7 +95,7 @@ impl PartBounds {
         (self.starts.contains(&range.start), self.ends.contains(&range.end))
     }
 
-    /// Returns true if a range consists of whole parts in both files.
+    /// Returns true if some range starts and ends on part boundaries in both files.
     pub(crate) fn shares_a_range(&self, other: &PartBounds) -> bool {
         let start = self.starts.intersection(&other.starts).next();
         start.is_some_and(|start| self.ends.intersection(&other.ends).any(|end| end > start))

@@ -1,5 +1,5 @@
-//! Reads a range of an object: from this machine if it is here, or else from the store. What comes from the
-//! store is kept.
+//! Reads a byte range of one version of an object. Cached bytes come from the local disk. Missing bytes are downloaded
+//! from the store, and written to the cache on their way to the caller.
 
 use std::io;
 use std::ops::Range;
@@ -22,41 +22,43 @@ use crate::sizes::{BLOCK_BYTES, PIECE_BYTES, WHOLE_BYTES};
 use crate::source::Source;
 use crate::version::{Version, is_same};
 
-/// How many requests in a row may bring no bytes. The store's own client has already repeated each of them.
+/// How many requests in a row may return no bytes. The store's client has already retried each of them.
 const FRUITLESS_MAX: u32 = 4;
 
-/// Fewer bytes are copied faster than they are sent from their file.
+/// The smallest range for a zero-copy send. Fewer bytes are faster to copy.
 const SENT_BYTES_MIN: u64 = 64 << 10;
-/// How much is sent from a file at a time. The next part is examined anew.
+/// The largest piece of a zero-copy send. Each piece is checked separately.
 const SENT_BYTES_MAX: u64 = 2 << 20;
 
-/// A range that is being read.
+/// The state of the stream that [`read`] returns.
 struct Reading {
     cache: Cache,
     source: Source,
     version: Arc<Version>,
     copy: VersionCopy,
+    /// The offset of the next byte to return.
     at: u64,
     end: u64,
     incoming: Option<Incoming>,
+    /// The number of requests to the store since bytes were last returned.
     fruitless: u32,
-    /// Whether it no longer waits for bytes that another reader fetches.
+    /// Whether this reader has stopped waiting for the fetches of other readers.
     is_impatient: bool,
     purpose: Purpose,
 }
 
-/// What a range is read for.
+/// The options of one read.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Purpose {
-    /// Whether its bytes go to a socket unread.
+    /// Whether the caller passes the bytes straight to a socket, so that they may be memory-mapped.
     pub(crate) sends_files: bool,
-    /// Whether the object's writer reads it back, which does not count as a use.
+    /// Whether the object's writer is reading it back. That does not count as a use for eviction.
     pub(crate) is_read_back: bool,
-    /// It counts the downloaded bytes.
+    /// The request's marker, which counts the downloaded bytes.
     pub(crate) immutable: Option<Immutable>,
 }
 
-/// Returns true if a version's bytes are lost, because the store has another version now, or none.
+/// Returns true if the error means that the store no longer has the version: it was replaced or deleted.
 pub(crate) fn is_lost(error: &Error) -> bool {
     matches!(error, Error::Precondition { .. } | Error::NotFound { .. } | Error::NotModified { .. })
 }
@@ -66,7 +68,7 @@ pub(crate) fn is_refusal(error: &Error) -> bool {
     matches!(error, Error::PermissionDenied { .. } | Error::Unauthenticated { .. })
 }
 
-/// Returns the bytes of a range. `answer` is a response of the store, if there already is one.
+/// Streams a range of a version. `response` is a response that the caller already has, and may save a request.
 pub(crate) async fn read(
     cache: &Cache,
     source: &Source,
@@ -87,13 +89,15 @@ pub(crate) async fn read(
         is_impatient: false,
         purpose,
     };
+
     match reading.copy.entry() {
         Some(entry) if reading.purpose.is_read_back => cache.note_written(entry),
         Some(entry) => cache.note_use(entry, &range),
         None => {}
     }
+
     let has_all = |answer: &GetResult| answer.range.start <= range.start && range.end <= answer.range.end;
-    // Any missing byte of a small object would be fetched with all others, as this answer has them.
+    // A miss in a small object would download the whole object, so a response that has all of it is worth caching.
     let size = version.meta.size;
     let fills =
         |answer: &GetResult| size <= WHOLE_BYTES && answer.range == (0..size) && !reading.copy.is_whole();
@@ -106,14 +110,13 @@ pub(crate) async fn read(
     try_unfold(reading, Reading::next).boxed()
 }
 
-/// Returns true if the byte at `at` is on this machine.
+/// Returns true if the byte at offset `at` is on the local disk.
 pub(crate) async fn has(copy: VersionCopy, buffers: Buffers, at: u64) -> bool {
     let byte = spawn_blocking(move || copy.read(File::read_exact_at, &buffers, at, at + 1));
     matches!(byte.await, Ok(Ok(Some(_))))
 }
 
-/// Returns the last `len` bytes of an object with this size, if all of them are on this machine. Waits for
-/// the disk.
+/// Returns the last `len` bytes of an object of this size, if all of them are on the local disk. Blocks the thread.
 pub(crate) fn last_bytes(copy: &VersionCopy, buffers: &Buffers, size: u64, len: u64) -> Option<Bytes> {
     let mut at = size.checked_sub(len)?;
     let mut bytes = BytesMut::with_capacity(usize::try_from(len).ok()?);
@@ -126,6 +129,7 @@ pub(crate) fn last_bytes(copy: &VersionCopy, buffers: &Buffers, size: u64, len: 
 }
 
 impl Reading {
+    /// Returns the next piece, from the running download or the local disk. Starts a download on a cache miss.
     async fn next(mut self) -> Result<Option<(Bytes, Reading)>> {
         while self.at < self.end {
             let ended = self.copy.entry().map(|entry| entry.fetches.ended());
@@ -133,7 +137,7 @@ impl Reading {
                 match incoming.next().await {
                     Some(Ok(piece)) => incoming.wanted(piece, self.at, self.end),
                     Some(Err(error)) if is_lost(&error) => return Err(error),
-                    // The bytes that have arrived are kept, and the rest is requested again.
+                    // The bytes that have arrived are cached, and the rest is requested again.
                     Some(Err(_)) | None => {
                         self.end_incoming().await;
                         continue;
@@ -142,13 +146,14 @@ impl Reading {
             } else if let Some(piece) = self.read_copy().await {
                 piece
             } else {
-                // Most readings never get here, and each would have room for this future.
+                // Boxed, so that the many readers without a miss need no memory for this future.
                 Box::pin(self.ask(ended)).await?;
                 continue;
             };
             if piece.is_empty() {
                 continue;
             }
+
             self.fruitless = 0;
             self.at += piece.len() as u64;
             if self.at >= self.end {
@@ -159,14 +164,14 @@ impl Reading {
         Ok(None)
     }
 
-    /// Returns the next bytes without reading them, if a socket can take them from their file.
+    /// Returns the next bytes memory-mapped, if they qualify for a zero-copy send.
     fn sendable(&self) -> Option<Bytes> {
         let range = self.at..self.end.min(self.at + SENT_BYTES_MAX);
         let is_worth_it = self.purpose.sends_files && self.end - self.at >= SENT_BYTES_MIN;
         is_worth_it.then(|| self.copy.sendable(self.version.meta.size, range))?
     }
 
-    /// Reads from this machine: directly what is in memory, and on another thread what is on the disk.
+    /// Reads the next piece locally: inline if it is in the page cache, and otherwise on a blocking thread.
     async fn read_copy(&mut self) -> Option<Bytes> {
         let buffers = &self.cache.shared.buffers;
         let at = self.at;
@@ -183,8 +188,9 @@ impl Reading {
             }
             read => read,
         };
+
         let piece = read.unwrap_or_else(|_| {
-            // The disk fails.
+            // After a disk error, the entry is no longer used.
             self.copy.entry().inspect(|entry| entry.give_up());
             None
         })?;
@@ -192,8 +198,10 @@ impl Reading {
         Some(piece)
     }
 
-    /// Requests all missing bytes from here on. If they will be kept, the request covers whole blocks. `ended` is
-    /// the number of ended fetches from before the look at the disk.
+    /// Starts a download of the missing bytes at the current offset, or waits for another reader that is fetching them.
+    /// If the bytes will be cached, the request covers whole blocks. `ended` is the count of finished fetches from
+    /// before
+    /// the cache miss.
     async fn ask(&mut self, ended: Option<u64>) -> Result<()> {
         if matches!(&self.copy, VersionCopy::File(file) if file.is_changed()) {
             return Err(replaced(&self.version.meta.location));
@@ -201,12 +209,14 @@ impl Reading {
         if !self.is_impatient && self.wait_for_another().await {
             return Ok(());
         }
+
         self.fruitless += 1;
         let meta = &self.version.meta;
         if self.fruitless > FRUITLESS_MAX {
             let source = format!("{}: responses keep ending early", meta.location).into();
             return Err(Error::Generic { store: "object-cache", source });
         }
+
         let at = self.at;
         let end = self.end;
         let entry = self.copy.entry().cloned();
@@ -219,19 +229,21 @@ impl Reading {
             None => (at, end),
         };
         let options = GetOptions {
-            // Listings of Azure have tags without quotes, which no store accepts in a condition. Then only
-            // the response is checked.
+            // Azure lists ETags without quotes, which no store accepts in a condition. For such an ETag, only the
+            // response is checked.
             if_match: meta.e_tag.clone().filter(|etag| etag.starts_with('"')),
             range: Some(GetRange::Bounded(from..to)),
             ..GetOptions::default()
         };
-        // Another fetch may have begun or ended while this reader looked at the disk.
+
+        // Another fetch may have started or finished while this reader was checking the disk.
         let has_news =
             |entry: &Arc<Entry>| entry.fetches.bring(&(at..end)) || Some(entry.fetches.ended()) != ended;
         if !self.is_impatient && entry.as_ref().is_some_and(has_news) {
             self.fruitless -= 1;
             return Ok(());
         }
+
         let fetch = entry.map(|entry| entry.fetches.begin(from..to));
         let answer = self.source.fetch(&meta.location, options).await?;
         if !is_same(&answer.meta, meta) || answer.range.start != from {
@@ -241,17 +253,17 @@ impl Reading {
         Ok(())
     }
 
-    /// If another reader will soon bring the next bytes, waits for them. Returns true if the caller should look
-    /// for them again.
+    /// Waits if another reader is about to fetch the next bytes. Returns true if the caller should check the cache
+    /// again.
     async fn wait_for_another(&mut self) -> bool {
         let Some(entry) = self.copy.entry() else { return false };
         let waited = entry.fetches.wait_for(&(self.at..self.end)).await;
-        // A slow reader holds up this one only once.
+        // A slow reader delays this one only once.
         self.is_impatient = waited == Waited::InVain;
         waited != Waited::NotAtAll
     }
 
-    /// Continues with a response of the store, and keeps its whole blocks if they were announced.
+    /// Continues with the body of a response. Its complete blocks are cached if the fetch was registered.
     fn take(&mut self, answer: GetResult, fetch: Option<Fetch>) {
         let from = answer.range.start;
         let to = answer.range.end;
@@ -274,8 +286,8 @@ impl Reading {
         self.incoming = Some(Incoming { body, at: from, to, keeping, cache, immutable });
     }
 
-    /// Keeps what has arrived, so that the next reader finds it. If the response has not ended, its rest is
-    /// read in the background.
+    /// Detaches the running download, and writes its buffered blocks to the cache for the next reader. The rest of an
+    /// unfinished response is read in the background.
     async fn end_incoming(&mut self) {
         match self.incoming.take().filter(|incoming| incoming.keeping.is_some()) {
             Some(incoming) if incoming.at >= incoming.to => Box::pin(incoming.finish()).await,
@@ -290,13 +302,15 @@ pub(crate) fn replaced(location: &Path) -> Error {
     Error::Precondition { path: location.to_string(), source }
 }
 
-/// A response of the store.
+/// The body of a response that is being received.
 struct Incoming {
     cache: Cache,
     body: BoxStream<'static, Result<Bytes>>,
-    /// The offset of its next bytes, and its end.
+    /// The offset of the next byte to arrive.
     at: u64,
+    /// The end of the response's range.
     to: u64,
+    /// `None` if the bytes are not cached.
     keeping: Option<Keeping>,
     immutable: Option<Immutable>,
 }
@@ -312,6 +326,7 @@ impl Incoming {
             Ok(piece) => piece,
             Err(error) => return Some(Err(error)),
         };
+
         self.cache.count_source(piece.len());
         if let Some(immutable) = &self.immutable {
             immutable.count_download(piece.len());
@@ -324,7 +339,7 @@ impl Incoming {
         Some(Ok(piece))
     }
 
-    /// Returns the part of the last piece that lies within `at..end`.
+    /// Returns the part of `piece`, the piece that arrived last, that lies within `at..end`.
     fn wanted(&self, mut piece: Bytes, at: u64, end: u64) -> Bytes {
         let begins_at = self.at - piece.len() as u64;
         let skipped = usize::try_from(at.saturating_sub(begins_at)).unwrap_or(usize::MAX).min(piece.len());
@@ -333,6 +348,7 @@ impl Incoming {
         wanted
     }
 
+    /// Receives the rest of the body, and waits until it is written to the cache.
     async fn finish(mut self) {
         while self.at < self.to && matches!(self.next().await, Some(Ok(_))) {}
         if let Some(keeping) = &mut self.keeping {
@@ -341,18 +357,19 @@ impl Incoming {
     }
 }
 
-/// Blocks on their way to the disk.
+/// Collects the bytes of a download into blocks, and writes them to the cache entry.
 struct Keeping {
     cache: Cache,
-    /// The bytes that have arrived but were not written, from `at` on.
+    /// The received bytes from offset `at` on that are not written yet.
     blocks: BytesMut,
     at: u64,
-    /// How many bytes come before the first whole block.
+    /// How many bytes are still to be skipped before the first block boundary.
     skipped: usize,
+    /// The size of the object.
     size: u64,
     writing: Option<JoinHandle<()>>,
     entry: Arc<Entry>,
-    /// Other readers wait for it.
+    /// Other readers wait for this fetch until its last write has finished.
     fetch: Arc<Fetch>,
 }
 
@@ -361,7 +378,7 @@ impl Keeping {
         let (before, piece) = piece.split_at(self.skipped.min(piece.len()));
         self.skipped -= before.len();
         if self.blocks.is_empty() {
-            // All of it at once, because a growing buffer is copied each time.
+            // Reserve a full piece, because each growth of the buffer would copy it.
             self.blocks.reserve(usize::try_from(PIECE_BYTES).unwrap_or_default() + piece.len());
         }
         self.blocks.extend_from_slice(piece);
@@ -370,8 +387,9 @@ impl Keeping {
         }
     }
 
-    /// Writes the complete blocks. There is one write at a time, so a slow disk slows the reader down, and
-    /// the memory does not fill up.
+    /// Writes the complete blocks. Only one write runs at a time, so a slow disk applies backpressure to the reader,
+    /// and
+    /// memory stays limited.
     async fn write(&mut self, is_last: bool) {
         let reaches_end = self.at + self.blocks.len() as u64 == self.size;
         let whole = self.blocks.len() as u64 / BLOCK_BYTES * BLOCK_BYTES;
@@ -379,8 +397,9 @@ impl Keeping {
         let blocks = self.blocks.split_to(whole).freeze();
         let at = self.at;
         self.at += whole as u64;
+
         if let Some(writing) = self.writing.take() {
-            // A write that panicked has kept nothing.
+            // A write that panicked only leaves its blocks uncached.
             let _lost = writing.await;
         }
         if !blocks.is_empty() {

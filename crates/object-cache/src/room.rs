@@ -1,4 +1,4 @@
-//! How much room entries take, and which of them are removed first.
+//! The eviction policy, a scan-resistant LRU, and the disk space that entries use.
 
 use std::collections::HashMap;
 use std::sync::Weak;
@@ -8,26 +8,27 @@ use crate::hot_blocks::HotBlocks;
 use crate::sizes::BLOCK_BYTES;
 use crate::verified::Verified;
 
-/// The unit in which the usual file systems give room to a file.
+/// The allocation unit of common file systems.
 pub(crate) const PAGE_BYTES: u64 = 4096;
 
-/// What a file takes besides its content: an inode, and a name in the directory.
+/// The overhead of a file: its inode and its directory entry.
 const NAME_BYTES: u64 = 256 + 128;
 
-/// Returns how much of the disk an entry takes at most, if it has `held` bytes of an object with this size.
+/// Returns the maximum disk space of an entry that has `cached` bytes of an object of this size.
 pub(crate) fn room_of(size: u64, held: u64) -> u64 {
     let table = table_bytes(size).min(held.div_ceil(BLOCK_BYTES) * PAGE_BYTES);
     NAME_BYTES + HEADER_BYTES + table + held.next_multiple_of(PAGE_BYTES)
 }
 
-/// A version of an object that takes room.
+/// What the cache's index knows about an entry, whether it is open or not.
 #[derive(Debug)]
 pub(crate) struct Held {
-    /// The same for all versions of an object.
+    /// The hash of the store and key, which all versions of an object share.
     pub(crate) object: u64,
     pub(crate) usage: Use,
-    /// The size of the object, and how many of its bytes are here.
+    /// The size of the object.
     pub(crate) size: u64,
+    /// How many of the object's bytes are cached.
     pub(crate) bytes: u64,
     pub(crate) entry: Weak<Entry>,
     pub(crate) verified: Verified,
@@ -39,24 +40,26 @@ impl Held {
         room_of(self.size, self.bytes)
     }
 
-    /// Returns true while an answer is being made from it. Otherwise only its version has it open.
+    /// Returns true while a response uses the entry. Otherwise at most its `Version` holds a reference.
     fn is_being_sent(&self) -> bool {
         self.entry.strong_count() > 1
     }
 }
 
-/// How an entry makes room.
+/// How much of an entry is evicted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Eviction {
     Whole,
-    /// Its hot blocks stay.
+    /// The hot blocks stay.
     ColdBlocks,
 }
 
-/// Returns the entries to evict until `bytes` are free. A version goes first if a newer one was read after it.
-/// Then follow versions that only one query has read, and then all others, each time the least recently used
-/// first. The most recently used hot blocks stay in any case, up to three quarters of the cache. So a large scan only
-/// displaces itself and other scans. An entry stays while it is being sent, because its removal would free nothing.
+/// Selects the entries to evict so that `bytes` become free. `used_bytes` is the disk space of all entries.
+///
+/// Superseded versions go first: those after which another version of the object was read. Then follow the entries
+/// that only one query has read, and then all others. Each group goes in LRU order. The most recently used hot blocks
+/// always stay, up to three quarters of the cache, so a large scan only evicts itself and other scans. An entry that
+/// is being sent stays, because removing it would free nothing.
 pub(crate) fn victims<'a>(
     entries: impl Iterator<Item = (&'a String, &'a Held)>,
     bytes: u64,
@@ -85,7 +88,7 @@ pub(crate) fn victims<'a>(
             continue;
         }
         protectable -= hot_room;
-        // The hot blocks are copied, which must be worth the room.
+        // Keeping the hot blocks means copying them, which is only worthwhile if a quarter of the entry is freed.
         if 4 * (held.bytes - hot_bytes) >= held.bytes {
             candidates.push((name, Eviction::ColdBlocks, held.room() - hot_room));
         }

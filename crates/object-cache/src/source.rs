@@ -1,4 +1,4 @@
-//! `Source`: the store behind a cache. Its requests end when it is found to be away.
+//! `Source`: the object store behind a cache, with a circuit breaker that fails requests during an outage.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use host::Clock;
 use object_store::path::Path;
 use object_store::{GetOptions, GetResult, ObjectMeta, ObjectStore, Result};
 
-/// If the store needs longer for an answer, a second request checks whether it answers at all.
+/// If a response takes longer than this, a probe checks whether the store is reachable.
 const PROBE_AFTER: Duration = Duration::from_secs(2);
 
 /// Cloning is cheap.
@@ -20,14 +20,15 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    /// Asks for an object. Returns `None` while the store is away.
+    /// Sends a request through the circuit breaker. Returns `None` if the store is unreachable.
     pub(crate) async fn ask(&self, location: &Path, options: GetOptions) -> Option<Result<GetResult>> {
         let call = self.get(location, options);
         self.outage.ask(|| self.clock.monotonic(), PROBE_AFTER, call, || probe(&*self.store)).await
     }
 
-    /// Asks for bytes of a known version. That is briefly tried during an outage too, because the store may be
-    /// a layer that has them from elsewhere.
+    /// Requests bytes of a known version. This is briefly tried even during an outage, because the store may be a
+    /// layer that
+    /// can get the bytes from elsewhere.
     pub(crate) async fn fetch(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
         let answer = if self.outage.is_away() {
             tokio::time::timeout(PROBE_AFTER, self.get(location, options)).await.ok()
@@ -43,7 +44,7 @@ impl Source {
     }
 }
 
-/// Removes an empty tag, because it tells no versions apart.
+/// Removes an empty ETag, because it cannot distinguish versions.
 pub(crate) fn without_empty_tag(mut meta: ObjectMeta) -> ObjectMeta {
     meta.e_tag.take_if(|tag| tag.trim_start_matches("W/").trim_matches(['"', ' ']).is_empty());
     meta

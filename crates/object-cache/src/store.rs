@@ -33,13 +33,13 @@ use crate::store::upload::Upload;
 use crate::turns::Turns;
 use crate::version::{Version, is_tag};
 
-/// How many objects of a listing are processed at the same time.
+/// How many objects of a listing are processed concurrently.
 const LISTED_AT_ONCE: usize = 16;
 
-/// How many versions are tried for a request, if each of them is replaced at that moment.
+/// How many versions a request tries, if each is replaced just as it is read.
 const VERSION_TRIES_MAX: usize = 4;
 
-/// The store's own time begins this long before that of its clock, so that it includes earlier processes.
+/// Added to the monotonic clock, so that times from before the start of this process can be represented.
 const BEFORE: Duration = Duration::from_hours(24 * 365 * 100);
 
 /// A store whose objects are read through a [`Cache`]. Cloning is cheap.
@@ -49,7 +49,7 @@ pub struct CachedStore {
     name: Arc<str>,
     source: Source,
     copies: Option<Arc<dyn Copies>>,
-    /// Whether only copies are read, and the store is never asked.
+    /// Whether only local copies are read, and reads never go to the store.
     is_copies_only: bool,
     known: Arc<Mutex<Known>>,
     turns: Arc<Turns>,
@@ -73,39 +73,42 @@ impl CachedStore {
         store
     }
 
-    /// Reads copies that are already on this machine, instead of the store's objects.
+    /// Reads from existing local copies where there are any, instead of downloading the objects.
     #[must_use]
     pub fn with_copies(self, copies: Arc<dyn Copies>) -> CachedStore {
         CachedStore { copies: Some(copies), ..self }
     }
 
-    /// Reads only copies of objects that never change. All other objects count as missing. This is for
-    /// readers that can also ask the store themselves. It needs a name of its own.
+    /// Reads only local copies of immutable objects, and reports all other objects as missing. This is for readers
+    /// that can
+    /// fall back to the store themselves. Such a `CachedStore` needs a name of its own.
     #[must_use]
     pub fn copies_only(self) -> CachedStore {
         CachedStore { is_copies_only: true, ..self }
     }
 
-    /// Shares the knowledge whether the store answers.
+    /// Uses a shared circuit breaker, which tracks whether the store is reachable.
     #[must_use]
     pub fn with_outage(self, outage: Arc<Outage>) -> CachedStore {
         CachedStore { source: Source { outage, ..self.source }, ..self }
     }
 
-    /// Returns whether its store answers, for others that also send requests to it.
+    /// Returns the circuit breaker, for other clients of the same store.
     pub fn outage(&self) -> Arc<Outage> {
         Arc::clone(&self.source.outage)
     }
 
-    /// Returns the objects of a list as readers of this store see them, for a caller that has asked the store
-    /// for the list itself, `age` ago.
+    /// Maps the objects of a listing to the versions that readers of this `CachedStore` get. This is for a caller
+    /// that has
+    /// listed the underlying store itself, `age` ago.
     pub async fn shown(&self, objects: Vec<ObjectMeta>, age: Duration) -> Vec<ObjectMeta> {
         let asked = self.now().saturating_sub(age);
         stream::iter(objects).map(|meta| self.listed(meta, asked)).buffered(LISTED_AT_ONCE).collect().await
     }
 
-    /// Reads an object that another client has just written to the store, and so fills the cache. That does not count as
-    /// a use, so it displaces only what is rarely read.
+    /// Reads an object that another client has just written to the store, which warms the cache. That does not count
+    /// as a
+    /// use, so it only evicts what is rarely read.
     ///
     /// # Errors
     /// Those of the store.
@@ -116,7 +119,8 @@ impl CachedStore {
         self.get_opts(location, options).await
     }
 
-    /// Makes the next request for an object ask the store, even if it is marked as [`Immutable`](crate::Immutable).
+    /// Forces the next request for an object to check with the store, even if it is marked as
+    /// [`Immutable`](crate::Immutable).
     pub fn revalidate(&self, location: &Path) {
         if let Some(object) = self.known().get(location) {
             object.history.expire(self.now());
@@ -136,8 +140,9 @@ impl CachedStore {
         locked(&self.known)
     }
 
-    /// Answers a request with the version that the rules choose. If its bytes turn out to be lost, the store is
-    /// asked again, because the request may mean the new version as well.
+    /// Serves a request from the version that the history selects. If the store no longer has bytes that are needed,
+    /// the
+    /// request is retried, because it may also be valid for the new version.
     async fn get_cached(&self, location: &Path, options: &GetOptions) -> Result<GetResult> {
         let want = want(options);
         let mut tried = Vec::new();
@@ -147,6 +152,7 @@ impl CachedStore {
                 Some(own) => own,
                 None => self.choose(location, &want, &mut told).await?,
             };
+
             let is_last = tried.len() + 1 >= VERSION_TRIES_MAX || tried.contains(&version.meta.e_tag);
             tried.push(version.meta.e_tag.clone());
             match self.answer(&version, options, told).await {
@@ -160,7 +166,7 @@ impl CachedStore {
         }
     }
 
-    /// Answers a request for a copy of an object that never changes.
+    /// Serves a request from the local copy of an immutable object.
     async fn get_copy(&self, location: &Path, options: &GetOptions) -> Result<GetResult> {
         let copies = self.copies.clone();
         let wanted = location.clone();
@@ -175,7 +181,9 @@ impl CachedStore {
         answer.map_err(|(Failed::Bytes(error) | Failed::Request(error))| error)
     }
 
-    /// Answers a request with a version. The first bytes are read before, so that their failure is the answer.
+    /// Builds the response for a version. The first piece is read eagerly, so that its failure fails the request and
+    /// not the
+    /// body stream.
     async fn answer(
         &self,
         version: &Arc<Version>,
@@ -189,6 +197,7 @@ impl CachedStore {
             let source = format!("{}: {error}", meta.location).into();
             Failed::Request(Error::Generic { store: "object-cache", source })
         })?;
+
         let reader = options.extensions.get::<ReadHints>();
         let Told { answer, turn, from_memory, .. } = told;
         let body = if options.head || range.is_empty() {
@@ -206,6 +215,7 @@ impl CachedStore {
             let pieces =
                 read(&self.cache, &self.source, (version, copy), range.clone(), answer, purpose).await;
             drop(turn);
+
             let store = self.clone();
             let read = Arc::clone(version);
             let note = move |piece: &Result<Bytes>| {
@@ -217,15 +227,16 @@ impl CachedStore {
             let first = pieces.try_next().await.map_err(Failed::Bytes)?;
             stream::iter(first.map(Ok)).chain(pieces).boxed()
         };
+
         let mut extensions = Extensions::default();
         extensions.insert(version.stored.clone());
         from_memory.map(|from_memory| extensions.insert(from_memory));
-        // A reader that says who it is takes the headers from the extensions.
+        // A caller that sends `ReadHints` takes the headers from the extensions instead.
         let attributes = reader.map_or_else(|| version.stored.attributes(), |_| Attributes::default());
         Ok(GetResult { payload: GetResultPayload::Stream(body), meta, range, attributes, extensions })
     }
 
-    /// Returns where the bytes of a version are kept. Its file stays open while it is read.
+    /// Returns the local file of a version, and keeps it open for later requests.
     async fn copy(&self, version: &Version) -> VersionCopy {
         version.content.note_use(self.now());
         if let Some(copy) = version.content.copy() {
@@ -241,6 +252,7 @@ impl CachedStore {
         copy
     }
 
+    /// Finds a local copy of a version, or else opens or creates its cache entry.
     async fn find_copy(&self, meta: &ObjectMeta) -> VersionCopy {
         let Some(etag) = meta.e_tag.clone() else { return VersionCopy::Nowhere };
         let cache = self.cache.clone();
@@ -257,7 +269,7 @@ impl CachedStore {
         found.await.unwrap_or(VersionCopy::Nowhere)
     }
 
-    /// Starts a task that closes copies when nobody reads them any more.
+    /// Starts the task that closes idle files.
     fn close_unread_later(&self) {
         let store = self.clone();
         tokio::spawn(async move {
@@ -292,9 +304,9 @@ impl CachedStore {
 #[derive(Clone, Copy)]
 struct ReadBack;
 
-/// Why a request has no answer.
+/// Why a version could not be served.
 enum Failed {
-    /// Its condition or its range does not fit the version.
+    /// The request's precondition or range does not match the version.
     Request(Error),
     /// The bytes of the version cannot be read.
     Bytes(Error),
@@ -317,7 +329,7 @@ fn not_here(location: &Path) -> Error {
     Error::NotFound { path: location.to_string(), source: "the object is not in the cache".into() }
 }
 
-/// Checks the conditions of a request. Stores and their clients write tags with and without quotes.
+/// Checks the preconditions of a request. Stores and clients write ETags with and without quotes, so both match.
 fn check(options: &GetOptions, meta: &ObjectMeta) -> Result<()> {
     let spelled = |tags: &Option<String>| {
         let tags = tags.as_deref()?;

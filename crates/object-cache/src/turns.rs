@@ -1,4 +1,4 @@
-//! `Turns`: the queues of requests that wait for the store's answer about an object.
+//! `RequestQueues`: lets one request at a time revalidate an object, so that the others can share its response.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
@@ -7,24 +7,24 @@ use host::locked;
 use object_store::path::Path;
 use tokio::sync::OwnedMutexGuard;
 
-/// With this many queues, the empty ones are removed.
+/// At this many queues, the empty ones are removed.
 const QUEUES_MAX: usize = 1_000;
 
 /// Each object has one queue in each lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Lane {
     Usual,
-    /// For requests that have waited long in the other lane.
+    /// For requests that have waited too long in the normal lane.
     Overtaking,
 }
 
-/// Its value says whether all in it were released. It lives while a request is in it.
+/// A queue exists while a request is in it. Its flag is set by [`QueueGuard::release_all`].
 type Queue = tokio::sync::Mutex<bool>;
 
 #[derive(Debug, Default)]
 pub(crate) struct Turns(Mutex<HashMap<(Path, Lane), Weak<Queue>>>);
 
-/// The next request has its turn when this is dropped.
+/// Held by the request at the front of a queue. Dropping it lets the next request proceed.
 #[derive(Debug)]
 pub(crate) struct Turn(OwnedMutexGuard<bool>);
 
@@ -47,12 +47,12 @@ impl Turns {
 }
 
 impl Turn {
-    /// Tells all who wait that an answer serves only its own request, so that they ask at the same time.
+    /// Tells the waiting requests that responses cannot be shared, so that they send their own requests concurrently.
     pub(crate) fn release_all(mut self) {
         *self.0 = true;
     }
 
-    /// Returns false after [`Turn::release_all`].
+    /// Returns false after [`QueueGuard::release_all`].
     pub(crate) fn is_worth_it(&self) -> bool {
         !*self.0
     }

@@ -1,4 +1,4 @@
-//! `Version`: one version of one object, and where its bytes are kept.
+//! `Version`: the metadata of one version of an object, and the local file with its bytes.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,23 +13,24 @@ use crate::copy::VersionCopy;
 use crate::entry::Holder;
 use crate::part_bounds::PartBounds;
 
-/// What the store has said about a version. The same bytes may be written again with another time and other
-/// headers.
+/// The metadata of a version. The same bytes can be uploaded again with another modification time and other headers,
+/// so several `Version`s may share one `Content`.
 #[derive(Debug)]
 pub(crate) struct Version {
     pub(crate) meta: ObjectMeta,
     pub(crate) stored: ObjectHeaders,
     pub(crate) content: Arc<Content>,
-    /// A hash of the description. Each request compares it with that of the journal.
+    /// A hash of the ETag, modification time and headers. Each request compares it with the one that was last
+    /// journaled.
     state: u64,
 }
 
-/// What is known about the bytes of a version.
+/// The local state of a version's bytes.
 #[derive(Debug, Default)]
 pub(crate) struct Content {
-    /// The open file with the bytes, if there is one, and when they were last asked for.
+    /// The open file with the bytes, if there is one, and when they were last requested.
     open: Mutex<(Option<VersionCopy>, Duration)>,
-    /// Where the parts begin and end. They are only read when the object has another version too.
+    /// The offsets from the Parquet footer. They are only loaded when the object has several versions.
     pub(crate) bounds: OnceLock<PartBounds>,
     /// Whether the file was overwritten in place, so that none of the bytes are left.
     is_overwritten: AtomicBool,
@@ -42,7 +43,7 @@ impl Version {
         Version { meta, stored, content: Arc::default(), state: hasher.finish() }
     }
 
-    /// Returns this description for bytes that are known already.
+    /// Returns this metadata with the content of `other`, which must have the same bytes.
     pub(crate) fn with_content_of(self, other: &Version) -> Version {
         Version { content: Arc::clone(&other.content), ..self }
     }
@@ -55,12 +56,12 @@ impl Version {
         Version::new(answer.meta.clone(), ObjectHeaders::from_response(answer))
     }
 
-    /// Returns true if one of these tags names this version.
+    /// Returns true if this version's ETag is in the comma-separated list `tags`.
     pub(crate) fn is_named(&self, tags: &str) -> bool {
         self.meta.e_tag.as_deref().is_some_and(|etag| tags.split(',').any(|tag| is_tag(etag, tag)))
     }
 
-    /// Returns the bounds of its parts, if it is known to be Parquet and can still be read.
+    /// Returns the offsets of the version's parts, if it is known to be Parquet and was not overwritten in place.
     pub(crate) fn parquet(&self) -> Option<&PartBounds> {
         let is_left = !self.content.is_overwritten.load(Ordering::Relaxed);
         self.content.bounds.get().filter(|bounds| is_left && bounds.is_parquet())
@@ -68,7 +69,7 @@ impl Version {
 }
 
 impl Content {
-    /// Returns the open file. One that the cache has removed does not count.
+    /// Returns the open file, unless it has been evicted.
     pub(crate) fn copy(&self) -> Option<VersionCopy> {
         locked(&self.open).0.clone().filter(|copy| !copy.is_gone())
     }
@@ -85,7 +86,7 @@ impl Content {
         locked(&self.open).0.as_ref().is_some_and(VersionCopy::is_whole)
     }
 
-    /// Looks whether its file was overwritten in place.
+    /// Checks whether the file was overwritten in place, and remembers it.
     pub(crate) fn examine(&self) {
         if matches!(self.copy(), Some(VersionCopy::File(file)) if file.is_changed()) {
             self.is_overwritten.store(true, Ordering::Relaxed);
@@ -107,7 +108,7 @@ impl Holder for Content {
     }
 }
 
-/// Compares two tags. Azure writes a tag with quotes in responses, and without them in listings.
+/// Returns true if two ETags match, or `other` is `*`. Quotes are ignored, because Azure omits them in listings.
 pub(crate) fn is_tag(one: &str, other: &str) -> bool {
     fn bare(tag: &str) -> &str {
         tag.trim().trim_start_matches("W/").trim_matches('"')
@@ -115,7 +116,7 @@ pub(crate) fn is_tag(one: &str, other: &str) -> bool {
     other.trim() == "*" || bare(one) == bare(other)
 }
 
-/// Returns true if two versions have the same bytes.
+/// Returns true if two versions have the same bytes, judging by size and ETag.
 pub(crate) fn is_same(one: &ObjectMeta, other: &ObjectMeta) -> bool {
     let tags = one.e_tag.as_deref().zip(other.e_tag.as_deref());
     one.size == other.size && tags.is_some_and(|(one, other)| is_tag(one, other))

@@ -1,4 +1,5 @@
-//! Asks the store which version an object has, and remembers its answers for an outage and a restart.
+//! Revalidation: requests an object's current version from the store, and records the response in the object's history
+//! and in the journal. The recorded responses are served during an outage, also after a restart.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,34 +22,36 @@ use crate::store::CachedStore;
 use crate::turns::{Lane, Turn};
 use crate::version::{Version, is_same};
 
-/// How long a request waits for all bytes of a new version.
+/// How long a request waits for the prefetch of a new version.
 const PREFETCH_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// A version may still have readers after a restart, if the store had it this long before.
+/// After a restart, a version may still have readers if the store had it within this time.
 const RESTART_MAX: Duration = Duration::from_mins(1);
 
-/// How far the journal may be behind the store's last answer: at most this long, and this share of the time for
-/// which an answer counts during an outage.
+/// How far a journal line may lag behind the store's latest response: at most this long, and at most 1/20 of the age
+/// up to
+/// which responses are served during an outage.
 const NOTE_AFTER_MAX: Duration = Duration::from_mins(10);
 const NOTE_AFTER_SHARE: u32 = 20;
 
-/// How long a request waits for the store's answer to another one, before it asks as well.
+/// How long a request waits for another request's revalidation, before it sends its own.
 const OVERTAKE_AFTER: Duration = Duration::from_secs(1);
 
-/// What came with the store's answer.
+/// What a revalidation passes on to the request that needed it.
 #[derive(Default)]
 pub(super) struct Told {
-    /// The response, if it has bytes.
+    /// The store's response, if it has a body.
     pub(super) answer: Option<GetResult>,
-    /// Held until the response is being read, because other requests wait for its bytes.
+    /// Held until the response's fetch is registered, so that the queued requests can share its bytes.
     pub(super) turn: Option<Turn>,
-    /// The version of this response, if it has no tag. No other response can be matched to it.
+    /// The version of the response, if it has no ETag. No other response can be matched to such a version.
     pub(super) own: Option<Arc<Version>>,
+    /// Set if the store is unreachable, and an old response is served instead.
     pub(super) from_memory: Option<StaleResponse>,
 }
 
 impl CachedStore {
-    /// Sees to it that the object's history has an answer of the store that is recent enough for this request.
+    /// Revalidates an object, unless its history is fresh enough for this request.
     pub(super) async fn refresh(
         &self,
         location: &Path,
@@ -65,11 +68,11 @@ impl CachedStore {
         if is_fresh() {
             return Ok(Told::default());
         }
-        // Most requests never get here, and each would have room for this future.
+        // Boxed, so that the many requests without a revalidation need no memory for this future.
         Box::pin(self.ask_in_turn(location, options, is_fresh)).await
     }
 
-    /// Lets one request at a time ask the store for an object. The others wait, and find its result.
+    /// Revalidates an object with one request at a time. The others queue, and then usually find the history fresh.
     async fn ask_in_turn(
         &self,
         location: &Path,
@@ -91,11 +94,12 @@ impl CachedStore {
         if is_fresh() {
             return Ok(Told::default());
         }
+
         let request = self.request(location, options).await;
         let told = self.ask(location, request, options.head).await;
         let is_for_others = match &told {
             Ok(told) => told.own.is_none(),
-            // A store that is in trouble gets no more requests than before.
+            // After a transient error the others stay queued, so that a struggling store gets no burst of requests.
             Err(error) => ClassifiedError::classify(error).is_transient(),
         };
         if let Some(turn) = turn.take_if(|_| !is_for_others) {
@@ -104,8 +108,9 @@ impl CachedStore {
         Ok(Told { turn, ..told? })
     }
 
-    /// Asks for the version alone, once another request has had its turn for long. A store may be slow with one
-    /// answer, and the bytes for this request may be here.
+    /// Revalidates with a HEAD request after waiting too long in the queue. The store may be slow with a single
+    /// response,
+    /// and this request's bytes may already be cached.
     async fn overtake(&self, location: &Path, is_shown: bool, is_fresh: impl Fn() -> bool) -> Result<Told> {
         tokio::time::sleep(OVERTAKE_AFTER).await;
         let _turn = self.turns.take(location, Lane::Overtaking).await;
@@ -115,19 +120,20 @@ impl CachedStore {
         self.ask(location, GetOptions { head: true, ..GetOptions::default() }, is_shown).await
     }
 
-    /// Returns true if the object had no tag when it was last seen. Each of its readers then needs an answer of its own.
+    /// Returns true if the object had no ETag when it was last seen. Each of its readers then needs its own response.
     fn has_no_tag(&self, location: &Path) -> bool {
         let newest = self.known().get(location).and_then(|object| object.history.newest().cloned());
         newest.is_some_and(|newest| newest.meta.e_tag.is_none())
     }
 
-    /// Returns the request to the store. It asks for no bytes if they are here or on their way, for all bytes of an
-    /// object that is known to be small, and else for whole blocks, because only those are kept.
+    /// Builds the revalidation request. It is a HEAD if the bytes are cached or in flight, and a full GET for an
+    /// object that is
+    /// known to be small. Otherwise the range is widened to whole blocks, because only those are cached.
     async fn request(&self, location: &Path, options: &GetOptions) -> GetOptions {
         let known = self.known().get(location).and_then(|object| object.history.newest().cloned());
         let mut range = options.range.as_ref();
         let mut head = options.head;
-        // The bytes of a version without a tag have to come with this answer, because no later one can be matched to it.
+        // Without an ETag, the bytes must come with this response, because no later response can be matched to it.
         if let Some(known) = known.filter(|known| !head && known.meta.e_tag.is_some()) {
             let size = known.meta.size;
             head = match range.map_or(Ok(0..size), |range| range.as_range(size)) {
@@ -141,6 +147,7 @@ impl CachedStore {
             };
             range = range.filter(|_| size > WHOLE_BYTES);
         }
+
         let down = |at: u64| at / BLOCK_BYTES * BLOCK_BYTES;
         let range = range.filter(|_| !head).map(|range| match range {
             GetRange::Bounded(range) => match range.end.checked_next_multiple_of(BLOCK_BYTES) {
@@ -153,14 +160,16 @@ impl CachedStore {
         GetOptions { range, head, ..GetOptions::default() }
     }
 
-    /// Asks the store, and records its answer. `is_shown` says that the reader only learns the length now, and
+    /// Sends a request to the store, and records the response. `is_head` says that the client only learns the size
+    /// now, and
     /// will read with later requests.
     async fn ask(&self, location: &Path, request: GetOptions, is_shown: bool) -> Result<Told> {
         let asked = self.now();
         let has_range = request.range.is_some();
         let mut has_bytes = !request.head;
         let mut answer = self.source.ask(location, request).await;
-        // Azure does not support requests for the last bytes, and all stores refuse a range beyond the end.
+
+        // Azure does not support suffix ranges, and all stores reject a range beyond the end. Fall back to HEAD.
         if let Some(Err(error @ (Error::NotSupported { .. } | Error::Generic { .. }))) = &answer
             && has_range
             && ClassifiedError::classify(error).status().is_none_or(|status| status < 500)
@@ -168,6 +177,7 @@ impl CachedStore {
             has_bytes = false;
             answer = self.source.ask(location, GetOptions { head: true, ..GetOptions::default() }).await;
         }
+
         match answer {
             None => self.remembered(location),
             Some(Ok(answer)) => {
@@ -200,7 +210,7 @@ impl CachedStore {
         }
     }
 
-    /// Lets the last answer of the store count, for the time in which it does not answer.
+    /// Falls back to the store's latest response during an outage. Fails if there is none, or it is too old.
     fn remembered(&self, location: &Path) -> Result<Told> {
         let outage = &self.source.outage;
         let told = self.known().get(location).and_then(|object| object.history.told());
@@ -210,9 +220,11 @@ impl CachedStore {
         Ok(Told { from_memory: Some(StaleResponse { age }), ..Told::default() })
     }
 
-    /// Returns true if a version has to be fetched whole before any reader can see it, so that no query begins
-    /// with a version whose bytes can be lost. This applies to small objects that change: the version was written
-    /// a moment ago, or it replaces one that is being read. A version without a tag cannot be kept.
+    /// Returns true if a version must be fetched whole before readers see it, so that no query starts on a version
+    /// whose bytes
+    /// can be lost. This applies to small objects that change: the version was just written, or it replaces one that
+    /// is being
+    /// read. A version without an ETag cannot be cached.
     fn is_to_prefetch(&self, meta: &ObjectMeta, is_shown: bool) -> bool {
         // The store's clock may differ a little.
         let age = self.cache.shared.clock.wall().duration_since(meta.last_modified.into());
@@ -227,12 +239,13 @@ impl CachedStore {
             && if is_shown { is_new || is_in_use } else { is_in_use && same.is_none() }
     }
 
-    /// Reads all of a version into the cache, and waits for that for a limited time. Returns the version that was
-    /// fetched, which is a newer one if the object was just replaced.
+    /// Downloads a whole version into the cache, and waits up to [`PREFETCH_TIME_MAX`] for it. Returns the fetched
+    /// version,
+    /// which is a newer one if the object was just replaced.
     async fn prefetched(&self, meta: &ObjectMeta, answer: Option<GetResult>) -> Option<Version> {
         let store = self.clone();
         let meta = meta.clone();
-        // It goes on after that time, because the next reader would begin the same download again.
+        // The task continues after the timeout, because the next reader would otherwise repeat the download.
         let fetch = tokio::spawn(async move { store.fetch_whole(&meta, answer).await });
         tokio::time::timeout(PREFETCH_TIME_MAX, fetch).await.ok()?.ok()?
     }
@@ -247,25 +260,27 @@ impl CachedStore {
         if copy.is_whole() || matches!(copy, VersionCopy::Nowhere) {
             return None;
         }
+
         let announced = copy.entry().map(|entry| entry.fetches.begin(all));
         let answer = match answer {
             Some(answer) => answer,
             None => self.source.fetch(&meta.location, GetOptions::default()).await.ok()?,
         };
+
         let (version, range) = (Arc::new(Version::of(&answer)), answer.range.clone());
         if range.end <= WHOLE_BYTES {
             let copy = self.copy(&version).await;
             let bytes =
                 read(&self.cache, &self.source, (&version, copy), range, Some(answer), Purpose::default())
                     .await;
-            // The reading has announced its own fetch.
+            // `read` has registered its own fetch.
             drop(announced);
             bytes.try_for_each(async |_| Ok(())).await.ok()?;
         }
         Arc::into_inner(version)
     }
 
-    /// Returns an object of a list as its readers see it. `asked` is the time of the list.
+    /// Records an object of a listing that was requested at `sent_at`, and returns the version that readers get.
     pub(super) async fn listed(&self, meta: ObjectMeta, asked: Duration) -> ObjectMeta {
         let meta = without_empty_tag(meta);
         let location = &meta.location;
@@ -275,9 +290,10 @@ impl CachedStore {
             .is_some_and(|object| object.history.newest().is_none_or(|newest| !is_same(&newest.meta, &meta)));
         let is_to_prefetch = is_changed && self.is_to_prefetch(&meta, false);
         let fetched = if is_to_prefetch { Box::pin(self.prefetched(&meta, None)).await } else { None };
+
         let is_settled = {
             let (mut known, now) = (self.known(), self.now());
-            // An object that was only listed is remembered for an outage, because its bytes may be here as a copy.
+            // Even an object that was only listed is remembered for an outage, because it may have a local copy.
             let is_remembered = self.source.outage.memory_max().is_some();
             let object = if is_remembered { known.listed(location) } else { known.get(location) };
             let Some(object) = object.filter(|_| meta.e_tag.is_some()) else { return meta };
@@ -287,12 +303,13 @@ impl CachedStore {
             object.history.record(found, is_described, asked, now);
             object.history.shown().is_some_and(|(shown, _)| is_same(&shown.meta, &meta))
         };
+
         let shown = if is_settled { None } else { Box::pin(self.choose_for_list(location)).await };
         self.note(location);
         shown.filter(|shown| !is_same(&shown.meta, &meta)).map_or(meta, |shown| shown.meta.clone())
     }
 
-    /// Notes that a request has got these bytes of a version.
+    /// Records that a range of a version was served.
     pub(super) fn note_answer(&self, version: &Version, want: &Want<'_>, range: &std::ops::Range<u64>) {
         let is_all = *range == (0..version.meta.size);
         let is_followed = matches!(want, Want::Beginning) || (matches!(want, Want::Part(_)) && !is_all);
@@ -305,7 +322,7 @@ impl CachedStore {
         }
     }
 
-    /// Notes that the bytes of a version could not be read.
+    /// Handles a failed read: forgets the object if access was denied, and revalidates it if the version is gone.
     pub(super) fn note_failure(&self, version: &Version, error: &Error) {
         if is_refusal(error) {
             self.forget(&version.meta.location);
@@ -314,7 +331,7 @@ impl CachedStore {
         }
     }
 
-    /// Forgets all versions of an object, also for the time after a restart.
+    /// Forgets all versions of an object, in memory and in the journal.
     fn forget(&self, location: &Path) {
         let forgotten = self.known().refuse(location, self.now());
         if forgotten.noted.is_some() {
@@ -328,8 +345,7 @@ impl CachedStore {
         }
     }
 
-    /// Writes the state of an object that was asked for to the journal, if it has changed, or if the journal's
-    /// time is too far behind.
+    /// Journals the state of a requested object, if the state has changed or the journaled time lags too far behind.
     fn note_object(&self, location: &Path, object: &mut Object, behind_max: Option<Duration>) {
         let Some(memory_max) = self.source.outage.memory_max() else { return };
         let behind_max = behind_max.unwrap_or(NOTE_AFTER_MAX).min(memory_max / NOTE_AFTER_SHARE);
@@ -339,14 +355,15 @@ impl CachedStore {
         if object.noted.is_some_and(|noted| noted.1 == state && at.saturating_sub(noted.0) <= behind_max) {
             return;
         }
+
         object.noted = Some((at, state));
         let unix_s = self.cache.unix_s().saturating_sub(self.now().saturating_sub(at).as_secs());
         let state = version.map_or(State::Absent, |version| State::Version(version));
-        // The lock is still held, so that the lines of an object are in their order.
+        // The caller still holds the table's lock, so the lines of an object are written in order.
         self.cache.note(&Noted::new(&self.name, location, state, unix_s));
     }
 
-    /// Reads what the journal says about the objects of this store.
+    /// Restores this store's object table from the journal.
     pub(super) fn recall(&self) {
         let (mut known, now, now_s) = (self.known(), self.now(), self.cache.unix_s());
         for noted in self.cache.noted(&self.name) {
@@ -356,6 +373,7 @@ impl CachedStore {
                 known.refuse(&location, now.saturating_sub(ago));
                 continue;
             }
+
             let confirmed = now.saturating_sub(ago);
             let version = noted.version(location.clone());
             let object = known.wanted(&location, confirmed);
@@ -370,7 +388,7 @@ impl CachedStore {
     }
 }
 
-/// Returns a hash of what the journal says about a version, or about the absence of one.
+/// Returns the fingerprint of a version, or 0 for an absent object.
 fn state_of(version: Option<&Version>) -> u64 {
     version.map_or(0, Version::state)
 }

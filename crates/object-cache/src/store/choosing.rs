@@ -1,5 +1,5 @@
-//! Carries out the rules of [`History`](crate::history::History): reads the footers that they compare, and waits
-//! when they say so.
+//! The I/O for the version selection of [`History`](crate::history::History): loads the Parquet footers that its rules
+//! compare, and sleeps when they make a request wait.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::store::asking::Told;
 use crate::version::{Version, is_same};
 
 impl CachedStore {
-    /// Returns the version for a request. The store's response stays in `told` only if it has that version.
+    /// Selects the version for a request. The response stays in `revalidation` only if it is of that version.
     pub(super) async fn choose(
         &self,
         location: &Path,
@@ -45,8 +45,9 @@ impl CachedStore {
                     let address =
                         |version: Option<&Arc<Version>>| version.map(|version| Arc::as_ptr(&version.content));
                     match history {
-                        // Another version has come in the meantime. That can go on for ever, if the object changes
-                        // faster than the store sends a footer.
+                        // Another version has arrived meanwhile. This can repeat forever if the object changes faster
+                        // than
+                        // its footer downloads, so there is a deadline.
                         Some(history) if address(history.newest()) != address(newest.as_ref()) => {
                             if now < latest {
                                 continue;
@@ -58,6 +59,7 @@ impl CachedStore {
                 }
                 step => step.and_then(Result::ok),
             };
+
             match choice {
                 Some(Choice::Version(version)) => {
                     told.answer.take_if(|answer| {
@@ -77,13 +79,13 @@ impl CachedStore {
                         source: "there is no such object".into(),
                     });
                 }
-                // Without a history, another request has just been refused.
+                // If the history is missing, access was just denied to another request.
                 Some(Choice::Unclear) | None => return Err(replaced(location)),
             }
         }
     }
 
-    /// Returns the version that a list shows of an object that has changed. A query may begin with it.
+    /// Returns the version that a listing reports for a changed object. A query may start with it.
     pub(super) async fn choose_for_list(&self, location: &Path) -> Option<Arc<Version>> {
         let version = self.choose(location, &Want::Beginning, &mut Told::default()).await.ok()?;
         let mut known = self.known();
@@ -94,8 +96,9 @@ impl CachedStore {
         Some(version)
     }
 
-    /// Reads the footers of older versions, as far as they are here. If one of them is Parquet, that of the
-    /// newest version is needed too, and is fetched.
+    /// Loads the footers of older versions, as far as they are cached. If any of these is Parquet, the footer of the
+    /// newest
+    /// version is needed too, and is fetched.
     async fn read_footers(&self, older: &[Arc<Version>], newest: Option<&Arc<Version>>) -> Result<()> {
         for version in older {
             version.content.examine();
@@ -115,6 +118,7 @@ impl CachedStore {
             };
             self.note_bounds(version, PartBounds::read(size, last).await?);
         }
+
         let is_needed = older.iter().any(|version| version.parquet().is_some());
         if let Some(newest) = newest.filter(|newest| is_needed && newest.content.bounds.get().is_none()) {
             let bounds = PartBounds::read(newest.meta.size, |len| self.fetch_last(newest, len)).await?;
@@ -123,8 +127,9 @@ impl CachedStore {
         Ok(())
     }
 
-    /// Keeps what a footer says. One that is not here counts as lost only when nobody reads its version any more,
-    /// because an answer that the store began before the change may still bring it.
+    /// Stores the offsets from a footer. A footer that is not cached only counts as lost once its version is idle,
+    /// because a
+    /// download from before the replacement may still deliver it.
     fn note_bounds(&self, version: &Version, bounds: Option<PartBounds>) {
         let is_unread = self.now().saturating_sub(version.content.used()) >= QUIET;
         if let Some(bounds) = bounds.or_else(|| is_unread.then(PartBounds::default)) {
@@ -133,7 +138,7 @@ impl CachedStore {
         }
     }
 
-    /// Returns the last bytes of a version. `None` if it has been replaced already.
+    /// Returns the last bytes of a version, or `None` if the version has already been replaced.
     async fn fetch_last(&self, version: &Arc<Version>, len: u64) -> Result<Option<Bytes>> {
         let size = version.meta.size;
         let copy = self.copy(version).await;

@@ -1,4 +1,4 @@
-//! `Upload`: an upload in parts, which replaces an object when it is complete.
+//! `Upload`: a multipart upload through a `CachedStore`.
 
 use async_trait::async_trait;
 use object_store::path::Path;
@@ -6,7 +6,7 @@ use object_store::{MultipartUpload, PutPayload, PutResult, Result, UploadPart};
 
 use crate::store::CachedStore;
 
-/// Wraps an upload, and tells the store when the object was replaced.
+/// Wraps an upload, and invalidates the cached version when the upload completes.
 #[derive(Debug)]
 pub(crate) struct Upload {
     pub(crate) inner: Box<dyn MultipartUpload>,

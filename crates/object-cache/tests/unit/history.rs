@@ -1,4 +1,4 @@
-//! Tests which version a request gets. Times are in seconds.
+//! Tests of the rules that select a version for a request. Times are in seconds.
 
 use buckets::ObjectHeaders;
 
