@@ -10,21 +10,21 @@ const FREE_MAX: usize = 64;
 
 /// Cloning is cheap, and the clones share their buffers.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Buffers {
+pub(crate) struct BufferPool {
     free: Arc<Mutex<Vec<Vec<u8>>>>,
 }
 
 /// A buffer that returns to the pool when the last `Bytes` that refers to it is dropped.
-struct Lent {
+struct PooledBuffer {
     buffer: Vec<u8>,
     len: usize,
-    home: Buffers,
+    pool: BufferPool,
 }
 
-impl Buffers {
+impl BufferPool {
     /// Returns the bytes that `fill` writes into a buffer of this length. The buffer contains old data, so
     /// `fill` must write all of it, or fail.
-    pub(crate) fn filled<E>(
+    pub(crate) fn fill<E>(
         &self,
         len: usize,
         fill: impl FnOnce(&mut [u8]) -> Result<(), E>,
@@ -34,19 +34,19 @@ impl Buffers {
             buffer.resize(len, 0);
         }
         fill(buffer.get_mut(..len).unwrap_or_default())?;
-        Ok(Bytes::from_owner(Lent { buffer, len, home: self.clone() }))
+        Ok(Bytes::from_owner(PooledBuffer { buffer, len, pool: self.clone() }))
     }
 }
 
-impl AsRef<[u8]> for Lent {
+impl AsRef<[u8]> for PooledBuffer {
     fn as_ref(&self) -> &[u8] {
         self.buffer.get(..self.len).unwrap_or_default()
     }
 }
 
-impl Drop for Lent {
+impl Drop for PooledBuffer {
     fn drop(&mut self) {
-        let mut free = locked(&self.home.free);
+        let mut free = locked(&self.pool.free);
         if free.len() < FREE_MAX {
             free.push(std::mem::take(&mut self.buffer));
         }
@@ -59,10 +59,10 @@ mod tests {
 
     #[test]
     fn a_buffer_comes_back_when_its_last_part_is_gone() {
-        let buffers = Buffers::default();
+        let buffers = BufferPool::default();
         let fill = |byte: u8| {
-            let filled = buffers.filled(4, |room| {
-                room.fill(byte);
+            let filled = buffers.fill(4, |buffer| {
+                buffer.fill(byte);
                 Ok::<(), ()>(())
             });
             filled.unwrap()

@@ -12,29 +12,29 @@ use std::time::UNIX_EPOCH;
 
 use host::{Clock, DirLock, Disk, File, LockError, locked};
 
-use crate::buffers::Buffers;
-use crate::entry::{Entry, Identity, NAME_LEN, Use, used};
+use crate::buffers::BufferPool;
+use crate::entry::{Entry, Identity, NAME_LEN, Usage, usage_after_read};
+use crate::eviction::{EntryInfo, Eviction, PAGE_BYTES, disk_usage_of, victims};
 use crate::hot_blocks::HotBlocks;
-use crate::journal::{Journal, Noted};
-use crate::room::{Eviction, Held, PAGE_BYTES, room_of, victims};
+use crate::journal::{Journal, JournalLine};
 use crate::sizes::BLOCK_BYTES;
 
 /// The default of `free_bytes_min`. On a small disk, a tenth of the disk applies instead. The extra byte distinguishes
 /// the default from an explicit 1 GiB, which applies on every disk.
 const FREE_BYTES_MIN: u64 = (1 << 30) + 1;
-const SMALL_DISK_SHARE: u64 = 10;
+const SMALL_DISK_DIVISOR: u64 = 10;
 
 /// The journal gets 1/32 of the cache, but no more than it needs for a full object table.
-const JOURNAL_SHARE: u64 = 32;
+const JOURNAL_DIVISOR: u64 = 32;
 const JOURNAL_BYTES_MAX: u64 = 64 << 20;
 
 /// Entries leave this much additional disk space free, or 1/64 of a small disk, so that the journal can still grow when
 /// they have filled the disk.
 const MARGIN_BYTES: u64 = 1 << 20;
-const MARGIN_SHARE: u64 = 64;
+const MARGIN_DIVISOR: u64 = 64;
 
 /// How many existing entries are scanned before `open` returns. A background thread scans the rest.
-const COUNTED_AT_ONCE: usize = 1_000;
+const SCANNED_AT_OPEN: usize = 1_000;
 
 /// The disk space limits of a cache.
 #[derive(Clone, Debug)]
@@ -80,13 +80,13 @@ pub struct Cache {
 /// The thread that scans the entries left by earlier processes. Dropping it stops the scan.
 #[derive(Debug)]
 struct ScanThread {
-    is_over: Arc<AtomicBool>,
+    should_stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Drop for ScanThread {
     fn drop(&mut self) {
-        self.is_over.store(true, Ordering::Relaxed);
+        self.should_stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
             // A thread that panicked has ended too.
             let _ended = thread.join();
@@ -100,7 +100,7 @@ pub(crate) struct Shared {
     pub(crate) clock: Clock,
     options: CacheOptions,
     entries: Mutex<Entries>,
-    pub(crate) buffers: Buffers,
+    pub(crate) buffers: BufferPool,
     source_bytes: AtomicU64,
     /// The current limit. It starts as `options.bytes_max`.
     bytes_max: AtomicU64,
@@ -114,26 +114,26 @@ pub(crate) struct Shared {
 /// The in-memory index of all entries.
 #[derive(Debug, Default)]
 struct Entries {
-    by_name: HashMap<String, Held>,
+    by_name: HashMap<String, EntryInfo>,
     /// The total of the cached bytes.
     bytes: u64,
     /// The disk space that the entries use.
-    room: u64,
+    disk_bytes: u64,
     /// The disk space that is reserved for running writes.
-    promised: u64,
+    reserved_bytes: u64,
     /// Entries that were removed while being read. Their files use disk space until they are closed.
-    leaving: Vec<(Weak<Entry>, u64)>,
+    removed_but_open: Vec<(Weak<Entry>, u64)>,
     /// Whether the startup scan has finished. Until then the free space is unknown, so nothing new is cached.
-    are_counted: bool,
+    is_scanned: bool,
 }
 
-fn held(entry: &Entry) -> io::Result<Held> {
+fn read_entry_info(entry: &Entry) -> io::Result<EntryInfo> {
     let object = entry.identity.object();
     let size = entry.identity.size;
-    let bytes = entry.held_bytes()?;
+    let bytes = entry.count_cached_bytes()?;
     let usage = entry.last_use()?;
     let verified = entry.verified.clone();
-    Ok(Held { object, size, bytes, usage, entry: Weak::new(), verified, blocks: HotBlocks::default() })
+    Ok(EntryInfo { object, size, bytes, usage, entry: Weak::new(), verified, blocks: HotBlocks::default() })
 }
 
 impl Cache {
@@ -150,12 +150,13 @@ impl Cache {
     pub(crate) fn open_on(disk: Disk, clock: Clock, options: CacheOptions) -> io::Result<Cache> {
         let lock = disk.lock_tree(Path::new("LOCK")).map_err(|error| match error {
             LockError::Io(error) => error,
-            held @ LockError::Held { .. } => {
-                io::Error::new(io::ErrorKind::WouldBlock, format!("{}: {held}", disk.root().display()))
-            }
+            locked_by_other @ LockError::Held { .. } => io::Error::new(
+                io::ErrorKind::WouldBlock,
+                format!("{}: {locked_by_other}", disk.root().display()),
+            ),
         })?;
 
-        let journal = Journal::open(&disk, journal_room(options.bytes_max), unix_s(&clock))?;
+        let journal = Journal::open(&disk, journal_bytes_max(options.bytes_max), unix_s(&clock))?;
         let mut names = entry_names(&disk)?;
         let shared = Shared {
             journal,
@@ -165,34 +166,34 @@ impl Cache {
             bytes_max: AtomicU64::new(options.bytes_max),
             options,
             entries: Mutex::default(),
-            buffers: Buffers::default(),
+            buffers: BufferPool::default(),
             source_bytes: AtomicU64::new(0),
             local_bytes: AtomicU64::new(0),
             _lock: lock,
         };
         let shared = Arc::new(shared);
 
-        let is_over = Arc::new(AtomicBool::new(false));
-        let others = names.split_off(names.len().min(COUNTED_AT_ONCE));
-        shared.count(names, &is_over, others.is_empty());
+        let should_stop = Arc::new(AtomicBool::new(false));
+        let others = names.split_off(names.len().min(SCANNED_AT_OPEN));
+        shared.scan(names, &should_stop, others.is_empty());
 
-        let looked = Arc::clone(&shared);
-        let is_ended = Arc::clone(&is_over);
+        let scan_shared = Arc::clone(&shared);
+        let scan_should_stop = Arc::clone(&should_stop);
         let thread = std::thread::Builder::new().name("object-cache".to_owned());
-        let thread =
-            (!others.is_empty()).then(|| thread.spawn(move || looked.count(others, &is_ended, true)));
-        Ok(Cache { _scan: Arc::new(ScanThread { is_over, thread: thread.transpose()? }), shared })
+        let thread = (!others.is_empty())
+            .then(|| thread.spawn(move || scan_shared.scan(others, &scan_should_stop, true)));
+        Ok(Cache { _scan: Arc::new(ScanThread { should_stop, thread: thread.transpose()? }), shared })
     }
 
     /// Changes the size limit. Any excess is evicted at once, which blocks the thread.
     pub fn set_bytes_max(&self, bytes_max: u64) {
         self.shared.bytes_max.store(bytes_max, Ordering::Relaxed);
-        self.shared.make_room(&mut self.shared.entries(), "", 0);
+        self.shared.make_space(&mut self.shared.entries(), "", 0);
     }
 
     /// Returns true if this many bytes can be written to the cache's disk without going below `free_bytes_min`.
     pub fn has_free(&self, bytes: u64) -> bool {
-        self.shared.lacking_on_disk(bytes, 0) == 0
+        self.shared.disk_shortfall(bytes, 0) == 0
     }
 
     /// Removes all versions of the objects whose keys match `is_unwanted`. `store` is the name of a
@@ -225,7 +226,7 @@ impl Cache {
             source_bytes: self.shared.source_bytes.load(Ordering::Relaxed),
             local_bytes: self.shared.local_bytes.load(Ordering::Relaxed),
             held_bytes: entries.bytes,
-            disk_bytes: entries.room,
+            disk_bytes: entries.disk_bytes,
         }
     }
 
@@ -234,24 +235,24 @@ impl Cache {
     }
 
     /// Returns the journal's lines about a store, oldest first.
-    pub(crate) fn noted(&self, store: &str) -> Vec<Noted> {
+    pub(crate) fn journal_lines(&self, store: &str) -> Vec<JournalLine> {
         self.shared.journal.read(store)
     }
 
     /// Appends a line to the journal, and compacts a full journal in the background.
-    pub(crate) fn note(&self, noted: &Noted) {
-        let most = journal_room(self.shared.bytes_max.load(Ordering::Relaxed));
-        if self.shared.journal.note(noted, most, || self.has_free(PAGE_BYTES)) {
+    pub(crate) fn append_to_journal(&self, line: &JournalLine) {
+        let bytes_max = journal_bytes_max(self.shared.bytes_max.load(Ordering::Relaxed));
+        if self.shared.journal.append(line, bytes_max, || self.has_free(PAGE_BYTES)) {
             let cache = self.clone();
-            tokio::task::spawn_blocking(move || cache.shared.journal.shorten(most, cache.unix_s()));
+            tokio::task::spawn_blocking(move || cache.shared.journal.compact(bytes_max, cache.unix_s()));
         }
     }
 
-    pub(crate) fn count_source(&self, bytes: usize) {
+    pub(crate) fn count_source_bytes(&self, bytes: usize) {
         self.shared.source_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    pub(crate) fn count_local(&self, bytes: usize) {
+    pub(crate) fn count_local_bytes(&self, bytes: usize) {
         self.shared.local_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
@@ -260,66 +261,70 @@ impl Cache {
     pub(crate) fn entry(&self, identity: &Identity) -> Option<Arc<Entry>> {
         let name = identity.name();
         let mut entries = self.shared.entries();
-        let open = entries.by_name.get(&name).and_then(|held| held.entry.upgrade());
-        if let Some(entry) = open.filter(|entry| !entry.is_gone()) {
+        let open = entries.by_name.get(&name).and_then(|info| info.entry.upgrade());
+        if let Some(entry) = open.filter(|entry| !entry.is_retired()) {
             return Some(entry);
         }
 
-        let mut found = self.shared.find_or_make(&mut entries, identity, &name)?;
-        found.verified = entries.by_name.get(&name).map(|held| held.verified.clone()).unwrap_or_default();
-        let held = held(&found).ok()?;
+        let mut found = self.shared.open_or_create(&mut entries, identity, &name)?;
+        found.verified = entries.by_name.get(&name).map(|info| info.verified.clone()).unwrap_or_default();
+        let info = read_entry_info(&found).ok()?;
         let entry = Arc::new(found);
-        let blocks = entries.take(&name).map(|known| known.blocks).unwrap_or_default();
-        entries.put(name, Held { entry: Arc::downgrade(&entry), blocks, ..held });
+        let blocks = entries.remove(&name).map(|old_info| old_info.blocks).unwrap_or_default();
+        entries.insert(name, EntryInfo { entry: Arc::downgrade(&entry), blocks, ..info });
         Some(entry)
     }
 
     /// Records a read of a range, for the order of eviction. Only opening an entry does not count as a use.
-    pub(crate) fn note_use(&self, entry: &Entry, range: &Range<u64>) {
+    pub(crate) fn record_use(&self, entry: &Entry, range: &Range<u64>) {
         let now_s = self.unix_s();
         let mut entries = self.shared.entries();
-        let Some(held) = entries.by_name.get_mut(&entry.name) else { return };
-        held.blocks.note_read(range, now_s);
-        if let Some(usage) = used(held.usage, now_s) {
-            held.usage = usage;
+        let Some(info) = entries.by_name.get_mut(&entry.name) else { return };
+        info.blocks.record_read(range, now_s);
+        if let Some(usage) = usage_after_read(info.usage, now_s) {
+            info.usage = usage;
             // A failure only affects the order of eviction.
-            let _unnoted = entry.note_use(usage);
+            let _harmless = entry.record_use(usage);
         }
     }
 
     /// Records that an entry's object was just written. The entry becomes recent, but its number of uses stays.
-    pub(crate) fn note_written(&self, entry: &Entry) {
-        if let Some(held) = self.shared.entries().by_name.get_mut(&entry.name) {
-            held.usage = Use { last_s: self.unix_s(), ..held.usage };
-            let _unnoted = entry.note_use(held.usage);
+    pub(crate) fn record_written(&self, entry: &Entry) {
+        if let Some(info) = self.shared.entries().by_name.get_mut(&entry.name) {
+            info.usage = Usage { last_s: self.unix_s(), ..info.usage };
+            let _harmless = entry.record_use(info.usage);
         }
     }
 
     /// Writes whole blocks to an entry, and evicts others to make space. Returns true if the blocks were cached. One
     /// object
     /// can take at most half of the cache.
-    pub(crate) fn keep(&self, entry: &Entry, at: u64, bytes: &[u8]) -> bool {
-        let room = room_of(entry.identity.size, bytes.len() as u64) - room_of(entry.identity.size, 0);
+    pub(crate) fn write_blocks(&self, entry: &Entry, at: u64, bytes: &[u8]) -> bool {
+        let disk_bytes =
+            disk_usage_of(entry.identity.size, bytes.len() as u64) - disk_usage_of(entry.identity.size, 0);
         let mut entries = self.shared.entries();
         let half = self.shared.bytes_max.load(Ordering::Relaxed) / 2;
         let is_too_large =
-            entries.by_name.get(&entry.name).is_none_or(|held| held.bytes + bytes.len() as u64 > half);
-        if entry.is_gone() || is_too_large || !self.shared.make_room(&mut entries, &entry.name, room) {
+            entries.by_name.get(&entry.name).is_none_or(|info| info.bytes + bytes.len() as u64 > half);
+        if entry.is_retired()
+            || is_too_large
+            || !self.shared.make_space(&mut entries, &entry.name, disk_bytes)
+        {
             return false;
         }
-        entries.promised += room;
+        entries.reserved_bytes += disk_bytes;
         drop(entries);
 
         let written = entry.write(at, bytes);
         let mut entries = self.shared.entries();
-        entries.promised -= room;
+        entries.reserved_bytes -= disk_bytes;
         let Ok(new) = written else {
             // The disk is full or failing. This reader continues without the entry, and the next reader retries.
-            entry.give_up();
+            entry.retire();
             return false;
         };
-        if let Some(held) = entries.take(&entry.name) {
-            entries.put(entry.name.clone(), Held { bytes: held.bytes + new, ..held });
+        if let Some(info) = entries.remove(&entry.name) {
+            entries.insert(entry.name.clone(), EntryInfo { bytes: info.bytes + new, ..info });
         }
         true
     }
@@ -330,19 +335,19 @@ impl Shared {
         locked(&self.entries)
     }
 
-    fn find_or_make(&self, entries: &mut Entries, identity: &Identity, name: &str) -> Option<Entry> {
+    fn open_or_create(&self, entries: &mut Entries, identity: &Identity, name: &str) -> Option<Entry> {
         match Entry::open(&self.disk, name) {
             Ok(entry) if entry.identity == *identity => return Some(entry),
-            Err(error) if error.kind() == NotFound => drop(entries.take(name)),
+            Err(error) if error.kind() == NotFound => drop(entries.remove(name)),
             // The entry is corrupt, or a crash left it incomplete.
             _ => self.remove(entries, name).ok()?,
         }
 
-        if !self.make_room(entries, name, room_of(identity.size, 0)) {
+        if !self.make_space(entries, name, disk_usage_of(identity.size, 0)) {
             return None;
         }
         let failed = |error: &io::Error| {
-            let _was_not_made = self.disk.remove_file(Path::new(name));
+            let _may_not_exist = self.disk.remove_file(Path::new(name));
             if error.kind() != InvalidInput && !self.has_warned.swap(true, Ordering::Relaxed) {
                 tracing::warn!(%error, "the bucket cache cannot store objects, so every read goes to the bucket");
             }
@@ -351,19 +356,19 @@ impl Shared {
     }
 
     /// Evicts other entries until `bytes` more fit for the entry `name`. Returns true if they fit.
-    fn make_room(&self, entries: &mut Entries, name: &str, bytes: u64) -> bool {
-        if !entries.are_counted {
+    fn make_space(&self, entries: &mut Entries, name: &str, bytes: u64) -> bool {
+        if !entries.is_scanned {
             return false;
         }
 
-        let most = self.bytes_max.load(Ordering::Relaxed);
-        let lacking = |entries: &mut Entries| {
-            let taken = entries.room + entries.leaving_bytes();
-            let coming = entries.promised + bytes;
-            let over = (taken + coming + journal_room(most)).saturating_sub(most);
-            over.max(self.lacking_on_disk(coming, MARGIN_BYTES))
+        let bytes_max = self.bytes_max.load(Ordering::Relaxed);
+        let shortfall = |entries: &mut Entries| {
+            let taken = entries.disk_bytes + entries.removed_but_open_bytes();
+            let incoming = entries.reserved_bytes + bytes;
+            let over = (taken + incoming + journal_bytes_max(bytes_max)).saturating_sub(bytes_max);
+            over.max(self.disk_shortfall(incoming, MARGIN_BYTES))
         };
-        let missing = lacking(entries);
+        let missing = shortfall(entries);
         if missing == 0 {
             return true;
         }
@@ -371,23 +376,23 @@ impl Shared {
         // Free an extra 5%, because selecting the victims has to examine all entries.
         let others = entries.by_name.iter().filter(|(other, _)| *other != name);
         for (name, eviction) in
-            victims(others, missing + entries.room / 20, entries.room, unix_s(&self.clock))
+            victims(others, missing + entries.disk_bytes / 20, entries.disk_bytes, unix_s(&self.clock))
         {
             if eviction == Eviction::Whole || self.evict_cold_blocks(entries, &name).is_err() {
                 // If the file cannot be removed, the next start finds it again.
                 let _stays = self.remove(entries, &name);
             }
         }
-        lacking(entries) == 0
+        shortfall(entries) == 0
     }
 
     /// Replaces an entry's file with one that has only its hot blocks. Punching holes instead could change bytes that
     /// a socket is still sending.
     fn evict_cold_blocks(&self, entries: &mut Entries, name: &str) -> io::Result<()> {
         let old = Entry::open(&self.disk, name)?;
-        let known = entries.by_name.get_mut(name).ok_or(NotFound)?;
-        let usage = known.usage;
-        let blocks = std::mem::take(&mut known.blocks);
+        let old_info = entries.by_name.get_mut(name).ok_or(NotFound)?;
+        let usage = old_info.usage;
+        let blocks = std::mem::take(&mut old_info.blocks);
         self.remove(entries, name)?;
 
         let new = Entry::create(&self.disk, &old.identity)?;
@@ -400,15 +405,15 @@ impl Shared {
             }
         }
 
-        new.note_use(usage)?;
-        entries.put(name.to_owned(), Held { blocks, ..held(&new)? });
+        new.record_use(usage)?;
+        entries.insert(name.to_owned(), EntryInfo { blocks, ..read_entry_info(&new)? });
         Ok(())
     }
 
     /// Adds existing files to the index, and deletes invalid ones. After the last batch, evicts down to the limit.
-    fn count(&self, names: Vec<String>, is_over: &AtomicBool, are_last: bool) {
+    fn scan(&self, names: Vec<String>, should_stop: &AtomicBool, is_last_batch: bool) {
         for name in names {
-            if is_over.load(Ordering::Relaxed) {
+            if should_stop.load(Ordering::Relaxed) {
                 return;
             }
             // The lock keeps others from creating or removing the entry meanwhile.
@@ -416,8 +421,8 @@ impl Shared {
             if entries.by_name.contains_key(&name) {
                 continue;
             }
-            match Entry::open(&self.disk, &name).and_then(|entry| held(&entry)) {
-                Ok(held) => entries.put(name, held),
+            match Entry::open(&self.disk, &name).and_then(|entry| read_entry_info(&entry)) {
+                Ok(info) => entries.insert(name, info),
                 Err(error) if matches!(error.kind(), InvalidData | UnexpectedEof) => {
                     let _stays = self.disk.remove_file(Path::new(&name));
                 }
@@ -426,49 +431,49 @@ impl Shared {
         }
 
         let mut entries = self.entries();
-        entries.are_counted = are_last;
-        self.make_room(&mut entries, "", 0);
+        entries.is_scanned = is_last_batch;
+        self.make_space(&mut entries, "", 0);
     }
 
     fn remove(&self, entries: &mut Entries, name: &str) -> io::Result<()> {
-        if let Some(held) = entries.take(name)
-            && let Some(entry) = held.entry.upgrade()
+        if let Some(info) = entries.remove(name)
+            && let Some(entry) = info.entry.upgrade()
         {
-            entry.give_up();
-            entries.leaving.push((Arc::downgrade(&entry), held.room()));
+            entry.retire();
+            entries.removed_but_open.push((Arc::downgrade(&entry), info.disk_usage()));
         }
         self.disk.remove_file(Path::new(name))
     }
 
     /// Returns how many bytes must be freed on the disk so that `bytes` and a margin fit.
-    fn lacking_on_disk(&self, bytes: u64, margin: u64) -> u64 {
+    fn disk_shortfall(&self, bytes: u64, margin: u64) -> u64 {
         let Ok(space) = self.disk.space() else { return 0 };
         let floor = self.options.free_bytes_min;
         // The default is too large for a small disk, where nothing would ever be cached.
-        let floor = if floor == FREE_BYTES_MIN { floor.min(space.total / SMALL_DISK_SHARE) } else { floor };
-        floor.saturating_add(bytes + margin.min(space.total / MARGIN_SHARE)).saturating_sub(space.free)
+        let floor = if floor == FREE_BYTES_MIN { floor.min(space.total / SMALL_DISK_DIVISOR) } else { floor };
+        floor.saturating_add(bytes + margin.min(space.total / MARGIN_DIVISOR)).saturating_sub(space.free)
     }
 }
 
 impl Entries {
     /// Returns the disk space of the files that were removed, but are still open.
-    fn leaving_bytes(&mut self) -> u64 {
-        self.leaving.retain(|(entry, _)| entry.strong_count() > 0);
-        self.leaving.iter().map(|(_, bytes)| bytes).sum()
+    fn removed_but_open_bytes(&mut self) -> u64 {
+        self.removed_but_open.retain(|(entry, _)| entry.strong_count() > 0);
+        self.removed_but_open.iter().map(|(_, bytes)| bytes).sum()
     }
 
-    fn put(&mut self, name: String, held: Held) {
-        self.take(&name);
-        self.bytes += held.bytes;
-        self.room += held.room();
-        self.by_name.insert(name, held);
+    fn insert(&mut self, name: String, info: EntryInfo) {
+        self.remove(&name);
+        self.bytes += info.bytes;
+        self.disk_bytes += info.disk_usage();
+        self.by_name.insert(name, info);
     }
 
-    fn take(&mut self, name: &str) -> Option<Held> {
-        let held = self.by_name.remove(name)?;
-        self.bytes -= held.bytes;
-        self.room -= held.room();
-        Some(held)
+    fn remove(&mut self, name: &str) -> Option<EntryInfo> {
+        let info = self.by_name.remove(name)?;
+        self.bytes -= info.bytes;
+        self.disk_bytes -= info.disk_usage();
+        Some(info)
     }
 }
 
@@ -476,8 +481,8 @@ fn unix_s(clock: &Clock) -> u64 {
     clock.wall().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }
 
-fn journal_room(bytes_max: u64) -> u64 {
-    (bytes_max / JOURNAL_SHARE).min(JOURNAL_BYTES_MAX)
+fn journal_bytes_max(bytes_max: u64) -> u64 {
+    (bytes_max / JOURNAL_DIVISOR).min(JOURNAL_BYTES_MAX)
 }
 
 /// Returns the names of all entries. The lock, the journal and foreign files have other names.
@@ -504,8 +509,8 @@ mod tests {
     fn read(cache: &Cache, clock: &ManualClock, key: &str) -> Arc<Entry> {
         let identity = identity(key, 3);
         let entry = cache.entry(&identity).unwrap();
-        cache.note_use(&entry, &(0..identity.size));
-        cache.keep(&entry, 0, &vec![7; usize::try_from(3 * BLOCK_BYTES).unwrap()]);
+        cache.record_use(&entry, &(0..identity.size));
+        cache.write_blocks(&entry, 0, &vec![7; usize::try_from(3 * BLOCK_BYTES).unwrap()]);
         clock.advance(Duration::from_mins(1));
         entry
     }
@@ -518,10 +523,10 @@ mod tests {
         let read = |key: &str| read(&cache, &clock, key);
         let open = read("open");
         for number in 0..9 {
-            cache.note_use(&open, &(0..1));
+            cache.record_use(&open, &(0..1));
             read(&format!("scan {number}"));
         }
-        assert!(!open.is_gone());
+        assert!(!open.is_retired());
     }
 
     #[test]
@@ -537,25 +542,26 @@ mod tests {
         assert_eq!(cache.counters().held_bytes, 6 * BLOCK_BYTES);
         read("scan 2");
         assert!(
-            old.is_gone()
-                && old.read(File::read_exact_at, &Buffers::default(), 0, 9).unwrap().unwrap() == vec![7; 9]
+            old.is_retired()
+                && old.read(File::read_exact_at, &BufferPool::default(), 0, 9).unwrap().unwrap()
+                    == vec![7; 9]
         );
         assert_eq!(cache.counters().held_bytes, 3 * BLOCK_BYTES, "the first scan still takes its room");
         drop(old);
         read("scan 2");
         assert_eq!(cache.counters().held_bytes, 6 * BLOCK_BYTES);
-        assert_eq!(read("dear").held_bytes().unwrap(), 3 * BLOCK_BYTES);
+        assert_eq!(read("dear").count_cached_bytes().unwrap(), 3 * BLOCK_BYTES);
 
         let huge = identity("huge", 50);
         let entry = cache.entry(&huge).unwrap();
         let block = vec![7; usize::try_from(BLOCK_BYTES).unwrap()];
-        let kept = (0..50).filter(|at| cache.keep(&entry, at * BLOCK_BYTES, &block)).count();
+        let kept = (0..50).filter(|at| cache.write_blocks(&entry, at * BLOCK_BYTES, &block)).count();
         assert_eq!(kept, 4, "half of the room is for others");
         drop(entry);
 
         drop(cache);
         let again = Cache::open_on(sim.disk(), clock.clock(), options).unwrap();
-        assert_eq!(again.entry(&identity("dear", 3)).unwrap().held_bytes().unwrap(), 3 * BLOCK_BYTES);
+        assert_eq!(again.entry(&identity("dear", 3)).unwrap().count_cached_bytes().unwrap(), 3 * BLOCK_BYTES);
     }
 
     #[test]
@@ -567,9 +573,9 @@ mod tests {
         let entries = || (0..8).map(|number| cache.entry(&identity(&format!("file {number}"), 10)).unwrap());
         let read_blocks = |blocks: Range<u64>| {
             for entry in entries() {
-                cache.note_use(&entry, &(blocks.start * BLOCK_BYTES..blocks.end * BLOCK_BYTES));
+                cache.record_use(&entry, &(blocks.start * BLOCK_BYTES..blocks.end * BLOCK_BYTES));
                 for block in blocks.clone() {
-                    assert!(cache.keep(&entry, block * BLOCK_BYTES, &content(block)));
+                    assert!(cache.write_blocks(&entry, block * BLOCK_BYTES, &content(block)));
                 }
             }
             clock.advance(Duration::from_mins(1));
@@ -579,7 +585,8 @@ mod tests {
         read_blocks(4..10);
         assert!(cache.counters().disk_bytes <= 40 * BLOCK_BYTES);
         for entry in entries() {
-            let hot = entry.read(File::read_exact_at, &Buffers::default(), 3 * BLOCK_BYTES, 4 * BLOCK_BYTES);
+            let hot =
+                entry.read(File::read_exact_at, &BufferPool::default(), 3 * BLOCK_BYTES, 4 * BLOCK_BYTES);
             assert_eq!(hot.unwrap().unwrap(), content(3));
         }
     }
@@ -596,7 +603,7 @@ mod tests {
         for number in 0..500 {
             let entry =
                 cache.entry(&Identity { size: 200, ..identity(&format!("tiny {number}"), 0) }).unwrap();
-            assert!(cache.keep(&entry, 0, &[7; 200]) && files() <= 1024 / 12);
+            assert!(cache.write_blocks(&entry, 0, &[7; 200]) && files() <= 1024 / 12);
         }
         assert!(files() > 60 && cache.counters().held_bytes == files() as u64 * 200);
         for number in 0..500 {

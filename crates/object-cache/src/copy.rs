@@ -11,8 +11,8 @@ use host::File;
 use object_store::ObjectMeta;
 use object_store::path::Path;
 
-use crate::buffers::Buffers;
-use crate::entry::{Entry, Map, ReadAt};
+use crate::buffers::BufferPool;
+use crate::entry::{Entry, FileMap, ReadAt};
 use crate::sizes::PIECE_BYTES;
 
 /// Finds existing local files that contain objects, so that they need not be downloaded.
@@ -30,7 +30,7 @@ pub trait Copies: fmt::Debug + Send + Sync + 'static {
 #[derive(Debug)]
 pub struct LocalCopy {
     file: File,
-    map: Map,
+    map: FileMap,
     /// The expected length and modification time, if the file may be overwritten in place.
     stamp: Option<(u64, SystemTime)>,
     _pin: Box<dyn Any + Send + Sync>,
@@ -39,7 +39,7 @@ pub struct LocalCopy {
 impl LocalCopy {
     /// Creates a copy. The pin is dropped after the last reader. An open file needs no pin against its deletion.
     pub fn new(file: File, pin: impl Any + Send + Sync) -> LocalCopy {
-        LocalCopy { file, map: Map::default(), stamp: None, _pin: Box::new(pin) }
+        LocalCopy { file, map: FileMap::default(), stamp: None, _pin: Box::new(pin) }
     }
 
     /// Creates a copy from a file that may be overwritten in place. The file is trusted while it has the size and
@@ -60,26 +60,26 @@ pub(crate) enum VersionCopy {
     Entry(Arc<Entry>),
     File(Arc<LocalCopy>),
     /// There is none: the cache has no space, or the version has no ETag.
-    Nowhere,
+    Uncached,
 }
 
 impl VersionCopy {
-    pub(crate) fn is_whole(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         match self {
-            VersionCopy::Entry(entry) => entry.is_whole(),
+            VersionCopy::Entry(entry) => entry.is_complete(),
             VersionCopy::File(_) => true,
-            VersionCopy::Nowhere => false,
+            VersionCopy::Uncached => false,
         }
     }
 
-    pub(crate) fn is_gone(&self) -> bool {
-        matches!(self, VersionCopy::Entry(entry) if entry.is_gone())
+    pub(crate) fn is_retired(&self) -> bool {
+        matches!(self, VersionCopy::Entry(entry) if entry.is_retired())
     }
 
     /// Returns the cache entry, if it still accepts writes.
     pub(crate) fn entry(&self) -> Option<&Arc<Entry>> {
         match self {
-            VersionCopy::Entry(entry) if !entry.is_gone() => Some(entry),
+            VersionCopy::Entry(entry) if !entry.is_retired() => Some(entry),
             _ => None,
         }
     }
@@ -88,7 +88,7 @@ impl VersionCopy {
     pub(crate) fn read(
         &self,
         read: ReadAt,
-        buffers: &Buffers,
+        buffers: &BufferPool,
         at: u64,
         end: u64,
     ) -> io::Result<Option<Bytes>> {
@@ -96,18 +96,18 @@ impl VersionCopy {
             VersionCopy::Entry(entry) => entry.read(read, buffers, at, end),
             VersionCopy::File(copy) => {
                 let len = usize::try_from((end - at).min(PIECE_BYTES)).unwrap_or_default();
-                let piece = buffers.filled(len, |room| read(&copy.file, room, at));
+                let piece = buffers.fill(len, |buffer| read(&copy.file, buffer, at));
                 if copy.is_changed() { Ok(None) } else { piece.map(Some) }
             }
-            VersionCopy::Nowhere => Ok(None),
+            VersionCopy::Uncached => Ok(None),
         }
     }
 
     /// Returns a prefix of the range memory-mapped, if a zero-copy send is possible. `size` is the size of the object.
-    pub(crate) fn sendable(&self, size: u64, range: Range<u64>) -> Option<Bytes> {
+    pub(crate) fn mapped_bytes(&self, size: u64, range: Range<u64>) -> Option<Bytes> {
         match self {
             VersionCopy::Entry(entry) => {
-                Some(Bytes::from_owner(Sent(entry.sendable(range)?, Arc::clone(entry))))
+                Some(Bytes::from_owner(PinnedBytes(entry.mapped_bytes(range)?, Arc::clone(entry))))
             }
             VersionCopy::File(copy) if copy.stamp.is_none() => copy.map.part(&copy.file, size, range).ok()?,
             _ => None,
@@ -116,9 +116,9 @@ impl VersionCopy {
 }
 
 /// Mapped bytes that keep their entry open until they are sent, because the file uses disk space until then.
-struct Sent(Bytes, #[expect(dead_code, reason = "it is only held")] Arc<Entry>);
+struct PinnedBytes(Bytes, #[expect(dead_code, reason = "it is only held")] Arc<Entry>);
 
-impl AsRef<[u8]> for Sent {
+impl AsRef<[u8]> for PinnedBytes {
     fn as_ref(&self) -> &[u8] {
         &self.0
     }

@@ -12,10 +12,10 @@ use bytes::Bytes;
 use host::{Disk, File, locked};
 use serde::{Deserialize, Serialize};
 
-use crate::buffers::Buffers;
+use crate::buffers::BufferPool;
 use crate::fetches::Fetches;
 use crate::sizes::{BLOCK_BYTES, PIECE_BYTES};
-use crate::verified::Verified;
+use crate::verified::VerifiedBlocks;
 
 /// The length of an entry's file name.
 pub(crate) const NAME_LEN: usize = 32;
@@ -23,17 +23,17 @@ pub(crate) const NAME_LEN: usize = 32;
 const MAGIC: &[u8; 8] = b"LHOBJ\0\0\x01";
 pub(crate) const HEADER_BYTES: u64 = 4096;
 /// The offset of the header field with the time of the last read and the number of uses.
-const USE_AT: u64 = HEADER_BYTES - 16;
+const USAGE_OFFSET: u64 = HEADER_BYTES - 16;
 /// The space for the header's JSON. It follows 16 bytes of magic number, length and checksum, and precedes 16 bytes
 /// of usage.
-const TEXT_BYTES_MAX: usize = 4096 - 16 - 16;
+const JSON_BYTES_MAX: usize = 4096 - 16 - 16;
 
 /// Requests that are fewer seconds apart than this are taken for one query, and count as one use.
-pub(crate) const QUERY_S: u64 = 10;
+pub(crate) const QUERY_GAP_S: u64 = 10;
 
 /// The bit of a checksum table slot that marks its block as present. The lower 32 bits are the block's CRC-32.
-const IS_HERE: u64 = 1 << 32;
-const SUM_BYTES: u64 = 8;
+const PRESENT_BIT: u64 = 1 << 32;
+const CHECKSUM_SLOT_BYTES: u64 = 8;
 
 /// Identifies the content of an entry. Equal identities mean equal bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,16 +66,16 @@ impl Identity {
 
 /// How recently and how often something was read. This decides the order of eviction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Use {
+pub(crate) struct Usage {
     /// The Unix time of the last use, in seconds.
     pub(crate) last_s: u64,
     pub(crate) times: u64,
 }
 
 /// Returns the usage after another read, or `None` if the read belongs to the previous use.
-pub(crate) fn used(before: Use, now_s: u64) -> Option<Use> {
-    let is_another = before.times == 0 || now_s.abs_diff(before.last_s) >= QUERY_S;
-    is_another.then(|| Use { last_s: now_s, times: before.times.saturating_add(1) })
+pub(crate) fn usage_after_read(before: Usage, now_s: u64) -> Option<Usage> {
+    let is_new_query = before.times == 0 || now_s.abs_diff(before.last_s) >= QUERY_GAP_S;
+    is_new_query.then(|| Usage { last_s: now_s, times: before.times.saturating_add(1) })
 }
 
 /// A positioned read: [`File::read_exact_at`], or [`File::read_cached_at`] where blocking is not allowed.
@@ -89,16 +89,16 @@ pub(crate) struct Entry {
     pub(crate) name: String,
     file: File,
     /// Whether the entry was evicted, or its file has failed. Current readers continue, but no more blocks are written.
-    is_gone: AtomicBool,
+    is_retired: AtomicBool,
     /// How many bytes are present. It is 0 until [`Entry::count_cached_bytes`] has run.
-    held: AtomicU64,
+    cached_bytes: AtomicU64,
     pub(crate) fetches: Arc<Fetches>,
     /// The owners that keep the entry open between requests.
     holders: Mutex<Vec<Weak<dyn Holder>>>,
     /// Serializes writes. Without it, concurrent writers spin in the kernel on the file's lock.
-    turn: Mutex<()>,
-    pub(crate) verified: Verified,
-    map: Map,
+    write_lock: Mutex<()>,
+    pub(crate) verified: VerifiedBlocks,
+    map: FileMap,
 }
 
 /// Keeps an entry open between requests.
@@ -109,9 +109,9 @@ pub(crate) trait Holder: Send + Sync {
 
 /// A lazily created memory map of a file, for zero-copy sends.
 #[derive(Debug, Default)]
-pub(crate) struct Map(OnceLock<Option<Bytes>>);
+pub(crate) struct FileMap(OnceLock<Option<Bytes>>);
 
-impl Map {
+impl FileMap {
     /// Returns a non-empty range of a file of length `len`, or `None` if the file cannot be mapped. Fails with
     /// `WouldBlock`
     /// if the range's first or last byte is not in the page cache, because the send would then block on the disk.
@@ -126,26 +126,26 @@ impl Map {
 
 impl Entry {
     fn new(file: File, identity: Identity) -> Entry {
-        let (is_gone, held, fetches, holders, turn, verified, map) = Default::default();
+        let (is_retired, cached_bytes, fetches, holders, write_lock, verified, map) = Default::default();
         let name = identity.name();
-        Entry { identity, name, file, is_gone, held, fetches, holders, turn, verified, map }
+        Entry { identity, name, file, is_retired, cached_bytes, fetches, holders, write_lock, verified, map }
     }
 
     /// Creates the file. Returns `InvalidInput` if the identity is too long for the header.
     pub(crate) fn create(disk: &Disk, identity: &Identity) -> io::Result<Entry> {
-        let text = serde_json::to_vec(identity)?;
-        if text.len() > TEXT_BYTES_MAX {
+        let json = serde_json::to_vec(identity)?;
+        if json.len() > JSON_BYTES_MAX {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "the object's key is too long"));
         }
 
         let file = disk.create_file(Path::new(&identity.name()))?;
         let entry = Entry::new(file, identity.clone());
-        entry.file.set_len(entry.data_at() + identity.size)?;
+        entry.file.set_len(entry.data_offset() + identity.size)?;
 
         let mut header = MAGIC.to_vec();
-        header.extend(u32::try_from(text.len()).unwrap_or(u32::MAX).to_le_bytes());
-        header.extend(crc32fast::hash(&text).to_le_bytes());
-        header.extend(text);
+        header.extend(u32::try_from(json.len()).unwrap_or(u32::MAX).to_le_bytes());
+        header.extend(crc32fast::hash(&json).to_le_bytes());
+        header.extend(json);
         entry.file.write_all_at(&header, 0)?;
         Ok(entry)
     }
@@ -156,8 +156,8 @@ impl Entry {
         let file = disk.edit_file(Path::new(name))?;
         let mut header = vec![0; cast(HEADER_BYTES)];
         file.read_exact_at(&mut header, 0)?;
-        let entry = Entry::new(file, serde_json::from_slice(text_of(&header).ok_or_else(no_entry)?)?);
-        let len = entry.data_at().saturating_add(entry.identity.size);
+        let entry = Entry::new(file, serde_json::from_slice(header_json(&header).ok_or_else(no_entry)?)?);
+        let len = entry.data_offset().saturating_add(entry.identity.size);
         if entry.name == name && entry.file.len()? == len { Ok(entry) } else { Err(no_entry()) }
     }
 
@@ -167,47 +167,48 @@ impl Entry {
     pub(crate) fn read(
         &self,
         read: ReadAt,
-        buffers: &Buffers,
+        buffers: &BufferPool,
         at: u64,
         end: u64,
     ) -> io::Result<Option<Bytes>> {
         let first = at / BLOCK_BYTES;
         let from = first * BLOCK_BYTES;
         let end = end.min(from + PIECE_BYTES);
-        let sums = self.sums(read, first..end.div_ceil(BLOCK_BYTES))?;
-        let blocks = sums.iter().take_while(|sum| **sum & IS_HERE != 0).count() as u64;
+        let checksums = self.checksums(read, first..end.div_ceil(BLOCK_BYTES))?;
+        let blocks = checksums.iter().take_while(|checksum| **checksum & PRESENT_BIT != 0).count() as u64;
         let to = (from + blocks * BLOCK_BYTES).min(self.identity.size);
         if to <= at {
             return Ok(None);
         }
 
-        let bytes = buffers.filled(cast(to - from), |room| read(&self.file, room, self.data_at() + from))?;
-        let mut sound = 0;
-        for (index, (block, sum)) in bytes.chunks(cast(BLOCK_BYTES)).zip(&sums).enumerate() {
-            if u64::from(crc32fast::hash(block)) | IS_HERE != *sum {
+        let bytes =
+            buffers.fill(cast(to - from), |buffer| read(&self.file, buffer, self.data_offset() + from))?;
+        let mut valid_bytes = 0;
+        for (index, (block, checksum)) in bytes.chunks(cast(BLOCK_BYTES)).zip(&checksums).enumerate() {
+            if u64::from(crc32fast::hash(block)) | PRESENT_BIT != *checksum {
                 self.verified.clear();
-                self.write_sums(first + index as u64, &[0])?;
+                self.write_checksums(first + index as u64, &[0])?;
                 break;
             }
-            sound += block.len();
+            valid_bytes += block.len();
         }
-        self.verified.add(cast(first)..cast(first) + sound.div_ceil(cast(BLOCK_BYTES)));
+        self.verified.add(cast(first)..cast(first) + valid_bytes.div_ceil(cast(BLOCK_BYTES)));
 
         let begin = cast(at - from);
-        let stop = sound.min(cast(end - from));
+        let stop = valid_bytes.min(cast(end - from));
         Ok((begin < stop).then(|| bytes.slice(begin..stop)))
     }
 
     /// Returns the already verified prefix of a range, memory-mapped for a zero-copy send. Returns `None` if the
     /// caller has
     /// to read the bytes instead.
-    pub(crate) fn sendable(&self, range: Range<u64>) -> Option<Bytes> {
+    pub(crate) fn mapped_bytes(&self, range: Range<u64>) -> Option<Bytes> {
         let blocks = cast(range.start / BLOCK_BYTES)..cast(range.end.div_ceil(BLOCK_BYTES));
-        let end = range.end.min(self.verified.end_in(&self.file, blocks) as u64 * BLOCK_BYTES);
-        let data_at = self.data_at();
+        let end = range.end.min(self.verified.prefix_end(&self.file, blocks) as u64 * BLOCK_BYTES);
+        let data_offset = self.data_offset();
         let range = Some(range.start..end).filter(|range| !range.is_empty())?;
-        let in_file = data_at + range.start..data_at + range.end;
-        let part = self.map.part(&self.file, data_at + self.identity.size, in_file);
+        let in_file = data_offset + range.start..data_offset + range.end;
+        let part = self.map.part(&self.file, data_offset + self.identity.size, in_file);
         // Bytes that come from the disk again may differ from those that were verified. Because of read-ahead, that
         // also applies to other blocks.
         part.inspect_err(|_| self.verified.clear()).ok()?
@@ -218,8 +219,9 @@ impl Entry {
     /// a block boundary.
     pub(crate) fn gap_end(&self, at: u64, end: u64) -> io::Result<u64> {
         let first = at / BLOCK_BYTES;
-        let sums = self.sums(File::read_exact_at, first..end.div_ceil(BLOCK_BYTES))?;
-        let blocks = sums.iter().skip(1).take_while(|sum| **sum & IS_HERE == 0).count() as u64 + 1;
+        let checksums = self.checksums(File::read_exact_at, first..end.div_ceil(BLOCK_BYTES))?;
+        let blocks =
+            checksums.iter().skip(1).take_while(|checksum| **checksum & PRESENT_BIT == 0).count() as u64 + 1;
         Ok(((first + blocks) * BLOCK_BYTES).min(self.identity.size))
     }
 
@@ -228,87 +230,88 @@ impl Entry {
         debug_assert!(at.is_multiple_of(BLOCK_BYTES), "a block starts at {at}");
         let first = at / BLOCK_BYTES;
         let blocks: Vec<&[u8]> = bytes.chunks(cast(BLOCK_BYTES)).collect();
-        let sums: Vec<u64> = blocks.iter().map(|block| u64::from(crc32fast::hash(block)) | IS_HERE).collect();
+        let checksums: Vec<u64> =
+            blocks.iter().map(|block| u64::from(crc32fast::hash(block)) | PRESENT_BIT).collect();
 
-        let _turn = locked(&self.turn);
-        let known = self.sums(File::read_exact_at, first..first + blocks.len() as u64)?;
-        let new = blocks.iter().zip(&known).filter(|(_, sum)| **sum & IS_HERE == 0);
+        let _write_guard = locked(&self.write_lock);
+        let stored = self.checksums(File::read_exact_at, first..first + blocks.len() as u64)?;
+        let new = blocks.iter().zip(&stored).filter(|(_, checksum)| **checksum & PRESENT_BIT == 0);
         let new_bytes = new.map(|(block, _)| block.len() as u64).sum();
-        self.file.write_all_at(bytes, self.data_at() + at)?;
-        self.write_sums(first, &sums)?;
-        self.held.fetch_add(new_bytes, Ordering::Relaxed);
+        self.file.write_all_at(bytes, self.data_offset() + at)?;
+        self.write_checksums(first, &checksums)?;
+        self.cached_bytes.fetch_add(new_bytes, Ordering::Relaxed);
         Ok(new_bytes)
     }
 
     /// Counts the bytes that are present.
-    pub(crate) fn held_bytes(&self) -> io::Result<u64> {
+    pub(crate) fn count_cached_bytes(&self) -> io::Result<u64> {
         let blocks = self.identity.size.div_ceil(BLOCK_BYTES);
-        let mut held = 0;
+        let mut cached_bytes = 0;
         for first in (0..blocks).step_by(8192) {
-            let sums = self.sums(File::read_exact_at, first..blocks.min(first + 8192))?;
-            held += sums.iter().filter(|sum| **sum & IS_HERE != 0).count() as u64;
+            let checksums = self.checksums(File::read_exact_at, first..blocks.min(first + 8192))?;
+            cached_bytes += checksums.iter().filter(|checksum| **checksum & PRESENT_BIT != 0).count() as u64;
         }
-        let held = (held * BLOCK_BYTES).min(self.identity.size);
-        self.held.store(held, Ordering::Relaxed);
-        Ok(held)
+        let cached_bytes = (cached_bytes * BLOCK_BYTES).min(self.identity.size);
+        self.cached_bytes.store(cached_bytes, Ordering::Relaxed);
+        Ok(cached_bytes)
     }
 
-    pub(crate) fn is_whole(&self) -> bool {
-        !self.is_gone() && self.held.load(Ordering::Relaxed) >= self.identity.size
+    pub(crate) fn is_complete(&self) -> bool {
+        !self.is_retired() && self.cached_bytes.load(Ordering::Relaxed) >= self.identity.size
     }
 
-    pub(crate) fn note_holder(&self, holder: &Arc<impl Holder + 'static>) {
+    pub(crate) fn add_holder(&self, holder: &Arc<impl Holder + 'static>) {
         let mut holders = locked(&self.holders);
         holders.retain(|holder| holder.strong_count() > 0);
         holders.push(Arc::downgrade(holder) as Weak<dyn Holder>);
     }
 
-    pub(crate) fn last_use(&self) -> io::Result<Use> {
+    pub(crate) fn last_use(&self) -> io::Result<Usage> {
         let mut bytes = [0; 16];
-        self.file.read_exact_at(&mut bytes, USE_AT)?;
-        let [last_s, times] = [0, 8].map(|at| number_at(&bytes, at));
-        Ok(Use { last_s, times })
+        self.file.read_exact_at(&mut bytes, USAGE_OFFSET)?;
+        let [last_s, times] = [0, 8].map(|at| u64_at(&bytes, at));
+        Ok(Usage { last_s, times })
     }
 
-    pub(crate) fn note_use(&self, usage: Use) -> io::Result<()> {
+    pub(crate) fn record_use(&self, usage: Usage) -> io::Result<()> {
         let bytes = [usage.last_s.to_le_bytes(), usage.times.to_le_bytes()].concat();
-        self.verified.write_beside(&self.file, &bytes, USE_AT)
+        self.verified.write_header(&self.file, &bytes, USAGE_OFFSET)
     }
 
-    pub(crate) fn is_gone(&self) -> bool {
-        self.is_gone.load(Ordering::Relaxed)
+    pub(crate) fn is_retired(&self) -> bool {
+        self.is_retired.load(Ordering::Relaxed)
     }
 
     /// Stops all further writes, and makes the holders close the entry.
-    pub(crate) fn give_up(&self) {
-        self.is_gone.store(true, Ordering::Relaxed);
+    pub(crate) fn retire(&self) {
+        self.is_retired.store(true, Ordering::Relaxed);
         let holders = std::mem::take(&mut *locked(&self.holders));
         holders.iter().filter_map(Weak::upgrade).for_each(|holder| holder.close());
     }
 
     /// Returns the file offset of the object's bytes, which follow the header and the checksum table.
-    fn data_at(&self) -> u64 {
+    fn data_offset(&self) -> u64 {
         HEADER_BYTES + table_bytes(self.identity.size)
     }
 
-    fn sums(&self, read: ReadAt, blocks: Range<u64>) -> io::Result<Vec<u64>> {
-        let mut bytes = vec![0; cast((blocks.end - blocks.start) * SUM_BYTES)];
-        read(&self.file, &mut bytes, HEADER_BYTES + blocks.start * SUM_BYTES)?;
-        Ok((0..bytes.len()).step_by(8).map(|at| number_at(&bytes, at)).collect())
+    fn checksums(&self, read: ReadAt, blocks: Range<u64>) -> io::Result<Vec<u64>> {
+        let mut bytes = vec![0; cast((blocks.end - blocks.start) * CHECKSUM_SLOT_BYTES)];
+        read(&self.file, &mut bytes, HEADER_BYTES + blocks.start * CHECKSUM_SLOT_BYTES)?;
+        Ok((0..bytes.len()).step_by(8).map(|at| u64_at(&bytes, at)).collect())
     }
 
-    fn write_sums(&self, first: u64, sums: &[u64]) -> io::Result<()> {
-        let bytes: Vec<u8> = sums.iter().flat_map(|sum| sum.to_le_bytes()).collect();
-        self.file.write_all_at(&bytes, HEADER_BYTES + first * SUM_BYTES)
+    fn write_checksums(&self, first: u64, checksums: &[u64]) -> io::Result<()> {
+        let bytes: Vec<u8> = checksums.iter().flat_map(|checksum| checksum.to_le_bytes()).collect();
+        self.file.write_all_at(&bytes, HEADER_BYTES + first * CHECKSUM_SLOT_BYTES)
     }
 }
 
 /// Returns the length of the checksum table for an object of this size.
 pub(crate) fn table_bytes(size: u64) -> u64 {
-    (size.div_ceil(BLOCK_BYTES) * SUM_BYTES).next_multiple_of(HEADER_BYTES)
+    (size.div_ceil(BLOCK_BYTES) * CHECKSUM_SLOT_BYTES).next_multiple_of(HEADER_BYTES)
 }
 
-fn number_at(bytes: &[u8], at: usize) -> u64 {
+fn u64_at(bytes: &[u8], at: usize) -> u64 {
     let bytes = bytes.get(at..at + 8).and_then(|bytes| bytes.try_into().ok());
     u64::from_le_bytes(bytes.unwrap_or_default())
 }
@@ -319,11 +322,11 @@ fn cast(bytes: u64) -> usize {
 }
 
 /// Returns the JSON in a header, if the magic number and the checksum match.
-fn text_of(header: &[u8]) -> Option<&[u8]> {
+fn header_json(header: &[u8]) -> Option<&[u8]> {
     let (len, rest) = header.strip_prefix(MAGIC)?.split_first_chunk()?;
-    let (sum, rest) = rest.split_first_chunk()?;
-    let text = rest.get(..u32::from_le_bytes(*len) as usize)?;
-    (crc32fast::hash(text) == u32::from_le_bytes(*sum)).then_some(text)
+    let (checksum, rest) = rest.split_first_chunk()?;
+    let json = rest.get(..u32::from_le_bytes(*len) as usize)?;
+    (crc32fast::hash(json) == u32::from_le_bytes(*checksum)).then_some(json)
 }
 
 #[cfg(test)]
@@ -353,15 +356,15 @@ mod tests {
 
         let entry = Entry::open(&disk, &identity(size).name()).unwrap();
         assert_eq!(entry.identity, identity(size));
-        assert_eq!(entry.read(File::read_exact_at, &Buffers::default(), 0, size).unwrap(), None);
+        assert_eq!(entry.read(File::read_exact_at, &BufferPool::default(), 0, size).unwrap(), None);
         assert_eq!(entry.gap_end(5, size).unwrap(), BLOCK_BYTES);
         let read =
-            entry.read(File::read_exact_at, &Buffers::default(), BLOCK_BYTES + 9, size).unwrap().unwrap();
+            entry.read(File::read_exact_at, &BufferPool::default(), BLOCK_BYTES + 9, size).unwrap().unwrap();
         assert_eq!(read, part(BLOCK_BYTES + 9..3 * BLOCK_BYTES));
         assert_eq!(entry.gap_end(3 * BLOCK_BYTES, size).unwrap(), 5 * BLOCK_BYTES);
         assert_eq!(entry.gap_end(3 * BLOCK_BYTES, 3 * BLOCK_BYTES + 1).unwrap(), 4 * BLOCK_BYTES);
         assert_eq!(
-            entry.read(File::read_exact_at, &Buffers::default(), size - 3, size).unwrap().unwrap(),
+            entry.read(File::read_exact_at, &BufferPool::default(), size - 3, size).unwrap().unwrap(),
             part(size - 3..size)
         );
     }
@@ -372,13 +375,13 @@ mod tests {
         let size = 2 * BLOCK_BYTES;
         let entry = Entry::create(&disk, &identity(size)).unwrap();
         entry.write(0, &content(size)).unwrap();
-        entry.file.write_all_at(&[1], entry.data_at() + BLOCK_BYTES + 5).unwrap();
+        entry.file.write_all_at(&[1], entry.data_offset() + BLOCK_BYTES + 5).unwrap();
         assert_eq!(
-            entry.read(File::read_exact_at, &Buffers::default(), 0, size).unwrap().unwrap().len() as u64,
+            entry.read(File::read_exact_at, &BufferPool::default(), 0, size).unwrap().unwrap().len() as u64,
             BLOCK_BYTES
         );
-        assert_eq!(entry.read(File::read_exact_at, &Buffers::default(), BLOCK_BYTES, size).unwrap(), None);
-        assert_eq!(entry.held_bytes().unwrap(), BLOCK_BYTES);
+        assert_eq!(entry.read(File::read_exact_at, &BufferPool::default(), BLOCK_BYTES, size).unwrap(), None);
+        assert_eq!(entry.count_cached_bytes().unwrap(), BLOCK_BYTES);
     }
 
     #[test]
@@ -397,7 +400,8 @@ mod tests {
             sim.crash();
             let Ok(entry) = Entry::open(&sim.disk(), &identity(size).name()) else { continue };
             for at in (0..size).step_by(cast(BLOCK_BYTES)) {
-                if let Some(read) = entry.read(File::read_exact_at, &Buffers::default(), at, size).unwrap() {
+                if let Some(read) = entry.read(File::read_exact_at, &BufferPool::default(), at, size).unwrap()
+                {
                     assert_eq!(read, &bytes[cast(at)..][..read.len()], "seed {seed}, at {at}");
                 }
             }

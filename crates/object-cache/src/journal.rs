@@ -13,7 +13,7 @@ use object_store::ObjectMeta;
 use object_store::path::Path as ObjectPath;
 use serde::{Deserialize, Serialize};
 
-use crate::room::PAGE_BYTES;
+use crate::eviction::PAGE_BYTES;
 use crate::version::Version;
 
 /// The retention of object versions across a restart. A version that was read within this time is remembered if the
@@ -25,22 +25,22 @@ const NAME: &str = "versions";
 /// Prefixes of the store name, for an object that does not exist or to which access is denied. Older releases ignore
 /// such a line, because it seems to belong to another store.
 const ABSENT: &str = "absent ";
-const REFUSED: &str = "refused ";
+const DENIED: &str = "refused ";
 
 /// A longer file is not read.
 const READ_BYTES_MAX: u64 = 128 << 20;
 
 /// The state of an object, as the store reported it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum State<'a> {
+pub(crate) enum ObjectState<'a> {
     Version(&'a Version),
     Absent,
-    Refused,
+    Denied,
 }
 
 /// One line of the journal, stored as JSON.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Noted {
+pub(crate) struct JournalLine {
     store: String,
     key: String,
     etag: String,
@@ -55,28 +55,33 @@ pub(crate) struct Noted {
     headers: Vec<(String, String)>,
 }
 
-impl Noted {
-    pub(crate) fn new(store: &str, location: &ObjectPath, state: State<'_>, read_unix: u64) -> Noted {
-        let line = |mark: &str| Noted {
-            store: [mark, store].concat(),
+impl JournalLine {
+    pub(crate) fn new(
+        store: &str,
+        location: &ObjectPath,
+        state: ObjectState<'_>,
+        read_unix: u64,
+    ) -> JournalLine {
+        let line = |prefix: &str| JournalLine {
+            store: [prefix, store].concat(),
             key: location.to_string(),
             read_unix,
-            ..Noted::default()
+            ..JournalLine::default()
         };
-        let Version { meta, stored, .. } = match state {
-            State::Version(version) if version.meta.e_tag.is_some() => version,
-            State::Absent => return line(ABSENT),
+        let Version { meta, headers, .. } = match state {
+            ObjectState::Version(version) if version.meta.e_tag.is_some() => version,
+            ObjectState::Absent => return line(ABSENT),
             // A version without an ETag cannot be cached, so it cancels the earlier lines like a denial does.
-            State::Version(_) | State::Refused => return line(REFUSED),
+            ObjectState::Version(_) | ObjectState::Denied => return line(DENIED),
         };
 
         let text = |bytes: &[u8]| bytes.iter().copied().map(char::from).collect();
-        Noted {
+        JournalLine {
             etag: meta.e_tag.clone().unwrap_or_default(),
             size: meta.size,
             modified_unix_ms: meta.last_modified.timestamp_millis(),
             version: meta.version.clone(),
-            headers: stored.iter().map(|(name, value)| (name.to_string(), text(value.as_bytes()))).collect(),
+            headers: headers.iter().map(|(name, value)| (name.to_string(), text(value.as_bytes()))).collect(),
             ..line("")
         }
     }
@@ -85,8 +90,8 @@ impl Noted {
         ObjectPath::parse(&self.key).ok()
     }
 
-    pub(crate) fn is_refusal(&self) -> bool {
-        self.store.starts_with(REFUSED)
+    pub(crate) fn is_denial(&self) -> bool {
+        self.store.starts_with(DENIED)
     }
 
     /// Returns the version, if the object existed.
@@ -100,7 +105,7 @@ impl Noted {
             e_tag: Some(e_tag),
             version: self.version,
         };
-        let bytes = |text: &str| text.chars().filter_map(|one| u8::try_from(one).ok()).collect();
+        let bytes = |text: &str| text.chars().filter_map(|character| u8::try_from(character).ok()).collect();
         Some(Version::new(
             meta,
             self.headers.into_iter().map(|(name, value)| (name, bytes(&value))).collect(),
@@ -108,23 +113,23 @@ impl Noted {
     }
 
     /// Returns the name of the store, without a prefix.
-    fn of(&self) -> &str {
-        [ABSENT, REFUSED].iter().find_map(|mark| self.store.strip_prefix(mark)).unwrap_or(&self.store)
+    fn store_name(&self) -> &str {
+        [ABSENT, DENIED].iter().find_map(|prefix| self.store.strip_prefix(prefix)).unwrap_or(&self.store)
     }
 }
 
 #[derive(Debug)]
 pub(crate) struct Journal {
     file: File,
-    end: Mutex<End>,
+    end: Mutex<AppendState>,
 }
 
 #[derive(Debug)]
-struct End {
+struct AppendState {
     /// The offset of the next line.
     at: u64,
     /// The lines that are appended during a compaction. `None` if no compaction is due or running.
-    waiting: Option<Vec<u8>>,
+    buffered: Option<Vec<u8>>,
 }
 
 impl Journal {
@@ -135,36 +140,41 @@ impl Journal {
             host::if_there(disk.remove_file(path))?;
             disk.create_file(path)
         })?;
-        let journal = Journal { file, end: Mutex::new(End { at: 0, waiting: None }) };
-        journal.shorten(bytes_max, now_s);
+        let journal = Journal { file, end: Mutex::new(AppendState { at: 0, buffered: None }) };
+        journal.compact(bytes_max, now_s);
         Ok(journal)
     }
 
     /// Returns the lines about a store, oldest first.
-    pub(crate) fn read(&self, store: &str) -> Vec<Noted> {
+    pub(crate) fn read(&self, store: &str) -> Vec<JournalLine> {
         let text = self.file.read_all(READ_BYTES_MAX).unwrap_or_default();
-        lines(&text).map(|(_, noted)| noted).filter(|noted| noted.of() == store).collect()
+        lines(&text).map(|(_, record)| record).filter(|record| record.store_name() == store).collect()
     }
 
     /// Appends a line. It is dropped if the file would need another disk page and `may_grow` returns false, unless it
     /// records a denial. Returns true if the journal is full, in which case the caller must call [`Journal::compact`].
-    pub(crate) fn note(&self, noted: &Noted, bytes_max: u64, may_grow: impl FnOnce() -> bool) -> bool {
-        let Ok(mut line) = serde_json::to_vec(noted) else { return false };
+    pub(crate) fn append(
+        &self,
+        record: &JournalLine,
+        bytes_max: u64,
+        may_grow: impl FnOnce() -> bool,
+    ) -> bool {
+        let Ok(mut line) = serde_json::to_vec(record) else { return false };
         line.push(b'\n');
 
         let mut end = locked(&self.end);
-        if let Some(waiting) = &mut end.waiting {
-            waiting.append(&mut line);
+        if let Some(buffered) = &mut end.buffered {
+            buffered.append(&mut line);
             return false;
         }
         let after = end.at + line.len() as u64;
         if after > bytes_max {
-            end.waiting = Some(line);
+            end.buffered = Some(line);
             return true;
         }
 
-        let has_room = after <= end.at.next_multiple_of(PAGE_BYTES) || noted.is_refusal() || may_grow();
-        if has_room && self.file.write_all_at(&line, end.at).is_ok() {
+        let has_space = after <= end.at.next_multiple_of(PAGE_BYTES) || record.is_denial() || may_grow();
+        if has_space && self.file.write_all_at(&line, end.at).is_ok() {
             end.at = after;
         }
         false
@@ -172,18 +182,18 @@ impl Journal {
 
     /// Rewrites the journal with the last line of each object and of each recent version. It keeps the newest of these
     /// that fit into three quarters of `bytes_max`. Blocks the thread.
-    pub(crate) fn shorten(&self, bytes_max: u64, now_s: u64) {
+    pub(crate) fn compact(&self, bytes_max: u64, now_s: u64) {
         let text = self.file.read_all(READ_BYTES_MAX).unwrap_or_default();
         let (mut objects, mut versions, mut kept) = (HashSet::new(), HashSet::new(), Vec::new());
-        let mut room = bytes_max / 4 * 3;
-        for (line, noted) in lines(&text).rev() {
-            let object = blake3::hash([noted.of(), &noted.key].join("\n").as_bytes());
-            let is_recent = now_s.abs_diff(noted.read_unix) < VERSION_TIME_MAX.as_secs();
+        let mut space_left = bytes_max / 4 * 3;
+        for (line, record) in lines(&text).rev() {
+            let object = blake3::hash([record.store_name(), &record.key].join("\n").as_bytes());
+            let is_recent = now_s.abs_diff(record.read_unix) < VERSION_TIME_MAX.as_secs();
             let is_last = objects.insert(object);
-            let is_refusal = noted.is_refusal();
-            if versions.insert((object, noted.etag, is_refusal)) && (is_last || is_recent) {
-                let Some(left) = room.checked_sub(line.len() as u64) else { break };
-                room = left;
+            let is_denial = record.is_denial();
+            if versions.insert((object, record.etag, is_denial)) && (is_last || is_recent) {
+                let Some(left) = space_left.checked_sub(line.len() as u64) else { break };
+                space_left = left;
                 kept.push(line);
             }
         }
@@ -191,16 +201,16 @@ impl Journal {
         let mut kept = kept.concat();
 
         let mut end = locked(&self.end);
-        kept.append(&mut end.waiting.take().unwrap_or_default());
+        kept.append(&mut end.buffered.take().unwrap_or_default());
         let written = self.file.set_len(0).and_then(|()| self.file.write_all_at(&kept, 0));
         end.at = written.map_or(0, |()| kept.len() as u64);
     }
 }
 
 /// Returns each line, both raw and parsed. An incomplete line, as a power failure can leave it, is skipped.
-fn lines(text: &[u8]) -> impl DoubleEndedIterator<Item = (&[u8], Noted)> {
-    let whole = text.split_inclusive(|byte| *byte == b'\n').filter(|line| line.ends_with(b"\n"));
-    whole.filter_map(|line| Some((line, serde_json::from_slice(line).ok()?)))
+fn lines(text: &[u8]) -> impl DoubleEndedIterator<Item = (&[u8], JournalLine)> {
+    let complete = text.split_inclusive(|byte| *byte == b'\n').filter(|line| line.ends_with(b"\n"));
+    complete.filter_map(|line| Some((line, serde_json::from_slice(line).ok()?)))
 }
 
 #[cfg(test)]
@@ -222,19 +232,19 @@ mod tests {
         let disk = SimDisk::new(1).disk();
         let [first, second] = ["1", "2"].map(version);
         let journal = Journal::open(&disk, 1 << 20, 1_000).unwrap();
-        let line = |store, key: &str, state, at| Noted::new(store, &key.into(), state, at);
+        let line = |store, key: &str, state, at| JournalLine::new(store, &key.into(), state, at);
         let lines = [
-            line("s", "a/b", State::Version(&first), 1_000),
-            line("other", "a/b", State::Version(&first), 1_000),
-            line("s", "a/b", State::Version(&second), 1_500),
-            line("s", "a/b", State::Version(&second), 1_600),
-            line("s", "gone", State::Absent, 1_600),
+            line("s", "a/b", ObjectState::Version(&first), 1_000),
+            line("other", "a/b", ObjectState::Version(&first), 1_000),
+            line("s", "a/b", ObjectState::Version(&second), 1_500),
+            line("s", "a/b", ObjectState::Version(&second), 1_600),
+            line("s", "gone", ObjectState::Absent, 1_600),
         ];
-        assert!(!lines.iter().any(|line| journal.note(line, 1 << 20, || true)));
+        assert!(!lines.iter().any(|line| journal.append(line, 1 << 20, || true)));
         let journal = Journal::open(&disk, 1 << 20, 1_001 + VERSION_TIME_MAX.as_secs()).unwrap();
         assert_eq!((journal.read("s"), journal.read("other")), (lines[3..].to_vec(), lines[1..2].to_vec()));
         let read = lines[3].clone().version("a/b".into()).unwrap();
-        assert_eq!((read.meta, read.stored), (second.meta, second.stored));
+        assert_eq!((read.meta, read.headers), (second.meta, second.headers));
         assert!(lines[4].clone().version("gone".into()).is_none());
     }
 
@@ -242,11 +252,15 @@ mod tests {
     fn a_full_journal_loses_only_its_oldest_lines() {
         let journal = Journal::open(&SimDisk::new(1).disk(), 10_000, 0).unwrap();
         for number in 0..1_000 {
-            if journal.note(&Noted::new("s", &format!("{number}").into(), State::Absent, 0), 10_000, || true)
-            {
-                journal.shorten(10_000, 0);
+            if journal.append(
+                &JournalLine::new("s", &format!("{number}").into(), ObjectState::Absent, 0),
+                10_000,
+                || true,
+            ) {
+                journal.compact(10_000, 0);
             }
-            let keys: Vec<usize> = journal.read("s").iter().map(|noted| noted.key.parse().unwrap()).collect();
+            let keys: Vec<usize> =
+                journal.read("s").iter().map(|record| record.key.parse().unwrap()).collect();
             assert!(keys.len() > number.min(70) && keys.iter().copied().eq(number + 1 - keys.len()..=number));
             assert!(journal.file.len().unwrap() <= 10_000);
         }
@@ -255,7 +269,7 @@ mod tests {
     #[test]
     fn a_line_of_a_released_program_is_read() {
         let line = br#"{"store":"s","key":"a","etag":"\"1\"","size":9,"modified_unix_ms":5,"read_unix":7}"#;
-        let noted: Noted = serde_json::from_slice(line).unwrap();
-        assert_eq!(noted.version("a".into()).unwrap().meta.size, 9);
+        let record: JournalLine = serde_json::from_slice(line).unwrap();
+        assert_eq!(record.version("a".into()).unwrap().meta.size, 9);
     }
 }

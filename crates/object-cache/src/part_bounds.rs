@@ -91,7 +91,7 @@ impl PartBounds {
     }
 
     /// Returns whether a range begins where a part does, and whether it ends where one does.
-    pub(crate) fn fit(&self, range: &Range<u64>) -> (bool, bool) {
+    pub(crate) fn alignment(&self, range: &Range<u64>) -> (bool, bool) {
         (self.starts.contains(&range.start), self.ends.contains(&range.end))
     }
 
@@ -151,7 +151,7 @@ mod tests {
         let [two, three] = [file(2), file(3)].map(|file| bounds(Some(&file), file.len()).unwrap());
         assert!(three.starts.len() >= 6 && three.ends.contains(&(file(3).len() as u64 - 8)), "{three:?}");
         let end = *three.starts.iter().nth(1).unwrap();
-        let fits = [4..end, end..end + 1, 5..end + 1].map(|range| three.fit(&range));
+        let fits = [4..end, end..end + 1, 5..end + 1].map(|range| three.alignment(&range));
         assert_eq!(fits, [(true, true), (true, false), (false, false)]);
         assert!(two.shares_a_range(&three), "one has a row group more");
         assert!(!two.shares_a_range(&PartBounds::with(&[4..end + 1, end + 1..end + 2])));

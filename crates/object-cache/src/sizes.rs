@@ -8,4 +8,4 @@ pub(crate) const PIECE_BYTES: u64 = 8 * BLOCK_BYTES;
 
 /// Objects up to this size are fetched whole, so that the later requests of a query hit the cache even if the object
 /// has been replaced.
-pub(crate) const WHOLE_BYTES: u64 = 4 << 20;
+pub(crate) const SMALL_OBJECT_BYTES_MAX: u64 = 4 << 20;

@@ -21,7 +21,7 @@ pub(crate) struct Source {
 
 impl Source {
     /// Sends a request through the circuit breaker. Returns `None` if the store is unreachable.
-    pub(crate) async fn ask(&self, location: &Path, options: GetOptions) -> Option<Result<GetResult>> {
+    pub(crate) async fn request(&self, location: &Path, options: GetOptions) -> Option<Result<GetResult>> {
         let call = self.get(location, options);
         self.outage.ask(|| self.clock.monotonic(), PROBE_AFTER, call, || probe(&*self.store)).await
     }
@@ -30,22 +30,22 @@ impl Source {
     /// layer that
     /// can get the bytes from elsewhere.
     pub(crate) async fn fetch(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
-        let answer = if self.outage.is_away() {
+        let response = if self.outage.is_away() {
             tokio::time::timeout(PROBE_AFTER, self.get(location, options)).await.ok()
         } else {
-            self.ask(location, options).await
+            self.request(location, options).await
         };
-        answer.unwrap_or_else(|| Err(self.outage.error()))
+        response.unwrap_or_else(|| Err(self.outage.error()))
     }
 
     async fn get(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
-        let answer = self.store.get_opts(location, options).await?;
-        Ok(GetResult { meta: without_empty_tag(answer.meta), ..answer })
+        let response = self.store.get_opts(location, options).await?;
+        Ok(GetResult { meta: without_empty_etag(response.meta), ..response })
     }
 }
 
 /// Removes an empty ETag, because it cannot distinguish versions.
-pub(crate) fn without_empty_tag(mut meta: ObjectMeta) -> ObjectMeta {
+pub(crate) fn without_empty_etag(mut meta: ObjectMeta) -> ObjectMeta {
     meta.e_tag.take_if(|tag| tag.trim_start_matches("W/").trim_matches(['"', ' ']).is_empty());
     meta
 }

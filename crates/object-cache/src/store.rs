@@ -1,7 +1,7 @@
 //! `CachedStore`: an `ObjectStore` that reads through a cache, and writes directly to its store.
 
-mod asking;
-mod choosing;
+mod revalidation;
+mod selection;
 mod upload;
 
 use std::fmt;
@@ -24,23 +24,23 @@ use tokio::task::spawn_blocking;
 use crate::cache::Cache;
 use crate::copy::{Copies, VersionCopy};
 use crate::entry::Identity;
-use crate::history::{QUIET, Want};
-use crate::known::Known;
-use crate::reading::{Purpose, is_lost, read};
+use crate::history::{QUIET, ReadKind};
+use crate::object_table::ObjectTable;
+use crate::range_reader::{ReadOptions, is_version_gone, read};
+use crate::request_queues::RequestQueues;
 use crate::source::Source;
-use crate::store::asking::Told;
+use crate::store::revalidation::Revalidation;
 use crate::store::upload::Upload;
-use crate::turns::Turns;
-use crate::version::{Version, is_tag};
+use crate::version::{Version, etags_match};
 
 /// How many objects of a listing are processed concurrently.
-const LISTED_AT_ONCE: usize = 16;
+const LISTING_CONCURRENCY: usize = 16;
 
 /// How many versions a request tries, if each is replaced just as it is read.
 const VERSION_TRIES_MAX: usize = 4;
 
 /// Added to the monotonic clock, so that times from before the start of this process can be represented.
-const BEFORE: Duration = Duration::from_hours(24 * 365 * 100);
+const CLOCK_OFFSET: Duration = Duration::from_hours(24 * 365 * 100);
 
 /// A store whose objects are read through a [`Cache`]. Cloning is cheap.
 #[derive(Clone, Debug)]
@@ -51,25 +51,25 @@ pub struct CachedStore {
     copies: Option<Arc<dyn Copies>>,
     /// Whether only local copies are read, and reads never go to the store.
     is_copies_only: bool,
-    known: Arc<Mutex<Known>>,
-    turns: Arc<Turns>,
+    objects: Arc<Mutex<ObjectTable>>,
+    queues: Arc<RequestQueues>,
 }
 
 impl CachedStore {
     /// Reads `store` through a cache. Stores with the same name count as the same store, so use its URL.
     pub fn new(cache: &Cache, name: &str, store: Arc<dyn ObjectStore>) -> CachedStore {
         let source = Source { store, outage: Arc::default(), clock: cache.shared.clock.clone() };
-        let (copies, is_copies_only, known, turns) = Default::default();
+        let (copies, is_copies_only, objects, queues) = Default::default();
         let store = CachedStore {
             cache: cache.clone(),
             name: name.into(),
             source,
             copies,
             is_copies_only,
-            known,
-            turns,
+            objects,
+            queues,
         };
-        store.recall();
+        store.restore();
         store
     }
 
@@ -102,8 +102,12 @@ impl CachedStore {
     /// that has
     /// listed the underlying store itself, `age` ago.
     pub async fn shown(&self, objects: Vec<ObjectMeta>, age: Duration) -> Vec<ObjectMeta> {
-        let asked = self.now().saturating_sub(age);
-        stream::iter(objects).map(|meta| self.listed(meta, asked)).buffered(LISTED_AT_ONCE).collect().await
+        let sent_at = self.now().saturating_sub(age);
+        stream::iter(objects)
+            .map(|meta| self.record_listed(meta, sent_at))
+            .buffered(LISTING_CONCURRENCY)
+            .collect()
+            .await
     }
 
     /// Reads an object that another client has just written to the store, which warms the cache. That does not count
@@ -113,7 +117,7 @@ impl CachedStore {
     /// # Errors
     /// Those of the store.
     pub async fn read_back(&self, location: &Path) -> Result<GetResult> {
-        self.note_write(location);
+        self.record_write(location);
         let mut options = GetOptions::default();
         options.extensions.insert(ReadBack);
         self.get_opts(location, options).await
@@ -122,44 +126,44 @@ impl CachedStore {
     /// Forces the next request for an object to check with the store, even if it is marked as
     /// [`Immutable`](crate::Immutable).
     pub fn revalidate(&self, location: &Path) {
-        if let Some(object) = self.known().get(location) {
+        if let Some(object) = self.objects().get(location) {
             object.history.expire(self.now());
         }
     }
 
     /// Closes the files that stay open between reads, so that deleted ones free their disk space.
     pub fn close_files(&self) {
-        self.known().close_all();
+        self.objects().close_all();
     }
 
     fn now(&self) -> Duration {
-        BEFORE + self.cache.shared.clock.monotonic()
+        CLOCK_OFFSET + self.cache.shared.clock.monotonic()
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
-        locked(&self.known)
+    fn objects(&self) -> MutexGuard<'_, ObjectTable> {
+        locked(&self.objects)
     }
 
     /// Serves a request from the version that the history selects. If the store no longer has bytes that are needed,
     /// the
     /// request is retried, because it may also be valid for the new version.
     async fn get_cached(&self, location: &Path, options: &GetOptions) -> Result<GetResult> {
-        let want = want(options);
+        let kind = read_kind(options);
         let mut tried = Vec::new();
         loop {
-            let mut told = self.refresh(location, options, &want).await?;
-            let version = match told.own.take() {
-                Some(own) => own,
-                None => self.choose(location, &want, &mut told).await?,
+            let mut revalidation = self.refresh(location, options, &kind).await?;
+            let version = match revalidation.untagged.take() {
+                Some(untagged) => untagged,
+                None => self.choose(location, &kind, &mut revalidation).await?,
             };
 
             let is_last = tried.len() + 1 >= VERSION_TRIES_MAX || tried.contains(&version.meta.e_tag);
             tried.push(version.meta.e_tag.clone());
-            match self.answer(&version, options, told).await {
-                Err(Failed::Bytes(error)) if is_lost(&error) && !is_last => {}
-                Err(Failed::Bytes(error) | Failed::Request(error)) => return Err(error),
+            match self.serve(&version, options, revalidation).await {
+                Err(ServeError::Bytes(error)) if is_version_gone(&error) && !is_last => {}
+                Err(ServeError::Bytes(error) | ServeError::Request(error)) => return Err(error),
                 Ok(found) => {
-                    self.note_answer(&version, &want, &found.range);
+                    self.record_served(&version, &kind, &found.range);
                     return Ok(found);
                 }
             }
@@ -170,91 +174,92 @@ impl CachedStore {
     async fn get_copy(&self, location: &Path, options: &GetOptions) -> Result<GetResult> {
         let copies = self.copies.clone();
         let wanted = location.clone();
-        let meta = spawn_blocking(move || copies?.meta(&wanted)).await?.ok_or_else(|| not_here(location))?;
+        let meta =
+            spawn_blocking(move || copies?.meta(&wanted)).await?.ok_or_else(|| not_cached(location))?;
         let version = {
-            let (mut known, now) = (self.known(), self.now());
-            let history = &mut known.wanted(location, now).history;
+            let (mut objects, now) = (self.objects(), self.now());
+            let history = &mut objects.requested(location, now).history;
             history.record(Version::new(meta, buckets::ObjectHeaders::default()), true, now, now);
-            history.newest().cloned().ok_or_else(|| not_here(location))?
+            history.newest().cloned().ok_or_else(|| not_cached(location))?
         };
-        let answer = self.answer(&version, options, Told::default()).await;
-        answer.map_err(|(Failed::Bytes(error) | Failed::Request(error))| error)
+        let response = self.serve(&version, options, Revalidation::default()).await;
+        response.map_err(|(ServeError::Bytes(error) | ServeError::Request(error))| error)
     }
 
     /// Builds the response for a version. The first piece is read eagerly, so that its failure fails the request and
     /// not the
     /// body stream.
-    async fn answer(
+    async fn serve(
         &self,
         version: &Arc<Version>,
         options: &GetOptions,
-        told: Told,
-    ) -> Result<GetResult, Failed> {
+        revalidation: Revalidation,
+    ) -> Result<GetResult, ServeError> {
         let meta = version.meta.clone();
-        check(options, &meta).map_err(Failed::Request)?;
+        check_preconditions(options, &meta).map_err(ServeError::Request)?;
         let range = options.range.as_ref().map_or(Ok(0..meta.size), |range| range.as_range(meta.size));
         let range = range.map_err(|error| {
             let source = format!("{}: {error}", meta.location).into();
-            Failed::Request(Error::Generic { store: "object-cache", source })
+            ServeError::Request(Error::Generic { store: "object-cache", source })
         })?;
 
-        let reader = options.extensions.get::<ReadHints>();
-        let Told { answer, turn, from_memory, .. } = told;
+        let hints = options.extensions.get::<ReadHints>();
+        let Revalidation { response, queue_guard, stale, .. } = revalidation;
         let body = if options.head || range.is_empty() {
             stream::empty().boxed()
         } else {
-            let copy = self.copy(version).await;
+            let copy = self.open_copy(version).await;
             if self.is_copies_only && !matches!(copy, VersionCopy::File(_)) {
-                return Err(Failed::Request(not_here(&meta.location)));
+                return Err(ServeError::Request(not_cached(&meta.location)));
             }
-            let purpose = Purpose {
-                sends_files: reader.is_some_and(|reader| reader.allows_mmap),
+            let read_options = ReadOptions {
+                allows_mmap: hints.is_some_and(|hints| hints.allows_mmap),
                 is_read_back: options.extensions.get::<ReadBack>().is_some(),
                 immutable: options.extensions.get().cloned(),
             };
             let pieces =
-                read(&self.cache, &self.source, (version, copy), range.clone(), answer, purpose).await;
-            drop(turn);
+                read(&self.cache, &self.source, (version, copy), range.clone(), response, read_options).await;
+            drop(queue_guard);
 
             let store = self.clone();
-            let read = Arc::clone(version);
-            let note = move |piece: &Result<Bytes>| {
+            let served = Arc::clone(version);
+            let record_failure = move |piece: &Result<Bytes>| {
                 if let Err(error) = piece {
-                    store.note_failure(&read, error);
+                    store.record_failure(&served, error);
                 }
             };
-            let mut pieces = pieces.inspect(note);
-            let first = pieces.try_next().await.map_err(Failed::Bytes)?;
+            let mut pieces = pieces.inspect(record_failure);
+            let first = pieces.try_next().await.map_err(ServeError::Bytes)?;
             stream::iter(first.map(Ok)).chain(pieces).boxed()
         };
 
         let mut extensions = Extensions::default();
-        extensions.insert(version.stored.clone());
-        from_memory.map(|from_memory| extensions.insert(from_memory));
+        extensions.insert(version.headers.clone());
+        stale.map(|stale| extensions.insert(stale));
         // A caller that sends `ReadHints` takes the headers from the extensions instead.
-        let attributes = reader.map_or_else(|| version.stored.attributes(), |_| Attributes::default());
+        let attributes = hints.map_or_else(|| version.headers.attributes(), |_| Attributes::default());
         Ok(GetResult { payload: GetResultPayload::Stream(body), meta, range, attributes, extensions })
     }
 
     /// Returns the local file of a version, and keeps it open for later requests.
-    async fn copy(&self, version: &Version) -> VersionCopy {
-        version.content.note_use(self.now());
+    async fn open_copy(&self, version: &Version) -> VersionCopy {
+        version.content.record_use(self.now());
         if let Some(copy) = version.content.copy() {
             return copy;
         }
         let copy = self.find_copy(&version.meta).await;
-        if !matches!(copy, VersionCopy::Nowhere)
+        if !matches!(copy, VersionCopy::Uncached)
             && version.content.open(copy.clone())
-            && self.known().note_open(&version.content, spare_handles())
+            && self.objects().register_open(&version.content, spare_handles())
         {
-            self.close_unread_later();
+            self.spawn_idle_closer();
         }
         copy
     }
 
     /// Finds a local copy of a version, or else opens or creates its cache entry.
     async fn find_copy(&self, meta: &ObjectMeta) -> VersionCopy {
-        let Some(etag) = meta.e_tag.clone() else { return VersionCopy::Nowhere };
+        let Some(etag) = meta.e_tag.clone() else { return VersionCopy::Uncached };
         let cache = self.cache.clone();
         let copies = self.copies.clone();
         let meta = meta.clone();
@@ -264,38 +269,38 @@ impl CachedStore {
             if let Some(copy) = copies.and_then(|copies| copies.find(&meta)) {
                 return VersionCopy::File(Arc::new(copy));
             }
-            cache.entry(&identity).map_or(VersionCopy::Nowhere, VersionCopy::Entry)
+            cache.entry(&identity).map_or(VersionCopy::Uncached, VersionCopy::Entry)
         });
-        found.await.unwrap_or(VersionCopy::Nowhere)
+        found.await.unwrap_or(VersionCopy::Uncached)
     }
 
     /// Starts the task that closes idle files.
-    fn close_unread_later(&self) {
+    fn spawn_idle_closer(&self) {
         let store = self.clone();
         tokio::spawn(async move {
             tokio::time::sleep(QUIET).await;
-            while store.known().close_unread(store.now()) {
+            while store.objects().close_idle(store.now()) {
                 tokio::time::sleep(QUIET).await;
             }
         });
     }
 
-    fn all_listed(
+    fn record_listing(
         &self,
         found: BoxStream<'static, Result<ObjectMeta>>,
     ) -> BoxStream<'static, Result<ObjectMeta>> {
         let store = self.clone();
-        let asked = self.now();
+        let sent_at = self.now();
         let listed = found.map(move |found| {
             let store = store.clone();
-            async move { Ok(store.listed(found?, asked).await) }
+            async move { Ok(store.record_listed(found?, sent_at).await) }
         });
-        listed.buffered(LISTED_AT_ONCE).boxed()
+        listed.buffered(LISTING_CONCURRENCY).boxed()
     }
 
-    pub(crate) fn note_write(&self, location: &Path) {
-        if let Some(object) = self.known().get(location) {
-            object.history.note_write(self.now());
+    pub(crate) fn record_write(&self, location: &Path) {
+        if let Some(object) = self.objects().get(location) {
+            object.history.record_write(self.now());
         }
     }
 }
@@ -305,40 +310,40 @@ impl CachedStore {
 struct ReadBack;
 
 /// Why a version could not be served.
-enum Failed {
+enum ServeError {
     /// The request's precondition or range does not match the version.
     Request(Error),
     /// The bytes of the version cannot be read.
     Bytes(Error),
 }
 
-fn want(options: &GetOptions) -> Want<'_> {
-    let reader = options.extensions.get::<ReadHints>();
-    let tags = options.if_match.as_deref().or_else(|| reader?.if_match.as_deref());
+fn read_kind(options: &GetOptions) -> ReadKind<'_> {
+    let hints = options.extensions.get::<ReadHints>();
+    let tags = options.if_match.as_deref().or_else(|| hints?.if_match.as_deref());
     match (tags.filter(|tags| tags.trim() != "*"), &options.range) {
-        (Some(tags), _) => Want::Named(tags),
-        _ if options.head => Want::Beginning,
-        (None, None | Some(GetRange::Offset(0))) => Want::Whole,
-        (None, Some(GetRange::Suffix(_))) => Want::Beginning,
-        (None, Some(GetRange::Offset(start))) => Want::Part(*start..u64::MAX),
-        (None, Some(GetRange::Bounded(range))) => Want::Part(range.clone()),
+        (Some(tags), _) => ReadKind::Tagged(tags),
+        _ if options.head => ReadKind::QueryStart,
+        (None, None | Some(GetRange::Offset(0))) => ReadKind::Whole,
+        (None, Some(GetRange::Suffix(_))) => ReadKind::QueryStart,
+        (None, Some(GetRange::Offset(start))) => ReadKind::Range(*start..u64::MAX),
+        (None, Some(GetRange::Bounded(range))) => ReadKind::Range(range.clone()),
     }
 }
 
-fn not_here(location: &Path) -> Error {
+fn not_cached(location: &Path) -> Error {
     Error::NotFound { path: location.to_string(), source: "the object is not in the cache".into() }
 }
 
 /// Checks the preconditions of a request. Stores and clients write ETags with and without quotes, so both match.
-fn check(options: &GetOptions, meta: &ObjectMeta) -> Result<()> {
-    let spelled = |tags: &Option<String>| {
+fn check_preconditions(options: &GetOptions, meta: &ObjectMeta) -> Result<()> {
+    let normalized = |tags: &Option<String>| {
         let tags = tags.as_deref()?;
-        let known = meta.e_tag.as_deref()?;
-        let is_named = tags.split(',').any(|tag| is_tag(known, tag));
-        Some(if is_named { known.to_owned() } else { tags.to_owned() })
+        let etag = meta.e_tag.as_deref()?;
+        let matches_etag = tags.split(',').any(|tag| etags_match(etag, tag));
+        Some(if matches_etag { etag.to_owned() } else { tags.to_owned() })
     };
-    let if_match = spelled(&options.if_match);
-    let if_none_match = spelled(&options.if_none_match);
+    let if_match = normalized(&options.if_match);
+    let if_none_match = normalized(&options.if_none_match);
     let GetOptions { if_modified_since, if_unmodified_since, .. } = *options;
     GetOptions { if_match, if_none_match, if_modified_since, if_unmodified_since, ..GetOptions::default() }
         .check_preconditions(meta)
@@ -361,7 +366,7 @@ impl ObjectStore for CachedStore {
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        self.all_listed(self.source.store.list(prefix))
+        self.record_listing(self.source.store.list(prefix))
     }
 
     fn list_with_offset(
@@ -369,19 +374,19 @@ impl ObjectStore for CachedStore {
         prefix: Option<&Path>,
         offset: &Path,
     ) -> BoxStream<'static, Result<ObjectMeta>> {
-        self.all_listed(self.source.store.list_with_offset(prefix, offset))
+        self.record_listing(self.source.store.list_with_offset(prefix, offset))
     }
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
-        let asked = self.now();
+        let sent_at = self.now();
         let mut found = self.source.store.list_with_delimiter(prefix).await?;
-        found.objects = self.shown(found.objects, self.now().saturating_sub(asked)).await;
+        found.objects = self.shown(found.objects, self.now().saturating_sub(sent_at)).await;
         Ok(found)
     }
 
     async fn put_opts(&self, location: &Path, payload: PutPayload, opts: PutOptions) -> Result<PutResult> {
         let put = self.source.store.put_opts(location, payload, opts).await;
-        self.note_write(location);
+        self.record_write(location);
         put
     }
 
@@ -398,7 +403,7 @@ impl ObjectStore for CachedStore {
         let store = self.clone();
         let deleted = self.source.store.delete_stream(locations).inspect(move |deleted| {
             if let Ok(location) = deleted {
-                store.note_write(location);
+                store.record_write(location);
             }
         });
         deleted.boxed()
@@ -406,14 +411,14 @@ impl ObjectStore for CachedStore {
 
     async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
         let copied = self.source.store.copy_opts(from, to, options).await;
-        self.note_write(to);
+        self.record_write(to);
         copied
     }
 
     async fn rename_opts(&self, from: &Path, to: &Path, options: RenameOptions) -> Result<()> {
         let renamed = self.source.store.rename_opts(from, to, options).await;
-        self.note_write(from);
-        self.note_write(to);
+        self.record_write(from);
+        self.record_write(to);
         renamed
     }
 }

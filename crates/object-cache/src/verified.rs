@@ -9,22 +9,22 @@ use host::{File, locked};
 
 /// Clones share their state, so the set survives while its entry is closed.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Verified(Arc<Mutex<Blocks>>);
+pub(crate) struct VerifiedBlocks(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
-struct Blocks {
+struct State {
     /// The file's change time (ctime) from before the first block was verified.
-    changed: Option<i128>,
+    changed_ns: Option<i128>,
     /// A flag for each block, up to the last verified one.
     is_verified: Vec<bool>,
 }
 
-impl Verified {
+impl VerifiedBlocks {
     /// Returns the first block of the range that is not verified, or else the end of the range.
-    pub(crate) fn end_in(&self, file: &File, mut blocks: Range<usize>) -> usize {
-        let known = self.of(file);
+    pub(crate) fn prefix_end(&self, file: &File, mut blocks: Range<usize>) -> usize {
+        let state = self.lock_current(file);
         let end = blocks.end;
-        blocks.find(|block| known.is_verified.get(*block) != Some(&true)).unwrap_or(end)
+        blocks.find(|block| state.is_verified.get(*block) != Some(&true)).unwrap_or(end)
     }
 
     /// Marks blocks as verified. This only lasts if [`VerifiedBlocks::prefix_end`] recorded the change time before
@@ -40,20 +40,20 @@ impl Verified {
     }
 
     /// Writes to the file's header without invalidating the verified blocks.
-    pub(crate) fn write_beside(&self, file: &File, bytes: &[u8], at: u64) -> io::Result<()> {
-        let mut known = self.of(file);
+    pub(crate) fn write_header(&self, file: &File, bytes: &[u8], at: u64) -> io::Result<()> {
+        let mut state = self.lock_current(file);
         file.write_all_at(bytes, at)?;
-        known.changed = file.changed_ns();
+        state.changed_ns = file.changed_ns();
         Ok(())
     }
 
     /// Locks the set, and clears it if the file has changed since the last call.
-    fn of(&self, file: &File) -> MutexGuard<'_, Blocks> {
-        let mut known = locked(&self.0);
-        let changed = file.changed_ns();
-        if changed.is_none() || changed != known.changed {
-            *known = Blocks { changed, is_verified: Vec::new() };
+    fn lock_current(&self, file: &File) -> MutexGuard<'_, State> {
+        let mut state = locked(&self.0);
+        let changed_ns = file.changed_ns();
+        if changed_ns.is_none() || changed_ns != state.changed_ns {
+            *state = State { changed_ns, is_verified: Vec::new() };
         }
-        known
+        state
     }
 }

@@ -18,11 +18,11 @@ use crate::part_bounds::PartBounds;
 #[derive(Debug)]
 pub(crate) struct Version {
     pub(crate) meta: ObjectMeta,
-    pub(crate) stored: ObjectHeaders,
+    pub(crate) headers: ObjectHeaders,
     pub(crate) content: Arc<Content>,
     /// A hash of the ETag, modification time and headers. Each request compares it with the one that was last
     /// journaled.
-    state: u64,
+    fingerprint: u64,
 }
 
 /// The local state of a version's bytes.
@@ -37,10 +37,10 @@ pub(crate) struct Content {
 }
 
 impl Version {
-    pub(crate) fn new(meta: ObjectMeta, stored: ObjectHeaders) -> Version {
+    pub(crate) fn new(meta: ObjectMeta, headers: ObjectHeaders) -> Version {
         let mut hasher = DefaultHasher::new();
-        (&meta.e_tag, meta.last_modified.timestamp(), &stored).hash(&mut hasher);
-        Version { meta, stored, content: Arc::default(), state: hasher.finish() }
+        (&meta.e_tag, meta.last_modified.timestamp(), &headers).hash(&mut hasher);
+        Version { meta, headers, content: Arc::default(), fingerprint: hasher.finish() }
     }
 
     /// Returns this metadata with the content of `other`, which must have the same bytes.
@@ -48,56 +48,56 @@ impl Version {
         Version { content: Arc::clone(&other.content), ..self }
     }
 
-    pub(crate) fn state(&self) -> u64 {
-        self.state
+    pub(crate) fn fingerprint(&self) -> u64 {
+        self.fingerprint
     }
 
-    pub(crate) fn of(answer: &GetResult) -> Version {
-        Version::new(answer.meta.clone(), ObjectHeaders::from_response(answer))
+    pub(crate) fn of(response: &GetResult) -> Version {
+        Version::new(response.meta.clone(), ObjectHeaders::from_response(response))
     }
 
     /// Returns true if this version's ETag is in the comma-separated list `tags`.
-    pub(crate) fn is_named(&self, tags: &str) -> bool {
-        self.meta.e_tag.as_deref().is_some_and(|etag| tags.split(',').any(|tag| is_tag(etag, tag)))
+    pub(crate) fn matches_etag(&self, tags: &str) -> bool {
+        self.meta.e_tag.as_deref().is_some_and(|etag| tags.split(',').any(|tag| etags_match(etag, tag)))
     }
 
     /// Returns the offsets of the version's parts, if it is known to be Parquet and was not overwritten in place.
     pub(crate) fn parquet(&self) -> Option<&PartBounds> {
-        let is_left = !self.content.is_overwritten.load(Ordering::Relaxed);
-        self.content.bounds.get().filter(|bounds| is_left && bounds.is_parquet())
+        let is_intact = !self.content.is_overwritten.load(Ordering::Relaxed);
+        self.content.bounds.get().filter(|bounds| is_intact && bounds.is_parquet())
     }
 }
 
 impl Content {
     /// Returns the open file, unless it has been evicted.
     pub(crate) fn copy(&self) -> Option<VersionCopy> {
-        locked(&self.open).0.clone().filter(|copy| !copy.is_gone())
+        locked(&self.open).0.clone().filter(|copy| !copy.is_retired())
     }
 
     /// Keeps a file open. Returns true if none was open before.
     pub(crate) fn open(self: &Arc<Self>, copy: VersionCopy) -> bool {
         if let VersionCopy::Entry(entry) = &copy {
-            entry.note_holder(self);
+            entry.add_holder(self);
         }
         locked(&self.open).0.replace(copy).is_none()
     }
 
-    pub(crate) fn is_whole(&self) -> bool {
-        locked(&self.open).0.as_ref().is_some_and(VersionCopy::is_whole)
+    pub(crate) fn is_complete(&self) -> bool {
+        locked(&self.open).0.as_ref().is_some_and(VersionCopy::is_complete)
     }
 
     /// Checks whether the file was overwritten in place, and remembers it.
-    pub(crate) fn examine(&self) {
+    pub(crate) fn check_overwritten(&self) {
         if matches!(self.copy(), Some(VersionCopy::File(file)) if file.is_changed()) {
             self.is_overwritten.store(true, Ordering::Relaxed);
         }
     }
 
-    pub(crate) fn used(&self) -> Duration {
+    pub(crate) fn last_used(&self) -> Duration {
         locked(&self.open).1
     }
 
-    pub(crate) fn note_use(&self, now: Duration) {
+    pub(crate) fn record_use(&self, now: Duration) {
         locked(&self.open).1 = now;
     }
 }
@@ -109,15 +109,15 @@ impl Holder for Content {
 }
 
 /// Returns true if two ETags match, or `other` is `*`. Quotes are ignored, because Azure omits them in listings.
-pub(crate) fn is_tag(one: &str, other: &str) -> bool {
-    fn bare(tag: &str) -> &str {
+pub(crate) fn etags_match(one: &str, other: &str) -> bool {
+    fn unquoted(tag: &str) -> &str {
         tag.trim().trim_start_matches("W/").trim_matches('"')
     }
-    other.trim() == "*" || bare(one) == bare(other)
+    other.trim() == "*" || unquoted(one) == unquoted(other)
 }
 
 /// Returns true if two versions have the same bytes, judging by size and ETag.
-pub(crate) fn is_same(one: &ObjectMeta, other: &ObjectMeta) -> bool {
+pub(crate) fn has_same_bytes(one: &ObjectMeta, other: &ObjectMeta) -> bool {
     let tags = one.e_tag.as_deref().zip(other.e_tag.as_deref());
-    one.size == other.size && tags.is_some_and(|(one, other)| is_tag(one, other))
+    one.size == other.size && tags.is_some_and(|(one, other)| etags_match(one, other))
 }

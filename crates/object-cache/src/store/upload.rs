@@ -23,7 +23,7 @@ impl MultipartUpload for Upload {
     async fn complete(&mut self) -> Result<PutResult> {
         let completed = self.inner.complete().await;
         // Also after an error, because only the response may have been lost.
-        self.store.note_write(&self.location);
+        self.store.record_write(&self.location);
         completed
     }
 

@@ -89,7 +89,7 @@ async fn the_first_answer_of_the_store_is_read_and_kept() {
 }
 
 /// A bucket, and a store that reads it through a cache with a clock of its own.
-struct Served {
+struct Fixture {
     _home: tempfile::TempDir,
     bucket: Arc<InMemory>,
     source: Arc<ThrottledStore<ChunkedStore>>,
@@ -98,13 +98,13 @@ struct Served {
     store: CachedStore,
 }
 
-impl Served {
-    fn new(slow: Duration) -> Served {
-        Served::in_pieces(slow, usize::MAX)
+impl Fixture {
+    fn new(slow: Duration) -> Fixture {
+        Fixture::in_pieces(slow, usize::MAX)
     }
 
     /// The bucket answers in pieces of this many bytes.
-    fn in_pieces(slow: Duration, piece_bytes: usize) -> Served {
+    fn in_pieces(slow: Duration, piece_bytes: usize) -> Fixture {
         let home = tempfile::tempdir().unwrap();
         let clock = host::sim::ManualClock::new(std::time::SystemTime::UNIX_EPOCH + Duration::from_hours(1));
         let disk = host::Disk::open(home.path()).unwrap();
@@ -114,7 +114,7 @@ impl Served {
         let source = ThrottledStore::new(ChunkedStore::new(Arc::clone(&bucket) as _, piece_bytes), config);
         let source = Arc::new(source);
         let store = CachedStore::new(&cache, "memory", Arc::clone(&source) as _);
-        Served { _home: home, bucket, source, clock, cache, store }
+        Fixture { _home: home, bucket, source, clock, cache, store }
     }
 
     async fn put(&self, byte: u8, len: usize) {
@@ -132,52 +132,52 @@ impl Served {
 
 #[tokio::test]
 async fn a_range_gets_the_old_version_only_by_its_name_or_when_the_object_is_gone() {
-    let served = Served::new(Duration::ZERO);
+    let fixture = Fixture::new(Duration::ZERO);
     let location = Path::from("a");
-    served.put(1, 500_000).await;
-    let if_match = served.store.head(&location).await.unwrap().e_tag;
-    assert_eq!(served.read(400_000..500_000).await.unwrap(), 1);
-    served.put(2, 500_001).await;
-    served.clock.advance(FRESH);
-    assert_eq!(served.read(400_000..500_000).await.unwrap(), 2);
+    fixture.put(1, 500_000).await;
+    let if_match = fixture.store.head(&location).await.unwrap().e_tag;
+    assert_eq!(fixture.read(400_000..500_000).await.unwrap(), 1);
+    fixture.put(2, 500_001).await;
+    fixture.clock.advance(FRESH);
+    assert_eq!(fixture.read(400_000..500_000).await.unwrap(), 2);
     let named = GetOptions { if_match, ..GetOptions::default() };
-    assert_eq!(served.store.get_opts(&location, named.clone()).await.unwrap().bytes().await.unwrap()[0], 1);
-    served.bucket.delete(&location).await.unwrap();
-    served.clock.advance(FRESH);
-    assert!(matches!(served.store.head(&location).await, Err(Error::NotFound { .. })));
-    assert_eq!(served.read(400_000..500_001).await.unwrap(), 2);
-    served.clock.advance(Duration::from_mins(10));
-    assert!(matches!(served.read(400_000..500_001).await, Err(Error::NotFound { .. })));
-    assert!(matches!(served.store.get_opts(&location, named).await, Err(Error::NotFound { .. })));
+    assert_eq!(fixture.store.get_opts(&location, named.clone()).await.unwrap().bytes().await.unwrap()[0], 1);
+    fixture.bucket.delete(&location).await.unwrap();
+    fixture.clock.advance(FRESH);
+    assert!(matches!(fixture.store.head(&location).await, Err(Error::NotFound { .. })));
+    assert_eq!(fixture.read(400_000..500_001).await.unwrap(), 2);
+    fixture.clock.advance(Duration::from_mins(10));
+    assert!(matches!(fixture.read(400_000..500_001).await, Err(Error::NotFound { .. })));
+    assert!(matches!(fixture.store.get_opts(&location, named).await, Err(Error::NotFound { .. })));
 }
 
 #[tokio::test]
 async fn a_new_object_is_here_before_anybody_is_shown_it() {
-    let served = Served::new(Duration::ZERO);
+    let fixture = Fixture::new(Duration::ZERO);
     let since = std::time::SystemTime::UNIX_EPOCH + Duration::from_hours(1);
-    served.clock.advance(since.elapsed().unwrap());
-    served.put(1, 500_000).await;
-    assert_eq!(served.store.head(&"a".into()).await.unwrap().size, 500_000);
-    served.put(2, 500_001).await;
-    assert_eq!(served.read(0..500_000).await.unwrap(), 1);
-    served.clock.advance(FRESH);
-    let listed: Vec<_> = served.store.list(None).try_collect().await.unwrap();
+    fixture.clock.advance(since.elapsed().unwrap());
+    fixture.put(1, 500_000).await;
+    assert_eq!(fixture.store.head(&"a".into()).await.unwrap().size, 500_000);
+    fixture.put(2, 500_001).await;
+    assert_eq!(fixture.read(0..500_000).await.unwrap(), 1);
+    fixture.clock.advance(FRESH);
+    let listed: Vec<_> = fixture.store.list(None).try_collect().await.unwrap();
     assert_eq!(listed[0].size, 500_001);
-    served.put(3, 500_002).await;
-    assert_eq!(served.read(7..500_001).await.unwrap(), 2);
+    fixture.put(3, 500_002).await;
+    assert_eq!(fixture.read(7..500_001).await.unwrap(), 2);
 }
 
 #[tokio::test]
 async fn bytes_that_were_never_read_are_lost_for_their_reader_alone() {
-    let served = Served::new(Duration::ZERO);
-    served.put(1, 5 << 20).await;
-    let size = served.store.head(&"a".into()).await.unwrap().size;
-    assert_eq!(served.read(size - 9..size).await.unwrap(), 1);
-    served.put(2, (5 << 20) + 1).await;
-    served.clock.advance(Duration::from_millis(1));
-    assert!(served.read(5..size).await.is_err_and(|error| is_lost(&error)));
-    let size = served.store.head(&"a".into()).await.unwrap().size;
-    assert_eq!(served.read(5..size).await.unwrap(), 2);
+    let fixture = Fixture::new(Duration::ZERO);
+    fixture.put(1, 5 << 20).await;
+    let size = fixture.store.head(&"a".into()).await.unwrap().size;
+    assert_eq!(fixture.read(size - 9..size).await.unwrap(), 1);
+    fixture.put(2, (5 << 20) + 1).await;
+    fixture.clock.advance(Duration::from_millis(1));
+    assert!(fixture.read(5..size).await.is_err_and(|error| is_version_gone(&error)));
+    let size = fixture.store.head(&"a".into()).await.unwrap().size;
+    assert_eq!(fixture.read(5..size).await.unwrap(), 2);
 }
 
 /// Returns a Parquet file whose values are its number of rows, and the place of its last column.
@@ -196,62 +196,66 @@ fn table(rows: u16) -> (Bytes, Range<u64>) {
 
 #[tokio::test]
 async fn a_footer_that_arrives_after_the_change_still_protects_its_queries() {
-    let served = Served::in_pieces(Duration::ZERO, 64 << 10);
+    let fixture = Fixture::in_pieces(Duration::ZERO, 64 << 10);
     let location = Path::from("a");
     let (old, column) = table(50_000);
     let (new, _) = table(50_001);
-    served.bucket.put(&location, old.clone().into()).await.unwrap();
-    let begun = served.store.get(&location).await.unwrap();
-    served.bucket.put(&location, new.clone().into()).await.unwrap();
-    served.clock.advance(FRESH);
+    fixture.bucket.put(&location, old.clone().into()).await.unwrap();
+    let begun = fixture.store.get(&location).await.unwrap();
+    fixture.bucket.put(&location, new.clone().into()).await.unwrap();
+    fixture.clock.advance(FRESH);
     // This request looks for the old footer, which is still on its way.
-    assert!(served.store.get_range(&location, 0..9_000).await.unwrap() == new[..9_000]);
+    assert!(fixture.store.get_range(&location, 0..9_000).await.unwrap() == new[..9_000]);
     assert!(begun.bytes().await.unwrap() == old);
     let [start, end] = [column.start, column.end].map(|at| usize::try_from(at).unwrap());
-    assert!(served.store.get_range(&location, column).await.unwrap() == old[start..end]);
+    assert!(fixture.store.get_range(&location, column).await.unwrap() == old[start..end]);
 }
 
 #[tokio::test]
 async fn attributes_come_through_from_the_cache_too() {
-    let served = Served::new(Duration::ZERO);
+    let fixture = Fixture::new(Duration::ZERO);
     let attributes = [
         (object_store::Attribute::ContentType, "text/csv"),
         (object_store::Attribute::Metadata("by".into()), "é"),
     ];
     let attributes = Attributes::from_iter(attributes);
-    served.bucket.put_opts(&"a".into(), "1,2".into(), attributes.clone().into()).await.unwrap();
+    fixture.bucket.put_opts(&"a".into(), "1,2".into(), attributes.clone().into()).await.unwrap();
     for _ in 0..2 {
-        assert_eq!(served.store.get(&"a".into()).await.unwrap().attributes, attributes);
+        assert_eq!(fixture.store.get(&"a".into()).await.unwrap().attributes, attributes);
     }
-    assert_eq!(served.cache.counters().source_bytes, 3);
+    assert_eq!(fixture.cache.counters().source_bytes, 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn fifty_readers_of_one_range_cause_one_fetch() {
-    let served = Arc::new(Served::new(Duration::from_millis(1_500)));
-    served.put(7, 8 << 20).await;
+    let fixture = Arc::new(Fixture::new(Duration::from_millis(1_500)));
+    fixture.put(7, 8 << 20).await;
     let readers = (0..50).map(|_| {
-        let served = Arc::clone(&served);
-        tokio::spawn(async move { served.read(1 << 20..3 << 20).await.unwrap() })
+        let fixture = Arc::clone(&fixture);
+        tokio::spawn(async move { fixture.read(1 << 20..3 << 20).await.unwrap() })
     });
     for reader in readers.collect::<Vec<_>>() {
         assert_eq!(reader.await.unwrap(), 7);
     }
-    assert_eq!(served.cache.counters().source_bytes, 2 << 20);
-    let readers = (0..50).map(|_| served.read((4 << 20) + 7..(4 << 20) + 9));
+    assert_eq!(fixture.cache.counters().source_bytes, 2 << 20);
+    let readers = (0..50).map(|_| fixture.read((4 << 20) + 7..(4 << 20) + 9));
     assert!(futures_util::future::join_all(readers).await.iter().all(Result::is_ok));
-    assert_eq!(served.cache.counters().source_bytes, (2 << 20) + (32 << 10), "also when the object is known");
+    assert_eq!(
+        fixture.cache.counters().source_bytes,
+        (2 << 20) + (32 << 10),
+        "also when the object is known"
+    );
 }
 
 #[tokio::test]
 async fn a_writer_reads_what_it_wrote_in_parts() {
-    let served = Served::new(Duration::ZERO);
-    served.put(1, 1_000).await;
-    assert_eq!(served.read(0..1_000).await.unwrap(), 1);
-    let mut upload = WriteMultipart::new(served.store.put_multipart(&"a".into()).await.unwrap());
+    let fixture = Fixture::new(Duration::ZERO);
+    fixture.put(1, 1_000).await;
+    assert_eq!(fixture.read(0..1_000).await.unwrap(), 1);
+    let mut upload = WriteMultipart::new(fixture.store.put_multipart(&"a".into()).await.unwrap());
     upload.write(&[2; 1_000]);
     upload.finish().await.unwrap();
-    assert_eq!(served.read(5..1_000).await.unwrap(), 2);
+    assert_eq!(fixture.read(5..1_000).await.unwrap(), 2);
 }
 
 #[tokio::test]
@@ -262,9 +266,9 @@ async fn a_socket_gets_only_blocks_that_were_verified_since_their_file_was_chang
     bucket.put(&location, bytes.clone().into()).await.unwrap();
     let store = CachedStore::new(&cache, "memory", bucket);
     // Returns how many bytes were parts of the file.
-    let mapped = async |sends_files| {
+    let mapped = async |allows_mmap| {
         let mut options = GetOptions::default();
-        options.extensions.insert(ReadHints { allows_mmap: sends_files, ..ReadHints::default() });
+        options.extensions.insert(ReadHints { allows_mmap: allows_mmap, ..ReadHints::default() });
         let found = store.get_opts(&location, options).await.unwrap();
         let pieces: Vec<Bytes> = found.into_stream().try_collect().await.unwrap();
         assert!(pieces.concat() == bytes);

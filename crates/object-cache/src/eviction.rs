@@ -3,41 +3,41 @@
 use std::collections::HashMap;
 use std::sync::Weak;
 
-use crate::entry::{Entry, HEADER_BYTES, QUERY_S, Use, table_bytes};
+use crate::entry::{Entry, HEADER_BYTES, QUERY_GAP_S, Usage, table_bytes};
 use crate::hot_blocks::HotBlocks;
 use crate::sizes::BLOCK_BYTES;
-use crate::verified::Verified;
+use crate::verified::VerifiedBlocks;
 
 /// The allocation unit of common file systems.
 pub(crate) const PAGE_BYTES: u64 = 4096;
 
 /// The overhead of a file: its inode and its directory entry.
-const NAME_BYTES: u64 = 256 + 128;
+const FILE_OVERHEAD_BYTES: u64 = 256 + 128;
 
 /// Returns the maximum disk space of an entry that has `cached` bytes of an object of this size.
-pub(crate) fn room_of(size: u64, held: u64) -> u64 {
-    let table = table_bytes(size).min(held.div_ceil(BLOCK_BYTES) * PAGE_BYTES);
-    NAME_BYTES + HEADER_BYTES + table + held.next_multiple_of(PAGE_BYTES)
+pub(crate) fn disk_usage_of(size: u64, cached: u64) -> u64 {
+    let table = table_bytes(size).min(cached.div_ceil(BLOCK_BYTES) * PAGE_BYTES);
+    FILE_OVERHEAD_BYTES + HEADER_BYTES + table + cached.next_multiple_of(PAGE_BYTES)
 }
 
 /// What the cache's index knows about an entry, whether it is open or not.
 #[derive(Debug)]
-pub(crate) struct Held {
+pub(crate) struct EntryInfo {
     /// The hash of the store and key, which all versions of an object share.
     pub(crate) object: u64,
-    pub(crate) usage: Use,
+    pub(crate) usage: Usage,
     /// The size of the object.
     pub(crate) size: u64,
     /// How many of the object's bytes are cached.
     pub(crate) bytes: u64,
     pub(crate) entry: Weak<Entry>,
-    pub(crate) verified: Verified,
+    pub(crate) verified: VerifiedBlocks,
     pub(crate) blocks: HotBlocks,
 }
 
-impl Held {
-    pub(crate) fn room(&self) -> u64 {
-        room_of(self.size, self.bytes)
+impl EntryInfo {
+    pub(crate) fn disk_usage(&self) -> u64 {
+        disk_usage_of(self.size, self.bytes)
     }
 
     /// Returns true while a response uses the entry. Otherwise at most its `Version` holds a reference.
@@ -61,45 +61,46 @@ pub(crate) enum Eviction {
 /// always stay, up to three quarters of the cache, so a large scan only evicts itself and other scans. An entry that
 /// is being sent stays, because removing it would free nothing.
 pub(crate) fn victims<'a>(
-    entries: impl Iterator<Item = (&'a String, &'a Held)>,
+    entries: impl Iterator<Item = (&'a String, &'a EntryInfo)>,
     bytes: u64,
-    room: u64,
+    used_bytes: u64,
     now_s: u64,
 ) -> Vec<(String, Eviction)> {
-    let mut entries: Vec<_> = entries.filter(|(_, held)| !held.is_being_sent()).collect();
+    let mut entries: Vec<_> = entries.filter(|(_, info)| !info.is_being_sent()).collect();
     let mut newest: HashMap<u64, u64> = HashMap::new();
-    for (_, held) in &entries {
-        let last_s = newest.entry(held.object).or_default();
-        *last_s = held.usage.last_s.max(*last_s);
+    for (_, info) in &entries {
+        let last_s = newest.entry(info.object).or_default();
+        *last_s = info.usage.last_s.max(*last_s);
     }
-    let is_current =
-        |held: &Held| newest.get(&held.object).is_none_or(|last_s| held.usage.last_s + QUERY_S > *last_s);
-    entries.sort_by_cached_key(|(name, held)| {
-        (is_current(held), held.usage.times > 1, held.usage.last_s, *name)
+    let is_current = |info: &EntryInfo| {
+        newest.get(&info.object).is_none_or(|last_s| info.usage.last_s + QUERY_GAP_S > *last_s)
+    };
+    entries.sort_by_cached_key(|(name, info)| {
+        (is_current(info), info.usage.times > 1, info.usage.last_s, *name)
     });
 
-    let mut protectable = room.saturating_sub(bytes) / 4 * 3;
+    let mut protectable = used_bytes.saturating_sub(bytes) / 4 * 3;
     let mut candidates = Vec::new();
-    for (name, held) in entries.into_iter().rev() {
-        let hot_bytes = (held.blocks.hot(now_s).count() as u64 * BLOCK_BYTES).min(held.bytes);
-        let hot_room = room_of(held.size, hot_bytes);
-        if hot_bytes == 0 || hot_room > protectable || !is_current(held) {
-            candidates.push((name, Eviction::Whole, held.room()));
+    for (name, info) in entries.into_iter().rev() {
+        let hot_bytes = (info.blocks.hot(now_s).count() as u64 * BLOCK_BYTES).min(info.bytes);
+        let hot_disk_bytes = disk_usage_of(info.size, hot_bytes);
+        if hot_bytes == 0 || hot_disk_bytes > protectable || !is_current(info) {
+            candidates.push((name, Eviction::Whole, info.disk_usage()));
             continue;
         }
-        protectable -= hot_room;
+        protectable -= hot_disk_bytes;
         // Keeping the hot blocks means copying them, which is only worthwhile if a quarter of the entry is freed.
-        if 4 * (held.bytes - hot_bytes) >= held.bytes {
-            candidates.push((name, Eviction::ColdBlocks, held.room() - hot_room));
+        if 4 * (info.bytes - hot_bytes) >= info.bytes {
+            candidates.push((name, Eviction::ColdBlocks, info.disk_usage() - hot_disk_bytes));
         }
     }
 
     let mut freed = 0;
     let mut victims = Vec::new();
     while freed < bytes
-        && let Some((name, eviction, room)) = candidates.pop()
+        && let Some((name, eviction, disk_bytes)) = candidates.pop()
     {
-        freed += room;
+        freed += disk_bytes;
         victims.push((name.clone(), eviction));
     }
     victims
@@ -108,25 +109,25 @@ pub(crate) fn victims<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::entry::used;
+    use crate::entry::usage_after_read;
 
-    fn entry(object: u64, name: &str, last_s: u64, times: u64) -> (String, Held) {
-        let held = Held {
+    fn entry(object: u64, name: &str, last_s: u64, times: u64) -> (String, EntryInfo) {
+        let info = EntryInfo {
             object,
-            usage: Use { last_s, times },
+            usage: Usage { last_s, times },
             size: 10,
             bytes: 10,
             entry: Weak::new(),
-            verified: Verified::default(),
+            verified: VerifiedBlocks::default(),
             blocks: HotBlocks::default(),
         };
-        (name.to_owned(), held)
+        (name.to_owned(), info)
     }
 
     /// Returns the entries that go for the room of this many tenths of an entry.
-    fn gone(entries: &[(String, Held)], tenths: u64) -> Vec<String> {
-        let entries = entries.iter().map(|(name, held)| (name, held));
-        victims(entries, tenths * room_of(10, 10) / 10, 1 << 20, 100)
+    fn gone(entries: &[(String, EntryInfo)], tenths: u64) -> Vec<String> {
+        let entries = entries.iter().map(|(name, info)| (name, info));
+        victims(entries, tenths * disk_usage_of(10, 10) / 10, 1 << 20, 100)
             .into_iter()
             .map(|(name, _)| name)
             .collect()
@@ -134,11 +135,15 @@ mod tests {
 
     #[test]
     fn requests_of_one_query_count_once() {
-        let first = used(Use::default(), 100).unwrap();
-        assert_eq!(first, Use { last_s: 100, times: 1 });
-        assert_eq!(used(first, 109), None);
-        assert_eq!(used(first, 110), Some(Use { last_s: 110, times: 2 }));
-        assert_eq!(used(first, 50), Some(Use { last_s: 50, times: 2 }), "the clock was set back");
+        let first = usage_after_read(Usage::default(), 100).unwrap();
+        assert_eq!(first, Usage { last_s: 100, times: 1 });
+        assert_eq!(usage_after_read(first, 109), None);
+        assert_eq!(usage_after_read(first, 110), Some(Usage { last_s: 110, times: 2 }));
+        assert_eq!(
+            usage_after_read(first, 50),
+            Some(Usage { last_s: 50, times: 2 }),
+            "the clock was set back"
+        );
     }
 
     #[test]

@@ -13,47 +13,47 @@ const QUEUES_MAX: usize = 1_000;
 /// Each object has one queue in each lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Lane {
-    Usual,
+    Normal,
     /// For requests that have waited too long in the normal lane.
-    Overtaking,
+    Bypass,
 }
 
 /// A queue exists while a request is in it. Its flag is set by [`QueueGuard::release_all`].
 type Queue = tokio::sync::Mutex<bool>;
 
 #[derive(Debug, Default)]
-pub(crate) struct Turns(Mutex<HashMap<(Path, Lane), Weak<Queue>>>);
+pub(crate) struct RequestQueues(Mutex<HashMap<(Path, Lane), Weak<Queue>>>);
 
 /// Held by the request at the front of a queue. Dropping it lets the next request proceed.
 #[derive(Debug)]
-pub(crate) struct Turn(OwnedMutexGuard<bool>);
+pub(crate) struct QueueGuard(OwnedMutexGuard<bool>);
 
-impl Turns {
-    pub(crate) async fn take(&self, location: &Path, lane: Lane) -> Turn {
+impl RequestQueues {
+    pub(crate) async fn enter(&self, location: &Path, lane: Lane) -> QueueGuard {
         let queue = {
             let mut queues = locked(&self.0);
             if queues.len() >= QUEUES_MAX {
                 queues.retain(|_, queue| queue.strong_count() > 0);
             }
-            let known = queues.entry((location.clone(), lane)).or_default();
-            known.upgrade().unwrap_or_else(|| {
+            let slot = queues.entry((location.clone(), lane)).or_default();
+            slot.upgrade().unwrap_or_else(|| {
                 let queue = Arc::default();
-                *known = Arc::downgrade(&queue);
+                *slot = Arc::downgrade(&queue);
                 queue
             })
         };
-        Turn(queue.lock_owned().await)
+        QueueGuard(queue.lock_owned().await)
     }
 }
 
-impl Turn {
+impl QueueGuard {
     /// Tells the waiting requests that responses cannot be shared, so that they send their own requests concurrently.
     pub(crate) fn release_all(mut self) {
         *self.0 = true;
     }
 
     /// Returns false after [`QueueGuard::release_all`].
-    pub(crate) fn is_worth_it(&self) -> bool {
+    pub(crate) fn is_shareable(&self) -> bool {
         !*self.0
     }
 }

@@ -21,32 +21,32 @@ const LISTED_MAX: usize = 50_000;
 pub(crate) struct Object {
     pub(crate) history: History,
     /// When the object was last requested. Zero if it was only listed.
-    pub(crate) wanted: Duration,
+    pub(crate) requested_at: Duration,
     /// The object's last line in the journal, if it has one.
-    pub(crate) noted: Option<(Duration, u64)>,
+    pub(crate) journaled: Option<(Duration, u64)>,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Known {
+pub(crate) struct ObjectTable {
     objects: HashMap<Path, Object>,
     /// The versions that have opened a file. Eviction may have closed some of them since.
     open: Vec<Arc<Content>>,
     /// Whether a background task is closing idle files.
-    is_watched: bool,
+    has_idle_closer: bool,
 }
 
-impl Known {
+impl ObjectTable {
     pub(crate) fn get(&mut self, location: &Path) -> Option<&mut Object> {
         self.objects.get_mut(location)
     }
 
     /// Returns an object, which is added if necessary, and marks it as requested.
-    pub(crate) fn wanted(&mut self, location: &Path, now: Duration) -> &mut Object {
+    pub(crate) fn requested(&mut self, location: &Path, now: Duration) -> &mut Object {
         if self.objects.len() >= OBJECTS_MAX {
-            self.forget_oldest(OBJECTS_MAX / 10);
+            self.evict_oldest(OBJECTS_MAX / 10);
         }
         let object = self.objects.entry(location.clone()).or_default();
-        object.wanted = now;
+        object.requested_at = now;
         object
     }
 
@@ -59,19 +59,20 @@ impl Known {
     }
 
     /// Resets an object to the state "access denied", and returns its previous state.
-    pub(crate) fn refuse(&mut self, location: &Path, now: Duration) -> Object {
-        let refused = Object { history: History::refused(now), wanted: now, noted: None };
-        std::mem::replace(self.wanted(location, now), refused)
+    pub(crate) fn deny(&mut self, location: &Path, now: Duration) -> Object {
+        let denied = Object { history: History::denied(now), requested_at: now, journaled: None };
+        std::mem::replace(self.requested(location, now), denied)
     }
 
-    fn forget_oldest(&mut self, mut count: usize) {
-        let mut times: Vec<Duration> = self.objects.values().map(|object| object.wanted).collect();
+    fn evict_oldest(&mut self, mut count: usize) {
+        let mut times: Vec<Duration> = self.objects.values().map(|object| object.requested_at).collect();
         let limit = *times.select_nth_unstable(count - 1).1;
         for is_older in [true, false] {
             self.objects.retain(|_, object| {
-                let goes = count > 0 && if is_older { object.wanted < limit } else { object.wanted == limit };
-                count -= usize::from(goes);
-                !goes
+                let is_evicted = count > 0
+                    && if is_older { object.requested_at < limit } else { object.requested_at == limit };
+                count -= usize::from(is_evicted);
+                !is_evicted
             });
         }
     }
@@ -79,13 +80,13 @@ impl Known {
     /// Registers an open file. If there are more than `max`, the least recently used half is closed. Returns true if
     /// the
     /// caller must start a task that calls [`ObjectTable::close_idle`] until that returns false.
-    pub(crate) fn note_open(&mut self, content: &Arc<Content>, max: usize) -> bool {
+    pub(crate) fn register_open(&mut self, content: &Arc<Content>, max: usize) -> bool {
         self.open.push(Arc::clone(content));
         if self.open.len() > max {
-            self.open.sort_by_cached_key(|content| content.used());
+            self.open.sort_by_cached_key(|content| content.last_used());
             self.open.drain(..self.open.len() / 2).for_each(|content| content.close());
         }
-        !std::mem::replace(&mut self.is_watched, true)
+        !std::mem::replace(&mut self.has_idle_closer, true)
     }
 
     pub(crate) fn close_all(&mut self) {
@@ -95,11 +96,11 @@ impl Known {
     /// Closes the files that were not read for [`QUIET`], because their owner may want to delete them. Returns true
     /// if any
     /// stay open.
-    pub(crate) fn close_unread(&mut self, now: Duration) -> bool {
-        let unread = self.open.extract_if(.., |content| now.saturating_sub(content.used()) >= QUIET);
-        unread.for_each(|content| content.close());
-        self.is_watched = !self.open.is_empty();
-        self.is_watched
+    pub(crate) fn close_idle(&mut self, now: Duration) -> bool {
+        let idle = self.open.extract_if(.., |content| now.saturating_sub(content.last_used()) >= QUIET);
+        idle.for_each(|content| content.close());
+        self.has_idle_closer = !self.open.is_empty();
+        self.has_idle_closer
     }
 }
 
@@ -114,34 +115,34 @@ mod tests {
 
     #[test]
     fn listed_objects_are_forgotten_first_and_then_the_oldest() {
-        let mut known = Known::default();
+        let mut table = ObjectTable::default();
         let name = |kind: &str, number: usize| Path::from(format!("{kind}{number}"));
-        known.wanted(&name("read", 0), at(0));
-        let listed = (0..OBJECTS_MAX).filter(|number| known.listed(&name("listed", *number)).is_some());
+        table.requested(&name("read", 0), at(0));
+        let listed = (0..OBJECTS_MAX).filter(|number| table.listed(&name("listed", *number)).is_some());
         assert_eq!(listed.count(), LISTED_MAX - 1);
         for number in 1..OBJECTS_MAX * 9 / 10 {
-            known.wanted(&name("read", number), at(number));
+            table.requested(&name("read", number), at(number));
         }
-        assert!(known.get(&name("read", 0)).is_some());
+        assert!(table.get(&name("read", 0)).is_some());
         for number in OBJECTS_MAX * 9 / 10..=OBJECTS_MAX {
-            known.wanted(&name("read", number), at(number));
+            table.requested(&name("read", number), at(number));
         }
-        let left = (0..=OBJECTS_MAX).filter(|number| known.get(&name("read", *number)).is_some());
+        let left = (0..=OBJECTS_MAX).filter(|number| table.get(&name("read", *number)).is_some());
         assert!(left.eq(OBJECTS_MAX / 20 + 1..=OBJECTS_MAX), "half of the last tenth were listed ones");
     }
 
     #[test]
     fn files_are_closed_when_there_are_too_many_and_when_nobody_reads_them() {
-        let mut known = Known::default();
+        let mut table = ObjectTable::default();
         let contents: Vec<Arc<Content>> = (0..10).map(|_| Arc::default()).collect();
         for (number, content) in contents.iter().enumerate() {
-            content.note_use(at(number));
-            content.open(VersionCopy::Nowhere);
-            assert_eq!(known.note_open(content, 9), number == 0);
+            content.record_use(at(number));
+            content.open(VersionCopy::Uncached);
+            assert_eq!(table.register_open(content, 9), number == 0);
         }
         let closed = || contents.iter().take_while(|content| content.copy().is_none()).count();
         assert_eq!(closed(), 5);
-        assert!(known.close_unread(at(17)) && closed() == 8);
-        assert!(!known.close_unread(at(19)) && closed() == 10);
+        assert!(table.close_idle(at(17)) && closed() == 8);
+        assert!(!table.close_idle(at(19)) && closed() == 10);
     }
 }
