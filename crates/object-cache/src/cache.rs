@@ -122,9 +122,15 @@ struct Entries {
     /// The disk space that is reserved for running writes.
     reserved_bytes: u64,
     /// Entries that were removed while being read. Their files use disk space until they are closed.
-    removed_but_open: Vec<(Weak<Entry>, u64)>,
+    removed_but_open: Vec<RemovedEntry>,
     /// Whether the startup scan has finished. Until then the free space is unknown, so nothing new is cached.
     is_scanned: bool,
+}
+
+#[derive(Debug)]
+struct RemovedEntry {
+    entry: Weak<Entry>,
+    disk_bytes: u64,
 }
 
 fn read_entry_info(entry: &Entry) -> io::Result<EntryInfo> {
@@ -177,12 +183,15 @@ impl Cache {
         let others = names.split_off(names.len().min(SCANNED_AT_OPEN));
         shared.scan(names, &should_stop, others.is_empty());
 
-        let scan_shared = Arc::clone(&shared);
-        let scan_should_stop = Arc::clone(&should_stop);
-        let thread = std::thread::Builder::new().name("object-cache".to_owned());
-        let thread = (!others.is_empty())
-            .then(|| thread.spawn(move || scan_shared.scan(others, &scan_should_stop, true)));
-        Ok(Cache { _scan: Arc::new(ScanThread { should_stop, thread: thread.transpose()? }), shared })
+        let thread = if others.is_empty() {
+            None
+        } else {
+            let shared = Arc::clone(&shared);
+            let should_stop = Arc::clone(&should_stop);
+            let builder = std::thread::Builder::new().name("object-cache".to_owned());
+            Some(builder.spawn(move || shared.scan(others, &should_stop, true))?)
+        };
+        Ok(Cache { _scan: Arc::new(ScanThread { should_stop, thread }), shared })
     }
 
     /// Changes the size limit. Any excess is evicted at once, which blocks the thread.
@@ -440,7 +449,8 @@ impl Shared {
             && let Some(entry) = info.entry.upgrade()
         {
             entry.retire();
-            entries.removed_but_open.push((Arc::downgrade(&entry), info.disk_usage()));
+            let removed = RemovedEntry { entry: Arc::downgrade(&entry), disk_bytes: info.disk_usage() };
+            entries.removed_but_open.push(removed);
         }
         self.disk.remove_file(Path::new(name))
     }
@@ -458,8 +468,8 @@ impl Shared {
 impl Entries {
     /// Returns the disk space of the files that were removed, but are still open.
     fn removed_but_open_bytes(&mut self) -> u64 {
-        self.removed_but_open.retain(|(entry, _)| entry.strong_count() > 0);
-        self.removed_but_open.iter().map(|(_, bytes)| bytes).sum()
+        self.removed_but_open.retain(|removed| removed.entry.strong_count() > 0);
+        self.removed_but_open.iter().map(|removed| removed.disk_bytes).sum()
     }
 
     fn insert(&mut self, name: String, info: EntryInfo) {

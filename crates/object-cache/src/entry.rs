@@ -126,9 +126,18 @@ impl FileMap {
 
 impl Entry {
     fn new(file: File, identity: Identity) -> Entry {
-        let (is_retired, cached_bytes, fetches, holders, write_lock, verified, map) = Default::default();
-        let name = identity.name();
-        Entry { identity, name, file, is_retired, cached_bytes, fetches, holders, write_lock, verified, map }
+        Entry {
+            name: identity.name(),
+            identity,
+            file,
+            is_retired: AtomicBool::new(false),
+            cached_bytes: AtomicU64::new(0),
+            fetches: Arc::default(),
+            holders: Mutex::default(),
+            write_lock: Mutex::default(),
+            verified: VerifiedBlocks::default(),
+            map: FileMap::default(),
+        }
     }
 
     /// Creates the file. Returns `InvalidInput` if the identity is too long for the header.
@@ -206,8 +215,10 @@ impl Entry {
         let blocks = cast(range.start / BLOCK_BYTES)..cast(range.end.div_ceil(BLOCK_BYTES));
         let end = range.end.min(self.verified.prefix_end(&self.file, blocks) as u64 * BLOCK_BYTES);
         let data_offset = self.data_offset();
-        let range = Some(range.start..end).filter(|range| !range.is_empty())?;
-        let in_file = data_offset + range.start..data_offset + range.end;
+        if end <= range.start {
+            return None;
+        }
+        let in_file = data_offset + range.start..data_offset + end;
         let part = self.map.part(&self.file, data_offset + self.identity.size, in_file);
         // Bytes that come from the disk again may differ from those that were verified. Because of read-ahead, that
         // also applies to other blocks.
@@ -246,12 +257,13 @@ impl Entry {
     /// Counts the bytes that are present.
     pub(crate) fn count_cached_bytes(&self) -> io::Result<u64> {
         let blocks = self.identity.size.div_ceil(BLOCK_BYTES);
-        let mut cached_bytes = 0;
+        let mut present_blocks = 0;
         for first in (0..blocks).step_by(8192) {
             let checksums = self.checksums(File::read_exact_at, first..blocks.min(first + 8192))?;
-            cached_bytes += checksums.iter().filter(|checksum| **checksum & PRESENT_BIT != 0).count() as u64;
+            present_blocks +=
+                checksums.iter().filter(|checksum| **checksum & PRESENT_BIT != 0).count() as u64;
         }
-        let cached_bytes = (cached_bytes * BLOCK_BYTES).min(self.identity.size);
+        let cached_bytes = (present_blocks * BLOCK_BYTES).min(self.identity.size);
         self.cached_bytes.store(cached_bytes, Ordering::Relaxed);
         Ok(cached_bytes)
     }

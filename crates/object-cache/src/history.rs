@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use object_store::ObjectMeta;
 
+use crate::part_bounds::Alignment;
 use crate::version::{Version, has_same_bytes};
 
 /// The maximum staleness: a request gets the version that the store has, or had at most this long ago.
@@ -90,12 +91,19 @@ struct TrackedVersion {
     has_headers: bool,
 }
 
+#[derive(Debug)]
+struct PendingVersion {
+    tracked: TrackedVersion,
+    /// Since when a version has been pending. It is kept if an even newer version replaces this one.
+    since: Duration,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct History {
     /// The version with which new queries start. `None` if the object does not exist, or its state is unknown.
     visible: Option<TrackedVersion>,
     /// The store's current version, while it waits to become visible.
-    pending: Option<Box<(TrackedVersion, Duration)>>,
+    pending: Option<Box<PendingVersion>>,
     /// Since when a query has been waiting to start with the pending version.
     query_waiting_since: Option<Duration>,
     /// The replaced versions, newest first.
@@ -117,23 +125,27 @@ impl TrackedVersion {
     /// two ends that lies on a part boundary.
     fn score(&self, range: &Range<u64>) -> usize {
         let size = self.version.meta.size;
-        let (starts, ends) = self.alignment(range).unwrap_or_default();
-        if range.start < size { 1 + usize::from(starts) + usize::from(ends || range.end == size) } else { 0 }
+        if range.start >= size {
+            return 0;
+        }
+        let aligned = self.alignment(range).unwrap_or_default();
+        1 + usize::from(aligned.start) + usize::from(aligned.end || range.end == size)
     }
 
     /// Returns true if this version is Parquet, and the range consists of whole parts or ends exactly at the end of
     /// the file.
     fn matches_exactly(&self, range: &Range<u64>) -> bool {
-        self.alignment(range).is_some_and(|fit| range.end == self.version.meta.size || fit == (true, true))
+        self.alignment(range)
+            .is_some_and(|aligned| range.end == self.version.meta.size || (aligned.start && aligned.end))
     }
 
     /// Returns which ends of a range lie on part boundaries, or `None` if this version is not Parquet. If the range
     /// starts on
     /// a boundary, the start of `DuckDB`'s footer tail also counts as one for its end.
-    fn alignment(&self, range: &Range<u64>) -> Option<(bool, bool)> {
-        let (starts, ends) = self.version.parquet()?.alignment(range);
+    fn alignment(&self, range: &Range<u64>) -> Option<Alignment> {
+        let Alignment { start, end } = self.version.parquet()?.alignment(range);
         let rest = self.version.meta.size.saturating_sub(range.end);
-        Some((starts, ends || (starts && DUCKDB_TAIL_BYTES.contains(&rest))))
+        Some(Alignment { start, end: end || (start && DUCKDB_TAIL_BYTES.contains(&rest)) })
     }
 
     fn is_read_within(&self, time: Duration, now: Duration) -> bool {
@@ -150,7 +162,7 @@ impl History {
     }
 
     fn all(&self) -> impl Iterator<Item = &TrackedVersion> {
-        self.pending.iter().map(|pending| &pending.0).chain(&self.visible).chain(&self.earlier)
+        self.pending.iter().map(|pending| &pending.tracked).chain(&self.visible).chain(&self.earlier)
     }
 
     /// Returns the version that the store reported last.
@@ -233,9 +245,9 @@ impl History {
 
         // Take the version out of the history if it is already there. Any other pending version becomes an earlier one.
         let is_found = |tracked: &TrackedVersion| has_same_bytes(&tracked.version.meta, &found.meta);
-        let since = self.pending.as_ref().map_or(now, |pending| pending.1);
+        let since = self.pending.as_ref().map_or(now, |pending| pending.since);
         self.query_waiting_since = self.query_waiting_since.filter(|_| self.pending.is_some());
-        self.earlier.splice(..0, self.pending.take().map(|pending| pending.0));
+        self.earlier.splice(..0, self.pending.take().map(|pending| pending.tracked));
         let existing = match self.earlier.iter().position(is_found) {
             Some(index) => Some(self.earlier.remove(index)),
             None => self.visible.take_if(|visible| is_found(visible)),
@@ -260,7 +272,7 @@ impl History {
 
         let tracked = TrackedVersion { confirmed_at: sent_at, ..tracked };
         match &self.visible {
-            Some(_) => self.pending = Some(Box::new((tracked, since))),
+            Some(_) => self.pending = Some(Box::new(PendingVersion { tracked, since })),
             None => self.visible = Some(tracked),
         }
     }
@@ -346,7 +358,7 @@ impl History {
             ReadKind::Tagged(tags) => self
                 .all()
                 .map(|tracked| &tracked.version)
-                .find(|one| one.matches_etag(tags))
+                .find(|version| version.matches_etag(tags))
                 .or(self.newest()),
             ReadKind::Whole => self.newest(),
             ReadKind::QueryStart if self.pending.is_some() => return self.publish_after_pause(now),
@@ -370,7 +382,7 @@ impl History {
         let earlier = earlier.max_by_key(|tracked| tracked.score(range));
         let best = earlier.filter(|tracked| tracked.score(range) > visible.score(range)).unwrap_or(visible);
 
-        let Some((pending, _)) = self.pending.as_deref() else {
+        let Some(PendingVersion { tracked: pending, .. }) = self.pending.as_deref() else {
             return Choice::Version(Arc::clone(&best.version));
         };
         let is_unambiguous = best.matches_exactly(range) && best.score(range) > pending.score(range);
@@ -390,8 +402,7 @@ impl History {
     /// Makes the pending version visible once no conflicting version was read for a [`PAUSE`]. Until then, the
     /// request waits.
     fn publish_after_pause(&mut self, now: Duration) -> Choice {
-        let left =
-            self.conflicting(now).map(|(tracked, _)| (tracked.last_read + PAUSE).saturating_sub(now)).max();
+        let left = self.conflicting(now).map(|tracked| (tracked.last_read + PAUSE).saturating_sub(now)).max();
         if let Some(left) = left.filter(|left| !left.is_zero()) {
             self.query_waiting_since.get_or_insert(now);
             return Choice::Wait(left);
@@ -400,18 +411,16 @@ impl History {
         self.choose(&ReadKind::Whole, now)
     }
 
-    /// Returns the versions that are being read and whose ranges also match the pending version, each with whether it
-    /// is
-    /// Parquet.
-    fn conflicting(&self, now: Duration) -> impl Iterator<Item = (&TrackedVersion, bool)> {
-        let pending = self.pending.as_ref().map(|pending| &pending.0.version);
+    /// Returns the versions that are being read and whose ranges also match the pending version.
+    fn conflicting(&self, now: Duration) -> impl Iterator<Item = &TrackedVersion> {
+        let pending = self.pending.as_ref().map(|pending| &pending.tracked.version);
         self.visible.iter().chain(&self.earlier).enumerate().filter_map(move |(index, tracked)| {
             let is_conflicting = match (tracked.version.parquet(), pending?.parquet()) {
                 (Some(old), Some(new)) => tracked.is_read_within(QUIET, now) && old.shares_a_range(new),
                 (Some(_), None) => false,
                 (None, _) => index == 0 && !tracked.is_restored && tracked.is_read_within(PAUSE, now),
             };
-            is_conflicting.then(|| (tracked, tracked.version.parquet().is_some()))
+            is_conflicting.then_some(tracked)
         })
     }
 
@@ -419,11 +428,11 @@ impl History {
     fn drain_deadline(&self, now: Duration) -> Duration {
         let latest =
             self.visible.as_ref().map(|tracked| tracked.confirmed_at).unwrap_or_default() + STALE_MAX;
-        let is_parquet = self.conflicting(now).any(|(_, is_parquet)| is_parquet);
+        let is_parquet = self.conflicting(now).any(|tracked| tracked.version.parquet().is_some());
         let since = if is_parquet {
             self.query_waiting_since
         } else {
-            self.pending.as_ref().map(|pending| pending.1)
+            self.pending.as_ref().map(|pending| pending.since)
         };
         since.map_or(latest, |since| latest.min(since + DRAIN_TIME))
     }
@@ -431,7 +440,7 @@ impl History {
     fn publish_pending(&mut self) {
         if let Some(pending) = self.pending.take() {
             self.demote_all();
-            self.visible = Some(pending.0);
+            self.visible = Some(pending.tracked);
         }
     }
 
@@ -444,8 +453,10 @@ impl History {
     /// Moves the pending and the visible version to the earlier ones.
     fn demote_all(&mut self) {
         self.query_waiting_since = None;
-        self.earlier
-            .splice(..0, self.pending.take().map(|pending| pending.0).into_iter().chain(self.visible.take()));
+        self.earlier.splice(
+            ..0,
+            self.pending.take().map(|pending| pending.tracked).into_iter().chain(self.visible.take()),
+        );
         self.earlier.truncate(EARLIER_COUNT_MAX);
     }
 

@@ -184,7 +184,9 @@ impl Journal {
     /// that fit into three quarters of `bytes_max`. Blocks the thread.
     pub(crate) fn compact(&self, bytes_max: u64, now_s: u64) {
         let text = self.file.read_all(READ_BYTES_MAX).unwrap_or_default();
-        let (mut objects, mut versions, mut kept) = (HashSet::new(), HashSet::new(), Vec::new());
+        let mut objects = HashSet::new();
+        let mut versions = HashSet::new();
+        let mut kept = Vec::new();
         let mut space_left = bytes_max / 4 * 3;
         for (line, record) in lines(&text).rev() {
             let object = blake3::hash([record.store_name(), &record.key].join("\n").as_bytes());

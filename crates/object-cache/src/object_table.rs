@@ -23,7 +23,16 @@ pub(crate) struct Object {
     /// When the object was last requested. Zero if it was only listed.
     pub(crate) requested_at: Duration,
     /// The object's last line in the journal, if it has one.
-    pub(crate) journaled: Option<(Duration, u64)>,
+    pub(crate) journaled: Option<JournaledState>,
+}
+
+/// What the journal's last line says about an object.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct JournaledState {
+    /// When the store reported this state.
+    pub(crate) confirmed_at: Duration,
+    /// The fingerprint of the version, or 0 for an absent object.
+    pub(crate) fingerprint: u64,
 }
 
 #[derive(Debug, Default)]

@@ -20,6 +20,13 @@ pub(crate) struct PartBounds {
     ends: BTreeSet<u64>,
 }
 
+/// Which ends of a byte range lie on part boundaries.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Alignment {
+    pub(crate) start: bool,
+    pub(crate) end: bool,
+}
+
 impl PartBounds {
     /// Parses a footer. `last(n)` returns the last `n` bytes of the file, if they are available. The result is `None`
     /// if too
@@ -90,9 +97,8 @@ impl PartBounds {
         !self.starts.is_empty()
     }
 
-    /// Returns whether a range begins where a part does, and whether it ends where one does.
-    pub(crate) fn alignment(&self, range: &Range<u64>) -> (bool, bool) {
-        (self.starts.contains(&range.start), self.ends.contains(&range.end))
+    pub(crate) fn alignment(&self, range: &Range<u64>) -> Alignment {
+        Alignment { start: self.starts.contains(&range.start), end: self.ends.contains(&range.end) }
     }
 
     /// Returns true if some range starts and ends on part boundaries in both files.
@@ -152,7 +158,10 @@ mod tests {
         assert!(three.starts.len() >= 6 && three.ends.contains(&(file(3).len() as u64 - 8)), "{three:?}");
         let end = *three.starts.iter().nth(1).unwrap();
         let fits = [4..end, end..end + 1, 5..end + 1].map(|range| three.alignment(&range));
-        assert_eq!(fits, [(true, true), (true, false), (false, false)]);
+        assert_eq!(
+            fits.map(|aligned| (aligned.start, aligned.end)),
+            [(true, true), (true, false), (false, false)]
+        );
         assert!(two.shares_a_range(&three), "one has a row group more");
         assert!(!two.shares_a_range(&PartBounds::with(&[4..end + 1, end + 1..end + 2])));
     }

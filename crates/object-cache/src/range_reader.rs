@@ -72,7 +72,8 @@ pub(crate) fn is_denial(error: &Error) -> bool {
 pub(crate) async fn read(
     cache: &Cache,
     source: &Source,
-    (version, copy): (&Arc<Version>, VersionCopy),
+    version: &Arc<Version>,
+    copy: VersionCopy,
     range: Range<u64>,
     response: Option<GetResult>,
     read_options: ReadOptions,
@@ -171,7 +172,7 @@ impl RangeReader {
     fn mapped_bytes(&self) -> Option<Bytes> {
         let range = self.at..self.end.min(self.at + MAPPED_BYTES_MAX);
         let qualifies = self.read_options.allows_mmap && self.end - self.at >= MAPPED_BYTES_MIN;
-        qualifies.then(|| self.copy.mapped_bytes(self.version.meta.size, range))?
+        if qualifies { self.copy.mapped_bytes(self.version.meta.size, range) } else { None }
     }
 
     /// Reads the next piece locally: inline if it is in the page cache, and otherwise on a blocking thread.
@@ -179,9 +180,10 @@ impl RangeReader {
         let buffers = &self.cache.shared.buffers;
         let at = self.at;
         let end = self.end;
-        let read = self
-            .mapped_bytes()
-            .map_or_else(|| self.copy.read(File::read_cached_at, buffers, at, end), |piece| Ok(Some(piece)));
+        let read = match self.mapped_bytes() {
+            Some(piece) => Ok(Some(piece)),
+            None => self.copy.read(File::read_cached_at, buffers, at, end),
+        };
         let read = match read {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 let copy = self.copy.clone();
@@ -194,7 +196,9 @@ impl RangeReader {
 
         let piece = read.unwrap_or_else(|_| {
             // After a disk error, the entry is no longer used.
-            self.copy.entry().inspect(|entry| entry.retire());
+            if let Some(entry) = self.copy.entry() {
+                entry.retire();
+            }
             None
         })?;
         self.cache.count_local_bytes(piece.len());
@@ -321,8 +325,11 @@ struct Download {
 
 impl Download {
     async fn next(&mut self) -> Option<Result<Bytes>> {
-        let set_waiting_for_store =
-            |is_waiting| self.writer.iter().for_each(|writer| writer.fetch.set_waiting_for_store(is_waiting));
+        let set_waiting_for_store = |is_waiting| {
+            if let Some(writer) = &self.writer {
+                writer.fetch.set_waiting_for_store(is_waiting);
+            }
+        };
         set_waiting_for_store(true);
         let piece = self.body.next().await;
         set_waiting_for_store(false);

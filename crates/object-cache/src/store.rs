@@ -59,15 +59,14 @@ impl CachedStore {
     /// Reads `store` through a cache. Stores with the same name count as the same store, so use its URL.
     pub fn new(cache: &Cache, name: &str, store: Arc<dyn ObjectStore>) -> CachedStore {
         let source = Source { store, outage: Arc::default(), clock: cache.shared.clock.clone() };
-        let (copies, is_copies_only, objects, queues) = Default::default();
         let store = CachedStore {
             cache: cache.clone(),
             name: name.into(),
             source,
-            copies,
-            is_copies_only,
-            objects,
-            queues,
+            copies: None,
+            is_copies_only: false,
+            objects: Arc::default(),
+            queues: Arc::default(),
         };
         store.restore();
         store
@@ -177,7 +176,8 @@ impl CachedStore {
         let meta =
             spawn_blocking(move || copies?.meta(&wanted)).await?.ok_or_else(|| not_cached(location))?;
         let version = {
-            let (mut objects, now) = (self.objects(), self.now());
+            let mut objects = self.objects();
+            let now = self.now();
             let history = &mut objects.requested(location, now).history;
             history.record(Version::new(meta, buckets::ObjectHeaders::default()), true, now, now);
             history.newest().cloned().ok_or_else(|| not_cached(location))?
@@ -218,7 +218,7 @@ impl CachedStore {
                 immutable: options.extensions.get().cloned(),
             };
             let pieces =
-                read(&self.cache, &self.source, (version, copy), range.clone(), response, read_options).await;
+                read(&self.cache, &self.source, version, copy, range.clone(), response, read_options).await;
             drop(queue_guard);
 
             let store = self.clone();
@@ -235,9 +235,11 @@ impl CachedStore {
 
         let mut extensions = Extensions::default();
         extensions.insert(version.headers.clone());
-        stale.map(|stale| extensions.insert(stale));
+        if let Some(stale) = stale {
+            extensions.insert(stale);
+        }
         // A caller that sends `ReadHints` takes the headers from the extensions instead.
-        let attributes = hints.map_or_else(|| version.headers.attributes(), |_| Attributes::default());
+        let attributes = if hints.is_some() { Attributes::default() } else { version.headers.attributes() };
         Ok(GetResult { payload: GetResultPayload::Stream(body), meta, range, attributes, extensions })
     }
 
@@ -358,10 +360,12 @@ impl fmt::Display for CachedStore {
 #[async_trait]
 impl ObjectStore for CachedStore {
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
-        match () {
-            () if options.version.is_some() => self.source.fetch(location, options).await,
-            () if self.is_copies_only => self.get_copy(location, &options).await,
-            () => self.get_cached(location, &options).await,
+        if options.version.is_some() {
+            self.source.fetch(location, options).await
+        } else if self.is_copies_only {
+            self.get_copy(location, &options).await
+        } else {
+            self.get_cached(location, &options).await
         }
     }
 

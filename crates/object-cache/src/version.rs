@@ -28,12 +28,19 @@ pub(crate) struct Version {
 /// The local state of a version's bytes.
 #[derive(Debug, Default)]
 pub(crate) struct Content {
-    /// The open file with the bytes, if there is one, and when they were last requested.
-    open: Mutex<(Option<VersionCopy>, Duration)>,
+    open: Mutex<OpenFile>,
     /// The offsets from the Parquet footer. They are only loaded when the object has several versions.
     pub(crate) bounds: OnceLock<PartBounds>,
     /// Whether the file was overwritten in place, so that none of the bytes are left.
     is_overwritten: AtomicBool,
+}
+
+#[derive(Debug, Default)]
+struct OpenFile {
+    /// `None` while no file is open.
+    copy: Option<VersionCopy>,
+    /// When the bytes were last requested.
+    last_used: Duration,
 }
 
 impl Version {
@@ -71,7 +78,7 @@ impl Version {
 impl Content {
     /// Returns the open file, unless it has been evicted.
     pub(crate) fn copy(&self) -> Option<VersionCopy> {
-        locked(&self.open).0.clone().filter(|copy| !copy.is_retired())
+        locked(&self.open).copy.clone().filter(|copy| !copy.is_retired())
     }
 
     /// Keeps a file open. Returns true if none was open before.
@@ -79,11 +86,11 @@ impl Content {
         if let VersionCopy::Entry(entry) = &copy {
             entry.add_holder(self);
         }
-        locked(&self.open).0.replace(copy).is_none()
+        locked(&self.open).copy.replace(copy).is_none()
     }
 
     pub(crate) fn is_complete(&self) -> bool {
-        locked(&self.open).0.as_ref().is_some_and(VersionCopy::is_complete)
+        locked(&self.open).copy.as_ref().is_some_and(VersionCopy::is_complete)
     }
 
     /// Checks whether the file was overwritten in place, and remembers it.
@@ -94,17 +101,17 @@ impl Content {
     }
 
     pub(crate) fn last_used(&self) -> Duration {
-        locked(&self.open).1
+        locked(&self.open).last_used
     }
 
     pub(crate) fn record_use(&self, now: Duration) {
-        locked(&self.open).1 = now;
+        locked(&self.open).last_used = now;
     }
 }
 
 impl Holder for Content {
     fn close(&self) {
-        locked(&self.open).0 = None;
+        locked(&self.open).copy = None;
     }
 }
 

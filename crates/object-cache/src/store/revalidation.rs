@@ -14,7 +14,7 @@ use crate::fetches::WaitOutcome;
 use crate::history::{FRESH, QUIET, ReadKind};
 use crate::immutable::Immutable;
 use crate::journal::{JournalLine, ObjectState};
-use crate::object_table::Object;
+use crate::object_table::{JournaledState, Object};
 use crate::range_reader::{ReadOptions, is_cached, is_denial, is_version_gone, read};
 use crate::request_queues::{Lane, QueueGuard};
 use crate::sizes::{BLOCK_BYTES, SMALL_OBJECT_BYTES_MAX};
@@ -84,7 +84,7 @@ impl CachedStore {
         } else {
             tokio::select! {
                 biased;
-                queue_guard = self.queues.enter(location, Lane::Normal) => Some(queue_guard).filter(QueueGuard::is_shareable),
+                guard = self.queues.enter(location, Lane::Normal) => Some(guard).filter(QueueGuard::is_shareable),
                 revalidation = self.bypass_queue(location, options.head, &is_fresh) => match revalidation? {
                     revalidation if revalidation.untagged.is_none() => return Ok(revalidation),
                     _ => None,
@@ -192,14 +192,16 @@ impl CachedStore {
         match response {
             None => self.serve_stale(location),
             Some(Ok(response)) => {
-                let (mut found, mut response) = (Version::of(&response), has_bytes.then_some(response));
+                let mut found = Version::of(&response);
+                let mut response = has_bytes.then_some(response);
                 let is_untagged = found.meta.e_tag.is_none();
                 let untagged =
                     is_untagged.then(|| Arc::new(Version::new(found.meta.clone(), found.headers.clone())));
                 if self.should_prefetch(&found.meta, is_head) {
                     found = self.prefetch(&found.meta, response.take()).await.unwrap_or(found);
                 }
-                let (mut objects, now) = (self.objects(), self.now());
+                let mut objects = self.objects();
+                let now = self.now();
                 objects.requested(location, now).history.record(found, true, sent_at, now);
                 Ok(Revalidation { response, untagged, ..Revalidation::default() })
             }
@@ -279,13 +281,15 @@ impl CachedStore {
             None => self.source.fetch(&meta.location, GetOptions::default()).await.ok()?,
         };
 
-        let (version, range) = (Arc::new(Version::of(&response)), response.range.clone());
+        let version = Arc::new(Version::of(&response));
+        let range = response.range.clone();
         if range.end <= SMALL_OBJECT_BYTES_MAX {
             let copy = self.open_copy(&version).await;
             let bytes = read(
                 &self.cache,
                 &self.source,
-                (&version, copy),
+                &version,
+                copy,
                 range,
                 Some(response),
                 ReadOptions::default(),
@@ -309,7 +313,8 @@ impl CachedStore {
         let fetched = if should_prefetch { Box::pin(self.prefetch(&meta, None)).await } else { None };
 
         let is_visible = {
-            let (mut objects, now) = (self.objects(), self.now());
+            let mut objects = self.objects();
+            let now = self.now();
             // Even an object that was only listed is remembered for an outage, because it may have a local copy.
             let is_remembered = self.source.outage.memory_max().is_some();
             let object = if is_remembered { objects.listed(location) } else { objects.get(location) };
@@ -355,12 +360,8 @@ impl CachedStore {
     fn forget(&self, location: &Path) {
         let forgotten = self.objects().deny(location, self.now());
         if forgotten.journaled.is_some() {
-            self.cache.append_to_journal(&JournalLine::new(
-                &self.name,
-                location,
-                ObjectState::Denied,
-                self.cache.unix_s(),
-            ));
+            let line = JournalLine::new(&self.name, location, ObjectState::Denied, self.cache.unix_s());
+            self.cache.append_to_journal(&line);
         }
     }
 
@@ -378,15 +379,19 @@ impl CachedStore {
         else {
             return;
         };
-        let (version, at) =
-            object.history.visible().map_or((None, responded_at), |(version, at)| (Some(version), at));
-        let state = fingerprint_of(version.map(AsRef::as_ref));
-        if object.journaled.is_some_and(|line| line.1 == state && at.saturating_sub(line.0) <= lag_max) {
+        let visible = object.history.visible();
+        let version = visible.map(|(version, _)| version);
+        let confirmed_at = visible.map_or(responded_at, |(_, confirmed_at)| confirmed_at);
+        let fingerprint = fingerprint_of(version.map(AsRef::as_ref));
+        if let Some(journaled) = object.journaled
+            && journaled.fingerprint == fingerprint
+            && confirmed_at.saturating_sub(journaled.confirmed_at) <= lag_max
+        {
             return;
         }
 
-        object.journaled = Some((at, state));
-        let unix_s = self.cache.unix_s().saturating_sub(self.now().saturating_sub(at).as_secs());
+        object.journaled = Some(JournaledState { confirmed_at, fingerprint });
+        let unix_s = self.cache.unix_s().saturating_sub(self.now().saturating_sub(confirmed_at).as_secs());
         let state = version.map_or(ObjectState::Absent, |version| ObjectState::Version(version));
         // The caller still holds the table's lock, so the lines of an object are written in order.
         self.cache.append_to_journal(&JournalLine::new(&self.name, location, state, unix_s));
@@ -394,7 +399,9 @@ impl CachedStore {
 
     /// Restores this store's object table from the journal.
     pub(super) fn restore(&self) {
-        let (mut objects, now, now_s) = (self.objects(), self.now(), self.cache.unix_s());
+        let mut objects = self.objects();
+        let now = self.now();
+        let now_s = self.cache.unix_s();
         for line in self.cache.journal_lines(&self.name) {
             let Some(location) = line.location() else { continue };
             let ago = Duration::from_secs(now_s.abs_diff(line.read_unix));
@@ -403,16 +410,13 @@ impl CachedStore {
                 continue;
             }
 
-            let confirmed = now.saturating_sub(ago);
+            let confirmed_at = now.saturating_sub(ago);
+            let last_read = if ago < RESTART_MAX { now } else { Duration::ZERO };
             let version = line.version(location.clone());
-            let object = objects.requested(&location, confirmed);
-            object.journaled = Some((confirmed, fingerprint_of(version.as_ref())));
-            object.history.restore(
-                version,
-                confirmed,
-                if ago < RESTART_MAX { now } else { Duration::ZERO },
-                now,
-            );
+            let object = objects.requested(&location, confirmed_at);
+            object.journaled =
+                Some(JournaledState { confirmed_at, fingerprint: fingerprint_of(version.as_ref()) });
+            object.history.restore(version, confirmed_at, last_read, now);
         }
     }
 }

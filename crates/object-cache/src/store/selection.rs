@@ -2,6 +2,7 @@
 //! compare, and sleeps when they make a request wait.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
@@ -16,6 +17,16 @@ use crate::store::CachedStore;
 use crate::store::revalidation::Revalidation;
 use crate::version::{Version, has_same_bytes};
 
+/// How far a selection gets without I/O.
+enum Step {
+    Chosen(Choice),
+    /// The rules have to compare the footers of these versions.
+    NeedsFooters {
+        older: Vec<Arc<Version>>,
+        newest: Option<Arc<Version>>,
+    },
+}
+
 impl CachedStore {
     /// Selects the version for a request. The response stays in `revalidation` only if it is of that version.
     pub(super) async fn choose(
@@ -27,17 +38,10 @@ impl CachedStore {
         let mut now = self.now();
         let deadline = now + STALE_MAX;
         loop {
-            let step = self.objects().get(location).map(|object| {
-                let history = &mut object.history;
-                let older = history.versions_to_compare(kind, now);
-                if older.is_empty() {
-                    Ok(history.choose(kind, now))
-                } else {
-                    Err((older, history.newest().cloned()))
-                }
-            });
-            let choice = match step {
-                Some(Err((older, newest))) => {
+            let choice = match self.try_choose(location, kind, now) {
+                None => None,
+                Some(Step::Chosen(choice)) => Some(choice),
+                Some(Step::NeedsFooters { older, newest }) => {
                     Box::pin(self.read_footers(&older, newest.as_ref())).await?;
                     now = now.max(self.now());
                     let mut objects = self.objects();
@@ -46,8 +50,7 @@ impl CachedStore {
                         |version: Option<&Arc<Version>>| version.map(|version| Arc::as_ptr(&version.content));
                     match history {
                         // Another version has arrived meanwhile. This can repeat forever if the object changes faster
-                        // than
-                        // its footer downloads, so there is a deadline.
+                        // than its footer downloads, so there is a deadline.
                         Some(history) if address(history.newest()) != address(newest.as_ref()) => {
                             if now < deadline {
                                 continue;
@@ -57,7 +60,6 @@ impl CachedStore {
                         history => history.map(|history| history.choose(kind, now)),
                     }
                 }
-                step => step.and_then(Result::ok),
             };
 
             match choice {
@@ -82,6 +84,18 @@ impl CachedStore {
                 // If the history is missing, access was just denied to another request.
                 Some(Choice::Ambiguous) | None => return Err(replaced(location)),
             }
+        }
+    }
+
+    /// Selects a version, unless that needs footers. Returns `None` if the object is not in the table.
+    fn try_choose(&self, location: &Path, kind: &ReadKind<'_>, now: Duration) -> Option<Step> {
+        let mut objects = self.objects();
+        let history = &mut objects.get(location)?.history;
+        let older = history.versions_to_compare(kind, now);
+        if older.is_empty() {
+            Some(Step::Chosen(history.choose(kind, now)))
+        } else {
+            Some(Step::NeedsFooters { older, newest: history.newest().cloned() })
         }
     }
 
@@ -144,13 +158,10 @@ impl CachedStore {
         let size = version.meta.size;
         let copy = self.open_copy(version).await;
         let pieces =
-            read(&self.cache, &self.source, (version, copy), size - len..size, None, ReadOptions::default())
+            read(&self.cache, &self.source, version, copy, size - len..size, None, ReadOptions::default())
                 .await;
-        match pieces
-            .try_collect::<Vec<Bytes>>()
-            .await
-            .inspect_err(|error| self.record_failure(version, error))
-        {
+        let pieces = pieces.try_collect::<Vec<Bytes>>().await;
+        match pieces.inspect_err(|error| self.record_failure(version, error)) {
             Ok(pieces) => Ok(Some(pieces.concat().into())),
             Err(error) if is_version_gone(&error) => Ok(None),
             Err(error) => Err(error),

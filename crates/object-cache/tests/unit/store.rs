@@ -70,7 +70,8 @@ async fn copies_are_read_alone_where_others_can_ask_the_store() {
 async fn the_first_answer_of_the_store_is_read_and_kept() {
     let home = tempfile::tempdir().unwrap();
     let cache = Cache::open(home.path(), CacheOptions::default()).unwrap();
-    let (bucket, bytes) = (Arc::new(InMemory::new()), content(SIZE));
+    let bucket = Arc::new(InMemory::new());
+    let bytes = content(SIZE);
     let location = Path::from("a");
     bucket.put(&location, bytes.clone().into()).await.unwrap();
     let store = CachedStore::new(&cache, "memory", bucket);
@@ -262,7 +263,9 @@ async fn a_writer_reads_what_it_wrote_in_parts() {
 async fn a_socket_gets_only_blocks_that_were_verified_since_their_file_was_changed() {
     let home = tempfile::tempdir().unwrap();
     let cache = Cache::open(home.path(), CacheOptions::default()).unwrap();
-    let (bucket, bytes, location) = (Arc::new(InMemory::new()), content(SIZE), Path::from("a"));
+    let bucket = Arc::new(InMemory::new());
+    let bytes = content(SIZE);
+    let location = Path::from("a");
     bucket.put(&location, bytes.clone().into()).await.unwrap();
     let store = CachedStore::new(&cache, "memory", bucket);
     // Returns how many bytes were parts of the file.
