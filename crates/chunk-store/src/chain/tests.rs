@@ -460,3 +460,95 @@ fn a_store_has_its_name_as_long_as_one_manifest_has_it() {
     store.place().remove(&manifest_name(3)).unwrap();
     assert!(matches!(store.dataset(), Err(Error::Damaged { .. })));
 }
+
+/// Returns a store with two chunks, the marker of epoch 1 with its object and spare copy, and manifests 4 and 5.
+fn store_with_an_epoch() -> (Store, Arc<Counted>) {
+    let place = Arc::new(Counted::default());
+    let store = Store::of("memory://", Arc::clone(&place) as Arc<dyn Place>);
+    let mut chain = ManifestChain::of(&store);
+    seal(&mut chain);
+    seal(&mut chain);
+    begin_and_remove(&mut chain, &[]);
+    let summarized = upload(&chain);
+    assert!(chain.publish_with(&summarized, Some(&Summary::default())).unwrap());
+    seal(&mut chain);
+    (store, place)
+}
+
+/// Edits a stored JSON object as another program would have written it. A checksum stays valid.
+fn rewrite(store: &Store, name: &str, edit: impl FnOnce(&mut serde_json::Value)) {
+    let stored = store.place().get(name, u64::MAX).unwrap().unwrap();
+    let plain = crate::checksum::strip(name, &stored).unwrap();
+    let mut object = serde_json::from_slice(&plain).unwrap();
+    edit(&mut object);
+    let edited = format!("{object}\n").into_bytes();
+    let edited = if plain.len() < stored.len() { crate::checksum::add(&edited) } else { edited };
+    store.place().put(name, edited.into()).unwrap();
+}
+
+/// Sets the version of the JSON object at `pointer` to 9, applies `edit` to it, and asserts that no loss is accepted.
+#[track_caller]
+fn assert_salvage_rejects_version(name: &str, pointer: &str, edit: fn(&mut serde_json::Value)) {
+    let (store, place) = store_with_an_epoch();
+    rewrite(&store, name, |object| {
+        let newer = object.pointer_mut(pointer).unwrap();
+        newer["version"] = 9.into();
+        edit(newer);
+    });
+    let before = place.objects.lock().unwrap().clone();
+
+    let accepted =
+        crate::Salvage::of(&store).and_then(|salvage| salvage.begin_epoch(&store, &Clock::system()));
+    let Err(Error::Damaged { name: rejected, what }) = accepted else {
+        panic!("{name} {pointer}: {accepted:?}")
+    };
+    assert_eq!(rejected, name);
+    assert!(what.starts_with("version 9 is not known; this program reads "), "{what}");
+    assert_eq!(*place.objects.lock().unwrap(), before);
+}
+
+#[test]
+fn a_salvage_rejects_a_manifest_of_an_unknown_version() {
+    assert_salvage_rejects_version(&manifest_name(4), "", |_| {});
+    assert_salvage_rejects_version(&manifest_name(5), "", |_| {});
+}
+
+#[test]
+fn a_salvage_rejects_an_epoch_of_an_unknown_version() {
+    let name = crate::epoch::epoch_name(1);
+    assert_salvage_rejects_version(&name, "", |_| {});
+    assert_salvage_rejects_version(&name, "", |epoch| epoch["added"] = true.into());
+}
+
+#[test]
+fn a_salvage_rejects_an_epoch_with_a_manifest_of_an_unknown_version() {
+    for pointer in ["/chunks/0/0", "/chunks/1/0", "/head"] {
+        assert_salvage_rejects_version(&crate::epoch::epoch_name(1), pointer, |_| {});
+    }
+}
+
+#[test]
+fn a_salvage_skips_corrupt_objects() {
+    let corruptions: [fn(&Store, &str); 4] = [
+        |store, name| store.place().put(name, "{".into()).unwrap(),
+        |store, name| rewrite(store, name, |object| object["added"] = true.into()),
+        |store, name| rewrite(store, name, |object| object["version"] = "x".into()),
+        // The checksum shows that no program wrote this version.
+        |store, name| {
+            let stored = store.place().get(name, u64::MAX).unwrap().unwrap();
+            let text = str::from_utf8(&stored).unwrap().replace("\"version\":1", "\"version\":9");
+            store.place().put(name, text.into()).unwrap();
+        },
+    ];
+    for (number, corrupt) in corruptions.into_iter().enumerate() {
+        let (store, _) = store_with_an_epoch();
+        for name in [&crate::epoch::epoch_name(1), "upkeep/epoch.json", &manifest_name(3), &manifest_name(4)]
+        {
+            corrupt(&store, name);
+        }
+        let salvage = crate::Salvage::of(&store).unwrap();
+        let sequences: Vec<u64> = salvage.chunks().map(|chunk| chunk.sequence).collect();
+        assert_eq!(sequences, [1, 2, 5], "corruption {number}");
+        assert!(salvage.begin_epoch(&store, &Clock::system()).unwrap());
+    }
+}
