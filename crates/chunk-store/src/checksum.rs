@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 
+use crate::decode_error::DecodeError;
 use crate::error::Error;
 use crate::manifest::digest_of;
 
@@ -23,10 +24,15 @@ pub fn add(object: &[u8]) -> Vec<u8> {
 /// # Errors
 /// [`Error::Damaged`].
 pub fn strip<'a>(name: &str, bytes: &'a [u8]) -> Result<Cow<'a, [u8]>, Error> {
+    try_strip(bytes).map_err(|error| error.into_error(name))
+}
+
+/// Like [`strip`], with a typed cause.
+pub(crate) fn try_strip(bytes: &[u8]) -> Result<Cow<'_, [u8]>, DecodeError> {
     let Some(rest) = bytes.strip_prefix(START) else { return Ok(Cow::Borrowed(bytes)) };
     let checked = rest.split_at_checked(DIGITS).and_then(|(digits, rest)| {
         let object = [b"{", rest.strip_prefix(END)?].concat();
         (digest_of(&object).as_bytes() == digits).then_some(Cow::Owned(object))
     });
-    checked.ok_or_else(|| Error::damaged(name, "it does not match its checksum"))
+    checked.ok_or_else(|| DecodeError::Corrupt("it does not match its checksum".to_owned()))
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::checksum;
+use crate::decode_error::DecodeError;
 use crate::error::Error;
 use crate::manifest::{Manifest, split_epoch};
 use crate::summary::Summary;
@@ -39,8 +40,13 @@ pub(crate) struct Mark {
 impl Entry {
     /// Parses an entry, and checks that it is consistent.
     pub(crate) fn decode(name: &str, stored: &[u8]) -> Result<Entry, Error> {
-        let bytes = &*checksum::strip(name, stored)?;
-        let unread = |error| Error::damaged(name, format!("not a valid manifest: {error}"));
+        Entry::try_decode(stored).map_err(|error| error.into_error(name))
+    }
+
+    /// Like [`Entry::decode`], with a typed cause.
+    pub(crate) fn try_decode(stored: &[u8]) -> Result<Entry, DecodeError> {
+        let bytes = &*checksum::try_strip(stored)?;
+        let unread = |error| DecodeError::Corrupt(format!("not a valid manifest: {error}"));
         let (manifest, summary): (Manifest, _) = match without_summary(bytes) {
             Some((rest, summary)) => (
                 serde_json::from_str(&rest).map_err(unread)?,
@@ -55,15 +61,15 @@ impl Entry {
                 let undoes = version == UNDOING_VERSION;
                 Entry::Mark(Mark { dataset, epoch, drops: replaces, undoes, previous, sequence })
             }
-            None => match manifest.flaw() {
-                Some(flaw) => return Err(Error::damaged(name, flaw)),
-                None => Entry::Chunk(Box::new(manifest), summary),
-            },
+            None => {
+                manifest.validate()?;
+                Entry::Chunk(Box::new(manifest), summary)
+            }
         };
         if entry.encode_keys() == bytes && (entry.gets_checksum() || bytes.len() == stored.len()) {
             Ok(entry)
         } else {
-            Err(Error::damaged(name, "it is not in canonical form"))
+            Err(DecodeError::Corrupt("it is not in canonical form".to_owned()))
         }
     }
 

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::checksum;
+use crate::decode_error::DecodeError;
 use crate::error::Error;
 use crate::manifest::Manifest;
 use crate::store::Store;
@@ -25,7 +26,7 @@ const HINT_BYTES_MAX: u64 = 64;
 const SPARE: &str = "upkeep/epoch.json";
 
 /// Room for some hundred thousand chunks.
-const BYTES_MAX: u64 = 1 << 30;
+pub(crate) const BYTES_MAX: u64 = 1 << 30;
 
 pub(crate) const VERSION: u32 = 1;
 
@@ -138,7 +139,7 @@ impl Epoch {
     pub(crate) fn spare(store: &Store) -> Result<Option<Epoch>, Error> {
         let Some(bytes) = store.place().get(SPARE, BYTES_MAX)? else { return Ok(None) };
         let spare: Option<Epoch> = serde_json::from_slice(&checksum::strip(SPARE, &bytes)?).ok();
-        Ok(spare.filter(|spare| spare.flaw(spare.number).is_none()))
+        Ok(spare.filter(|spare| spare.validate(spare.number).is_ok()))
     }
 
     /// Returns when it began, in milliseconds since 1970 by the clock of some process.
@@ -158,41 +159,53 @@ impl Epoch {
     }
 
     fn decode(number: u64, bytes: &[u8]) -> Result<Epoch, Error> {
+        Epoch::try_decode(number, bytes).map_err(|error| error.into_error(&epoch_name(number)))
+    }
+
+    /// Parses and validates the object of the epoch with this number.
+    pub(crate) fn try_decode(number: u64, stored: &[u8]) -> Result<Epoch, DecodeError> {
         #[derive(Deserialize)]
         struct Version {
             version: u32,
         }
-        let bytes = &*checksum::strip(&epoch_name(number), bytes)?;
-        let damaged = |what: String| Error::damaged(epoch_name(number), what);
-        let epoch: Epoch =
-            serde_json::from_slice(bytes).map_err(|error| match serde_json::from_slice(bytes) {
-                Ok(Version { version }) if version != VERSION => damaged(unknown(version)),
-                _ => damaged(format!("not a valid epoch: {error}")),
-            })?;
-        epoch.flaw(number).map_or(Ok(epoch), |flaw| Err(damaged(flaw)))
+        let bytes = &*checksum::try_strip(stored)?;
+        let epoch: Epoch = match serde_json::from_slice(bytes) {
+            Ok(epoch) => epoch,
+            Err(error) => {
+                if let Ok(Version { version }) = serde_json::from_slice(bytes) {
+                    ensure_epoch_version(version)?;
+                }
+                return Err(DecodeError::Corrupt(format!("not a valid epoch: {error}")));
+            }
+        };
+        epoch.validate(number)?;
+        Ok(epoch)
     }
 
-    fn flaw(&self, number: u64) -> Option<String> {
+    fn validate(&self, number: u64) -> Result<(), DecodeError> {
+        ensure_epoch_version(self.version)?;
+        if self.number != number {
+            return Err(DecodeError::Corrupt(format!("it identifies itself as epoch {}", self.number)));
+        }
+
         let live = || self.chunks.iter().map(|(chunk, _)| chunk);
         let is_before = |(one, next): (&Manifest, &Manifest)| {
             one.last_transid < next.first_transid && one.last_block < next.first_block
         };
         let fits =
             |chunk: &Manifest| chunk.sequence < self.mark && chunk.last_transid <= self.head.last_transid;
-        if self.version != VERSION {
-            Some(unknown(self.version))
-        } else if self.number != number {
-            Some(format!("it identifies itself as epoch {}", self.number))
-        } else if !(live().zip(live().skip(1)).all(is_before) && live().chain([&self.head]).all(fits)) {
-            Some("its chunks are not consecutive".to_owned())
-        } else {
-            live().chain([&self.head]).find_map(Manifest::flaw)
+        if !(live().zip(live().skip(1)).all(is_before) && live().chain([&self.head]).all(fits)) {
+            return Err(DecodeError::Corrupt("its chunks are not consecutive".to_owned()));
         }
+        live().chain([&self.head]).try_for_each(Manifest::validate)
     }
 }
 
-fn unknown(version: u32) -> String {
-    format!("version {version} is not known; this program reads {VERSION}")
+fn ensure_epoch_version(version: u32) -> Result<(), DecodeError> {
+    if version == VERSION {
+        return Ok(());
+    }
+    Err(DecodeError::UnknownVersion(format!("version {version} is not known; this program reads {VERSION}")))
 }
 
 impl Store {

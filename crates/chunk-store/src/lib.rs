@@ -31,6 +31,7 @@ mod chain;
 mod checkpoint;
 pub mod checksum;
 mod copy;
+mod decode_error;
 mod disk_place;
 mod entry;
 mod epoch;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::decode_error::DecodeError;
 use crate::entry::Entry;
 use crate::error::Error;
 
@@ -179,14 +180,9 @@ impl Manifest {
         Some(ChunkId::of(&self.dataset, self.first_block, self.last_block, &digests))
     }
 
-    /// Returns what is wrong with the manifest, as far as it can be seen without others.
-    pub(crate) fn flaw(&self) -> Option<String> {
-        if !VERSIONS.contains(&self.version) {
-            return Some(format!(
-                "version {} is not known; this program reads chunks of versions 1 and 2",
-                self.version
-            ));
-        }
+    /// Checks everything that can be checked without other manifests.
+    pub(crate) fn validate(&self) -> Result<(), DecodeError> {
+        ensure_chunk_version(self.version)?;
         let is_plain =
             |part: &str| !part.is_empty() && !part.starts_with('.') && !part.contains(['\\', '\0']);
         let is_range = self.first_block <= self.last_block
@@ -224,17 +220,26 @@ impl Manifest {
                 "every manifest except the first must have the digest of the previous one",
             ),
         ];
-        if let Some((_, flaw)) = checks.into_iter().find(|(is_right, _)| !is_right) {
-            return Some(flaw.to_owned());
+        if let Some((_, what)) = checks.into_iter().find(|(is_right, _)| !is_right) {
+            return Err(DecodeError::Corrupt(what.to_owned()));
         }
         match self.computed_id() {
-            None => Some("a BLAKE3 digest is malformed".to_owned()),
+            None => Err(DecodeError::Corrupt("a BLAKE3 digest is malformed".to_owned())),
             Some(id) if id.to_hex() != self.chunk => {
-                Some(format!("the chunk's id should be {}", id.to_hex()))
+                Err(DecodeError::Corrupt(format!("the chunk's id should be {}", id.to_hex())))
             }
-            Some(_) => None,
+            Some(_) => Ok(()),
         }
     }
+}
+
+/// Checks that this program knows the version of a chunk's manifest.
+pub(crate) fn ensure_chunk_version(version: u32) -> Result<(), DecodeError> {
+    if VERSIONS.contains(&version) {
+        return Ok(());
+    }
+    let what = format!("version {version} is not known; this program reads chunks of versions 1 and 2");
+    Err(DecodeError::UnknownVersion(what))
 }
 
 /// The identity of a chunk: BLAKE3 over the dataset, the blocks, and the names and digests of its files. It

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use host::Clock;
 
+use crate::decode_error::DecodeError;
 use crate::entry::{Entry, Mark};
-use crate::epoch::{EPOCHS, Epoch, VERSION};
+use crate::epoch::{self, EPOCHS, Epoch, VERSION, epoch_name};
 use crate::error::Error;
 use crate::manifest::{
     CHUNKS, MANIFEST_BYTES_MAX, MANIFESTS, Manifest, digest_of, manifest_name, sequence_of, split_epoch,
@@ -35,16 +37,9 @@ impl Salvage {
         let epochs: Vec<u64> =
             store.place().list(EPOCHS, "")?.iter().filter_map(|name| sequence_of(name)).collect();
         let epoch = epochs.last().copied().max(Epoch::hint(store)?).unwrap_or(0);
-        let mut newest = None;
-        for number in epochs.into_iter().rev() {
-            // If it is empty, all earlier ones are too.
-            if let Some(read) = unless_damaged(Epoch::read(store, number))? {
-                newest = read;
-                break;
-            }
-        }
+        let newest = newest_intact_epoch(store, &epochs)?;
         let mut salvage = Salvage { epoch, ..Salvage::default() };
-        let start = unless_damaged(Epoch::spare(store))?.flatten().into_iter().chain(newest);
+        let start = spare_epoch(store)?.into_iter().chain(newest);
         if let Some(Epoch { chunks, digest, first_mark, head, mark, number, .. }) =
             start.max_by_key(|start| start.number)
         {
@@ -57,11 +52,14 @@ impl Salvage {
         let names = store.place().list(MANIFESTS, &format!("{:020}.json", salvage.last.0))?;
         for sequence in names.iter().filter_map(|name| sequence_of(name)) {
             let name = manifest_name(sequence);
-            let bytes =
-                unless_damaged(store.place().get(&name, MANIFEST_BYTES_MAX))?.flatten().unwrap_or_default();
+            let bytes = match store.place().get(&name, MANIFEST_BYTES_MAX) {
+                // The object is too large to be a manifest.
+                Err(Error::Damaged { .. }) => Bytes::new(),
+                read => read?.unwrap_or_default(),
+            };
             salvage.last = (sequence, digest_of(&bytes));
             if let Some(entry) =
-                unless_damaged(Entry::decode(&name, &bytes))?.filter(|own| own.sequence() == sequence)
+                skip_corrupt(&name, Entry::try_decode(&bytes))?.filter(|own| own.sequence() == sequence)
             {
                 salvage.take(entry);
             }
@@ -149,10 +147,40 @@ impl Salvage {
     }
 }
 
-/// Turns damage into `None`. What a later program wrote is no damage, and must not be given up.
-fn unless_damaged<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
-    match result {
-        Err(Error::Damaged { what, .. }) if !what.contains("is not known") => Ok(None),
-        other => other.map(Some),
+/// Returns the newest of these epochs whose object is not corrupt. `numbers` must ascend.
+fn newest_intact_epoch(store: &Store, numbers: &[u64]) -> Result<Option<Epoch>, Error> {
+    for number in numbers.iter().rev() {
+        let name = epoch_name(*number);
+        let bytes = match store.place().get(&name, epoch::BYTES_MAX) {
+            // The object is too large to be an epoch.
+            Err(Error::Damaged { .. }) => continue,
+            read => read?.unwrap_or_default(),
+        };
+        // Epochs are emptied oldest first, so all earlier ones are empty too.
+        if bytes.is_empty() {
+            break;
+        }
+        if let Some(epoch) = skip_corrupt(&name, Epoch::try_decode(*number, &bytes))? {
+            return Ok(Some(epoch));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the spare copy of a recent epoch, unless it is missing or corrupt.
+fn spare_epoch(store: &Store) -> Result<Option<Epoch>, Error> {
+    match Epoch::spare(store) {
+        Err(Error::Damaged { .. }) => Ok(None),
+        read => read,
+    }
+}
+
+/// Returns `None` for a corrupt object. An unknown version is an error, because giving up what a later release wrote
+/// would lose valid data.
+fn skip_corrupt<T>(name: &str, decoded: Result<T, DecodeError>) -> Result<Option<T>, Error> {
+    match decoded {
+        Ok(object) => Ok(Some(object)),
+        Err(DecodeError::Corrupt(_)) => Ok(None),
+        Err(error @ DecodeError::UnknownVersion(_)) => Err(error.into_error(name)),
     }
 }

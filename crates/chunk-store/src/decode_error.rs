@@ -1,0 +1,23 @@
+//! `DecodeError`: why a stored manifest or epoch cannot be decoded.
+//!
+//! The two causes must stay distinct, because a [`Salvage`](crate::Salvage) gives up corrupt objects, but never those
+//! of a later release. Callers outside this crate see both as [`Error::Damaged`].
+
+use crate::error::Error;
+
+/// Each variant has the message for [`Error::Damaged`].
+#[derive(Debug)]
+pub(crate) enum DecodeError {
+    /// The object has a format version that this program does not know. Its data may be perfectly valid.
+    UnknownVersion(String),
+    /// The object fails its checksum, cannot be parsed, or is inconsistent.
+    Corrupt(String),
+}
+
+impl DecodeError {
+    /// Returns the public error for the object with this name.
+    pub(crate) fn into_error(self, name: &str) -> Error {
+        let (DecodeError::UnknownVersion(what) | DecodeError::Corrupt(what)) = self;
+        Error::damaged(name, what)
+    }
+}
