@@ -3,6 +3,8 @@
 //! The two causes must stay distinct, because a [`Salvage`](crate::Salvage) gives up corrupt objects, but never those
 //! of a later release. Callers outside this crate see both as [`Error::Damaged`].
 
+use serde::Deserialize;
+
 use crate::error::Error;
 
 /// Each variant has the message for [`Error::Damaged`].
@@ -20,4 +22,10 @@ impl DecodeError {
         let (DecodeError::UnknownVersion(what) | DecodeError::Corrupt(what)) = self;
         Error::damaged(name, what)
     }
+}
+
+/// The `version` key of a manifest or epoch. It can be read from an object of any version, whatever its other keys are.
+#[derive(Deserialize)]
+pub(crate) struct VersionProbe {
+    pub(crate) version: u32,
 }

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use crate::checksum;
-use crate::decode_error::DecodeError;
+use crate::decode_error::{DecodeError, VersionProbe};
 use crate::error::Error;
-use crate::manifest::{Manifest, split_epoch};
+use crate::manifest::{Manifest, ensure_chunk_version, split_epoch};
 use crate::summary::Summary;
 
 /// The version of a mark. A mark has exactly the keys of version 1, so that earlier programs refuse it by its version.
@@ -46,13 +46,17 @@ impl Entry {
     /// Like [`Entry::decode`], with a typed cause.
     pub(crate) fn try_decode(stored: &[u8]) -> Result<Entry, DecodeError> {
         let bytes = &*checksum::try_strip(stored)?;
-        let unread = |error| DecodeError::Corrupt(format!("not a valid manifest: {error}"));
-        let (manifest, summary): (Manifest, _) = match without_summary(bytes) {
-            Some((rest, summary)) => (
-                serde_json::from_str(&rest).map_err(unread)?,
-                Some(serde_json::from_str(summary).map_err(unread)?),
-            ),
-            None => (serde_json::from_slice(bytes).map_err(unread)?, None),
+        let (manifest, summary) = match parse(bytes) {
+            Ok(parsed) => parsed,
+            Err(error) => {
+                // A later version may have other keys, so only the version can tell whether this is corruption.
+                if let Ok(VersionProbe { version }) = serde_json::from_slice(bytes)
+                    && ![MARK_VERSION, UNDOING_VERSION].contains(&version)
+                {
+                    ensure_chunk_version(version)?;
+                }
+                return Err(DecodeError::Corrupt(format!("not a valid manifest: {error}")));
+            }
         };
         let epoch = manifest.path.strip_prefix(MARK_PATH).and_then(|number| number.parse().ok());
         let entry = match epoch.filter(|_| [MARK_VERSION, UNDOING_VERSION].contains(&manifest.version)) {
@@ -132,6 +136,13 @@ impl Mark {
             sequence: self.sequence,
             version: if self.undoes { UNDOING_VERSION } else { MARK_VERSION },
         }
+    }
+}
+
+fn parse(bytes: &[u8]) -> serde_json::Result<(Manifest, Option<Summary>)> {
+    match without_summary(bytes) {
+        Some((rest, summary)) => Ok((serde_json::from_str(&rest)?, Some(serde_json::from_str(summary)?))),
+        None => Ok((serde_json::from_slice(bytes)?, None)),
     }
 }
 

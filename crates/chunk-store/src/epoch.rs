@@ -7,12 +7,13 @@
 use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use crate::checksum;
-use crate::decode_error::DecodeError;
+use crate::decode_error::{DecodeError, VersionProbe};
 use crate::error::Error;
-use crate::manifest::Manifest;
+use crate::manifest::{Manifest, ensure_chunk_version};
 use crate::store::Store;
 use crate::summary::Summary;
 
@@ -23,7 +24,7 @@ pub(crate) const HINT: &str = "epochs/recent";
 const HINT_BYTES_MAX: u64 = 64;
 
 /// A second copy of a recent epoch, without the values of rows. It is read only after a loss.
-const SPARE: &str = "upkeep/epoch.json";
+pub(crate) const SPARE: &str = "upkeep/epoch.json";
 
 /// Room for some hundred thousand chunks.
 pub(crate) const BYTES_MAX: u64 = 1 << 30;
@@ -135,13 +136,6 @@ impl Epoch {
         store.place().put(SPARE, spare.encode().into())
     }
 
-    /// Reads the spare copy. `None` if there is none.
-    pub(crate) fn spare(store: &Store) -> Result<Option<Epoch>, Error> {
-        let Some(bytes) = store.place().get(SPARE, BYTES_MAX)? else { return Ok(None) };
-        let spare: Option<Epoch> = serde_json::from_slice(&checksum::strip(SPARE, &bytes)?).ok();
-        Ok(spare.filter(|spare| spare.validate(spare.number).is_ok()))
-    }
-
     /// Returns when it began, in milliseconds since 1970 by the clock of some process.
     pub fn began_ms(&self) -> u64 {
         self.written_ms
@@ -164,31 +158,37 @@ impl Epoch {
 
     /// Parses and validates the object of the epoch with this number.
     pub(crate) fn try_decode(number: u64, stored: &[u8]) -> Result<Epoch, DecodeError> {
-        #[derive(Deserialize)]
-        struct Version {
-            version: u32,
-        }
-        let bytes = &*checksum::try_strip(stored)?;
-        let epoch: Epoch = match serde_json::from_slice(bytes) {
-            Ok(epoch) => epoch,
-            Err(error) => {
-                if let Ok(Version { version }) = serde_json::from_slice(bytes) {
-                    ensure_epoch_version(version)?;
-                }
-                return Err(DecodeError::Corrupt(format!("not a valid epoch: {error}")));
-            }
-        };
+        let epoch = Epoch::parse(stored)?;
         epoch.validate(number)?;
         Ok(epoch)
     }
 
+    /// Parses and validates the spare copy, which may be of any epoch.
+    pub(crate) fn try_decode_spare(stored: &[u8]) -> Result<Epoch, DecodeError> {
+        let spare = Epoch::parse(stored)?;
+        spare.validate(spare.number)?;
+        Ok(spare)
+    }
+
+    fn parse(stored: &[u8]) -> Result<Epoch, DecodeError> {
+        let bytes = &*checksum::try_strip(stored)?;
+        serde_json::from_slice(bytes).or_else(|error| {
+            // A later version may have other keys, so only the versions can tell whether this is corruption.
+            ensure_known_versions(bytes)?;
+            Err(DecodeError::Corrupt(format!("not a valid epoch: {error}")))
+        })
+    }
+
     fn validate(&self, number: u64) -> Result<(), DecodeError> {
+        // The versions come first, because a later version may have other rules.
+        let live = || self.chunks.iter().map(|(chunk, _)| chunk);
         ensure_epoch_version(self.version)?;
+        live().chain([&self.head]).try_for_each(|chunk| ensure_chunk_version(chunk.version))?;
+
         if self.number != number {
             return Err(DecodeError::Corrupt(format!("it identifies itself as epoch {}", self.number)));
         }
 
-        let live = || self.chunks.iter().map(|(chunk, _)| chunk);
         let is_before = |(one, next): (&Manifest, &Manifest)| {
             one.last_transid < next.first_transid && one.last_block < next.first_block
         };
@@ -199,6 +199,26 @@ impl Epoch {
         }
         live().chain([&self.head]).try_for_each(Manifest::validate)
     }
+}
+
+/// Checks the versions of an epoch object and of its manifests, as far as they can be read. All other keys are ignored.
+fn ensure_known_versions(json: &[u8]) -> Result<(), DecodeError> {
+    #[derive(Deserialize)]
+    struct ManifestVersions {
+        chunks: Vec<(VersionProbe, IgnoredAny)>,
+        head: VersionProbe,
+    }
+
+    if let Ok(VersionProbe { version }) = serde_json::from_slice(json) {
+        ensure_epoch_version(version)?;
+    }
+    if let Ok(ManifestVersions { chunks, head }) = serde_json::from_slice(json) {
+        for (chunk, _) in chunks {
+            ensure_chunk_version(chunk.version)?;
+        }
+        ensure_chunk_version(head.version)?;
+    }
+    Ok(())
 }
 
 fn ensure_epoch_version(version: u32) -> Result<(), DecodeError> {

@@ -7,7 +7,7 @@ use host::Clock;
 
 use crate::decode_error::DecodeError;
 use crate::entry::{Entry, Mark};
-use crate::epoch::{self, EPOCHS, Epoch, VERSION, epoch_name};
+use crate::epoch::{self, EPOCHS, Epoch, SPARE, VERSION, epoch_name};
 use crate::error::Error;
 use crate::manifest::{
     CHUNKS, MANIFEST_BYTES_MAX, MANIFESTS, Manifest, digest_of, manifest_name, sequence_of, split_epoch,
@@ -169,9 +169,11 @@ fn newest_intact_epoch(store: &Store, numbers: &[u64]) -> Result<Option<Epoch>, 
 
 /// Returns the spare copy of a recent epoch, unless it is missing or corrupt.
 fn spare_epoch(store: &Store) -> Result<Option<Epoch>, Error> {
-    match Epoch::spare(store) {
-        Err(Error::Damaged { .. }) => Ok(None),
-        read => read,
+    match store.place().get(SPARE, epoch::BYTES_MAX) {
+        Ok(Some(bytes)) => skip_corrupt(SPARE, Epoch::try_decode_spare(&bytes)),
+        // `Damaged` means that the object is too large to be an epoch.
+        Ok(None) | Err(Error::Damaged { .. }) => Ok(None),
+        Err(error) => Err(error),
     }
 }
 

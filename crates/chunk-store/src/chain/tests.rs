@@ -315,7 +315,8 @@ fn no_flipped_bit_in_an_epoch_or_the_newest_manifest_is_believed() {
     };
     let opens = || ManifestChain::of(&store).refresh().is_ok();
     expect_refused(&crate::epoch::epoch_name(1), &opens);
-    expect_refused("upkeep/epoch.json", &|| matches!(Epoch::spare(&store), Ok(Some(_))));
+    let spare = || store.place().get("upkeep/epoch.json", u64::MAX).unwrap().unwrap();
+    expect_refused("upkeep/epoch.json", &|| Epoch::try_decode_spare(&spare()).is_ok());
     for summary in [None, Some(&Summary::default())] {
         let newest = upload(&chain);
         assert!(chain.publish_with(&newest, summary).unwrap());
@@ -550,5 +551,37 @@ fn a_salvage_skips_corrupt_objects() {
         let sequences: Vec<u64> = salvage.chunks().map(|chunk| chunk.sequence).collect();
         assert_eq!(sequences, [1, 2, 5], "corruption {number}");
         assert!(salvage.begin_epoch(&store, &Clock::system()).unwrap());
+    }
+}
+
+/// Changes to a manifest that this program cannot parse, or considers invalid.
+const NEWER_FORMATS: [fn(&mut serde_json::Value); 4] = [
+    |manifest| manifest["added"] = true.into(),
+    |manifest| manifest["summary"]["added"] = true.into(),
+    |manifest| manifest["gaps"] = "none".into(),
+    |manifest| manifest["last_transid"] = 1000.into(),
+];
+
+#[test]
+fn a_salvage_rejects_a_newer_manifest_whatever_its_keys_are() {
+    for edit in NEWER_FORMATS {
+        assert_salvage_rejects_version(&manifest_name(4), "", edit);
+    }
+}
+
+#[test]
+fn a_salvage_rejects_an_epoch_with_a_newer_manifest_whatever_its_keys_are() {
+    for edit in NEWER_FORMATS {
+        for pointer in ["/chunks/0/0", "/head"] {
+            assert_salvage_rejects_version(&crate::epoch::epoch_name(1), pointer, edit);
+        }
+    }
+}
+
+#[test]
+fn a_salvage_rejects_a_spare_epoch_of_an_unknown_version() {
+    for pointer in ["", "/chunks/0/0", "/head"] {
+        assert_salvage_rejects_version("upkeep/epoch.json", pointer, |_| {});
+        assert_salvage_rejects_version("upkeep/epoch.json", pointer, |newer| newer["added"] = true.into());
     }
 }
