@@ -1,7 +1,8 @@
-//! `Answer`: what a failed request says about its object. Pure.
+//! `FailureKind`: what a failed request proves about its object. Pure.
 //!
-//! Only the store's own word counts. A proxy without a backend answers 404 to everything, and S3 answers 409 to a
-//! conditional write that it has not judged yet. The library takes these for "absent" and "exists".
+//! The HTTP status alone proves little. A proxy without a backend responds 404 to everything, and S3 responds 409 to a
+//! conditional put whose outcome is undecided. `object_store` reports these as "not found" and "already exists", so the
+//! store's error code is checked too.
 
 use std::error::Error as _;
 
@@ -13,13 +14,13 @@ use object_store::client::{HttpError, HttpErrorKind};
 pub(crate) enum Answer {
     /// The store has no object of this name.
     Absent,
-    /// Somebody has answered 404 without saying what is missing.
+    /// A 404 without an error code that says what is missing. It may come from a proxy.
     BareNotFound,
-    /// The store has an object of this name, and has kept it.
+    /// The store has an object of this name, and has not replaced it.
     Exists,
-    /// Another write of this name was under way. Either of the two may have won, or neither.
+    /// Another write of this name was in progress. Either of the two may have won, or neither.
     Contended,
-    /// The connection ended before the answer. The request may have had its effect.
+    /// The connection ended before the response. The request may have been applied.
     Cut,
     /// Any other failure.
     Failed,
@@ -45,7 +46,7 @@ impl Answer {
     }
 }
 
-/// Returns whether the store has given no response of its own to a request, and may give one later.
+/// Returns whether a failure is transient, and says nothing about the object.
 pub(crate) fn is_outage(error: &Error) -> bool {
     !matches!(Answer::of(error), Answer::Absent | Answer::BareNotFound | Answer::Exists)
         && ClassifiedError::classify(error).is_transient()

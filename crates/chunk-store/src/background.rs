@@ -1,4 +1,4 @@
-//! `Background`: runs the requests to buckets, while the calling thread waits.
+//! `SharedRuntime`: the tokio runtime that runs the requests to buckets for the store's blocking API.
 
 use std::panic::resume_unwind;
 use std::sync::OnceLock;
@@ -8,20 +8,22 @@ use tokio::runtime::{Handle, Runtime};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 tokio::task_local! {
-    /// It is set during the work of [`spawn_store_work`].
+    /// Set inside [`spawn_store_work`], where the thread may block.
     static MAY_WAIT: ();
 }
 
-/// Takes the place of tokio's `spawn_blocking` for work that uses stores. Tokio does not tell such work apart from a
-/// task, which must not wait, so each request to a bucket would start a thread.
+/// Use this instead of tokio's `spawn_blocking` for work that uses stores. Tokio offers no way to tell a blocking
+/// thread from
+/// an async task, which must not block, so each request to a bucket would otherwise start a helper thread.
 ///
 /// The work must not use a store from within a `block_on` of its own.
 pub fn spawn_store_work<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
     spawn_blocking(|| MAY_WAIT.sync_scope((), work))
 }
 
-/// The runtime for the requests of all stores in this process. It starts with the first of them, and never ends,
-/// so a place can be dropped anywhere.
+/// One runtime serves all stores of the process. It starts with the first store and is never shut down, so a store
+/// can be
+/// dropped anywhere, even in an async task.
 #[derive(Clone, Copy)]
 pub(crate) struct Background(&'static Runtime);
 
@@ -34,15 +36,16 @@ impl Background {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let mut own = Some(builder.worker_threads(1).thread_name("sealer-store").enable_all().build()?);
         let shared = RUNTIME.get_or_init(|| own.take().expect("it was just built"));
-        // Another thread was first. Waiting for the end of a runtime panics in a task.
+        // Another thread won the race. Dropping the spare runtime normally would block, which panics in an async task.
         if let Some(own) = own {
             own.shutdown_background();
         }
         Ok(Background(shared))
     }
 
-    /// Waits for the work. Tokio does not allow this within a task of the caller's runtime: there a helper
-    /// thread waits, and this thread waits for it.
+    /// Blocks on a future. Tokio does not allow that inside the caller's runtime, so there a helper thread blocks on
+    /// the future,
+    /// and this thread joins it.
     pub(crate) fn block_on<T: Send>(self, work: impl Future<Output = T> + Send) -> T {
         if Handle::try_current().is_err() || MAY_WAIT.try_get().is_ok() {
             return self.0.handle().block_on(work);

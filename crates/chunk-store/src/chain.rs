@@ -1,8 +1,12 @@
-//! `ManifestChain`: the manifests of a store in order. Each is checked against the one before.
+//! `ManifestChain`: reads and appends to the manifests of a store. They form a hash chain, in which each manifest has
+//! the next sequence number and the digest of its predecessor. A conditional put of the next number is the commit
+//! point.
 //!
-//! In a store with epochs, old manifests are removed, and a process that has stalled can win a removed number again.
-//! So a manifest counts only if, after it was read or written, the object of the next epoch is not there. Otherwise
-//! the chain begins anew with the newest epoch.
+//! In a store with epochs, old manifests are deleted, so a stalled writer can create a deleted number again.
+//! Therefore a
+//! manifest is only valid if the next epoch's object does not exist after the manifest was read or written. If it
+//! exists,
+//! the chain restarts from the newest epoch.
 
 use std::sync::Arc;
 
@@ -20,21 +24,20 @@ use crate::place::Created;
 use crate::store::Store;
 use crate::summary::Summary;
 
-/// The names of the manifests are listed only after this many refreshes, plus one for each sixteen manifests,
-/// so that listing costs no more than reading them did. Between two listings the next manifest is requested
-/// by its name.
+/// The manifests are listed only once in this many refreshes, plus one for every sixteen manifests, so that listing
+/// costs
+/// no more than reading them did. In between, the next manifest is requested by name.
 const LISTED_EVERY: usize = 64;
 
-/// How many checkpoints are written with one manifest at most. A store that an earlier version sealed lacks
-/// many.
+/// The most checkpoint positions that one publish catches up on. A store that an earlier version sealed lacks many.
 const RUNS_AT_ONCE: usize = 1024;
 
-/// How often one call begins anew because another epoch has begun.
+/// How often one call restarts because another epoch has started.
 const EPOCHS_MAX: usize = 64;
 
-/// The manifests of a store, in order. It keeps those that it has read, and continues after them.
+/// The manifests of a store, in order. The chain caches those that it has read, and continues after them.
 ///
-/// The methods wait for the store, and block the thread.
+/// The methods block the thread while they wait for the store.
 ///
 /// ```
 /// let dir = tempfile::tempdir()?;
@@ -47,10 +50,11 @@ const EPOCHS_MAX: usize = 64;
 pub struct ManifestChain {
     store: Store,
     pub(crate) ledger: Ledger,
-    /// The epoch whose object the ledger began with, or 0.
+    /// The epoch whose object the state was loaded from, or 0.
     base: u64,
-    /// How many refreshes there were since the names were last listed. `None` until a listing has shown no hole after
-    /// the last manifest. So a hole is reported for as long as it is there, and nothing is written into it.
+    /// The number of refreshes since the last listing. It is `None` until a listing has shown no gap after the last
+    /// manifest,
+    /// so a gap is reported for as long as it exists, and no manifest is written into it.
     refreshes: Option<usize>,
     /// How many manifests, from the first one on, are in checkpoints.
     covered: u64,
@@ -81,8 +85,9 @@ impl ManifestChain {
         &self.store
     }
 
-    /// Reads the new manifests, and returns all that follow this sequence number, in order; 0 for all. In a store
-    /// with epochs, some may have come and gone meanwhile: compare what you have with [`ManifestChain::live`].
+    /// Reads the new manifests, and returns all after this sequence number, in order. Pass 0 to get all. In a store
+    /// with
+    /// epochs, some may have been added and deleted meanwhile: compare what you have with [`ManifestChain::live`].
     ///
     /// # Errors
     /// [`Error::Damaged`] when a manifest is missing or damaged, or does not follow the one before;
@@ -99,24 +104,24 @@ impl ManifestChain {
     /// Those of [`ManifestChain::next_after`]. Manifests that were read before the error stay in the chain.
     pub fn refresh(&mut self) -> Result<(), Error> {
         match self.read_new() {
-            // An accepted loss begins an epoch beyond the damage, and only the hint may lead there.
+            // `accept-loss` starts an epoch beyond the damage, which may only be reachable through the hint.
             Err(Error::Damaged { .. }) if self.load_recent()? => self.read_new(),
             read => read,
         }
     }
 
     fn read_new(&mut self) -> Result<(), Error> {
-        // The next manifest's name is known, and requesting it costs a tenth of a listing. Only a listing
-        // finds gaps.
+        // Requesting the next manifest by name costs a tenth of a listing, but only a listing finds gaps.
         if self.ledger.length == 0 { self.begin() } else { self.read_on() }?;
         let listed_at = self.last().map_or(0, |_| LISTED_EVERY + self.manifests().len() / 16);
         self.refreshes = self.refreshes.map(|count| count + 1).filter(|count| *count < listed_at);
         if self.refreshes.is_some() {
             return Ok(());
         }
+
         let after = self.last().map_or_else(String::new, |_| format!("{:020}.json", self.ledger.length));
         let names = self.store.place().list(MANIFESTS, &after)?;
-        // Some stores cut a listing short in a way that the client does not notice.
+        // Some stores truncate a listing in a way that the client cannot detect.
         self.read_on()?;
         let next = self.next_sequence();
         if let Some(later) = names.iter().filter_map(|name| sequence_of(name)).find(|later| *later > next) {
@@ -127,8 +132,9 @@ impl ManifestChain {
         Ok(())
     }
 
-    /// Takes the manifests that another chain of the same store has after this one's, without a request. Returns false
-    /// if only a refresh can tell whether the other chain continues this one.
+    /// Copies the newer manifests from another chain of the same store, without a request. Returns false if only a
+    /// refresh
+    /// can tell whether the other chain continues this one.
     pub fn catch_up_with(&mut self, other: &ManifestChain) -> bool {
         if self.refreshes.is_none() {
             return false;
@@ -136,7 +142,7 @@ impl ManifestChain {
         if other.ledger.length <= self.ledger.length {
             return other.ledger.length < self.ledger.length || other.ledger.digest == self.ledger.digest;
         }
-        // A ledger keeps no marks, so it cannot prove that a mark follows this chain.
+        // The state does not keep epoch markers, so it cannot prove that a marker follows this chain.
         let continues =
             other.numbered(self.next_sequence()).is_some_and(|next| next.previous == self.ledger.digest);
         if continues {
@@ -147,16 +153,18 @@ impl ManifestChain {
         continues
     }
 
-    /// Like [`ManifestChain::refresh`], and fails unless the last manifest is [intact](Self::is_intact). Readers get by
-    /// without the mark of the newest epoch, but no manifest can follow a missing one.
+    /// Like [`ManifestChain::refresh`], but fails unless the last manifest is [intact](Self::is_intact). Readers do
+    /// not need
+    /// the marker of the newest epoch, but a writer cannot append after a missing one.
     pub fn refresh_whole(&mut self) -> Result<(), Error> {
         self.refresh()?;
         let name = manifest_name(self.ledger.length);
         if self.is_intact()? { Ok(()) } else { Err(Error::damaged(name, "it is missing or has changed")) }
     }
 
-    /// Returns false if the store has lost the last manifest that was read, or has another one there: it was removed
-    /// or restored. The chain may grow by this.
+    /// Returns false if the last manifest that was read is now missing or different, because it was deleted or the
+    /// store was
+    /// restored. This may read new manifests.
     ///
     /// # Errors
     /// Those of [`ManifestChain::refresh`].
@@ -173,8 +181,9 @@ impl ManifestChain {
         Ok(is_overtaken)
     }
 
-    /// Makes a manifest the next one: sets its number, the digest before it, and the epoch in the name of its
-    /// directory. Its files have to be written after this, and again if the directory has changed.
+    /// Prepares a manifest to be the next one: sets its sequence number, the previous digest, and the epoch in its
+    /// directory
+    /// name. Write its files after this call, and again if the directory has changed.
     pub fn link(&self, manifest: &mut Manifest) {
         manifest.sequence = self.next_sequence();
         manifest.previous = self.ledger.digest.clone();
@@ -187,16 +196,18 @@ impl ManifestChain {
     /// the store has this manifest now, and false if it has another one with this number. The chain contains
     /// whichever is stored.
     ///
-    /// A published manifest cannot be taken back, and one that breaks a rule makes the store unreadable. So it is
-    /// checked before it is written, by the rules with which every reader checks it:
+    /// A published manifest cannot be withdrawn, and an invalid one makes the store unreadable. So it is validated
+    /// before it
+    /// is written, by the same rules that every reader applies:
     ///
-    /// 1. It is consistent in itself, and decodes to itself.
+    /// 1. It is internally consistent, and decodes to itself.
     /// 2. It has the next sequence number, the digest of the last manifest, and the same dataset and version.
     /// 3. A sealed chunk begins with the record after the last sealed one, and with a later block.
-    /// 4. A compaction replaces live chunks that follow each other, and has exactly their records and blocks.
-    /// 5. The manifest before it is still in the store, and the last listing has shown no later one. No reader would
-    ///    get past a hole, and a manifest in the place of a lost one would cut off all that follow.
-    /// 6. Its directory is one of the present epoch. A directory of an earlier one may be removed at any time.
+    /// 4. A compaction replaces consecutive live chunks, and has exactly their records and blocks.
+    /// 5. The previous manifest is still in the store, and the last listing has shown no later one. No reader gets
+    ///    past a
+    ///    gap, and a manifest that took the number of a lost one would cut off all that follow.
+    /// 6. Its directory belongs to the current epoch. A directory of an earlier epoch may be deleted at any time.
     ///
     /// The write succeeds only if no manifest was added since, so the rules still hold when it does.
     ///
@@ -210,7 +221,7 @@ impl ManifestChain {
         self.publish_entry(&Entry::Chunk(Box::new(manifest.clone()), None))
     }
 
-    /// Like [`ManifestChain::publish`]. A store with epochs gets the summary too.
+    /// Like [`ManifestChain::publish`], and also stores the summary if the store has epochs.
     pub fn publish_with(&mut self, manifest: &Manifest, summary: Option<&Summary>) -> Result<bool, Error> {
         self.publish_entry(&Entry::Chunk(
             Box::new(manifest.clone()),
@@ -218,8 +229,9 @@ impl ManifestChain {
         ))
     }
 
-    /// Begins the next epoch, in which the live chunks with these ids are no part of the dataset. Returns false if
-    /// another manifest was first. Released programs refuse the store from its first epoch on.
+    /// Starts the next epoch, and drops the live chunks with these ids from the dataset. Returns false if another
+    /// manifest
+    /// took the sequence number first. Releases without epochs reject the store from its first epoch on.
     ///
     /// # Errors
     /// Those of [`ManifestChain::publish`].
@@ -227,8 +239,10 @@ impl ManifestChain {
         self.publish_mark(Mark { drops, ..self.next_mark() }, clock)
     }
 
-    /// Like [`ManifestChain::begin_epoch`], and the chunks that each of these has replaced take its place again. The ids
-    /// are taken in their order, so one may name a chunk that has just come back. All must be of the present epoch.
+    /// Like [`ManifestChain::begin_epoch`], but reverts these chunks: the chunks that each has replaced become live
+    /// again.
+    /// The ids are processed in order, so one may name a chunk that was just restored. All must be of the current
+    /// epoch.
     pub fn take_back(&mut self, ids: Vec<String>, clock: &Clock) -> Result<bool, Error> {
         self.publish_mark(Mark { drops: ids, undoes: true, ..self.next_mark() }, clock)
     }
@@ -246,8 +260,9 @@ impl ManifestChain {
         self.finish_epoch(clock).map(|()| is_ours)
     }
 
-    /// Writes the object of the present epoch, unless it is known to be there. The process that began the epoch may
-    /// have died before that. The chain may grow by this.
+    /// Writes the object of the current epoch unless it is known to exist, because the process that published the
+    /// marker may
+    /// have crashed before writing it. This may read new manifests.
     ///
     /// # Errors
     /// Those of [`ManifestChain::refresh`].
@@ -269,6 +284,7 @@ impl ManifestChain {
         let name = manifest_name(sequence);
         let digest = digest_of(&bytes);
         assert_eq!(Entry::decode(&name, &bytes)?, *entry, "a manifest decodes to itself");
+
         if sequence > self.next_sequence() || self.refreshes.is_none() {
             self.refresh()?;
         }
@@ -279,10 +295,12 @@ impl ManifestChain {
                 return Err(Error::damaged(manifest_name(sequence - 1), what));
             }
         }
+
         let is_free = sequence == self.next_sequence();
         if is_free {
             self.put(&name, bytes)?;
         }
+
         let is_ours = match entry {
             Entry::Chunk(manifest, _) => self.numbered(sequence) == Some(manifest),
             Entry::Mark(_) => self.ledger.start.as_ref().is_some_and(|start| start.digest == digest),
@@ -297,7 +315,8 @@ impl ManifestChain {
     fn put(&mut self, name: &str, bytes: Vec<u8>) -> Result<(), Error> {
         let known = self.ledger.length;
         let put = self.store.place().put_new(name, bytes.into());
-        // A response may have been lost, or another writer was first: the stored manifest decides.
+        // The response may have been lost, or another writer may have won, so only the stored manifest shows the
+        // outcome.
         match put {
             _ if self.epoch() == 0 => self.read_next().map(drop),
             Ok(Created::Now) => self.read_back(name),
@@ -307,7 +326,7 @@ impl ManifestChain {
             _ if self.ledger.length > known => Ok(()),
             Err(error) => Err(error),
             Ok(Created::Now) => Err(Error::damaged(name, "it is missing after a successful write")),
-            // A store may tell each of two simultaneous writers that the other one was first.
+            // A store may reject both of two concurrent writers.
             Ok(Created::Before) => {
                 let what =
                     format!("create {name}: the write conflicted with another writer, which wrote nothing");
@@ -316,7 +335,7 @@ impl ManifestChain {
         }
     }
 
-    /// Reads the manifest that was just written. Like any other, it counts only if no later epoch has begun.
+    /// Reads the manifest that was just written. Like any other, it is only valid if no later epoch has started.
     fn read_back(&mut self, name: &str) -> Result<(), Error> {
         match self.store.place().get(name, MANIFEST_BYTES_MAX)? {
             Some(bytes) if !self.load_newer()? => self.take(&bytes),
@@ -324,7 +343,7 @@ impl ManifestChain {
         }
     }
 
-    /// Begins with the newest epoch, or else with the checkpoints, and reads on.
+    /// The first read: starts from the newest epoch, or else from the checkpoints, and reads the manifests after that.
     fn begin(&mut self) -> Result<(), Error> {
         if self.load_recent()? {
             return self.read_on();
@@ -332,7 +351,7 @@ impl ManifestChain {
         self.read_checkpoints()?;
         let copies = self.ledger.length;
         match self.read_on() {
-            // A damaged copy may look like a manifest. Then it is the next one that does not fit.
+            // A corrupt copy in a checkpoint can still be a valid manifest. Then the error only shows at the next one.
             Err(Error::Damaged { .. }) if self.ledger.length == copies && !self.is_intact()? => {
                 self.forget_last_copy()?;
                 self.read_on()
@@ -341,7 +360,7 @@ impl ManifestChain {
         }
     }
 
-    /// Takes back the last manifest of a chain that has read only checkpoints. A writer then writes its checkpoints again.
+    /// Drops the last manifest of a chain that has read only checkpoints. A writer will then rewrite that checkpoint.
     fn forget_last_copy(&mut self) -> Result<(), Error> {
         let mut copies = std::mem::take(&mut self.ledger).manifests;
         copies.pop();
@@ -349,20 +368,21 @@ impl ManifestChain {
         copies.into_iter().try_for_each(|copy| self.take(&copy.encode()))
     }
 
-    /// Begins anew with the newest epoch, if that is not the one that the chain began with. Returns whether it did.
+    /// Restarts from the newest epoch, if that is later than the one the state was loaded from. Returns whether it did.
     fn load_newer(&mut self) -> Result<bool, Error> {
-        // A backup may have marks whose objects were written after it had copied `epochs/`.
+        // A backup may have markers whose epoch objects were written after it had copied `epochs/`.
         Ok(self.load_after(self.base)?
             || (self.epoch() > self.base + 1 && self.load_after(self.epoch() - 1)?))
     }
 
-    /// Begins anew with the newest epoch, if the hint names a later one than the chain began with. Returns whether it did.
+    /// Restarts from the newest epoch, if the hint names a later one than the state was loaded from. Returns whether
+    /// it did.
     fn load_recent(&mut self) -> Result<bool, Error> {
         let recent = Epoch::hint(&self.store)?.filter(|recent| *recent > self.base);
         recent.map_or(Ok(false), |recent| self.load_after(recent - 1))
     }
 
-    /// Begins anew with the newest epoch, if there is a later one than this. Returns whether there was.
+    /// Restarts from the newest epoch, if that is later than `known`. Returns whether it did.
     fn load_after(&mut self, known: u64) -> Result<bool, Error> {
         let Some(epoch) = Epoch::newest(&self.store, known)? else { return Ok(false) };
         self.base = epoch.number;
@@ -370,14 +390,16 @@ impl ManifestChain {
         Ok(true)
     }
 
-    /// Reads manifests until the next one is not there.
+    /// Reads manifests until the next one does not exist.
     fn read_on(&mut self) -> Result<(), Error> {
-        // The first mark and the manifests before it are never removed, so they count at once.
+        // The first marker and the manifests before it are never deleted, so they are valid without a check for later
+        // epochs.
         while self.epoch() == 0 {
             if !self.read_next()? {
                 return Ok(());
             }
         }
+
         for _ in 0..EPOCHS_MAX {
             let mut read = Vec::new();
             for name in (self.next_sequence()..).map(manifest_name) {
@@ -392,7 +414,7 @@ impl ManifestChain {
         Err(Error::Store { what, is_transient: true })
     }
 
-    /// Reads the manifests that are in checkpoints. Each is checked like one that is read by itself.
+    /// Reads the manifests that are in checkpoints. Each is validated as if it were read from its own object.
     fn read_checkpoints(&mut self) -> Result<(), Error> {
         loop {
             let mut found = None;
@@ -403,12 +425,14 @@ impl ManifestChain {
                 }
             }
             let Some(found) = found else { return Ok(()) };
+
             for line in found.split_inclusive(|byte| *byte == b'\n') {
                 if self.take(line).is_err() {
-                    // If the manifest itself is wrong, reading it by itself reports the error.
+                    // If the original manifest is invalid too, reading its own object reports the error.
                     return Ok(());
                 }
             }
+
             let read = self.ledger.length;
             if read == self.covered || !read.is_multiple_of(RUN) {
                 return Ok(());
@@ -417,13 +441,13 @@ impl ManifestChain {
         }
     }
 
-    /// Writes the checkpoints that are due. They only save time, so a failed one is left for a later
-    /// manifest. They end with the first epoch.
+    /// Writes the checkpoints that are due. They are only an optimization, so a failed one is left to a later
+    /// publish. No
+    /// checkpoints are written after the first epoch marker.
     fn write_checkpoints(&mut self) {
         let count = self.ledger.length;
         for end in (self.covered + RUN..=count).step_by(cast(RUN)).take(RUNS_AT_ONCE) {
-            // The longest is written first: if the last short one is there, so are the longer ones that end
-            // with it.
+            // The largest is written first, so that a small checkpoint implies the larger ones that end with it.
             for size in SIZES.into_iter().rev().filter(|size| end.is_multiple_of(*size)) {
                 let manifests = self.manifests().get(cast(end - size)..cast(end)).unwrap_or_default();
                 let bytes = manifests.iter().flat_map(Manifest::encode).collect();
@@ -441,7 +465,7 @@ impl ManifestChain {
         bytes.map_or(Ok(false), |bytes| self.take(&bytes).map(|()| true))
     }
 
-    /// Checks the next manifest, and adds it to the chain.
+    /// Validates the next manifest, and appends it to the chain.
     fn take(&mut self, bytes: &[u8]) -> Result<(), Error> {
         let name = manifest_name(self.next_sequence());
         self.ledger
@@ -449,8 +473,9 @@ impl ManifestChain {
             .map_err(|flaw| Error::damaged(name, flaw))
     }
 
-    /// Returns all manifests that were read, in order. In a store with epochs their numbers have gaps, because
-    /// the chain forgets the chunks that were dead when an epoch began.
+    /// Returns all manifests that were read, in order. In a store with epochs their numbers have gaps, because the
+    /// chain
+    /// forgets the chunks that were dead when an epoch started.
     pub fn manifests(&self) -> &[Manifest] {
         &self.ledger.manifests
     }
@@ -465,12 +490,12 @@ impl ManifestChain {
         self.ledger.head()
     }
 
-    /// Returns how many chunks were sealed, without compactions. A store with epochs counts anew in each.
+    /// Returns the number of sealed chunks, excluding compactions. The count restarts when the chain loads an epoch.
     pub fn sealed_len(&self) -> usize {
         self.ledger.sealed.len()
     }
 
-    /// Returns a sealed chunk by its number, counted from 0 without compactions.
+    /// Returns a sealed chunk by its index, counted from 0 and excluding compactions.
     pub fn sealed(&self, number: usize) -> Option<&Manifest> {
         self.ledger.manifests.get(*self.ledger.sealed.get(number)?)
     }
@@ -511,17 +536,17 @@ impl ManifestChain {
         self.ledger.numbered(sequence)
     }
 
-    /// Returns what the manifest of a chunk says about its rows.
+    /// Returns the row statistics of a chunk, if its manifest has them.
     pub fn summary(&self, chunk: &Manifest) -> Option<&Arc<Summary>> {
         self.ledger.summaries.get(&chunk.path)
     }
 
-    /// Returns the number of the present epoch, or 0 in a store without epochs.
+    /// Returns the number of the current epoch, or 0 in a store without epochs.
     pub fn epoch(&self) -> u64 {
         self.ledger.epoch()
     }
 
-    /// Returns the sequence number of the mark that began the present epoch, or 0.
+    /// Returns the sequence number of the current epoch's marker, or 0.
     pub fn mark(&self) -> u64 {
         self.ledger.start.as_ref().map_or(0, |start| start.mark)
     }

@@ -1,6 +1,7 @@
-//! Checkpoints: objects with many manifests each. With them, a new reader of a store makes a few dozen
-//! requests, instead of one for each manifest. A worker that needs a few thousand manifests out of a million
-//! reads them here without the chain.
+//! Checkpoints: objects with copies of many consecutive manifests. With them, a new reader needs a few dozen requests
+//! instead of one for each manifest. A worker that needs a few thousand manifests out of a million reads them here,
+//! without
+//! loading the chain.
 
 use bytes::Bytes;
 
@@ -8,8 +9,7 @@ use crate::error::Error;
 use crate::manifest::{Manifest, digest_of, manifest_name};
 use crate::store::Store;
 
-/// How many manifests a checkpoint can have. Where a longer one exists, a shorter one begins with the same
-/// manifest.
+/// The numbers of manifests that a checkpoint can have. Wherever a larger checkpoint starts, a smaller one starts too.
 pub(crate) const SIZES: [u64; 3] = [RUN, 16 * RUN, 256 * RUN];
 pub(crate) const RUN: u64 = 16;
 
@@ -31,7 +31,7 @@ impl Run {
         format!("checkpoints/{}/{:020}.jsonl", self.size, self.end)
     }
 
-    /// Reads the manifests, each with its line feed. `None` if the checkpoint is missing or damaged.
+    /// Reads the manifests, one on each line. Returns `None` if the checkpoint is missing or too large.
     pub(crate) fn read(self, store: &Store) -> Result<Option<Bytes>, Error> {
         match store.place().get(&self.name(), BYTES_MAX) {
             Err(Error::Damaged { .. }) => Ok(None),
@@ -48,8 +48,9 @@ impl Run {
 }
 
 impl Store {
-    /// Reads the manifests with these numbers, which must ascend, and gives each to `take`. Returns the first
-    /// number that the store does not have. No manifest after it is read.
+    /// Reads the manifests with these ascending numbers, and passes each to `take`. Stops at the first number that
+    /// the store
+    /// does not have, and returns it.
     ///
     /// Unlike [`ManifestChain`](crate::ManifestChain), this does not check that each manifest follows the one
     /// before.
@@ -64,7 +65,7 @@ impl Store {
         self.read_runs(numbers, &SIZES, take)
     }
 
-    /// Reads all manifests, and gives each to `take`. At most one checkpoint is in memory at a time.
+    /// Reads all manifests, and passes each to `take`. At most one checkpoint is in memory at a time.
     ///
     /// # Errors
     /// Those of [`Store::manifest`].
@@ -80,6 +81,7 @@ impl Store {
         }
     }
 
+    /// Tries the checkpoints of the largest of `sizes`, and falls back to smaller ones and finally to single manifests.
     fn read_runs(
         &self,
         numbers: &[u64],
@@ -93,6 +95,7 @@ impl Store {
             }
             return Ok(None);
         };
+
         let run_of = |number: &u64| number.saturating_sub(1) / size;
         for wanted in numbers.chunk_by(|one, next| run_of(one) == run_of(next)) {
             let is_dense = wanted.len() as u64 > size / WANTED_MIN;
@@ -110,8 +113,7 @@ impl Store {
         Ok(None)
     }
 
-    /// Returns the wanted manifests of a checkpoint. `None` if it is missing or damaged: then the manifests
-    /// are read one by one.
+    /// Returns the wanted manifests from a checkpoint, or `None` if it is missing or corrupt.
     fn read_run(&self, run: Run, wanted: &[u64]) -> Result<Option<Vec<Manifest>>, Error> {
         let Some(bytes) = run.read(self)? else { return Ok(None) };
         let mut lines =

@@ -1,7 +1,7 @@
-//! The checksum with which a JSON object begins. Pure.
+//! A checksum that is embedded as the first key of a stored JSON object. Pure.
 //!
-//! An object needs one if rows are removed, skipped or repeated by what it says, and no other object has its digest.
-//! The newest manifest is such an object, and so is an epoch.
+//! An object needs one if its corruption could delete, skip or duplicate rows, and no other object has its digest. That
+//! applies to epochs, and to the newest manifest.
 
 use std::borrow::Cow;
 
@@ -13,13 +13,14 @@ const START: &[u8] = b"{\"checksum\":\"";
 const END: &[u8] = b"\",";
 const DIGITS: usize = 64;
 
-/// Puts one more key before those of an object, with the BLAKE3 of these bytes.
+/// Prepends a `checksum` key with the BLAKE3 of `object`.
 pub fn add(object: &[u8]) -> Vec<u8> {
     [START, digest_of(object).as_bytes(), END, object.get(1..).unwrap_or_default()].concat()
 }
 
-/// Checks the checksum of an object, if it has one, and returns the object without it. A checksum whose key is damaged
-/// stays in the object.
+/// Verifies the checksum of an object, if it has one, and returns the object without it. If the name of the key
+/// itself is
+/// corrupt, the key stays in the object.
 ///
 /// # Errors
 /// [`Error::Damaged`].

@@ -1,4 +1,4 @@
-//! Copies the objects that make up a chain, while sealers and keepers go on with the store.
+//! Copies a consistent snapshot of a chain to another store, while sealers and keepers (compactors) keep writing.
 
 use crate::chain::ManifestChain;
 use crate::epoch::{HINT, epoch_name};
@@ -7,12 +7,13 @@ use crate::manifest::{MANIFESTS, manifest_name, sequence_of};
 use crate::note::TIMELINES;
 use crate::store::Store;
 
-/// How often the notes are read again because a sealer has added a chunk meanwhile.
+/// How often the copy is retried because the chain has changed meanwhile.
 const RACES_MAX: usize = 64;
 
 impl ManifestChain {
-    /// Reads the chain to its end, and makes the manifests, the epoch and the notes of another store equal to that state.
-    /// It copies no chunk. Nobody else may use the other store.
+    /// Reads the chain to its end, and replaces the manifests, epochs and timeline notes of another store with that
+    /// state.
+    /// It copies no chunk files. The other store must not be in use.
     ///
     /// # Errors
     /// Those of [`ManifestChain::refresh`], and of both stores.
@@ -22,7 +23,9 @@ impl ManifestChain {
             let from = self.store().clone();
             let head = self.head().cloned();
             let Some(head) = head else { return Ok(()) };
-            // A note of a later chunk would tell the copy that it has lost a manifest.
+
+            // Only the head's notes are copied. A note of a later chunk would make the copy seem to have lost a
+            // manifest.
             let mut notes = Vec::new();
             for name in
                 from.place().list(TIMELINES, "")?.iter().filter(|name| name.starts_with(&head.last_record))
@@ -30,11 +33,13 @@ impl ManifestChain {
                 let name = format!("{TIMELINES}/{name}");
                 notes.extend(from.place().get(&name, u64::MAX)?.map(|bytes| (name, bytes)));
             }
-            // The notes go when the next chunk is published, so they are complete only if there is none yet.
+            // A chunk's notes are deleted when the next chunk is published, so they are only complete if the head is
+            // unchanged.
             self.refresh()?;
             if self.head() != Some(&head) {
                 continue;
             }
+
             [MANIFESTS, TIMELINES, "epochs"]
                 .into_iter()
                 .try_for_each(|folder| to.place().remove_folder(folder))?;
@@ -47,7 +52,8 @@ impl ManifestChain {
         Err(Error::Store { what, is_transient: true })
     }
 
-    /// Returns false if one that counts is not written yet, or was removed meanwhile.
+    /// Copies the manifests and the current epoch. Returns false if a required object is not written yet, or was
+    /// deleted meanwhile.
     fn copy_entries(&self, to: &Store) -> Result<bool, Error> {
         let from = self.store();
         let first_mark = self.ledger.start.as_ref().map_or(0, |start| start.first_mark);
@@ -55,12 +61,14 @@ impl ManifestChain {
             Some(bytes) => to.place().put(name, bytes).map(|()| true),
             None => Ok(false),
         };
-        // These stop earlier programs, which know no epochs.
+
+        // The manifests up to the first marker make releases without epochs reject the copy.
         for sequence in from.place().list(MANIFESTS, "")?.iter().filter_map(|name| sequence_of(name)) {
             if sequence <= first_mark {
                 copy(&manifest_name(sequence))?;
             }
         }
+
         let epoch = (self.epoch() > 0).then(|| epoch_name(self.epoch()));
         for name in (self.mark().max(1)..self.next_sequence()).map(manifest_name).chain(epoch) {
             if !copy(&name)? {

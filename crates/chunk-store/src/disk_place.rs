@@ -1,4 +1,4 @@
-//! A store in a directory. Each object is written to a temporary name, synced, and renamed.
+//! `DiskPlace`: the backend for a local directory. Each object is written to a temporary name, synced, and renamed.
 
 use std::io;
 use std::ops::Range;
@@ -11,15 +11,17 @@ use host::{Disk, File, Kind, OwnNames, if_there, is_unpublished, locked};
 use crate::error::Error;
 use crate::place::{Created, Dated, Place};
 
-/// How much of a file is in memory while it is read piece by piece. It fits into a processor's cache.
+/// The size of the pieces of a streamed read. It fits into a CPU cache.
 const PIECE_BYTES: usize = 256 << 10;
 
-/// A directory of a disk.
+/// A directory on a real or simulated disk.
 #[derive(Debug)]
 pub(crate) struct DiskPlace {
+    /// The directory that was opened. All writes go here.
     disk: Disk,
-    /// The directory that is now at the path, for reads: a disk may be mounted there after the store was
-    /// opened. The lock is held for a check and a copy.
+    /// The directory that is at the path now, for reads. It differs if a disk was mounted there after the store was
+    /// opened.
+    /// The lock is only held to check and clone it.
     there: Mutex<Disk>,
 }
 
@@ -39,8 +41,9 @@ impl DiskPlace {
         there.clone()
     }
 
-    /// Returns the directory to write to: always the one that was opened, because a write follows from what
-    /// was read there.
+    /// Returns the directory to write to. Fails if another one has taken its path, because a write depends on what
+    /// was read
+    /// from the original.
     fn own(&self) -> io::Result<&Disk> {
         if matches!(self.disk.is_in_place(), Ok(false)) {
             let root = self.disk.root().display();
@@ -52,7 +55,7 @@ impl DiskPlace {
         Ok(&self.disk)
     }
 
-    /// Returns the disk to write an object to, and makes the object's directory.
+    /// Creates an object's parent directory, and returns the disk to write to.
     fn prepare(&self, object: &Path) -> io::Result<&Disk> {
         self.own()?.create_dir_all(object.parent().unwrap_or(Path::new("")))?;
         Ok(&self.disk)
@@ -68,8 +71,9 @@ impl DiskPlace {
         }
     }
 
-    /// Syncs the directory after another writer was first. Its file name may not be durable yet, and what is
-    /// written next must not depend on a name that a power cut can undo.
+    /// Syncs the directory of an object that another writer has created. Its name may not be durable yet, and the
+    /// next write must
+    /// not depend on a name that a power failure can undo.
     fn keep(&self, name: &str) -> Result<Created, Error> {
         let directory = Path::new(name).parent().unwrap_or(Path::new(""));
         self.disk.sync_dir(directory).map_err(|error| failed(&error))?;
@@ -80,7 +84,7 @@ impl DiskPlace {
 impl Place for DiskPlace {
     fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
         let path = Path::new(name);
-        // The workers of a fleet overwrite files with their names.
+        // Fleet workers overwrite files that are named after them, so a name that differs only in case must not match.
         self.disk.ensure_exact_name(path).map_err(|error| failed(&error))?;
         self.prepare(path).and_then(|disk| disk.publish_file(path, &bytes)).map_err(|error| failed(&error))
     }
@@ -175,7 +179,7 @@ impl Place for DiskPlace {
             if !disk.remove_own(directory, names)? && !disk.try_sync_all()? {
                 disk.sync_tree(directory)?;
             }
-            // A power cut must not bring it back after its name was given to another.
+            // A power failure must not bring the directory back after its name was reused.
             if_there(disk.sync_dir(directory.parent().unwrap_or(Path::new(""))))
         });
         removed.map(drop).map_err(|error| failed(&error))

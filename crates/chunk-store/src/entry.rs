@@ -1,4 +1,4 @@
-//! `Entry`: one object in `manifests/`. It adds a chunk, or begins an epoch. Pure.
+//! `Entry`: one object in `manifests/`, which is either a chunk's manifest or an epoch marker. Pure.
 
 use std::collections::BTreeMap;
 
@@ -8,13 +8,14 @@ use crate::error::Error;
 use crate::manifest::{Manifest, ensure_chunk_version, split_epoch};
 use crate::summary::Summary;
 
-/// The version of a mark. A mark has exactly the keys of version 1, so that earlier programs refuse it by its version.
+/// The version of a marker. A marker has exactly the keys of version 1, so that earlier releases reject it by its
+/// version.
 const MARK_VERSION: u32 = 3;
-/// The version of a mark that takes chunks back.
+/// The version of a marker that reverts chunks.
 const UNDOING_VERSION: u32 = 4;
 const MARK_PATH: &str = "epochs/";
 
-/// A summary stands before the version, which is the last key.
+/// The summary is stored just before the version, which is the last key.
 const SUMMARY_KEY: &str = ",\"summary\":";
 const VERSION_KEY: &str = ",\"version\":";
 
@@ -24,14 +25,14 @@ pub(crate) enum Entry {
     Mark(Mark),
 }
 
-/// Begins an epoch. From here on, the chain takes only chunks whose directories have its number.
+/// Starts an epoch. After it, the chain only accepts chunks whose directory names have this epoch's number.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Mark {
     pub(crate) dataset: String,
     pub(crate) epoch: u64,
     /// The ids of the chunks that leave the dataset, because they have expired or are lost.
     pub(crate) drops: Vec<String>,
-    /// Whether the chunks that these have replaced come back.
+    /// Whether the dropped chunks are reverted, so that the chunks which they replaced become live again.
     pub(crate) undoes: bool,
     pub(crate) previous: Option<String>,
     pub(crate) sequence: u64,
@@ -58,6 +59,7 @@ impl Entry {
                 return Err(DecodeError::Corrupt(format!("not a valid manifest: {error}")));
             }
         };
+
         let epoch = manifest.path.strip_prefix(MARK_PATH).and_then(|number| number.parse().ok());
         let entry = match epoch.filter(|_| [MARK_VERSION, UNDOING_VERSION].contains(&manifest.version)) {
             Some(epoch) => {
@@ -70,6 +72,7 @@ impl Entry {
                 Entry::Chunk(Box::new(manifest), summary)
             }
         };
+
         if entry.encode_keys() == bytes && (entry.gets_checksum() || bytes.len() == stored.len()) {
             Ok(entry)
         } else {
@@ -82,8 +85,9 @@ impl Entry {
         if self.gets_checksum() { checksum::add(&bytes) } else { bytes }
     }
 
-    /// Released programs refuse an unknown key, and read up to the first mark. A mark needs no checksum, because the
-    /// chain checks each of its values.
+    /// Only chunks after the first marker get a checksum, because earlier releases read up to that marker, and reject
+    /// unknown
+    /// keys. A marker needs none, because the chain validates each of its values.
     fn gets_checksum(&self) -> bool {
         matches!(self, Entry::Chunk(chunk, _) if split_epoch(&chunk.path).is_some_and(|(_, epoch)| epoch > 0))
     }

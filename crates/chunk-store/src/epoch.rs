@@ -1,8 +1,9 @@
-//! `Epoch`: the state of a chain when an epoch began. Readers begin with the newest one, so that everything before it
-//! can be removed.
+//! `Epoch`: a snapshot of the manifest chain, taken at an epoch marker. Readers start from the newest snapshot, so the
+//! manifests before it and the chunks that it does not list can be deleted.
 //!
-//! Its object is written once, and before the next epoch begins. It is emptied later, but never removed: a process
-//! learns from the next epoch's object that the manifests which it has read or written may not count.
+//! An epoch's object is written once, before the next epoch starts. Later it is emptied, but never deleted, because it
+//! acts as a fence: its existence tells a process in the previous epoch that the manifests which it has read or written
+//! may be invalid.
 
 use std::time::UNIX_EPOCH;
 
@@ -19,32 +20,32 @@ use crate::summary::Summary;
 
 pub(crate) const EPOCHS: &str = "epochs";
 
-/// Has the number of a recent epoch. It only saves requests, and may be behind.
+/// The object with the number of a recent epoch. It saves requests, and may be outdated.
 pub(crate) const HINT: &str = "epochs/recent";
 const HINT_BYTES_MAX: u64 = 64;
 
-/// A second copy of a recent epoch, without the values of rows. It is read only after a loss.
+/// A second copy of a recent epoch, without column ranges. Only a salvage reads it.
 pub(crate) const SPARE: &str = "upkeep/epoch.json";
 
-/// Room for some hundred thousand chunks.
+/// Enough for several hundred thousand chunks.
 pub(crate) const BYTES_MAX: u64 = 1 << 30;
 
 pub(crate) const VERSION: u32 = 1;
 
-/// The state of a chain right after the mark that began an epoch. The fields are sorted by name, because the JSON is.
+/// The state of a chain right after an epoch marker. The fields are sorted by name, because the JSON is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Epoch {
     /// The live chunks in order.
     pub(crate) chunks: Vec<(Manifest, Option<Summary>)>,
-    /// The BLAKE3 of the mark.
+    /// The BLAKE3 of the marker.
     pub(crate) digest: String,
-    /// The number of the first mark of the store. It and all manifests before it stay, so that an earlier program
-    /// wins no number, and stops there.
+    /// The sequence number of the store's first marker. That marker and all manifests before it are never deleted, so a
+    /// release without epochs stops there, and cannot reuse a sequence number.
     pub(crate) first_mark: u64,
     /// The last sealed chunk, whose files may be gone.
     pub(crate) head: Manifest,
-    /// The number of the mark.
+    /// The sequence number of the marker.
     pub(crate) mark: u64,
     pub(crate) number: u64,
     pub(crate) version: u32,
@@ -57,7 +58,7 @@ pub(crate) fn epoch_name(number: u64) -> String {
 }
 
 impl Epoch {
-    /// Reads the object of an epoch. `None` if it is not there, or was emptied.
+    /// Reads the object of an epoch. Returns `None` if it is missing or was emptied.
     ///
     /// # Errors
     /// [`Error::Damaged`]; [`Error::Store`].
@@ -66,7 +67,8 @@ impl Epoch {
         bytes.filter(|bytes| !bytes.is_empty()).map(|bytes| Epoch::decode(number, &bytes)).transpose()
     }
 
-    /// Returns whether the object of an epoch was emptied. That is the last step in the removal of a later epoch's dead files.
+    /// Returns whether the object of an epoch was emptied, which is the last step of a later epoch's garbage
+    /// collection.
     ///
     /// # Errors
     /// [`Error::Store`].
@@ -74,7 +76,7 @@ impl Epoch {
         Ok(store.place().get(&epoch_name(number), BYTES_MAX)?.is_some_and(|bytes| bytes.is_empty()))
     }
 
-    /// Reads the newest epoch, if it is a later one than `known`.
+    /// Reads the newest epoch, if it is later than `known`.
     pub(crate) fn newest(store: &Store, known: u64) -> Result<Option<Epoch>, Error> {
         let get = |number: u64| store.place().get(&epoch_name(number), BYTES_MAX);
         let Some(mut bytes) = get(known + 1)? else { return Ok(None) };
@@ -83,12 +85,14 @@ impl Epoch {
             && let Some(recent) = Epoch::hint(store)?.filter(|recent| *recent > number)
         {
             number = recent - 1;
+
             bytes = Bytes::new();
         }
         while let Some(newer) = get(number + 1)? {
             number += 1;
             bytes = newer;
         }
+
         if bytes.is_empty() {
             return Err(Error::damaged(
                 epoch_name(number + 1),
@@ -100,10 +104,11 @@ impl Epoch {
         Epoch::decode(number, &bytes).map(Some)
     }
 
-    /// Returns the number of a recent epoch. `None` if the store names none.
+    /// Returns the number of a recent epoch, or `None` if the store has no usable hint.
     pub(crate) fn hint(store: &Store) -> Result<Option<u64>, Error> {
         let bytes = match store.place().get(HINT, HINT_BYTES_MAX) {
-            // Credentials for a store without epochs need not cover it. A chain finds the epochs without it too.
+            // Credentials for a store without epochs may not permit this read. A chain also finds the epochs without
+            // it.
             Err(error) if !error.is_transient() => None,
             read => read?,
         };
@@ -111,7 +116,7 @@ impl Epoch {
         Ok(number.filter(|number| (1..u64::MAX / 2).contains(number)))
     }
 
-    /// Writes its object, unless somebody else has.
+    /// Writes the epoch's object unless it exists, and updates the hint.
     pub(crate) fn write(mut self, store: &Store, clock: &host::Clock) -> Result<(), Error> {
         let since = clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
         self.written_ms = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
@@ -128,20 +133,22 @@ impl Epoch {
         store.place().put(HINT, format!("{}\n", self.number).into())
     }
 
-    /// Writes the spare copy. Call it before manifests are removed, so that no single object has all that is known
-    /// about a chunk. A process that has stalled may write an old one, so it must not have the values of rows.
+    /// Writes the spare copy. Call it before manifests are deleted, so that the epoch's object is never the only
+    /// record of a
+    /// chunk. It omits the column ranges: they contain row values, and a stalled process could write them back after
+    /// an erasure.
     pub(crate) fn write_spare(&self, store: &Store) -> Result<(), Error> {
         let mut spare = self.clone();
         spare.chunks.iter_mut().flat_map(|(_, summary)| summary).for_each(|summary| summary.ranges.clear());
         store.place().put(SPARE, spare.encode().into())
     }
 
-    /// Returns when it began, in milliseconds since 1970 by the clock of some process.
+    /// Returns when the epoch started, in Unix milliseconds by its writer's clock.
     pub fn began_ms(&self) -> u64 {
         self.written_ms
     }
 
-    /// Returns the sequence number of the mark that began it.
+    /// Returns the sequence number of the epoch's marker.
     pub fn mark(&self) -> u64 {
         self.mark
     }
@@ -229,8 +236,8 @@ fn ensure_epoch_version(version: u32) -> Result<(), DecodeError> {
 }
 
 impl Store {
-    /// Returns true if manifests may have been removed from the store. Then only a
-    /// [`ManifestChain`](crate::ManifestChain) can say which ones count.
+    /// Returns true if the store has epochs, so that manifests may have been deleted. Then only a
+    /// [`ManifestChain`](crate::ManifestChain) can tell which manifests are valid.
     ///
     /// # Errors
     /// [`Error::Store`].

@@ -1,4 +1,4 @@
-//! `Error`: the errors of sealing and of reading sealed chunks, with one kind for each reaction of a caller.
+//! `Error`: the errors of sealing and of reading sealed chunks, with one variant for each way in which callers react.
 //! Both also read the log, so its errors are included.
 
 use rtrans::TransId;
@@ -7,7 +7,7 @@ use rtrans::TransId;
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The plan is wrong.
+    /// The plan, or another part of the configuration, is invalid.
     #[error("the plan's {key}: {what}")]
     Plan {
         /// The key, as it is written in the plan.
@@ -30,18 +30,18 @@ pub enum Error {
          store that enforces If-None-Match, such as AWS S3, Google Cloud Storage, Azure, R2 or Ceph"
     )]
     StoreRefused {
-        /// What was seen.
+        /// What the check observed.
         what: String,
     },
-    /// An object of the store is not as it was sealed.
+    /// An object of the store is missing, corrupt, or of an unknown version.
     #[error("{name}: {what}")]
     Damaged {
-        /// Its name.
+        /// The name of the object.
         name: String,
         /// What was found, and what was expected.
         what: String,
     },
-    /// Sealing stopped, and continues after a person has decided what is right.
+    /// Sealing stopped, and needs an operator's decision to continue.
     #[error("sealing stopped: {0}")]
     Halted(Halt),
     /// The log failed.
@@ -110,8 +110,8 @@ pub enum Halt {
         /// The first record of the log.
         first: TransId,
     },
-    /// The position in the log is after the last record of the store: manifests are missing, or it is another
-    /// store.
+    /// The sealer's position in the log is beyond the last record of the store: manifests are missing, or it is
+    /// another store.
     #[error(
         "the log shows records up to {position} as sealed, but the store has them only up to {}: manifests are \
          missing, or this is a different store",
@@ -126,17 +126,17 @@ pub enum Halt {
 }
 
 impl Error {
-    /// Returns an error of the plan.
+    /// Returns an [`Error::Plan`].
     pub fn plan(key: impl Into<String>, what: impl Into<String>) -> Error {
         Error::Plan { key: key.into(), what: what.into() }
     }
 
-    /// Returns an error for an object that is not as it should be.
+    /// Returns an [`Error::Damaged`].
     pub fn damaged(name: impl Into<String>, what: impl Into<String>) -> Error {
         Error::Damaged { name: name.into(), what: what.into() }
     }
 
-    /// Returns true if the same call may succeed later, without any change by a person.
+    /// Returns true if a retry may succeed without an operator's intervention.
     pub fn is_transient(&self) -> bool {
         match self {
             Error::Store { is_transient, .. } => *is_transient,

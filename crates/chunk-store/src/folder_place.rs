@@ -1,4 +1,4 @@
-//! `FolderPlace`: a folder of another place. A thousand stores share one client, or one handle of a directory.
+//! `FolderPlace`: a subfolder of another backend. It lets thousands of stores share one client or directory handle.
 
 use std::io;
 use std::ops::Range;
@@ -12,7 +12,7 @@ use crate::place::{Created, Dated, Place};
 #[derive(Debug)]
 pub(crate) struct FolderPlace {
     pub(crate) whole: Arc<dyn Place>,
-    /// It has no slash at either end.
+    /// The folder's path, without a leading or trailing slash.
     pub(crate) folder: String,
 }
 

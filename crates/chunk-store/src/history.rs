@@ -1,7 +1,7 @@
-//! `History`: which records of which logs are in a store. Pure.
+//! `History`: which records of which logs are sealed in a store. Pure.
 //!
-//! Each timeline has one writer, and records are sealed in order. So one number for each timeline says which of
-//! its records are sealed, in the log that was sealed and in every copy of it.
+//! A timeline is the records that one writer appends between two rollbacks, and records are sealed in order. So one
+//! high-water mark for each timeline says which of its records are sealed, in the original log and in every copy of it.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +14,9 @@ const TIMELINES_MAX: usize = 1024;
 /// The sealed records, by their timelines.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct History {
-    /// A timeline with this number or a higher one has sealed records only if `sealed` names it. Of other
-    /// timelines nothing is known.
+    /// The history is complete from this timeline on: such a timeline has no sealed records unless it is in `sealed`.
+    /// Nothing
+    /// is known about a lower timeline that is not in `sealed`.
     known_from: u64,
     /// The last sealed record of each timeline, by its id in the log.
     sealed: BTreeMap<u64, u64>,
@@ -38,7 +39,7 @@ pub(crate) struct Timelines<'a> {
 }
 
 impl Timelines<'_> {
-    /// Returns each timeline that has records, with its first and its last record.
+    /// Returns the records of each timeline that has any.
     fn runs(self) -> impl Iterator<Item = (u64, u64, u64)> {
         let ends = self.starts.iter().skip(1).map(|start| start.id).chain([self.next]);
         let runs = self.starts.iter().zip(ends).map(move |(start, end)| (start, end.min(self.next)));
@@ -48,8 +49,9 @@ impl Timelines<'_> {
 }
 
 impl History {
-    /// Returns what follows from the place of the last sealed record alone, which is all that earlier versions
-    /// noted. No timeline that began later can have a sealed record.
+    /// Returns the history that follows from the last sealed record alone, which is all that earlier versions stored.
+    /// No later
+    /// timeline can have a sealed record.
     pub(crate) fn of_last(last: Place) -> History {
         History { known_from: last.timeline(), sealed: BTreeMap::from([(last.timeline(), last.id.get())]) }
     }
@@ -62,6 +64,7 @@ impl History {
             let known = sealed.entry(timeline).or_default();
             *known = last.max(*known);
         }
+
         let of_log = match log.runs().next() {
             Some((_, 1, _)) => 1,
             // The first records are older than all timelines that the log remembers.
@@ -70,6 +73,7 @@ impl History {
             None => u64::MAX,
         };
         let mut known_from = if is_only_log { of_log } else { of_log.max(self.known_from) };
+
         while sealed.len() > TIMELINES_MAX {
             let forgotten = sealed.pop_first().map_or(0, |(timeline, _)| timeline);
             known_from = known_from.max(forgotten.saturating_add(1));
@@ -77,7 +81,7 @@ impl History {
         History { known_from, sealed }
     }
 
-    /// Adds what another note of the same chunk knows.
+    /// Merges the history from another note of the same chunk.
     pub(crate) fn merge(mut self, other: &History) -> History {
         for (timeline, last) in &other.sealed {
             let known = self.sealed.entry(*timeline).or_default();
@@ -91,7 +95,7 @@ impl History {
         self.sealed
     }
 
-    /// Returns the record of a log before which all are known to be sealed.
+    /// Returns the id in a log before which all records are known to be sealed.
     pub(crate) fn sealed_before(&self, log: Timelines<'_>) -> TransId {
         let last = log.runs().filter_map(|(timeline, _, last)| Some(last.min(*self.sealed.get(&timeline)?)));
         TransId::after(last.max().and_then(TransId::new))

@@ -1,5 +1,5 @@
-//! `Insistence`: lets the requests of a long job wait through a short outage of their bucket. Otherwise the job would
-//! begin anew after each outage, and might never end. It also decides whether a denied request is worth a retry.
+//! `OutageRetry`: lets the requests of a long job retry through a short outage of their bucket. Otherwise the job would
+//! restart after each outage, and might never finish. It also decides whether a denied request is worth a retry.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
@@ -10,23 +10,23 @@ use host::Clock;
 
 use crate::operation::Operation;
 
-/// How long one request is repeated, and the pause between two tries.
+/// How long one request is retried, and the pause between two attempts.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// Which failures are retried. A store shares it with all that are made from it.
+/// The retry state that a store shares with all stores derived from it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Insistence(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
-    /// How many jobs insist.
+    /// The number of live [`Insisting`] guards.
     jobs: AtomicUsize,
     /// A bit for each `Operation` that the credentials are known to permit.
     permitted: AtomicU8,
 }
 
-/// While this lives, a request whose failure may pass is repeated for half a minute.
+/// A retry guard. While it lives, a request with a transient failure is retried for half a minute.
 #[derive(Debug)]
 #[must_use]
 pub struct Insisting(Insistence);
@@ -46,13 +46,15 @@ impl Insistence {
         self.0.permitted.store(u8::MAX, Ordering::Relaxed);
     }
 
-    /// Returns whether a denial of this operation is transient. Credentials that never worked are a mistake to report.
-    /// Those that did have expired or were revoked, and their replacement will be loaded.
+    /// Returns whether a denial of this operation is transient. Credentials that never worked are a configuration
+    /// error. Those
+    /// that did work have expired or were revoked, and their replacement will be loaded.
     pub(crate) fn was_permitted(&self, operation: Operation) -> bool {
         self.0.permitted.load(Ordering::Relaxed) & (1 << operation as u8) != 0
     }
 
-    /// Returns what one request calls after each failure that may pass. That pauses, and says whether to try again.
+    /// Returns the retry policy of one request. Call it after each transient failure: it sleeps and returns true if a
+    /// retry is due.
     pub(crate) fn of_request(&self) -> impl FnMut() -> bool {
         let mut since = None;
         move || {

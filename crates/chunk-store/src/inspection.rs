@@ -1,4 +1,4 @@
-//! Examines every manifest of a store, and repairs the one fault that Loghold itself could cause.
+//! Checks every manifest of a store, and repairs the one kind of damage that earlier versions of Loghold could cause.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -13,7 +13,7 @@ use crate::place::Created;
 use crate::salvage::Salvage;
 use crate::store::Store;
 
-/// An object of a store that is missing, or not as it was written.
+/// An object of a store that is missing or corrupt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Problem {
@@ -31,7 +31,7 @@ pub struct Problems {
 }
 
 impl Problems {
-    /// Notes damage as a problem, and returns `None` for it.
+    /// Records an [`Error::Damaged`] as a problem, and returns `None` for it.
     ///
     /// # Errors
     /// Every other error, because it says nothing about what the store contains.
@@ -52,7 +52,7 @@ impl Problems {
         self.found
     }
 
-    /// Keeps only the problems of objects for which `counts` is true.
+    /// Keeps only the problems of the objects whose names `counts` accepts.
     pub fn retain(&mut self, counts: impl Fn(&str) -> bool) {
         self.found.retain(|problem| counts(&problem.name));
     }
@@ -62,10 +62,10 @@ impl Problems {
     }
 }
 
-/// What the manifests of a store say, as far as they can be read.
+/// The contents of a store's manifests, as far as they are readable.
 #[derive(Debug)]
 pub struct Inspection {
-    /// The manifests up to the first one that is missing or wrong.
+    /// The manifests up to the first one that is missing or invalid.
     pub chain: ManifestChain,
     /// How many manifests the store should have.
     pub manifests: u64,
@@ -73,7 +73,7 @@ pub struct Inspection {
     pub chunks: Vec<Manifest>,
 }
 
-/// Reads every manifest from its own object, and continues after each problem.
+/// Reads every manifest from its own object, and not from a checkpoint. Continues after each problem.
 ///
 /// # Errors
 /// [`Error::Store`].
@@ -83,17 +83,19 @@ pub fn inspect(store: &Store, problems: &mut Problems) -> Result<Inspection, Err
     let mut chain = ManifestChain::of(store);
     let refreshed = chain.refresh_whole();
     if matches!(&refreshed, Err(Error::Damaged { name, .. }) if name.starts_with(EPOCHS)) {
-        // Without the epoch, all that upkeep has removed would look lost.
+        // Without the epoch, every manifest that maintenance has deleted would be reported as lost.
         problems.note(refreshed)?;
         let salvage = problems.note(Salvage::of(store))?.unwrap_or_default();
         let manifests = names.iter().filter_map(|name| sequence_of(name)).max().unwrap_or(0);
         return Ok(Inspection { chain, manifests, chunks: salvage.chunks().cloned().collect() });
     }
+
     let first_bad = chain.next_sequence();
-    // What came before the present epoch may be gone.
+    // The manifests before the current epoch may have been deleted.
     let first = chain.mark().max(1);
     let listed = names.iter().filter_map(|name| sequence_of(name)).filter(|number| *number >= first);
     let numbers: BTreeSet<u64> = listed.chain(first..first_bad).collect();
+
     let (mut later, mut before) = (Vec::new(), first - 1);
     for number in numbers {
         if number > before + 1 {
@@ -102,6 +104,7 @@ pub fn inspect(store: &Store, problems: &mut Problems) -> Result<Inspection, Err
             problems.add(manifest_name(before + 1), format!("it is missing{more}"));
         }
         before = number;
+
         let name = manifest_name(number);
         let stored = store.place().get(&name, MANIFEST_BYTES_MAX);
         let stored = stored.and_then(|bytes| bytes.map(|bytes| Entry::decode(&name, &bytes)).transpose());
@@ -120,29 +123,31 @@ pub fn inspect(store: &Store, problems: &mut Problems) -> Result<Inspection, Err
             _ => {}
         }
     }
+
     if problems.note(refreshed)?.is_some() {
         problems.note(Origin::of(&mut chain).and_then(|origin| origin.expect_whole()))?;
         problems.note(chain.head().map_or(Ok(()), |head| Note::expect_intact(store, head)))?;
     }
+
     let replaced: HashSet<&String> = later.iter().flat_map(|chunk| &chunk.replaces).collect();
     let chunks = chain.live().into_iter().chain(&later).filter(|chunk| !replaced.contains(&chunk.chunk));
     let chunks = chunks.cloned().collect();
     Ok(Inspection { manifests: before.max(chain.next_sequence() - 1), chain, chunks })
 }
 
-/// Whether a repair continues one that another process has begun.
+/// What to do about an unfinished repair of another process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Begun {
-    /// The other process may still run, so the repair is refused.
+    /// Fail, because the other process may still be running.
     Refuse,
-    /// A person has made sure that the other process has ended.
+    /// Finish it. The operator has made sure that the other process has ended.
     Finish,
 }
 
 /// Repairs a store whose last manifest is a compaction of chunks that another compaction had replaced. Earlier
 /// versions wrote such a manifest when they lost a race. No reader accepts it, so nothing depends on it.
 ///
-/// The manifest is moved to `set-aside/`, and its new name is returned. `None` if the chain is whole.
+/// The manifest is moved to `set-aside/`, and its new name is returned. Returns `None` if the chain is intact.
 ///
 /// # Errors
 /// [`Error::Damaged`] for any other damage, which is left as it is; [`Error::Store`].
@@ -152,15 +157,17 @@ pub fn repair(store: &Store, begun: Begun) -> Result<Option<String>, Error> {
         Err(damage @ Error::Damaged { .. }) => damage,
         whole => return whole.map(|()| None),
     };
+
     let sequence = chain.next_sequence();
     let lost_race = store.manifest(sequence)?.filter(|manifest| chain.ledger.has_lost_race(manifest));
     let after = store.place().list(MANIFESTS, &format!("{sequence:020}.json"))?;
     let is_last = !after.iter().any(|name| sequence_of(name).is_some());
     let Some(manifest) = lost_race.filter(|_| is_last) else { return Err(damage) };
+
     let name = manifest_name(sequence);
     let bytes = manifest.encode();
     let aside = format!("set-aside/{sequence:020}-{}.json", manifest.digest());
-    // Only one repair may remove the manifest. A second one could remove the next manifest of this number.
+    // Only one repair may delete the manifest. A second one could delete a new manifest with the same number.
     if store.place().put_new(&aside, bytes.clone().into())? == Created::Before && begun == Begun::Refuse {
         let what = format!("{aside} shows that another repair is running, or was interrupted");
         return Err(Error::Store { what, is_transient: true });

@@ -1,4 +1,5 @@
-//! `Ledger`: what the entries of a chain add up to, and the rules that the next one has to follow. Pure.
+//! `ChainState`: the state machine of a manifest chain. It applies entries in order, validates each against the earlier
+//! ones, and tracks which chunks are live. Pure.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::Range;
@@ -11,12 +12,13 @@ use crate::summary::Summary;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ledger {
-    /// By their sequence numbers: those of the epoch that it began with, and all later ones.
+    /// The manifests of the loaded epoch and all later ones, ordered by sequence number.
     pub(crate) manifests: Vec<Manifest>,
-    /// By the directories of their chunks.
+    /// The summaries, by chunk directory.
     pub(crate) summaries: HashMap<String, Arc<Summary>>,
-    /// The number and the digest of the last entry.
+    /// The sequence number of the last entry.
     pub(crate) length: u64,
+    /// The digest of the last entry.
     pub(crate) digest: Option<String>,
     /// The indices in `manifests` of the sealed chunks. The others are compactions.
     pub(crate) sealed: Vec<usize>,
@@ -26,7 +28,7 @@ pub(crate) struct Ledger {
     pub(crate) start: Option<Start>,
 }
 
-/// The ledger right after the last mark.
+/// The state right after the last epoch marker. `head` and `live` are indices in `manifests`.
 #[derive(Clone, Debug)]
 pub(crate) struct Start {
     pub(crate) epoch: u64,
@@ -38,7 +40,7 @@ pub(crate) struct Start {
 }
 
 impl Ledger {
-    /// Returns the ledger at the beginning of an epoch.
+    /// Returns the state at the start of an epoch.
     pub(crate) fn at(Epoch { chunks, digest, first_mark, head, mark, number, .. }: Epoch) -> Ledger {
         let order: Vec<u64> = chunks.iter().map(|(chunk, _)| chunk.sequence).collect();
         let head_sequence = head.sequence;
@@ -50,6 +52,7 @@ impl Ledger {
         }
         manifests.sort_by_key(|chunk| chunk.sequence);
         manifests.dedup_by_key(|chunk| chunk.sequence);
+
         let place = |sequence: u64| manifests.partition_point(|chunk| chunk.sequence < sequence);
         let head = place(head_sequence);
         let live: Vec<usize> = order.into_iter().map(place).collect();
@@ -66,7 +69,7 @@ impl Ledger {
         }
     }
 
-    /// Returns the state at which the present epoch began.
+    /// Returns the snapshot of the state at the start of the current epoch.
     pub(crate) fn epoch_start(&self) -> Option<Epoch> {
         let Start { epoch, mark, first_mark, digest, head, live } = self.start.clone()?;
         let chunks = live.into_iter().filter_map(|place| self.manifests.get(place));
@@ -90,7 +93,7 @@ impl Ledger {
         self.manifests.get(self.manifests.binary_search_by_key(&sequence, |chunk| chunk.sequence).ok()?)
     }
 
-    /// Adds an entry with this digest, or says which rule it breaks.
+    /// Appends an entry with this digest, or returns which rule it breaks.
     pub(crate) fn take(&mut self, entry: Entry, digest: String) -> Result<(), String> {
         let replaced = self.check(&entry)?;
         match entry {
@@ -111,6 +114,7 @@ impl Ledger {
                     Some(Start { epoch, mark: sequence, first_mark, digest: digest.clone(), head, live });
             }
         }
+
         self.length += 1;
         self.digest = Some(digest);
         Ok(())
@@ -135,6 +139,7 @@ impl Ledger {
                 last.dataset
             ));
         }
+
         match entry {
             Entry::Chunk(_, Some(_)) if self.start.is_none() => {
                 Err("it has a summary before the first epoch".to_owned())
@@ -156,6 +161,7 @@ impl Ledger {
                 .compacted(manifest)
                 .ok_or_else(|| "its contents differ from those of the chunks that it replaces".to_owned());
         }
+
         let is_after = |head: &Manifest| {
             manifest.first_transid == head.last_transid.saturating_add(1)
                 && manifest.first_block > head.last_block
@@ -178,7 +184,7 @@ impl Ledger {
         }
     }
 
-    /// Returns the live chunks after a mark, or which rule it breaks.
+    /// Returns the live chunks after a marker, or which rule it breaks.
     fn live_after(&self, mark: &Mark) -> Result<Vec<usize>, String> {
         if mark.undoes {
             let undone = mark.drops.iter().try_fold(self.live.clone(), |live, id| self.undo(live, id));
@@ -192,8 +198,9 @@ impl Ledger {
         drops.is_empty().then_some(live).ok_or_else(|| "it drops a chunk that is not live".to_owned())
     }
 
-    /// Puts the chunks that a live one has replaced in its place. They must have been live in this epoch, because the
-    /// files of all others may be gone.
+    /// Reverts a live chunk: the chunks that it has replaced take its place. They must have been live in this epoch,
+    /// because
+    /// the files of all others may have been deleted.
     fn undo(&self, mut live: Vec<usize>, id: &str) -> Option<Vec<usize>> {
         let at = live
             .iter()
@@ -208,8 +215,7 @@ impl Ledger {
         Some(live)
     }
 
-    /// Returns true if a manifest would come next, but that it is a compaction of chunks of which some are
-    /// replaced already.
+    /// Returns true if a manifest links to the end of the chain, but compacts a chunk that was already replaced.
     pub(crate) fn has_lost_race(&self, manifest: &Manifest) -> bool {
         let replaced: BTreeSet<&String> = self.manifests.iter().flat_map(|known| &known.replaces).collect();
         manifest.previous == self.digest && manifest.replaces.iter().any(|id| replaced.contains(id))

@@ -1,20 +1,20 @@
-//! The sealed chunks of a dataset in a store: their objects, and the chain of manifests that lists them.
+//! The storage of a dataset's sealed chunks: their files, and the hash chain of manifests that lists them.
 //!
 //! | Where | What |
 //! |---|---|
 //! | [`Store`] | the objects of one dataset, in a directory or an object store |
-//! | [`Place`] | the operations that a store needs; implement it to bring your own |
-//! | [`Insisting`] | how a long job waits through a short outage |
-//! | [`Copies`] | copies of sealed files that are closer than the store |
+//! | [`Place`] | the storage backend of a store; implement it to bring your own |
+//! | [`Insisting`] | a guard that makes requests retry through a short outage |
+//! | [`Copies`] | local copies of sealed files, which are read instead of the store |
 //! | [`ManifestChain`], [`Manifest`] | the list of chunks, and what each contains |
-//! | [`Summary`] | what a manifest says about the rows of its chunk |
-//! | [`Epoch`] | a state of the chain before which everything dead can be removed |
+//! | [`Summary`] | the statistics of a chunk's rows |
+//! | [`Epoch`] | a snapshot of the chain, which allows older manifests and dead chunks to be deleted |
 //! | [`ChunkId`] | the digest of a chunk's content |
 //! | [`Origin`], [`compare_log`] | whether a log is the one that was sealed into the store |
-//! | [`Role`], [`register`] | the parts that read that log |
-//! | [`inspect`], [`repair`], [`Salvage`] | what is wrong with the manifests of a store, and what is left of them |
-//! | [`spawn_store_work`] | how a task of tokio uses a store |
-//! | [`Error`] | what can go wrong |
+//! | [`Role`], [`register`] | the consumers of that log |
+//! | [`inspect`], [`repair`], [`Salvage`] | checking and recovering a damaged chain |
+//! | [`spawn_store_work`] | using a store from a tokio task |
+//! | [`Error`] | the errors of sealing and reading |
 //!
 //! ```
 //! let dir = tempfile::tempdir()?;

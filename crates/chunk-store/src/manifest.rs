@@ -13,17 +13,16 @@ use crate::error::Error;
 pub(crate) const MANIFESTS: &str = "manifests";
 /// The directory of chunks in Loghold's layout.
 pub(crate) const CHUNKS: &str = "chunks";
-/// Large enough for a chunk with many small gaps, and small enough that a foreign object does not fill the
-/// memory.
+/// Large enough for a chunk with many small gaps, and small enough that a foreign object cannot exhaust memory.
 pub(crate) const MANIFEST_BYTES_MAX: u64 = 64 << 20;
-/// Version 2 has the same keys. Its chunks have a file with the shape of their table, and programs that do not know
-/// that must not touch them.
+/// Version 2 has the same keys as version 1. Its chunks have a file with the table's inferred schema, and releases that
+/// do not know this file must not touch them.
 const VERSIONS: std::ops::RangeInclusive<u32> = 1..=2;
 const FILES_MAX: usize = 64;
-/// No file has this many bytes or rows. The bound keeps a damaged count from overflowing a sum.
+/// No file has this many bytes or rows. The limit keeps a corrupt count from overflowing a sum.
 const COUNT_MAX: u64 = 1 << 48;
 
-/// What one chunk contains. The fields are sorted by name, because the JSON is.
+/// The description of one chunk, and a link in the manifest chain. The fields are sorted by name, because the JSON is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
@@ -56,7 +55,7 @@ pub struct Manifest {
     pub replaces: Vec<String>,
     /// The number of this manifest in its dataset, from 1 on.
     pub sequence: u64,
-    /// The version of this format: 1, or 2 for a table that shapes itself.
+    /// The version of this format: 1, or 2 for a table with an inferred schema.
     pub version: u32,
 }
 
@@ -82,9 +81,9 @@ pub struct FileEntry {
 pub enum FileKind {
     /// Every record of the chunk, as it was appended.
     Raw,
-    /// Records of one type as they were appended, or columns made from the payloads.
+    /// Records of one type as they were appended, or columns extracted from the payloads.
     Table,
-    /// Records that fitted no table.
+    /// Records that matched no table.
     Rejected,
 }
 
@@ -116,7 +115,7 @@ pub(crate) fn split_epoch(path: &str) -> Option<(&str, u64)> {
     }
 }
 
-/// Returns the directory of the chunk that an object belongs to, if its key ends as those of sealed files do.
+/// Returns the chunk directory of an object, or `None` if its key does not end like that of a sealed file.
 pub fn chunk_folder(key: &str) -> Option<&str> {
     let (folder, _) = key.rsplit_once('/')?;
     split_epoch(folder.get(folder.rfind(CHUNKS)?..)?).map(|_| folder)
@@ -140,10 +139,10 @@ impl Manifest {
         }
     }
 
-    /// Returns the manifest as stored: JSON without blanks, with sorted keys and a final line feed.
+    /// Returns the canonical encoding: JSON without whitespace, with sorted keys and a final line feed.
     #[expect(clippy::missing_panics_doc, reason = "a struct of numbers, texts and lists becomes JSON")]
     pub fn encode(&self) -> Vec<u8> {
-        // Most manifests fit. A buffer that grows leaves holes between the manifests that a chain keeps.
+        // Most manifests fit. A growing buffer would fragment the heap between the manifests that a chain keeps.
         let mut bytes = Vec::with_capacity(1024);
         serde_json::to_writer(&mut bytes, self).expect("numbers, texts and lists become JSON");
         bytes.push(b'\n');
@@ -172,7 +171,7 @@ impl Manifest {
         files.find(|(_, file)| file.kind == FileKind::Raw).map(|(name, file)| (name.as_str(), file))
     }
 
-    /// Returns the id that follows from the files and blocks. `None` if a digest is invalid.
+    /// Computes the chunk's id from its dataset, blocks and files. Returns `None` if a digest is malformed.
     pub fn computed_id(&self) -> Option<ChunkId> {
         let digests =
             self.files.iter().map(|(name, file)| Some((name.as_str(), digest_of_hex(&file.blake3)?)));
@@ -183,6 +182,7 @@ impl Manifest {
     /// Checks everything that can be checked without other manifests.
     pub(crate) fn validate(&self) -> Result<(), DecodeError> {
         ensure_chunk_version(self.version)?;
+
         let is_plain =
             |part: &str| !part.is_empty() && !part.starts_with('.') && !part.contains(['\\', '\0']);
         let is_range = self.first_block <= self.last_block
@@ -194,6 +194,7 @@ impl Manifest {
             free_from = last.saturating_add(1);
             fits
         });
+
         let checks = [
             (self.sequence > 0, "its sequence number is 0"),
             (is_range, "its block range or record range is invalid"),
@@ -223,6 +224,7 @@ impl Manifest {
         if let Some((_, what)) = checks.into_iter().find(|(is_right, _)| !is_right) {
             return Err(DecodeError::Corrupt(what.to_owned()));
         }
+
         match self.computed_id() {
             None => Err(DecodeError::Corrupt("a BLAKE3 digest is malformed".to_owned())),
             Some(id) if id.to_hex() != self.chunk => {
@@ -242,8 +244,8 @@ pub(crate) fn ensure_chunk_version(version: u32) -> Result<(), DecodeError> {
     Err(DecodeError::UnknownVersion(what))
 }
 
-/// The identity of a chunk: BLAKE3 over the dataset, the blocks, and the names and digests of its files. It
-/// depends on no time, place or sequence number, so the same records always make the same chunk.
+/// The content address of a chunk: BLAKE3 over the dataset, the blocks, and the names and digests of its files. It does
+/// not depend on time, location or sequence number, so the same records always produce the same chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ChunkId(pub [u8; 32]);
 
@@ -279,9 +281,9 @@ impl ChunkId {
     }
 }
 
-/// Returns true for 64 lower-case hexadecimal digits: each value has one spelling.
+/// Returns true for 64 lower-case hexadecimal digits, the only valid spelling of a digest.
 fn is_digest(text: &str) -> bool {
-    // Digits and letters come at random, so a branch for each would mostly be predicted wrongly.
+    // Branch-free, because the random mix of digits and letters would defeat branch prediction.
     let is_digit = |byte: u8| byte.is_ascii_digit() | (b'a'..=b'f').contains(&byte);
     text.len() == 64 && text.bytes().fold(true, |are_digits, byte| are_digits & is_digit(byte))
 }
@@ -293,7 +295,7 @@ fn digest_of_hex(text: &str) -> Option<[u8; 32]> {
     is_digest(text).then_some(bytes)
 }
 
-/// Returns the BLAKE3 of some bytes as digits.
+/// Returns the BLAKE3 of some bytes in hexadecimal.
 pub(crate) fn digest_of(bytes: &[u8]) -> String {
     blake3::hash(bytes).to_hex().as_str().to_owned()
 }

@@ -1,4 +1,8 @@
-//! `Note`: an object in `timelines/`. It says which log may continue after a chunk, and with which record.
+//! `TimelineNote`: an object in `timelines/` that says which log may continue after a chunk, and at which record.
+//!
+//! A timeline is the records that one writer appends between two rollbacks. It identifies a log where the content of
+//! the
+//! last record cannot, because two logs may end with equal records.
 
 use bytes::Bytes;
 use rtrans::{Place, TransId};
@@ -16,16 +20,17 @@ pub(crate) const TIMELINES: &str = "timelines";
 /// Ample for the longest history.
 const BYTES_MAX: u64 = 1 << 20;
 
-/// A note. The fields are sorted by name, because the JSON is.
+/// The fields are sorted by name, because the JSON is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Note {
     /// The id of the chunk; empty if an earlier version wrote the note.
     pub(crate) chunk: String,
-    /// Whether the chunk before had a note. That one is only removed after this chunk's manifest was written.
+    /// Whether the previous chunk had a note. That note is only deleted after this chunk's manifest was written.
     #[serde(rename = "follows_note")]
     pub(crate) follows_another: bool,
     pub(crate) history: History,
-    /// Whether a person has asked for this log to continue the store. Otherwise the chunk was made of it.
+    /// Whether the log was declared to continue the store, as by `loghold store continue`. Otherwise the chunk was
+    /// sealed from it.
     pub(crate) is_continuation: bool,
     /// The record of the log that follows the chunk.
     pub(crate) next: u64,
@@ -33,25 +38,28 @@ pub(crate) struct Note {
     pub(crate) sequence: u64,
     /// A timeline that the log has, and on which it had all records before `next`. 0 identifies no log.
     pub(crate) timeline: u64,
-    /// The id and the digest of a record that identifies the log instead, in a continuation.
+    /// In a continuation with timeline 0: the id and the digest of a record that identifies the log instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) witness: Option<(u64, String)>,
 }
 
 impl Note {
-    /// Reads the note of this name, which begins with the chunk's `last_record`. `None` if it is gone, or is no
-    /// note.
+    /// Reads a note of this chunk. If its content is empty or corrupt, the note is derived from its name. Returns
+    /// `None` if it
+    /// is missing, or its name has no timeline either.
     pub(crate) fn read(store: &Store, name: &str, chunk: &Manifest) -> Result<Option<Note>, Error> {
         let Some(bytes) = get(store, name)? else { return Ok(None) };
         Ok(Note::decode(&bytes).or_else(|| Note::of_name(name, chunk)))
     }
 
-    /// Reads the note of an unknown chunk. `None` if an earlier version wrote it.
+    /// Reads the note of an unknown chunk. Returns `None` if it is missing, corrupt, or an empty note of an earlier
+    /// version.
     pub(crate) fn read_any(store: &Store, name: &str) -> Result<Option<Note>, Error> {
         Ok(get(store, name)?.and_then(|bytes| Note::decode(&bytes)))
     }
 
-    /// Returns [`Error::Damaged`] if a note of this chunk does not match its checksum. Readers pass over its content.
+    /// Returns [`Error::Damaged`] if a note of this chunk fails its checksum. Readers ignore the content of such a
+    /// note.
     pub(crate) fn expect_intact(store: &Store, chunk: &Manifest) -> Result<(), Error> {
         for name in
             store.place().list(TIMELINES, "")?.iter().filter(|name| name.starts_with(&chunk.last_record))
@@ -69,7 +77,8 @@ impl Note {
         serde_json::from_slice(&checksum::strip(TIMELINES, bytes).ok()?).ok()
     }
 
-    /// Earlier versions wrote empty objects, whose names have the timeline.
+    /// Derives a note from its name, which ends with the timeline. Earlier versions wrote only such names, with empty
+    /// objects.
     fn of_name(name: &str, chunk: &Manifest) -> Option<Note> {
         let timeline = name.strip_prefix(&chunk.last_record)?.strip_prefix('-')?.parse().ok()?;
         let last = TransId::new(chunk.last_transid)?;

@@ -1,4 +1,4 @@
-//! `Operation`: the kinds of requests to a bucket, each of which needs a permission of its own. Pure.
+//! `Operation`: the kinds of requests to a bucket, each of which needs a separate permission. Pure.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Operation {
@@ -9,7 +9,7 @@ pub(crate) enum Operation {
 }
 
 impl Operation {
-    /// Returns the name of the permission in the cloud of a URL scheme.
+    /// Returns the name of the required permission at the cloud provider of a URL scheme.
     pub(crate) fn permission(self, scheme: &str) -> Option<&'static str> {
         Some(match (scheme, self) {
             ("s3", Operation::Read) => "s3:GetObject",

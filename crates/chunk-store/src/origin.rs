@@ -1,6 +1,7 @@
-//! `Origin`: decides whether a log belongs to a store, and where it continues after the sealed records.
-//! Sealers, readers and followers all ask here, so that none of them joins a log and a store with different
-//! histories.
+//! `Origin`: decides whether a log belongs to a store, and where it continues after the sealed records. It compares the
+//! log's timelines with the timeline notes of the store's last chunk. Sealers, readers and followers all use it, so
+//! that
+//! none of them combines a log and a store whose histories have diverged.
 
 use std::collections::BTreeMap;
 
@@ -17,34 +18,35 @@ use crate::store::Store;
 /// How often the store is read again because a sealer has added a chunk in the meantime.
 const RACES_MAX: usize = 64;
 
-/// How many notes of other chunks are searched for a sign of missing manifests.
+/// How many notes of other chunks are checked for evidence of a missing manifest.
 const STRAYS_MAX: usize = 64;
 
-/// The notes of the last sealed chunk. Chunks of the first releases have none.
+/// The timeline notes of the last sealed chunk. Chunks of the first releases have none.
 #[derive(Clone, Debug, Default)]
 pub struct Origin {
-    /// Whether the store was read, and which chunk was the last one then.
+    /// Whether the notes were read. It is false in the default value.
     is_read: bool,
+    /// The id of the chunk that was the last one then.
     head: Option<String>,
     /// The notes with their names.
     notes: Vec<(String, Note)>,
-    /// The number of a manifest that was written, and is not there any more.
+    /// The sequence number of a manifest that was written, but no longer exists.
     missing: Option<u64>,
-    /// The names of the notes that were there when this was noticed.
+    /// The names of the notes that existed when the missing manifest was detected.
     strays: Vec<String>,
 }
 
 /// How a log relates to the sealed records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Join {
-    /// This record of the log follows the last sealed one. Its number in the store may be another.
+    /// The log continues the store with this record. Its number in the store may differ from its id in the log.
     At(TransId),
-    /// All records of the log are sealed, and the store has more. The log may be a copy that still catches up.
+    /// All records of the log are sealed, and the store has more. The log may be a replica that is still catching up.
     Behind,
 }
 
 impl Origin {
-    /// Reads the notes of the chain's last chunk. The chain may grow by this.
+    /// Reads the notes of the chain's last chunk. This may read new manifests.
     ///
     /// # Errors
     /// Those of [`ManifestChain::refresh`].
@@ -59,8 +61,9 @@ impl Origin {
                     origin.notes.extend(Note::read(store, name, head)?.map(|note| (name.clone(), note)));
                 }
             }
-            // A sealer removes the notes of a chunk after it has published the next one. So they are only
-            // complete if the chunk is still the last one now.
+
+            // A sealer deletes a chunk's notes after it has published the next chunk, so they are only complete if the
+            // head is unchanged.
             if !names.is_empty() {
                 chain.refresh()?;
             }
@@ -80,8 +83,9 @@ impl Origin {
         self.is_read && self.missing.is_none() && self.head == id_of(chain.head())
     }
 
-    /// Checks that the store has not lost its newest manifests, as far as the notes show it. Call it before a
-    /// manifest is written, which would take the place of a lost one.
+    /// Checks that the store has not lost its newest manifests, as far as the notes show. Call it before writing a
+    /// manifest,
+    /// which would otherwise take the number of a lost one.
     ///
     /// # Errors
     /// [`Error::Damaged`].
@@ -90,19 +94,19 @@ impl Origin {
         self.missing.map_or(Ok(()), |sequence| Err(Error::damaged(manifest_name(sequence), what)))
     }
 
-    /// Like [`Origin::expect_whole`], for a program that reads a store without a log. The chain may grow by this.
+    /// Like [`Origin::expect_whole`], for a reader that has only the store and no log. This may read new manifests.
     ///
     /// # Errors
-    /// [`Error::Damaged`], and a failure of the store that may pass.
+    /// [`Error::Damaged`], or a transient [`Error::Store`].
     pub fn expect_all_manifests(chain: &mut ManifestChain) -> Result<(), Error> {
         match Origin::of(chain) {
-            // Credentials for readers need not cover the notes.
+            // A reader's credentials may not permit reading the notes.
             Err(Error::Store { is_transient: false, .. }) => Ok(()),
             origin => origin?.expect_whole(),
         }
     }
 
-    /// Removes the notes that show the loss of manifests, after a person has accepted it.
+    /// Deletes the notes that are evidence of lost manifests, after an operator has accepted the loss.
     ///
     /// # Errors
     /// [`Error::Store`].
@@ -111,9 +115,9 @@ impl Origin {
         notes.try_for_each(|name| store.place().remove(&format!("{TIMELINES}/{name}")))
     }
 
-    /// Finds where a log continues after the chain. If the two do not fit, the store is read again, because a
-    /// sealer may have sealed and trimmed records in the meantime. An empty store begins with the first record
-    /// that the log still has.
+    /// Finds where a log continues after the chain. If the two do not match, the store is read again, because a
+    /// sealer may have
+    /// sealed and trimmed records meanwhile. An empty store starts with the first record that the log still has.
     ///
     /// # Errors
     /// [`Halt::LogDiffers`] when the log has records of another history; errors of the store and the log.
@@ -121,6 +125,7 @@ impl Origin {
         if !self.is_of(chain) {
             *self = Origin::of(chain)?;
         }
+
         for race in 0..RACES_MAX {
             let next = log.next_id();
             let joined = match chain.head() {
@@ -132,6 +137,7 @@ impl Origin {
                 Err(Error::Halted(_)) => true,
                 Err(error) => return Err(error),
             };
+
             let head = self.head.clone();
             if is_in_doubt {
                 chain.refresh()?;
@@ -140,6 +146,7 @@ impl Origin {
                 *self = Origin::of(chain)?;
                 continue;
             }
+
             let sealed_before = || self.history().sealed_before(Timelines { starts: &log.timelines(), next });
             return match joined {
                 Err(_) if sealed_before() == next => Ok(Join::Behind),
@@ -156,7 +163,8 @@ impl Origin {
     /// [`Halt::LogDiffers`] when the log does not continue this chunk; [`Error::Log`].
     pub fn compare(&self, head: &Manifest, log: &Reader) -> Result<TransId, Error> {
         let sealed = TransId::new(head.last_transid).unwrap_or(TransId::FIRST);
-        // A sealer that lost a race leaves its note, and its chunk may end with an equal record.
+        // A sealer that lost a race leaves its note behind, and its chunk may end with an equal record. So the notes of
+        // other chunks are only used if the head has none of its own.
         let is_own = |note: &Note| note.chunk == head.chunk && !note.is_continuation;
         let has_own = self.notes().any(is_own);
         let mut found = None;
@@ -171,8 +179,9 @@ impl Origin {
         found.ok_or_else(|| Halt::LogDiffers { sealed, last: log.last() }.into())
     }
 
-    /// Notes which log the next chunk is made of, and returns the origin of that chunk. `last` is the place of
-    /// its last record in the log. Call it before the chunk's manifest is written.
+    /// Writes the note that says which log the next chunk is sealed from, and returns that chunk's origin. `last` is
+    /// the id and
+    /// timeline of its last record in the log. Call it before the chunk's manifest is written.
     ///
     /// # Errors
     /// [`Error::Store`].
@@ -183,6 +192,7 @@ impl Origin {
         if last.timeline() == 0 && has_same_ids {
             return Ok(origin);
         }
+
         let timelines = Timelines { starts: &log.timelines(), next: last.id.next() };
         let note = Note {
             chunk: chunk.chunk.clone(),
@@ -194,10 +204,11 @@ impl Origin {
             timeline: last.timeline(),
             witness: None,
         };
+
         match note.write(store, chunk) {
             Ok(name) => origin.notes.push((name, note)),
-            // The credentials may not allow this write, which the first releases did not make. Then the log is
-            // recognized by the bytes of its record, which needs equal ids. They wrote no later version of manifests.
+            // Credentials from the first releases, which wrote no notes, may not permit this write. The log is then
+            // identified by its last record, which needs equal ids. Those releases wrote only manifests of version 1.
             Err(error) if has_same_ids && !error.is_transient() && chunk.version == 1 => {}
             Err(error) => return Err(error),
         }
@@ -211,11 +222,12 @@ impl Origin {
         self.history().first_unsealed(Timelines { starts: &log.timelines(), next })
     }
 
-    /// Lets a log continue the store with this record, which gets the number after the last sealed one. The
-    /// write of the note is the commit point. It counts only as long as `head` is the last chunk.
+    /// Declares that a log continues the store with the record `next`, which gets the number after the last sealed
+    /// one. Writing
+    /// the note is the commit point. The note is only valid while `head` is the last chunk.
     ///
     /// # Errors
-    /// [`Error::Plan`] for an empty log of format 1, by which no log can be recognized; errors of the store and
+    /// [`Error::Plan`] for an empty log of format 1, which has nothing that identifies it; errors of the store and
     /// the log.
     pub fn continue_with(
         &self,
@@ -230,8 +242,9 @@ impl Origin {
         Note { witness, ..note }.write(store, head).map(drop)
     }
 
-    /// Notes that a log which is behind the store will get the missing ids on a new `timeline`. They count as sealed from
-    /// now on, and the log continues the store once it has all of them.
+    /// Declares that a log which is behind the store will get the missing ids on a new `timeline`. They count as
+    /// sealed from now
+    /// on, and the log continues the store once it has all of them.
     ///
     /// # Errors
     /// [`Error::Store`].
@@ -266,7 +279,7 @@ impl Origin {
         self.history().into_sealed()
     }
 
-    /// Removes the notes. Call it when another chunk has become the last one.
+    /// Deletes the notes. Call it after the next chunk was published.
     ///
     /// # Errors
     /// [`Error::Store`].
@@ -295,11 +308,12 @@ fn fits(note: &Note, head: &Manifest, log: &Reader) -> Result<bool, Error> {
         Likeness::Until(shared) => shared >= last,
         Likeness::Other => false,
     };
+
     match last {
         _ if !has_timeline => Ok(false),
         // A program that does not keep timelines may have written to the log.
         Some(last) if !note.is_continuation => has_last_record(head, log, last),
-        // A copy of the log may have the timeline too, and more of the sealed records or fewer.
+        // A copy of the log may have the same timeline, but more or fewer of the sealed records.
         _ => {
             if let Some((id, digest)) = &note.witness
                 && !has_record(log, TransId::new(*id).unwrap_or(TransId::FIRST), digest)?
@@ -313,19 +327,19 @@ fn fits(note: &Note, head: &Manifest, log: &Reader) -> Result<bool, Error> {
     }
 }
 
-/// Returns an intact record by which a log without timelines is recognized, with its digest.
+/// Returns the id and digest of an intact record, which identifies a log without timelines.
 fn witness(log: &Reader, next: TransId) -> Result<Option<(u64, String)>, Error> {
     let newest = log.last().map(|last| log.scan_rev(..=last.min(next)));
     let intact = newest.into_iter().flatten().find(|read| !matches!(read, Err(rtrans::Error::Corrupt(_))));
     match intact.transpose()? {
         Some(record) => Ok(Some((record.id.get(), record_digest(record.id, record.type_no, &record.bytes)))),
-        // Its first record will begin a timeline, and the history keeps out the logs that were sealed before.
+        // The log's first record will start a timeline, and the history excludes the logs that were sealed before.
         None if log.parameters().format_version > 1 => Ok(None),
         None => Err(Error::plan("log", "a format 1 log is identified by its records: append a record first")),
     }
 }
 
-/// Returns the number of the next manifest, if a note shows that it was written. The last chunk has no note.
+/// Returns the next sequence number, if a note proves that this manifest was written. Call it if the head has no note.
 fn missing_manifest(chain: &mut ManifestChain, names: &[String]) -> Result<Option<u64>, Error> {
     let next = chain.next_sequence();
     for name in names.iter().take(STRAYS_MAX) {

@@ -1,4 +1,4 @@
-//! `Place`: the operations that sealing needs of the storage below it.
+//! `Place`: the trait of a store's storage backend.
 
 use std::ops::Range;
 use std::time::SystemTime;
@@ -10,7 +10,7 @@ use host::OwnNames;
 use crate::error::Error;
 use crate::manifest::Manifest;
 
-/// A store that is always empty and cannot be written.
+/// A backend that is always empty and read-only.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Nowhere;
 
@@ -39,21 +39,22 @@ impl Place for Nowhere {
     }
 }
 
-/// Copies of sealed files that are closer than the store, such as those of a hold.
+/// Local copies of sealed files, such as those of a data manager.
 pub trait Copies: fmt::Debug + Send + Sync {
-    /// Returns the content of a chunk's file, if a copy of at most `bytes_max` bytes exists. The caller
-    /// compares it with the manifest, and reads a copy that differs from the store instead.
+    /// Returns the content of a chunk's file, if a copy of at most `bytes_max` bytes exists. The caller verifies it
+    /// against
+    /// the manifest, and falls back to the store if it differs.
     fn find(&self, chunk: &Manifest, file: &str, bytes_max: u64) -> Option<Bytes>;
 }
 
-/// Reads new files back in the store's place, so that a cache can keep the bytes.
+/// Reads newly written files back on behalf of the store, so that the verification also warms a cache.
 pub trait ReadBack: fmt::Debug + Send + Sync {
     /// Reads an object of this length from the store, and returns its BLAKE3 digest in hexadecimal. After `None` or an
     /// unexpected digest, the caller reads the object itself.
     fn digest(&self, name: &str, bytes: u64) -> Option<String>;
 }
 
-/// The result of writing an object that must not exist yet.
+/// The result of a conditional put (put-if-absent).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Created {
     /// It was written.
@@ -62,13 +63,13 @@ pub enum Created {
     Before,
 }
 
-/// The name of an object, and when it was written if the store knows it.
+/// The name of an object, and its modification time if the store reports one.
 pub type Dated = (String, Option<SystemTime>);
 
-/// Storage for objects: a directory, an object store, or one of your own. The methods block the thread until
-/// they are done.
+/// A storage backend: a directory, an object store, or one of your own. The methods block the thread.
 ///
 /// After a failed write the object may exist or not, but it is never incomplete.
+#[doc(alias = "backend")]
 pub trait Place: fmt::Debug + Send + Sync {
     /// Writes an object, and replaces any object of this name.
     ///
@@ -76,8 +77,7 @@ pub trait Place: fmt::Debug + Send + Sync {
     /// [`Error::Store`].
     fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error>;
 
-    /// Like [`Place::put`], for an object that comes piece by piece. A place that can write it in the same way needs
-    /// no memory for the whole.
+    /// Like [`Place::put`], for an object that is streamed in pieces. The default implementation buffers all of them.
     ///
     /// # Errors
     /// [`Error::Store`], also if a piece cannot be read.
@@ -94,8 +94,9 @@ pub trait Place: fmt::Debug + Send + Sync {
         self.put(name, whole.into())
     }
 
-    /// Writes an object, unless one of this name exists. Of several writers exactly one succeeds, and nobody
-    /// replaces its object.
+    /// A conditional put: writes an object unless one of this name exists. Of several concurrent writers exactly one
+    /// succeeds,
+    /// and the others do not replace its object.
     ///
     /// # Errors
     /// [`Error::Store`].
@@ -107,7 +108,7 @@ pub trait Place: fmt::Debug + Send + Sync {
     /// [`Error::Store`]; [`Error::Damaged`] when it is longer than `bytes_max`.
     fn get(&self, name: &str, bytes_max: u64) -> Result<Option<Bytes>, Error>;
 
-    /// Like [`Place::get`], but hands the object over piece by piece. Returns whether it exists.
+    /// Like [`Place::get`], but streams the object to `take` in pieces. Returns whether it exists.
     ///
     /// # Errors
     /// Those of [`Place::get`].
@@ -115,7 +116,7 @@ pub trait Place: fmt::Debug + Send + Sync {
         Ok(self.get(name, bytes_max)?.inspect(|whole| take(whole)).is_some())
     }
 
-    /// Reads a part of an object; `None` if the object does not exist.
+    /// Reads a byte range of an object; `None` if the object does not exist.
     ///
     /// # Errors
     /// [`Error::Store`]; [`Error::Damaged`] when the object ends before the part does.
@@ -152,7 +153,7 @@ pub trait Place: fmt::Debug + Send + Sync {
     /// Lists the subdirectories of a directory, in order.
     ///
     /// # Errors
-    /// [`Error::Store`], also if this kind of storage cannot.
+    /// [`Error::Store`], also if the backend does not support this.
     fn folders(&self, directory: &str) -> Result<Vec<String>, Error> {
         Err(Error::Store {
             what: format!("list {directory}: this store cannot list directories"),
@@ -163,7 +164,7 @@ pub trait Place: fmt::Debug + Send + Sync {
     /// Removes a directory with everything below it. It is no error if it does not exist.
     ///
     /// # Errors
-    /// [`Error::Store`], also if this kind of storage cannot.
+    /// [`Error::Store`], also if the backend does not support this.
     fn remove_folder(&self, directory: &str) -> Result<(), Error> {
         Err(Error::Store {
             what: format!("remove {directory}: this store cannot remove directories"),
@@ -171,7 +172,7 @@ pub trait Place: fmt::Debug + Send + Sync {
         })
     }
 
-    /// Removes the objects below a directory that have these names, and leaves all others.
+    /// Removes the objects below a directory that match the patterns in `names`, and leaves all others.
     ///
     /// # Errors
     /// Those of [`Place::remove_folder`].

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// How to reach a store. The rest comes from the environment.
+/// The connection options of a store. All others come from the environment.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Reach {

@@ -1,4 +1,4 @@
-//! A store in a bucket: S3 and compatible services, Google Cloud Storage, Azure Blob Storage.
+//! `RemotePlace`: the backend for a bucket of S3 or a compatible service, Google Cloud Storage, or Azure Blob Storage.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -26,27 +26,28 @@ use crate::reach::Reach;
 use crate::throttling::Throttling;
 use crate::timeouts::{DEFAULT_TIMEOUT, Outcome, Timeouts};
 
-/// How often and how long a request is repeated before it fails. The sealer then waits and tries again.
+/// How often and how long the client library retries a request. After that, the sealer backs off and tries again.
 const TRIES_MAX: usize = 4;
 const TRYING_MAX: Duration = Duration::from_mins(1);
-/// How often a request is sent whose connection ends. A server may have closed every idle connection, and each
-/// try uses up one of them.
+/// How often a request is sent if its connection is lost. A server may have closed all idle connections, and each
+/// attempt
+/// discards only one of them.
 const SENDS_MAX: u32 = 20;
-/// How often a conditional write is sent that meets another one. The pause doubles each time.
+/// How often a conditional put is retried after a conflict with a concurrent one. The pause doubles each time.
 const CONFLICTS_MAX: u32 = 5;
 const CONFLICT_PAUSE: Duration = Duration::from_millis(25);
-/// How often a folder is emptied before its objects count as unremovable.
+/// How often a folder is emptied before its objects count as undeletable.
 const SWEEPS_MAX: usize = 3;
-/// A shorter object is read at once.
+/// An object up to this size is read in one piece. It is also the size of a range request that resumes a download.
 const WHOLE_BYTES_MAX: u64 = 4 << 20;
-/// More names than this in one directory are not ours.
+/// A listing stops at this many names. Loghold never writes so many into one directory.
 const NAMES_MAX: usize = 10_000_000;
 
 /// A bucket, and a prefix in it.
 pub(crate) struct RemotePlace {
     store: Arc<dyn ObjectStore>,
     prefix: Path,
-    /// The scheme of the URL, if the client was opened from it. `None` for a client of the caller.
+    /// The scheme of the URL, if the client was opened from it. `None` if the caller supplied the client.
     scheme: Option<String>,
     timeouts: Timeouts,
     insistence: Insistence,
@@ -80,6 +81,7 @@ impl RemotePlace {
                 "not of the form SCHEME://BUCKET/PREFIX (the environment sets endpoint and account)",
             ));
         }
+
         let access = BucketOptions {
             read_timeout: None,
             endpoint: reach.endpoint.clone(),
@@ -96,7 +98,7 @@ impl RemotePlace {
         Ok(RemotePlace { scheme: Some(url.scheme().to_owned()), timeouts, insistence, ..place })
     }
 
-    /// Returns the place below the path of a URL, with a client that is already open.
+    /// Returns the backend below the path of a URL, with an existing client.
     pub(crate) fn of(store: Arc<dyn ObjectStore>, url: &Url) -> Result<RemotePlace, Error> {
         let prefix = Path::from_url_path(url.path())
             .map_err(|_| Error::plan("store", format!("{url}: the prefix is not a plain path")))?;
@@ -134,6 +136,7 @@ impl RemotePlace {
             }
             Ok(names)
         };
+
         let mut names = self
             .ask(Operation::List, list)
             .map_err(|error| self.failed(Operation::List, ("list", directory.as_ref()), &error))?;
@@ -151,8 +154,8 @@ impl RemotePlace {
         self.ask_within(operation, self.timeouts, request)
     }
 
-    /// Sends a request that does no harm if it arrives twice. Retries it if its connection ends, if it is throttled, and
-    /// while a job insists.
+    /// Sends an idempotent request. Retries it after a lost connection or throttling, and through an outage while an
+    /// [`Insisting`](crate::Insisting) guard exists.
     fn ask_within<T: Send, F: Future<Output = object_store::Result<T>> + Send>(
         &self,
         operation: Operation,
@@ -183,7 +186,8 @@ impl RemotePlace {
         outcome
     }
 
-    /// Returns what one request calls after each failure. That pauses, and says whether to try again.
+    /// Returns the retry policy of one request. Call it after each failure: it sleeps and returns true if a retry is
+    /// due.
     fn backoff(&self, operation: Operation) -> impl FnMut(&object_store::Error) -> bool {
         let mut throttling = Throttling::new(operation, self.timeouts.silence);
         let mut insists = self.insistence.of_request();
@@ -218,7 +222,7 @@ impl RemotePlace {
         })
     }
 
-    /// Hands over the body of a response. If that stalls or breaks off, reads the rest with range requests.
+    /// Streams the body of a response to `take`. If the body stalls or breaks off, reads the rest with range requests.
     fn read_pieces(
         &self,
         path: &Path,
@@ -236,6 +240,7 @@ impl RemotePlace {
             offset += piece.len() as u64;
         }
         drop(pieces);
+
         while offset < size {
             let end = size.min(offset + WHOLE_BYTES_MAX);
             let piece = self.download(path, &(offset..end), e_tag.as_deref())?;
@@ -251,7 +256,7 @@ impl RemotePlace {
         Ok(())
     }
 
-    /// Returns `Ok` if the store itself says that the object is not there.
+    /// Returns `Ok` if the error proves that the object does not exist, and the error otherwise.
     fn expect_absent(
         &self,
         operation: Operation,
@@ -260,7 +265,7 @@ impl RemotePlace {
     ) -> Result<(), Error> {
         let is_absent = match Answer::of(error) {
             Answer::Absent => true,
-            // Some servers send no code. No proxy makes up a list, so that is the store's word too.
+            // Some servers send no error code. A proxy cannot fake a listing, so one can confirm the absence.
             Answer::BareNotFound => self.is_listed(name).is_ok_and(|is_listed| !is_listed),
             _ => false,
         };
@@ -284,7 +289,9 @@ impl RemotePlace {
         })
     }
 
-    /// Returns who has written an object, if it is there. `None` if it is not.
+    /// Compares the stored object with the bytes that were sent, to tell who won a conditional put. Returns `None` if
+    /// the object
+    /// does not exist.
     fn writer_of(&self, name: &str, own: &Bytes) -> Result<Option<Created>, Error> {
         match self.get(name, own.len() as u64) {
             Ok(stored) => {
@@ -295,7 +302,7 @@ impl RemotePlace {
         }
     }
 
-    /// Removes the objects that one listing of a folder shows, and returns whether it has shown any.
+    /// Deletes the matching objects that one listing of a folder shows, and returns whether there were any.
     fn sweep(&self, directory: &str, own: OwnNames) -> Result<bool, Error> {
         let path = self.path(directory);
         let list = async |progress: Progress| {
@@ -312,6 +319,7 @@ impl RemotePlace {
         let names = self
             .ask(Operation::List, list)
             .map_err(|error| self.failed(Operation::List, ("remove", directory), &error))?;
+
         let remove = async |progress: Progress| {
             let mut removed = self.store.delete_stream(Box::pin(stream::iter(names.clone()).map(Ok)));
             loop {
@@ -334,6 +342,7 @@ impl RemotePlace {
             let reason = "something has answered 404, and it is not the store: check the endpoint, and any proxy before it";
             return Error::Store { what: format!("{what} {name}: {reason}"), is_transient: true };
         }
+
         let reason = ClassifiedError::classify(error);
         let scheme = self.scheme.as_deref();
         let hint = match scheme.and_then(|scheme| operation.permission(scheme)) {
@@ -343,6 +352,7 @@ impl RemotePlace {
             }
             _ => String::new(),
         };
+
         let is_denied = reason.is_forbidden() || reason.is_unauthenticated();
         let awaits_credentials = is_denied && scheme.is_some() && self.insistence.was_permitted(operation);
         Error::Store {
@@ -371,8 +381,9 @@ impl Place for RemotePlace {
         let mut cuts = 0;
         let mut conflicts = 0;
         let mut backs_off = self.backoff(Operation::Write);
-        // Only a request whose response was not seen can have been the one that won.
+        // This call can only have created the object with a request whose response it did not see.
         let mut may_have_won = false;
+
         loop {
             let Outcome { result, was_hedged } = self.send(Operation::Write, timeouts, &put);
             let Err(error) = result else { return Ok(Created::Now) };
@@ -387,13 +398,14 @@ impl Place for RemotePlace {
                     thread::park_timeout(CONFLICT_PAUSE * (1 << conflicts));
                     conflicts += 1;
                 }
-                // The store may have taken it all the same.
+                // The store may have applied the write despite the error.
                 _ if backs_off(&error) => {
                     may_have_won = true;
                     continue;
                 }
                 _ => return Err(self.failed(Operation::Write, ("create", name), &error)),
             }
+
             if let Some(writer) = self.writer_of(name, &bytes)? {
                 return Ok(if may_have_won { writer } else { Created::Before });
             }
@@ -471,7 +483,7 @@ impl Place for RemotePlace {
         Ok(names)
     }
 
-    /// It ends when a listing shows that the folder is empty.
+    /// Only succeeds when a listing shows that the folder is empty.
     fn remove_folder(&self, directory: &str) -> Result<(), Error> {
         self.remove_own(directory, OwnNames(&["**"]))
     }

@@ -1,7 +1,9 @@
-//! Removes what was dead when an epoch began: replaced, expired and erased chunks, orphans, and old manifests.
+//! Garbage collection: deletes what was dead when an epoch started. That is replaced, expired and erased chunks,
+//! orphaned
+//! uploads, and old manifests.
 //!
-//! The chain refuses a chunk whose directory names an earlier epoch. So what was dead then stays dead, however late
-//! this runs. It ends only when a listing shows no dead chunk, because an erasure is finished then.
+//! The chain rejects a chunk whose directory names an earlier epoch, so a dead directory can never become live, however
+//! late this runs. The deletion only ends when a listing shows no dead chunk, because that completes an erasure.
 
 use std::collections::HashSet;
 
@@ -12,21 +14,25 @@ use crate::error::Error;
 use crate::manifest::{CHUNKS, MANIFESTS, manifest_name, sequence_of, split_epoch};
 use crate::store::Store;
 
-/// A dead chunk with more files than this is removed as a folder, which takes fewer requests.
+/// A dead chunk with more files than this is deleted as a folder, which takes fewer requests.
 const NAMED_FILES_MAX: usize = 3;
 
 impl Epoch {
-    /// Removes the objects of earlier epochs that this one does not need. Queries that began before it may fail
-    /// then. Several processes may do this at once.
+    /// Deletes the objects of earlier epochs that this one does not need. Queries that started before this epoch may
+    /// then
+    /// fail. Several processes may run this concurrently.
     ///
     /// # Errors
-    /// [`Error::Store`]. The call can be repeated.
+    /// [`Error::Store`]. The call can be retried.
     pub fn remove_dead(&self, store: &Store) -> Result<(), Error> {
         let place = store.place();
         self.write_hint(store)?;
         self.write_spare(store)?;
+
         let chunks = || self.chunks.iter().map(|(chunk, _)| chunk);
-        // A manifest from before the first epoch has no checksum, so its path may be damaged. Its id cannot be.
+        // A manifest from before the first epoch has no checksum, so its path may be corrupt. Its id is verified, so
+        // the
+        // directory that follows from the id is kept too.
         let by_id = chunks()
             .filter(|chunk| chunk.sequence < self.first_mark)
             .map(|chunk| format!("{CHUNKS}/{}-{}-{:.16}", chunk.first_block, chunk.last_block, chunk.chunk));
@@ -34,7 +40,8 @@ impl Epoch {
         let is_dead = |path: &String| {
             split_epoch(path).is_some_and(|(_, epoch)| epoch < self.number) && !live.contains(path)
         };
-        // Some stores go on listing a folder that is empty, so each one is removed once.
+
+        // Some stores keep listing an empty folder, so each folder is deleted only once.
         let mut removed = HashSet::new();
         // In a bucket, removing a folder costs two listings, while deleting an object is free. So the first pass only
         // deletes the files that a chunk usually has. The next listing shows the folders that had others.
@@ -54,20 +61,22 @@ impl Epoch {
                 removed.extend(dead);
             }
         }
+
         let names = place.list(MANIFESTS, &format!("{:020}.json", self.first_mark))?;
         for sequence in
             names.iter().filter_map(|name| sequence_of(name)).filter(|sequence| *sequence < self.mark)
         {
             place.remove(&manifest_name(sequence))?;
         }
-        // The oldest comes first, so that the next try finds those that a crash has left.
+
+        // Oldest first, because a retry after a crash only searches back to the first empty epoch.
         let full = full_before(store, self.number)?;
         full.into_iter().rev().try_for_each(|number| place.put(&epoch_name(number), Bytes::new()))
     }
 }
 
-/// Returns the earlier epochs whose objects are not empty yet, the newest first. Their summaries have values of rows,
-/// so a lost object must not hide those before it.
+/// Returns the earlier epochs whose objects are not empty yet, newest first. Their summaries contain row values that an
+/// erasure must remove, so the search continues past a missing object.
 fn full_before(store: &Store, epoch: u64) -> Result<Vec<u64>, Error> {
     let (mut full, mut number) = (Vec::new(), epoch.saturating_sub(1));
     while number > 0 {

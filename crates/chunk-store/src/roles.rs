@@ -1,17 +1,19 @@
-//! The parts that read a log on its way into a store. Each is a consumer of the log before it reads, so that no
-//! trim removes a record that it still needs.
+//! The roles of a log's consumers: sealer, relay and follower. Each registers as a consumer before it reads, so that
+//! log
+//! retention never trims a record that it still needs.
 
 use std::thread;
 use std::time::Duration;
 
 use rtrans::{Consumer, ConsumerStatus, Error, Reader};
 
-/// The name of a sealer whose plan names no other. Sealers of earlier versions took no role, and are only known
-/// by this name.
+/// The name of the sealer role, and the default consumer name of a sealer. Sealers of earlier versions had no role,
+/// and are
+/// only recognized by this name.
 const SEALER: &str = "sealer";
 const RELAY: &str = "relay";
 
-/// A program that registers a consumer has its lock for one sync. Others wait for this at most two seconds.
+/// Registering a consumer holds its lock for one fsync. Other processes retry for at most two seconds.
 const LOCK_PAUSE: Duration = Duration::from_millis(20);
 const LOCK_TRIES: u32 = 100;
 
@@ -20,9 +22,9 @@ const LOCK_TRIES: u32 = 100;
 pub enum Role {
     /// The records up to it are in a store.
     Sealer,
-    /// The records up to it are on other machines.
+    /// The records up to it are replicated to other machines.
     Relay,
-    /// The records up to it are in a hold.
+    /// The records up to it are in a data manager.
     Follower,
 }
 
@@ -95,7 +97,7 @@ fn give_role(log: &Reader, name: &str, role: Role) -> Result<(), Error> {
     match role {
         Role::Sealer => log.give_role(name, SEALER),
         Role::Relay => log.give_role(name, RELAY),
-        // No other part depends on what a hold has.
+        // Nothing else depends on a follower's position.
         Role::Follower => Ok(()),
     }
 }

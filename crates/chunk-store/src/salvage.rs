@@ -1,4 +1,5 @@
-//! `Salvage`: the chunks that the remaining manifests of a broken chain name. An epoch can begin with them.
+//! `Salvage`: recovery of a broken manifest chain. It collects the chunks from the manifests and epochs that are still
+//! readable, and can start a new epoch with them. That gives up the rest.
 
 use std::collections::BTreeMap;
 
@@ -16,28 +17,33 @@ use crate::place::Created;
 use crate::store::Store;
 use crate::summary::Summary;
 
-/// The remains of a chain that has lost manifests or epochs.
+/// The readable part of a chain that has missing or corrupt manifests or epochs.
 #[derive(Debug, Default)]
 pub struct Salvage {
-    /// By their first records. Of two with the same record, the later one stays.
+    /// The live chunks, by their first record. If two overlap, the later manifest wins.
     chunks: BTreeMap<u64, (Manifest, Option<Summary>)>,
+    /// The chunk with the highest record.
     head: Option<Manifest>,
+    /// The highest epoch number that any object mentions.
     epoch: u64,
     first_mark: Option<u64>,
-    /// The number and the digest of the last entry.
+    /// The last entry, even if it is corrupt. The new epoch marker links to it.
     last: (u64, String),
 }
 
 impl Salvage {
-    /// Reads the newest epoch that is whole or has a spare copy, and all manifests after it. It writes nothing.
+    /// Reads the newest intact epoch or spare copy, and all manifests after it. Skips corrupt objects, and writes
+    /// nothing.
     ///
     /// # Errors
-    /// [`Error::Store`]; [`Error::Damaged`] for an object of a later program.
+    /// [`Error::Store`]; [`Error::Damaged`] for an object of an unknown version, which a later release may have
+    /// written.
     pub fn of(store: &Store) -> Result<Salvage, Error> {
         let epochs: Vec<u64> =
             store.place().list(EPOCHS, "")?.iter().filter_map(|name| sequence_of(name)).collect();
         let epoch = epochs.last().copied().max(Epoch::hint(store)?).unwrap_or(0);
         let newest = newest_intact_epoch(store, &epochs)?;
+
         let mut salvage = Salvage { epoch, ..Salvage::default() };
         let start = spare_epoch(store)?.into_iter().chain(newest);
         if let Some(Epoch { chunks, digest, first_mark, head, mark, number, .. }) =
@@ -49,6 +55,7 @@ impl Salvage {
             salvage.last = (mark, digest);
             salvage.epoch = epoch.max(number);
         }
+
         let names = store.place().list(MANIFESTS, &format!("{:020}.json", salvage.last.0))?;
         for sequence in names.iter().filter_map(|name| sequence_of(name)) {
             let name = manifest_name(sequence);
@@ -94,7 +101,8 @@ impl Salvage {
         self.chunks.values().map(|(chunk, _)| chunk)
     }
 
-    /// Returns the directories of chunks with blocks that none of these chunks has. Their rows have expired, or are lost.
+    /// Returns the chunk directories that have blocks which no salvaged chunk covers. Their rows have expired, or are
+    /// lost.
     ///
     /// # Errors
     /// [`Error::Store`].
@@ -115,7 +123,9 @@ impl Salvage {
         Ok(names.map(|name| format!("{CHUNKS}/{name}")).filter(|path| split_epoch(path).is_some()).collect())
     }
 
-    /// Begins an epoch with these chunks, so that the store can be read again. Returns false if a writer was first.
+    /// Starts an epoch with the salvaged chunks, which makes the store readable again. Returns false if another
+    /// writer took
+    /// the sequence number first.
     ///
     /// # Errors
     /// [`Error::Damaged`] if no chunk in Loghold's layout is left; [`Error::Store`].
@@ -123,6 +133,7 @@ impl Salvage {
         let Some(head) = self.head.filter(|head| split_epoch(&head.path).is_some()) else {
             return Err(Error::damaged(MANIFESTS, "no manifest of a chunk in Loghold's layout is left"));
         };
+
         let number = self.epoch + 1;
         let mark = self.last.0 + 1;
         let dataset = head.dataset.clone();
@@ -141,6 +152,7 @@ impl Salvage {
         if store.place().put_new(&manifest_name(mark), bytes.into())? == Created::Before {
             return Ok(false);
         }
+
         let chunks = self.chunks.into_values().collect();
         let epoch = Epoch { chunks, digest, first_mark, head, mark, number, version: VERSION, written_ms: 0 };
         epoch.write(store, clock).map(|()| true)

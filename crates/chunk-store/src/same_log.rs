@@ -1,4 +1,4 @@
-//! Recognizes a log by the last record of a chunk.
+//! Identifies a log by comparing one of its records with a digest in the store.
 
 use std::ops::RangeInclusive;
 
@@ -7,7 +7,7 @@ use rtrans::{Reader, TransId, TypeNo};
 use crate::error::{Error, Halt};
 use crate::manifest::Manifest;
 
-/// Returns the BLAKE3 by which a record is recognized.
+/// Returns the BLAKE3 of a record's id, type and bytes.
 pub fn record_digest(id: TransId, type_no: TypeNo, bytes: &[u8]) -> String {
     let mut hasher = blake3::Hasher::new();
     hasher.update(&id.get().to_le_bytes());
@@ -36,7 +36,8 @@ pub(crate) fn has_last_record(chunk: &Manifest, log: &Reader, in_log: TransId) -
     has_digest(log, in_log, in_store, &chunk.last_record)
 }
 
-/// Returns true if this record of a log has the digest, or was trimmed or given up.
+/// Returns true if this record of a log has the digest, or cannot be compared because it was trimmed or given up as
+/// lost.
 pub(crate) fn has_record(log: &Reader, id: TransId, digest: &str) -> Result<bool, Error> {
     has_digest(log, id, id, digest)
 }
@@ -51,7 +52,7 @@ fn has_digest(log: &Reader, in_log: TransId, in_digest: TransId, digest: &str) -
     }
 }
 
-/// Returns true if a person has given up these records of a log, because they are damaged.
+/// Returns true if all these records lie in the log's gaps: they were corrupt, and an operator has accepted their loss.
 pub fn is_given_up(log: &Reader, ids: RangeInclusive<TransId>) -> bool {
     let mut gaps = log.gaps().unwrap_or_default();
     gaps.sort_unstable();

@@ -1,5 +1,5 @@
-//! `Store`: the objects of one dataset at a URL, and a check that the store never replaces what must be
-//! written once.
+//! `Store`: the objects of one dataset at a URL, and the checks that its backend enforces conditional writes and can
+//! delete objects.
 
 use std::path::PathBuf;
 use std::sync::{Arc, RwLock};
@@ -24,13 +24,12 @@ use crate::place::{Copies, Created, Nowhere, Place, ReadBack};
 use crate::reach::Reach;
 use crate::remote_place::RemotePlace;
 
-/// The number of simultaneous writers in a check, and of their clients. Some faults only show with several
-/// connections.
+/// The number of concurrent writers in a check, and of their clients. Some bugs only show with several connections.
 const WRITERS: usize = 16;
 const CLIENTS: usize = 4;
 /// How many further endpoints one check can cover, so that each endpoint has two writers.
 const ENDPOINTS_MAX: usize = WRITERS / 2 - 1;
-/// How often the writers race. A store with a small gap fails in only some of the races.
+/// How often the writers race. A store with a narrow race window fails only some of the races.
 const RACES: usize = 8;
 /// Large enough that the writes overlap.
 const PROBE_BYTES: usize = 192 << 10;
@@ -39,7 +38,7 @@ const PROBE_BYTES: usize = 192 << 10;
 #[derive(Clone, Debug)]
 pub struct Store {
     url: Arc<str>,
-    /// How to open the store again by its URL. `None` if the caller brought the place.
+    /// The options for reopening the store by its URL. `None` if the caller supplied the backend.
     reach: Option<Reach>,
     place: Arc<dyn Place>,
     copies: Option<Arc<dyn Copies>>,
@@ -47,14 +46,14 @@ pub struct Store {
     insistence: Insistence,
 }
 
-/// The result of checking a store.
+/// The result of checking a store's conditional writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Checked {
     /// How many races were run.
     pub races: usize,
     /// How many writers took part in each.
     pub writers: usize,
-    /// The highest number of winners in one race; 1 is right.
+    /// The highest number of winners in one race. It must be 1.
     pub winners_max: usize,
 }
 
@@ -68,8 +67,7 @@ impl Store {
         Store::open_by(url, &Reach::default())
     }
 
-    /// Opens the store at a URL with another endpoint than that of the environment, such as another node of a
-    /// cluster.
+    /// Opens the store at a URL, and overrides the environment's endpoint, for example with another node of a cluster.
     ///
     /// # Errors
     /// Those of [`Store::open`]. A directory has no endpoints.
@@ -126,7 +124,7 @@ impl Store {
         Ok(Store::of(url, Arc::new(DiskPlace::new(disk.clone()))))
     }
 
-    /// Returns a store with the caller's own place. The URL is only for display.
+    /// Returns a store on the caller's own backend. The URL is only for display.
     pub fn of(url: &str, place: Arc<dyn Place>) -> Store {
         Store {
             url: url.trim_end_matches('/').into(),
@@ -155,7 +153,7 @@ impl Store {
         Ok(Store::of(url, Arc::new(RemotePlace::of(client, &parsed)?)))
     }
 
-    /// Returns the store in a folder of this one, such as `a/b`. The two share their client.
+    /// Returns the store in a subfolder of this one, such as `a/b`. The two share their client.
     #[must_use]
     pub fn below(&self, folder: &str) -> Store {
         let place = FolderPlace { whole: Arc::clone(&self.place), folder: folder.to_owned() };
@@ -165,11 +163,13 @@ impl Store {
         }
     }
 
-    /// Returns the same store for a caller who would rather retry than wait longer than this for a silent bucket. A
-    /// slow request to a bucket that responds is still awaited. A store that was not opened by its URL stays as it is.
+    /// Returns the same store with this timeout for an unresponsive bucket. A slow request is still awaited while the
+    /// bucket
+    /// responds to probes. A store that was not opened by its URL is returned unchanged.
     ///
     /// # Errors
     /// Those of [`Store::open`].
+    #[doc(alias = "timeout")]
     pub fn with_patience(&self, answer_max: Duration) -> Result<Store, Error> {
         let reach = self.reach.clone().map(|reach| Reach { answer_max: Some(answer_max), ..reach });
         reach.map_or_else(
@@ -178,34 +178,38 @@ impl Store {
         )
     }
 
-    /// Lets requests wait through a short outage, also those of the stores that were made from this one. It has an effect
-    /// only on a bucket that was opened by its URL.
+    /// Makes requests retry through a short outage while the guard lives, also in the stores derived from this one.
+    /// It only
+    /// affects a bucket that was opened by its URL.
+    #[doc(alias = "retry")]
     pub fn insist(&self) -> Insisting {
         self.insistence.begin()
     }
 
-    /// Makes every rejection of the credentials a transient error, also in the stores that were made from this one.
-    /// Otherwise it is transient only after that kind of request has succeeded. This is for servers, which must outlast
-    /// expired credentials.
+    /// Makes every rejection of the credentials a transient error, also in the stores derived from this one. By
+    /// default it is
+    /// only transient after that kind of request has succeeded once. This is for servers, which must survive expired
+    /// credentials.
     #[must_use]
     pub fn retrying_denials(self) -> Store {
         self.insistence.permit_all();
         self
     }
 
-    /// Reads the files of chunks from copies where there are some.
+    /// Reads the files of chunks from local copies where these exist.
     #[must_use]
     pub fn with_copies(self, copies: Arc<dyn Copies>) -> Store {
         Store { copies: Some(copies), ..self }
     }
 
-    /// Returns the URL without a slash at its end.
+    /// Returns the URL without a trailing slash.
     pub fn url(&self) -> &str {
         &self.url
     }
 
-    /// Reads a single manifest; `None` if it does not exist. The manifests before it are not checked, and
-    /// in a store with epochs only a chain can tell whether it counts.
+    /// Reads a single manifest; `None` if it does not exist. Its predecessors are not checked, and in a store with
+    /// epochs only
+    /// a chain can tell whether it is valid.
     ///
     /// # Errors
     /// [`Error::Damaged`]; [`Error::Store`].
@@ -230,13 +234,15 @@ impl Store {
         if let Some(first) = self.manifest(1)? {
             return Ok(Some(first.dataset));
         }
-        // A rule of the bucket may have removed the oldest objects.
+
+        // A lifecycle rule of the bucket may have deleted the oldest objects.
         if let Some(recent) = Epoch::hint(self)?
             && let Some(epoch) = Epoch::newest(self, recent - 1)?
         {
             return Ok(Some(epoch.head.dataset));
         }
-        // A damaged store must not count as gone, because another one could get its name.
+
+        // A damaged store must not look empty, because another store could then take its name.
         let mut found = Ok(None);
         for sequence in self.place().list(MANIFESTS, "")?.iter().filter_map(|name| sequence_of(name)) {
             found = self.manifest(sequence);
@@ -263,7 +269,7 @@ impl Store {
         Ok(bytes.unwrap_or_default())
     }
 
-    /// Like [`Store::read_file`], for the same file of a few chunks. A bucket gets all requests at once.
+    /// Like [`Store::read_file`], for the same file of a few chunks. The requests to a bucket run concurrently.
     ///
     /// # Errors
     /// The first of those of [`Store::read_file`].
@@ -325,18 +331,20 @@ impl Store {
         expect_as_sealed(&name, entry, is_there.then(|| (hasher.count(), hasher.finalize().to_string())))
     }
 
-    /// Returns a copy of a file, if there is one that is as it was sealed.
+    /// Returns the local copy of a file, if there is one that matches the manifest.
     fn copy_of(&self, chunk: &Manifest, file: &str, entry: &FileEntry) -> Option<Bytes> {
         let copy = self.copies.as_ref()?.find(chunk, file, entry.bytes);
         copy.filter(|bytes| bytes.len() as u64 == entry.bytes && digest_of(bytes) == entry.blake3)
     }
 
-    /// Returns the storage of the objects.
+    /// Returns the storage backend.
     pub fn place(&self) -> &dyn Place {
         &*self.place
     }
 
-    /// Checks that of several writers of one name only one succeeds: 16 writers race, eight times in a row.
+    /// Checks that the store enforces conditional writes: 16 writers race to create one object, eight times in a row,
+    /// and
+    /// only one may succeed each time.
     ///
     /// # Errors
     /// [`Error::StoreRefused`] when a race had no winner or several, or when another writer's content is
@@ -355,6 +363,7 @@ impl Store {
             let what = format!("at most {ENDPOINTS_MAX} more endpoints can be tried, not {}", others.len());
             return Err(Error::plan("endpoint", what));
         }
+
         let ways = others.len().saturating_add(1);
         let mut clients: Vec<Store> = [self].into_iter().chain(others).cloned().collect();
         while clients.len() < CLIENTS {
@@ -362,12 +371,13 @@ impl Store {
             let again = self.reach.as_ref().and_then(|reach| Store::open_by(&self.url, reach).ok());
             clients.push(again.unwrap_or_else(|| self.clone()));
         }
+
         let stamp = unique_name();
         let mut checked = Checked { races: RACES, writers: WRITERS, winners_max: 0 };
         for race in 0..RACES {
             let name = format!("check/{stamp}-{race}");
             let seen = self.race(&name, &clients, ways);
-            // An object that stays says nothing about the race. Upkeep reports a store that removes nothing.
+            // A failed delete does not affect the result. Maintenance reports a store that cannot delete.
             let _does_no_harm = self.place.remove(&name);
             checked.winners_max = checked.winners_max.max(seen?);
         }
@@ -384,6 +394,7 @@ impl Store {
         for name in &names {
             self.place.put(name, Bytes::from_static(b"\n"))?;
         }
+
         let [single, ..] = &names;
         let deleted = self.place.remove(single).and_then(|()| {
             if self.place.get(single, u64::MAX)?.is_some() {
@@ -400,9 +411,9 @@ impl Store {
         })
     }
 
-    /// Runs one race, and returns the number of winners. The first `ways` clients each use another endpoint.
+    /// Runs one race, and returns the number of winners. The first `endpoints` clients each use a different endpoint.
     fn race(&self, name: &str, clients: &[Store], ways: usize) -> Result<usize, Error> {
-        // Not a barrier: if a thread cannot be started, the others would wait for it for ever.
+        // A lock and not a barrier, because the others would wait forever for a thread that could not be started.
         let start = RwLock::new(());
         let outcomes = thread::scope(|scope| {
             let not_yet = start.write();
@@ -420,21 +431,23 @@ impl Store {
             drop(not_yet);
             writers.into_iter().map(joined).collect::<Vec<_>>()
         });
+
         let won = |(number, outcome): (usize, &Result<Created, Error>)| {
             matches!(outcome, Ok(Created::Now)).then_some(number)
         };
         let mut winners: Vec<usize> = outcomes.iter().enumerate().filter_map(won).collect();
-        // Two winners prove a fault, whatever the others report. With fewer, an error may be the cause.
+        // Two winners prove a bug, whatever the others report. With fewer, an error may be the cause.
         if winners.len() < 2
             && let Some(error) = outcomes.into_iter().find_map(Result::err)
         {
             return Err(error);
         }
         if winners.is_empty() {
-            // The winner's answer was lost, and its client has asked again.
+            // The winner's response was lost, and its client's retry was rejected.
             let stored = self.place.get(name, PROBE_BYTES as u64)?;
             winners.extend((0..WRITERS).find(|number| stored == Some(probe(*number))));
         }
+
         let refused = |what: String| Err(Error::StoreRefused { what });
         let [winner] = winners.as_slice() else {
             return refused(format!(
@@ -456,7 +469,7 @@ impl Store {
     }
 }
 
-/// Compares the length and the digest of a file with its manifest. A missing file has neither.
+/// Compares a file with its manifest entry. `found` is the file's length and digest, or `None` if it is missing.
 fn expect_as_sealed(name: &str, entry: &FileEntry, found: Option<(u64, String)>) -> Result<(), Error> {
     let (len, digest) = found.ok_or_else(|| Error::damaged(name, "it is missing"))?;
     if (len, &digest) == (entry.bytes, &entry.blake3) {
@@ -490,8 +503,9 @@ fn joined(
     handle.join().unwrap_or_else(|_| Err(failed("a writer thread of the check panicked".to_owned())))
 }
 
-/// Returns the directory of a `file://` store if it does not exist: [`Store::open`] would create it. `None`
-/// too if it cannot be examined, because opening the store reports why.
+/// Returns the directory of a `file://` store if it does not exist, in which case [`Store::open`] would create it.
+/// Returns
+/// `None` if the directory cannot be checked, because opening the store reports why.
 pub fn missing_dir(store: &str) -> Option<PathBuf> {
     let url = Url::parse(store).ok().filter(|url| url.scheme() == "file")?;
     let path = url.to_file_path().ok()?;

@@ -1,34 +1,35 @@
-//! `Summary`: what a manifest says about the rows of its chunk, so that nobody has to open the files for it.
+//! `Summary`: the statistics of a chunk's rows. They are stored in its manifest, so that using them opens no file.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The facts about the rows of a chunk. Only a store with epochs has summaries: they contain values of rows, so
-/// they must not be in a manifest that stays for ever.
+/// The statistics of a chunk's rows. Only a store with epochs has summaries, because they contain row values, which
+/// must
+/// not be in a manifest that is never deleted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Summary {
-    /// When its first and its last record were appended, in milliseconds since 1970.
+    /// When the chunk's first and last record were appended, in Unix milliseconds.
     pub appended_ms: [u64; 2],
     /// The ranges of the columns in each Parquet file.
     pub ranges: BTreeMap<String, Vec<ColumnRange>>,
-    /// None of its rows was merged more often than this.
+    /// The compaction level: none of the rows was compacted more often than this.
     pub tier: u8,
 }
 
-/// The range of a column in a file. The values are encoded as Iceberg encodes single values.
+/// The bounds of a column in a file, in Iceberg's single-value encoding.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ColumnRange {
     /// The field id of the column.
     pub column: u32,
-    /// No value is greater.
+    /// The upper bound.
     #[serde(with = "hex")]
     pub greatest: Vec<u8>,
-    /// No value is less.
+    /// The lower bound.
     #[serde(with = "hex")]
     pub least: Vec<u8>,
-    /// How many cells are null.
+    /// The number of nulls.
     pub nulls: u64,
 }

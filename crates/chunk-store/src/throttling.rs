@@ -1,4 +1,4 @@
-//! `Throttling`: the backoff of a request that the store has told to slow down. Pure.
+//! `Throttling`: the backoff of a request that the store has rate-limited. Pure.
 //!
 //! The client library's own retries are over within a second. That is too soon for Google Cloud Storage and R2, which
 //! allow one change per second to an object, and respond to a faster one with 429.
@@ -27,8 +27,8 @@ impl Throttling {
 
     /// Returns the pause before the next try, or `None` if the error is final.
     pub(crate) fn pause_after(&mut self, error: &ClassifiedError) -> Option<Duration> {
-        // A 503 also stands for an outage, which callers want to know of soon. So it gets only the first pause, which
-        // outlasts a limit per object, and only where such a limit applies.
+        // A 503 can also mean an outage, which callers should learn of soon. So it is only retried once, which outlasts
+        // a rate limit per object, and only for writes and deletes, to which that limit applies.
         let is_change = matches!(self.operation, Operation::Write | Operation::Delete);
         let may_be_limit = error.status() == Some(503) && is_change && self.retries == 0;
         if !(error.is_rate_limited() || may_be_limit) {

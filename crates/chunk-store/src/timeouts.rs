@@ -1,4 +1,4 @@
-//! `Timeouts`: when a request to a bucket is sent again, and when it fails. Both depend on its progress.
+//! `Timeouts`: when a request to a bucket is hedged, and when it times out. Both depend on its progress.
 //!
 //! A request without progress may be stuck, or only slow: an upload can sit in socket buffers or a proxy, and a listing
 //! can take minutes for one page. So it is not cancelled. A duplicate is sent beside it (a hedged request), and the first
@@ -13,12 +13,12 @@ use tokio::time::{sleep, timeout};
 
 use crate::answer::{Answer, is_outage};
 
-/// The default for how long both a request and the store may be silent.
+/// The default for how long a request may make no progress while the store does not respond to probes either.
 pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_mins(2);
 /// The first duplicate is sent after this time without progress, or after half of the timeout if that is shorter.
 const HEDGE_DELAY: Duration = Duration::from_secs(5);
 const DELETE_HEDGE_DELAY: Duration = Duration::from_secs(15);
-/// How many duplicates a request gets, one after the other. Each has twice the time of the one before.
+/// The maximum number of duplicates, which are sent one after the other. Each gets twice the time of the previous one.
 const DUPLICATES_MAX: usize = 4;
 /// How long a request may go without progress while the store responds to probes.
 const STALL_MAX: Duration = Duration::from_mins(10);
@@ -106,7 +106,7 @@ impl Timeouts {
                         return result;
                     }
                 }
-                // The original was only slow, and should have the link to itself.
+                // The original was only slow, so the duplicate is cancelled to free the bandwidth.
                 () = original.advanced() => {}
                 () = duplicate.stalled(delay) => {}
             }
