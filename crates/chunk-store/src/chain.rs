@@ -12,11 +12,11 @@ use std::sync::Arc;
 
 use host::Clock;
 
-use crate::checkpoint::{RUN, Run, SIZES};
-use crate::entry::{Entry, Mark};
+use crate::chain_state::ChainState;
+use crate::checkpoint::{CHECKPOINT_SIZE_MIN, CHECKPOINT_SIZES, Checkpoint};
+use crate::entry::{Entry, EpochMarker};
 use crate::epoch::Epoch;
 use crate::error::Error;
-use crate::ledger::Ledger;
 use crate::manifest::{
     MANIFEST_BYTES_MAX, MANIFESTS, Manifest, digest_of, manifest_name, sequence_of, split_epoch,
 };
@@ -27,13 +27,13 @@ use crate::summary::Summary;
 /// The manifests are listed only once in this many refreshes, plus one for every sixteen manifests, so that listing
 /// costs
 /// no more than reading them did. In between, the next manifest is requested by name.
-const LISTED_EVERY: usize = 64;
+const LISTING_INTERVAL: usize = 64;
 
 /// The most checkpoint positions that one publish catches up on. A store that an earlier version sealed lacks many.
-const RUNS_AT_ONCE: usize = 1024;
+const CHECKPOINTS_PER_PUBLISH_MAX: usize = 1024;
 
 /// How often one call restarts because another epoch has started.
-const EPOCHS_MAX: usize = 64;
+const EPOCH_RESTARTS_MAX: usize = 64;
 
 /// The manifests of a store, in order. The chain caches those that it has read, and continues after them.
 ///
@@ -49,15 +49,15 @@ const EPOCHS_MAX: usize = 64;
 #[derive(Clone, Debug)]
 pub struct ManifestChain {
     store: Store,
-    pub(crate) ledger: Ledger,
+    pub(crate) state: ChainState,
     /// The epoch whose object the state was loaded from, or 0.
-    base: u64,
+    base_epoch: u64,
     /// The number of refreshes since the last listing. It is `None` until a listing has shown no gap after the last
     /// manifest,
     /// so a gap is reported for as long as it exists, and no manifest is written into it.
-    refreshes: Option<usize>,
+    refreshes_since_listing: Option<usize>,
     /// How many manifests, from the first one on, are in checkpoints.
-    covered: u64,
+    checkpointed: u64,
 }
 
 impl ManifestChain {
@@ -73,10 +73,10 @@ impl ManifestChain {
     pub fn of(store: &Store) -> ManifestChain {
         ManifestChain {
             store: store.clone(),
-            ledger: Ledger::default(),
-            base: 0,
-            refreshes: None,
-            covered: 0,
+            state: ChainState::default(),
+            base_epoch: 0,
+            refreshes_since_listing: None,
+            checkpointed: 0,
         }
     }
 
@@ -105,30 +105,31 @@ impl ManifestChain {
     pub fn refresh(&mut self) -> Result<(), Error> {
         match self.read_new() {
             // `accept-loss` starts an epoch beyond the damage, which may only be reachable through the hint.
-            Err(Error::Damaged { .. }) if self.load_recent()? => self.read_new(),
+            Err(Error::Damaged { .. }) if self.load_hinted_epoch()? => self.read_new(),
             read => read,
         }
     }
 
     fn read_new(&mut self) -> Result<(), Error> {
         // Requesting the next manifest by name costs a tenth of a listing, but only a listing finds gaps.
-        if self.ledger.length == 0 { self.begin() } else { self.read_on() }?;
-        let listed_at = self.last().map_or(0, |_| LISTED_EVERY + self.manifests().len() / 16);
-        self.refreshes = self.refreshes.map(|count| count + 1).filter(|count| *count < listed_at);
-        if self.refreshes.is_some() {
+        if self.state.length == 0 { self.read_initial() } else { self.read_to_end() }?;
+        let listing_interval = self.last().map_or(0, |_| LISTING_INTERVAL + self.manifests().len() / 16);
+        self.refreshes_since_listing =
+            self.refreshes_since_listing.map(|count| count + 1).filter(|count| *count < listing_interval);
+        if self.refreshes_since_listing.is_some() {
             return Ok(());
         }
 
-        let after = self.last().map_or_else(String::new, |_| format!("{:020}.json", self.ledger.length));
+        let after = self.last().map_or_else(String::new, |_| format!("{:020}.json", self.state.length));
         let names = self.store.place().list(MANIFESTS, &after)?;
         // Some stores truncate a listing in a way that the client cannot detect.
-        self.read_on()?;
+        self.read_to_end()?;
         let next = self.next_sequence();
         if let Some(later) = names.iter().filter_map(|name| sequence_of(name)).find(|later| *later > next) {
             let what = format!("it is missing, although {} exists", manifest_name(later));
             return Err(Error::damaged(manifest_name(next), what));
         }
-        self.refreshes = Some(1);
+        self.refreshes_since_listing = Some(1);
         Ok(())
     }
 
@@ -136,19 +137,19 @@ impl ManifestChain {
     /// refresh
     /// can tell whether the other chain continues this one.
     pub fn catch_up_with(&mut self, other: &ManifestChain) -> bool {
-        if self.refreshes.is_none() {
+        if self.refreshes_since_listing.is_none() {
             return false;
         }
-        if other.ledger.length <= self.ledger.length {
-            return other.ledger.length < self.ledger.length || other.ledger.digest == self.ledger.digest;
+        if other.state.length <= self.state.length {
+            return other.state.length < self.state.length || other.state.digest == self.state.digest;
         }
         // The state does not keep epoch markers, so it cannot prove that a marker follows this chain.
         let continues =
-            other.numbered(self.next_sequence()).is_some_and(|next| next.previous == self.ledger.digest);
+            other.numbered(self.next_sequence()).is_some_and(|next| next.previous == self.state.digest);
         if continues {
-            self.ledger.clone_from(&other.ledger);
-            self.base = other.base;
-            self.covered = other.covered;
+            self.state.clone_from(&other.state);
+            self.base_epoch = other.base_epoch;
+            self.checkpointed = other.checkpointed;
         }
         continues
     }
@@ -158,7 +159,7 @@ impl ManifestChain {
     /// the marker of the newest epoch, but a writer cannot append after a missing one.
     pub fn refresh_whole(&mut self) -> Result<(), Error> {
         self.refresh()?;
-        let name = manifest_name(self.ledger.length);
+        let name = manifest_name(self.state.length);
         if self.is_intact()? { Ok(()) } else { Err(Error::damaged(name, "it is missing or has changed")) }
     }
 
@@ -169,16 +170,16 @@ impl ManifestChain {
     /// # Errors
     /// Those of [`ManifestChain::refresh`].
     pub fn is_intact(&mut self) -> Result<bool, Error> {
-        let Some(digest) = &self.ledger.digest else { return Ok(true) };
-        let stored = self.store.place().get(&manifest_name(self.ledger.length), MANIFEST_BYTES_MAX)?;
+        let Some(digest) = &self.state.digest else { return Ok(true) };
+        let stored = self.store.place().get(&manifest_name(self.state.length), MANIFEST_BYTES_MAX)?;
         if stored.is_some_and(|bytes| digest_of(&bytes) == *digest) {
             return Ok(true);
         }
-        let is_overtaken = self.epoch() > 0 && self.load_newer()?;
-        if is_overtaken {
-            self.read_on()?;
+        let has_newer_epoch = self.epoch() > 0 && self.load_newer_epoch()?;
+        if has_newer_epoch {
+            self.read_to_end()?;
         }
-        Ok(is_overtaken)
+        Ok(has_newer_epoch)
     }
 
     /// Prepares a manifest to be the next one: sets its sequence number, the previous digest, and the epoch in its
@@ -186,9 +187,9 @@ impl ManifestChain {
     /// name. Write its files after this call, and again if the directory has changed.
     pub fn link(&self, manifest: &mut Manifest) {
         manifest.sequence = self.next_sequence();
-        manifest.previous = self.ledger.digest.clone();
-        if let Some((plain, _)) = split_epoch(&manifest.path).filter(|_| self.epoch() > 0) {
-            manifest.path = format!("{plain}-e{}", self.epoch());
+        manifest.previous = self.state.digest.clone();
+        if let Some((without_epoch, _)) = split_epoch(&manifest.path).filter(|_| self.epoch() > 0) {
+            manifest.path = format!("{without_epoch}-e{}", self.epoch());
         }
     }
 
@@ -236,7 +237,7 @@ impl ManifestChain {
     /// # Errors
     /// Those of [`ManifestChain::publish`].
     pub fn begin_epoch(&mut self, drops: Vec<String>, clock: &Clock) -> Result<bool, Error> {
-        self.publish_mark(Mark { drops, ..self.next_mark() }, clock)
+        self.publish_marker(EpochMarker { drops, ..self.next_marker() }, clock)
     }
 
     /// Like [`ManifestChain::begin_epoch`], but reverts these chunks: the chunks that each has replaced become live
@@ -244,19 +245,26 @@ impl ManifestChain {
     /// The ids are processed in order, so one may name a chunk that was just restored. All must be of the current
     /// epoch.
     pub fn take_back(&mut self, ids: Vec<String>, clock: &Clock) -> Result<bool, Error> {
-        self.publish_mark(Mark { drops: ids, undoes: true, ..self.next_mark() }, clock)
+        self.publish_marker(EpochMarker { drops: ids, is_revert: true, ..self.next_marker() }, clock)
     }
 
-    fn next_mark(&self) -> Mark {
+    fn next_marker(&self) -> EpochMarker {
         let dataset = self.last().map(|last| last.dataset.clone()).unwrap_or_default();
         let sequence = self.next_sequence();
-        let previous = self.ledger.digest.clone();
-        Mark { dataset, epoch: self.epoch() + 1, drops: Vec::new(), undoes: false, previous, sequence }
+        let previous = self.state.digest.clone();
+        EpochMarker {
+            dataset,
+            epoch: self.epoch() + 1,
+            drops: Vec::new(),
+            is_revert: false,
+            previous,
+            sequence,
+        }
     }
 
-    fn publish_mark(&mut self, mark: Mark, clock: &Clock) -> Result<bool, Error> {
+    fn publish_marker(&mut self, marker: EpochMarker, clock: &Clock) -> Result<bool, Error> {
         self.finish_epoch(clock)?;
-        let is_ours = self.publish_entry(&Entry::Mark(mark))?;
+        let is_ours = self.publish_entry(&Entry::Marker(marker))?;
         self.finish_epoch(clock).map(|()| is_ours)
     }
 
@@ -267,15 +275,15 @@ impl ManifestChain {
     /// # Errors
     /// Those of [`ManifestChain::refresh`].
     pub fn finish_epoch(&mut self, clock: &Clock) -> Result<(), Error> {
-        let Some(start) = (self.epoch() > self.base).then(|| self.ledger.epoch_start()).flatten() else {
+        let Some(start) = (self.epoch() > self.base_epoch).then(|| self.state.epoch_start()).flatten() else {
             return Ok(());
         };
         let number = start.number;
         start.write(&self.store, clock)?;
-        self.read_on()?;
+        self.read_to_end()?;
         let what =
             format!("create epoch {number}: the write conflicted with another writer, which wrote nothing");
-        if self.base < number { Err(Error::Store { what, is_transient: true }) } else { Ok(()) }
+        if self.base_epoch < number { Err(Error::Store { what, is_transient: true }) } else { Ok(()) }
     }
 
     fn publish_entry(&mut self, entry: &Entry) -> Result<bool, Error> {
@@ -285,11 +293,13 @@ impl ManifestChain {
         let digest = digest_of(&bytes);
         assert_eq!(Entry::decode(&name, &bytes)?, *entry, "a manifest decodes to itself");
 
-        if sequence > self.next_sequence() || self.refreshes.is_none() {
+        if sequence > self.next_sequence() || self.refreshes_since_listing.is_none() {
             self.refresh()?;
         }
         if sequence >= self.next_sequence() {
-            self.ledger.check(entry).map_err(|flaw| Error::damaged(&name, format!("not written: {flaw}")))?;
+            self.state
+                .validate(entry)
+                .map_err(|violation| Error::damaged(&name, format!("not written: {violation}")))?;
             if !self.is_intact()? {
                 let what = "it existed earlier, but is now missing or has changed";
                 return Err(Error::damaged(manifest_name(sequence - 1), what));
@@ -303,7 +313,7 @@ impl ManifestChain {
 
         let is_ours = match entry {
             Entry::Chunk(manifest, _) => self.numbered(sequence) == Some(manifest),
-            Entry::Mark(_) => self.ledger.start.as_ref().is_some_and(|start| start.digest == digest),
+            Entry::Marker(_) => self.state.start.as_ref().is_some_and(|start| start.digest == digest),
         };
         if is_free && is_ours && self.epoch() == 0 {
             self.write_checkpoints();
@@ -313,17 +323,17 @@ impl ManifestChain {
 
     /// Tries to write the next manifest, and reads whichever is stored.
     fn put(&mut self, name: &str, bytes: Vec<u8>) -> Result<(), Error> {
-        let known = self.ledger.length;
+        let known = self.state.length;
         let put = self.store.place().put_new(name, bytes.into());
         // The response may have been lost, or another writer may have won, so only the stored manifest shows the
         // outcome.
         match put {
             _ if self.epoch() == 0 => self.read_next().map(drop),
             Ok(Created::Now) => self.read_back(name),
-            _ => self.read_on(),
+            _ => self.read_to_end(),
         }?;
         match put {
-            _ if self.ledger.length > known => Ok(()),
+            _ if self.state.length > known => Ok(()),
             Err(error) => Err(error),
             Ok(Created::Now) => Err(Error::damaged(name, "it is missing after a successful write")),
             // A store may reject both of two concurrent writers.
@@ -338,60 +348,61 @@ impl ManifestChain {
     /// Reads the manifest that was just written. Like any other, it is only valid if no later epoch has started.
     fn read_back(&mut self, name: &str) -> Result<(), Error> {
         match self.store.place().get(name, MANIFEST_BYTES_MAX)? {
-            Some(bytes) if !self.load_newer()? => self.take(&bytes),
-            _ => self.read_on(),
+            Some(bytes) if !self.load_newer_epoch()? => self.apply(&bytes),
+            _ => self.read_to_end(),
         }
     }
 
     /// The first read: starts from the newest epoch, or else from the checkpoints, and reads the manifests after that.
-    fn begin(&mut self) -> Result<(), Error> {
-        if self.load_recent()? {
-            return self.read_on();
+    fn read_initial(&mut self) -> Result<(), Error> {
+        if self.load_hinted_epoch()? {
+            return self.read_to_end();
         }
         self.read_checkpoints()?;
-        let copies = self.ledger.length;
-        match self.read_on() {
+        let copies = self.state.length;
+        match self.read_to_end() {
             // A corrupt copy in a checkpoint can still be a valid manifest. Then the error only shows at the next one.
-            Err(Error::Damaged { .. }) if self.ledger.length == copies && !self.is_intact()? => {
-                self.forget_last_copy()?;
-                self.read_on()
+            Err(Error::Damaged { .. }) if self.state.length == copies && !self.is_intact()? => {
+                self.drop_last_checkpointed()?;
+                self.read_to_end()
             }
             read => read,
         }
     }
 
     /// Drops the last manifest of a chain that has read only checkpoints. A writer will then rewrite that checkpoint.
-    fn forget_last_copy(&mut self) -> Result<(), Error> {
-        let mut copies = std::mem::take(&mut self.ledger).manifests;
+    fn drop_last_checkpointed(&mut self) -> Result<(), Error> {
+        let mut copies = std::mem::take(&mut self.state).manifests;
         copies.pop();
-        self.covered = self.covered.min(copies.len() as u64 / RUN * RUN);
-        copies.into_iter().try_for_each(|copy| self.take(&copy.encode()))
+        self.checkpointed =
+            self.checkpointed.min(copies.len() as u64 / CHECKPOINT_SIZE_MIN * CHECKPOINT_SIZE_MIN);
+        copies.into_iter().try_for_each(|copy| self.apply(&copy.encode()))
     }
 
     /// Restarts from the newest epoch, if that is later than the one the state was loaded from. Returns whether it did.
-    fn load_newer(&mut self) -> Result<bool, Error> {
+    fn load_newer_epoch(&mut self) -> Result<bool, Error> {
         // A backup may have markers whose epoch objects were written after it had copied `epochs/`.
-        Ok(self.load_after(self.base)?
-            || (self.epoch() > self.base + 1 && self.load_after(self.epoch() - 1)?))
+        Ok(self.load_epoch_after(self.base_epoch)?
+            || (self.epoch() > self.base_epoch + 1 && self.load_epoch_after(self.epoch() - 1)?))
     }
 
     /// Restarts from the newest epoch, if the hint names a later one than the state was loaded from. Returns whether
     /// it did.
-    fn load_recent(&mut self) -> Result<bool, Error> {
-        let recent = Epoch::hint(&self.store)?.filter(|recent| *recent > self.base);
-        recent.map_or(Ok(false), |recent| self.load_after(recent - 1))
+    fn load_hinted_epoch(&mut self) -> Result<bool, Error> {
+        let recent = Epoch::hint(&self.store)?.filter(|recent| *recent > self.base_epoch);
+        recent.map_or(Ok(false), |recent| self.load_epoch_after(recent - 1))
     }
 
     /// Restarts from the newest epoch, if that is later than `known`. Returns whether it did.
-    fn load_after(&mut self, known: u64) -> Result<bool, Error> {
+    fn load_epoch_after(&mut self, known: u64) -> Result<bool, Error> {
         let Some(epoch) = Epoch::newest(&self.store, known)? else { return Ok(false) };
-        self.base = epoch.number;
-        self.ledger = Ledger::at(epoch);
+        self.base_epoch = epoch.number;
+        self.state = ChainState::at(epoch);
         Ok(true)
     }
 
     /// Reads manifests until the next one does not exist.
-    fn read_on(&mut self) -> Result<(), Error> {
+    fn read_to_end(&mut self) -> Result<(), Error> {
         // The first marker and the manifests before it are never deleted, so they are valid without a check for later
         // epochs.
         while self.epoch() == 0 {
@@ -400,14 +411,14 @@ impl ManifestChain {
             }
         }
 
-        for _ in 0..EPOCHS_MAX {
+        for _ in 0..EPOCH_RESTARTS_MAX {
             let mut read = Vec::new();
             for name in (self.next_sequence()..).map(manifest_name) {
                 let Some(bytes) = self.store.place().get(&name, MANIFEST_BYTES_MAX)? else { break };
                 read.push(bytes);
             }
-            if !self.load_newer()? {
-                return read.iter().try_for_each(|bytes| self.take(bytes));
+            if !self.load_newer_epoch()? {
+                return read.iter().try_for_each(|bytes| self.apply(bytes));
             }
         }
         let what = "reading the manifests: new epochs kept starting during the read".to_owned();
@@ -418,8 +429,8 @@ impl ManifestChain {
     fn read_checkpoints(&mut self) -> Result<(), Error> {
         loop {
             let mut found = None;
-            for size in SIZES.into_iter().filter(|size| self.covered.is_multiple_of(*size)) {
-                match (Run { size, end: self.covered + size }).read(&self.store)? {
+            for size in CHECKPOINT_SIZES.into_iter().filter(|size| self.checkpointed.is_multiple_of(*size)) {
+                match (Checkpoint { size, end: self.checkpointed + size }).read(&self.store)? {
                     Some(bytes) => found = Some(bytes),
                     None => break,
                 }
@@ -427,17 +438,17 @@ impl ManifestChain {
             let Some(found) = found else { return Ok(()) };
 
             for line in found.split_inclusive(|byte| *byte == b'\n') {
-                if self.take(line).is_err() {
+                if self.apply(line).is_err() {
                     // If the original manifest is invalid too, reading its own object reports the error.
                     return Ok(());
                 }
             }
 
-            let read = self.ledger.length;
-            if read == self.covered || !read.is_multiple_of(RUN) {
+            let read = self.state.length;
+            if read == self.checkpointed || !read.is_multiple_of(CHECKPOINT_SIZE_MIN) {
                 return Ok(());
             }
-            self.covered = read;
+            self.checkpointed = read;
         }
     }
 
@@ -445,85 +456,88 @@ impl ManifestChain {
     /// publish. No
     /// checkpoints are written after the first epoch marker.
     fn write_checkpoints(&mut self) {
-        let count = self.ledger.length;
-        for end in (self.covered + RUN..=count).step_by(cast(RUN)).take(RUNS_AT_ONCE) {
+        let count = self.state.length;
+        for end in (self.checkpointed + CHECKPOINT_SIZE_MIN..=count)
+            .step_by(cast(CHECKPOINT_SIZE_MIN))
+            .take(CHECKPOINTS_PER_PUBLISH_MAX)
+        {
             // The largest is written first, so that a small checkpoint implies the larger ones that end with it.
-            for size in SIZES.into_iter().rev().filter(|size| end.is_multiple_of(*size)) {
+            for size in CHECKPOINT_SIZES.into_iter().rev().filter(|size| end.is_multiple_of(*size)) {
                 let manifests = self.manifests().get(cast(end - size)..cast(end)).unwrap_or_default();
                 let bytes = manifests.iter().flat_map(Manifest::encode).collect();
-                if (Run { size, end }).write(&self.store, bytes).is_err() {
+                if (Checkpoint { size, end }).write(&self.store, bytes).is_err() {
                     return;
                 }
             }
-            self.covered = end;
+            self.checkpointed = end;
         }
     }
 
     /// Reads the next manifest from its own object, and returns whether it exists.
     fn read_next(&mut self) -> Result<bool, Error> {
         let bytes = self.store.place().get(&manifest_name(self.next_sequence()), MANIFEST_BYTES_MAX)?;
-        bytes.map_or(Ok(false), |bytes| self.take(&bytes).map(|()| true))
+        bytes.map_or(Ok(false), |bytes| self.apply(&bytes).map(|()| true))
     }
 
     /// Validates the next manifest, and appends it to the chain.
-    fn take(&mut self, bytes: &[u8]) -> Result<(), Error> {
+    fn apply(&mut self, bytes: &[u8]) -> Result<(), Error> {
         let name = manifest_name(self.next_sequence());
-        self.ledger
-            .take(Entry::decode(&name, bytes)?, digest_of(bytes))
-            .map_err(|flaw| Error::damaged(name, flaw))
+        self.state
+            .apply(Entry::decode(&name, bytes)?, digest_of(bytes))
+            .map_err(|violation| Error::damaged(name, violation))
     }
 
     /// Returns all manifests that were read, in order. In a store with epochs their numbers have gaps, because the
     /// chain
     /// forgets the chunks that were dead when an epoch started.
     pub fn manifests(&self) -> &[Manifest] {
-        &self.ledger.manifests
+        &self.state.manifests
     }
 
     /// Returns the last manifest that was read.
     pub fn last(&self) -> Option<&Manifest> {
-        self.ledger.manifests.last()
+        self.state.manifests.last()
     }
 
     /// Returns the last sealed chunk. Everything up to its last record is sealed.
     pub fn head(&self) -> Option<&Manifest> {
-        self.ledger.head()
+        self.state.head()
     }
 
     /// Returns the number of sealed chunks, excluding compactions. The count restarts when the chain loads an epoch.
     pub fn sealed_len(&self) -> usize {
-        self.ledger.sealed.len()
+        self.state.sealed.len()
     }
 
     /// Returns a sealed chunk by its index, counted from 0 and excluding compactions.
     pub fn sealed(&self, number: usize) -> Option<&Manifest> {
-        self.ledger.manifests.get(*self.ledger.sealed.get(number)?)
+        self.state.manifests.get(*self.state.sealed.get(number)?)
     }
 
     /// Returns the sequence number of the next manifest.
     pub fn next_sequence(&self) -> u64 {
-        self.ledger.length.saturating_add(1)
+        self.state.length.saturating_add(1)
     }
 
     /// Returns the chunks that make up the dataset now, in the order of their blocks: those that no other
     /// chunk replaces, and that no epoch has dropped.
     pub fn live(&self) -> Vec<&Manifest> {
-        self.ledger.live.iter().filter_map(|place| self.ledger.manifests.get(*place)).collect()
+        self.state.live.iter().filter_map(|index| self.state.manifests.get(*index)).collect()
     }
 
     /// Returns the last of the [live](Self::live) chunks.
     pub fn last_live(&self) -> Option<&Manifest> {
-        self.ledger.manifests.get(*self.ledger.live.last()?)
+        self.state.manifests.get(*self.state.live.last()?)
     }
 
     /// Returns the first of the [live](Self::live) chunks that ends at or after both this record and this
     /// block.
     pub fn live_from(&self, transid: u64, block: u64) -> Option<&Manifest> {
-        let is_before = |place: &usize| {
-            let chunk = self.ledger.manifests.get(*place);
+        let is_before = |index: &usize| {
+            let chunk = self.state.manifests.get(*index);
             chunk.is_some_and(|chunk| chunk.last_transid < transid || chunk.last_block < block)
         };
-        self.ledger.manifests.get(*self.ledger.live.get(self.ledger.live.partition_point(is_before))?)
+        self.state.manifests.get(*self.state.live.get(self.state.live.partition_point(is_before))?)
     }
 
     /// Returns true if this chunk is one of the [live](Self::live) ones.
@@ -533,22 +547,22 @@ impl ManifestChain {
 
     /// Returns the chunk whose manifest has this number, if it is among [those that were read](Self::manifests).
     pub fn numbered(&self, sequence: u64) -> Option<&Manifest> {
-        self.ledger.numbered(sequence)
+        self.state.numbered(sequence)
     }
 
     /// Returns the row statistics of a chunk, if its manifest has them.
     pub fn summary(&self, chunk: &Manifest) -> Option<&Arc<Summary>> {
-        self.ledger.summaries.get(&chunk.path)
+        self.state.summaries.get(&chunk.path)
     }
 
     /// Returns the number of the current epoch, or 0 in a store without epochs.
     pub fn epoch(&self) -> u64 {
-        self.ledger.epoch()
+        self.state.epoch()
     }
 
     /// Returns the sequence number of the current epoch's marker, or 0.
     pub fn mark(&self) -> u64 {
-        self.ledger.start.as_ref().map_or(0, |start| start.mark)
+        self.state.start.as_ref().map_or(0, |start| start.mark)
     }
 }
 

@@ -10,23 +10,24 @@ use crate::manifest::{Manifest, digest_of, manifest_name};
 use crate::store::Store;
 
 /// The numbers of manifests that a checkpoint can have. Wherever a larger checkpoint starts, a smaller one starts too.
-pub(crate) const SIZES: [u64; 3] = [RUN, 16 * RUN, 256 * RUN];
-pub(crate) const RUN: u64 = 16;
+pub(crate) const CHECKPOINT_SIZES: [u64; 3] =
+    [CHECKPOINT_SIZE_MIN, 16 * CHECKPOINT_SIZE_MIN, 256 * CHECKPOINT_SIZE_MIN];
+pub(crate) const CHECKPOINT_SIZE_MIN: u64 = 16;
 
 /// The largest checkpoint. If one would be larger it is not written, and its manifests are read one by one.
 const BYTES_MAX: u64 = 64 << 20;
 
 /// A checkpoint is read if more than one in this many of its manifests is wanted.
-const WANTED_MIN: u64 = 16;
+const WANTED_ONE_IN: u64 = 16;
 
 /// A checkpoint of `size` manifests, the last of which has the number `end`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Run {
+pub(crate) struct Checkpoint {
     pub(crate) size: u64,
     pub(crate) end: u64,
 }
 
-impl Run {
+impl Checkpoint {
     fn name(self) -> String {
         format!("checkpoints/{}/{:020}.jsonl", self.size, self.end)
     }
@@ -62,7 +63,7 @@ impl Store {
         numbers: &[u64],
         take: &mut dyn FnMut(Manifest),
     ) -> Result<Option<u64>, Error> {
-        self.read_runs(numbers, &SIZES, take)
+        self.read_from_checkpoints(numbers, &CHECKPOINT_SIZES, take)
     }
 
     /// Reads all manifests, and passes each to `take`. At most one checkpoint is in memory at a time.
@@ -70,25 +71,25 @@ impl Store {
     /// # Errors
     /// Those of [`Store::manifest`].
     pub fn each_manifest(&self, take: &mut dyn FnMut(Manifest)) -> Result<(), Error> {
-        let longest = SIZES.into_iter().max().unwrap_or(1);
+        let largest = CHECKPOINT_SIZES.into_iter().max().unwrap_or(1);
         let mut first = 1;
         loop {
-            let run: Vec<u64> = (first..first + longest).collect();
-            if self.some_manifests(&run, take)?.is_some() {
+            let numbers: Vec<u64> = (first..first + largest).collect();
+            if self.some_manifests(&numbers, take)?.is_some() {
                 return Ok(());
             }
-            first += longest;
+            first += largest;
         }
     }
 
     /// Tries the checkpoints of the largest of `sizes`, and falls back to smaller ones and finally to single manifests.
-    fn read_runs(
+    fn read_from_checkpoints(
         &self,
         numbers: &[u64],
         sizes: &[u64],
         take: &mut dyn FnMut(Manifest),
     ) -> Result<Option<u64>, Error> {
-        let Some((size, shorter)) = sizes.split_last() else {
+        let Some((size, smaller)) = sizes.split_last() else {
             for number in numbers {
                 let Some(manifest) = self.manifest(*number)? else { return Ok(Some(*number)) };
                 take(manifest);
@@ -96,15 +97,16 @@ impl Store {
             return Ok(None);
         };
 
-        let run_of = |number: &u64| number.saturating_sub(1) / size;
-        for wanted in numbers.chunk_by(|one, next| run_of(one) == run_of(next)) {
-            let is_dense = wanted.len() as u64 > size / WANTED_MIN;
-            let run = Run { size: *size, end: (wanted.first().map_or(0, run_of) + 1) * size };
-            let read = if is_dense { self.read_run(run, wanted)? } else { None };
+        let checkpoint_of = |number: &u64| number.saturating_sub(1) / size;
+        for wanted in numbers.chunk_by(|one, next| checkpoint_of(one) == checkpoint_of(next)) {
+            let is_dense = wanted.len() as u64 > size / WANTED_ONE_IN;
+            let checkpoint =
+                Checkpoint { size: *size, end: (wanted.first().map_or(0, checkpoint_of) + 1) * size };
+            let read = if is_dense { self.read_from_checkpoint(checkpoint, wanted)? } else { None };
             match read {
                 Some(manifests) => manifests.into_iter().for_each(&mut *take),
                 None => {
-                    if let Some(missing) = self.read_runs(wanted, shorter, take)? {
+                    if let Some(missing) = self.read_from_checkpoints(wanted, smaller, take)? {
                         return Ok(Some(missing));
                     }
                 }
@@ -114,10 +116,15 @@ impl Store {
     }
 
     /// Returns the wanted manifests from a checkpoint, or `None` if it is missing or corrupt.
-    fn read_run(&self, run: Run, wanted: &[u64]) -> Result<Option<Vec<Manifest>>, Error> {
-        let Some(bytes) = run.read(self)? else { return Ok(None) };
-        let mut lines =
-            (run.end - run.size + 1..).zip(bytes.split_inclusive(|byte| *byte == b'\n')).peekable();
+    fn read_from_checkpoint(
+        &self,
+        checkpoint: Checkpoint,
+        wanted: &[u64],
+    ) -> Result<Option<Vec<Manifest>>, Error> {
+        let Some(bytes) = checkpoint.read(self)? else { return Ok(None) };
+        let mut lines = (checkpoint.end - checkpoint.size + 1..)
+            .zip(bytes.split_inclusive(|byte| *byte == b'\n'))
+            .peekable();
         let manifests = wanted.iter().map(|number| {
             let (_, line) = lines.find(|(at, _)| at == number)?;
             let manifest = Manifest::decode(&manifest_name(*number), line).ok()?;

@@ -4,8 +4,8 @@ use crate::chain::ManifestChain;
 use crate::epoch::{HINT, epoch_name};
 use crate::error::Error;
 use crate::manifest::{MANIFESTS, manifest_name, sequence_of};
-use crate::note::TIMELINES;
 use crate::store::Store;
+use crate::timeline_note::TIMELINES;
 
 /// How often the copy is retried because the chain has changed meanwhile.
 const RACES_MAX: usize = 64;
@@ -56,7 +56,7 @@ impl ManifestChain {
     /// deleted meanwhile.
     fn copy_entries(&self, to: &Store) -> Result<bool, Error> {
         let from = self.store();
-        let first_mark = self.ledger.start.as_ref().map_or(0, |start| start.first_mark);
+        let first_mark = self.state.start.as_ref().map_or(0, |start| start.first_mark);
         let copy = |name: &str| match from.place().get(name, u64::MAX)?.filter(|bytes| !bytes.is_empty()) {
             Some(bytes) => to.place().put(name, bytes).map(|()| true),
             None => Ok(false),

@@ -22,29 +22,29 @@ pub(crate) struct DiskPlace {
     /// The directory that is at the path now, for reads. It differs if a disk was mounted there after the store was
     /// opened.
     /// The lock is only held to check and clone it.
-    there: Mutex<Disk>,
+    current: Mutex<Disk>,
 }
 
 impl DiskPlace {
     pub(crate) fn new(disk: Disk) -> DiskPlace {
-        DiskPlace { there: Mutex::new(disk.clone()), disk }
+        DiskPlace { current: Mutex::new(disk.clone()), disk }
     }
 
     /// Returns the directory to read from.
-    fn there(&self) -> Disk {
-        let mut there = locked(&self.there);
-        if matches!(there.is_in_place(), Ok(false))
-            && let Ok(newer) = Disk::open_existing(there.root())
+    fn current(&self) -> Disk {
+        let mut current = locked(&self.current);
+        if matches!(current.is_in_place(), Ok(false))
+            && let Ok(newer) = Disk::open_existing(current.root())
         {
-            *there = newer;
+            *current = newer;
         }
-        there.clone()
+        current.clone()
     }
 
     /// Returns the directory to write to. Fails if another one has taken its path, because a write depends on what
     /// was read
     /// from the original.
-    fn own(&self) -> io::Result<&Disk> {
+    fn writable(&self) -> io::Result<&Disk> {
         if matches!(self.disk.is_in_place(), Ok(false)) {
             let root = self.disk.root().display();
             let what = format!(
@@ -57,15 +57,15 @@ impl DiskPlace {
 
     /// Creates an object's parent directory, and returns the disk to write to.
     fn prepare(&self, object: &Path) -> io::Result<&Disk> {
-        self.own()?.create_dir_all(object.parent().unwrap_or(Path::new("")))?;
+        self.writable()?.create_dir_all(object.parent().unwrap_or(Path::new("")))?;
         Ok(&self.disk)
     }
 
     /// Returns a file with its length.
     fn open(&self, name: &str, bytes_max: u64) -> Result<Option<(File, u64)>, Error> {
-        let opened = if_there(self.there().open_file(Path::new(name)));
-        let Some(file) = opened.map_err(|error| failed(&error))? else { return Ok(None) };
-        match file.len().map_err(|error| failed(&error))? {
+        let opened = if_there(self.current().open_file(Path::new(name)));
+        let Some(file) = opened.map_err(|error| store_error(&error))? else { return Ok(None) };
+        match file.len().map_err(|error| store_error(&error))? {
             len if len <= bytes_max => Ok(Some((file, len))),
             len => Err(Error::damaged(name, format!("{len} bytes exceed the limit of {bytes_max}"))),
         }
@@ -74,9 +74,9 @@ impl DiskPlace {
     /// Syncs the directory of an object that another writer has created. Its name may not be durable yet, and the
     /// next write must
     /// not depend on a name that a power failure can undo.
-    fn keep(&self, name: &str) -> Result<Created, Error> {
+    fn sync_existing(&self, name: &str) -> Result<Created, Error> {
         let directory = Path::new(name).parent().unwrap_or(Path::new(""));
-        self.disk.sync_dir(directory).map_err(|error| failed(&error))?;
+        self.disk.sync_dir(directory).map_err(|error| store_error(&error))?;
         Ok(Created::Before)
     }
 }
@@ -85,8 +85,10 @@ impl Place for DiskPlace {
     fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
         let path = Path::new(name);
         // Fleet workers overwrite files that are named after them, so a name that differs only in case must not match.
-        self.disk.ensure_exact_name(path).map_err(|error| failed(&error))?;
-        self.prepare(path).and_then(|disk| disk.publish_file(path, &bytes)).map_err(|error| failed(&error))
+        self.disk.ensure_exact_name(path).map_err(|error| store_error(&error))?;
+        self.prepare(path)
+            .and_then(|disk| disk.publish_file(path, &bytes))
+            .map_err(|error| store_error(&error))
     }
 
     fn put_pieces(
@@ -104,19 +106,21 @@ impl Place for DiskPlace {
             Ok(())
         };
         let path = Path::new(name);
-        self.prepare(path).and_then(|disk| disk.publish_written(path, write)).map_err(|error| failed(&error))
+        self.prepare(path)
+            .and_then(|disk| disk.publish_written(path, write))
+            .map_err(|error| store_error(&error))
     }
 
     fn put_new(&self, name: &str, bytes: Bytes) -> Result<Created, Error> {
         let path = Path::new(name);
         // `publish_new` decides. The check before it only saves writing the file.
-        if self.own().and_then(|disk| disk.stat(path)).is_ok() {
-            return self.keep(name);
+        if self.writable().and_then(|disk| disk.stat(path)).is_ok() {
+            return self.sync_existing(name);
         }
         match self.prepare(path).and_then(|disk| disk.publish_new(path, &bytes)) {
             Ok(()) => Ok(Created::Now),
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => self.keep(name),
-            Err(error) => Err(failed(&error)),
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => self.sync_existing(name),
+            Err(error) => Err(store_error(&error)),
         }
     }
 
@@ -140,7 +144,8 @@ impl Place for DiskPlace {
     }
 
     fn list(&self, directory: &str, after: &str) -> Result<Vec<String>, Error> {
-        let entries = if_there(self.there().list(Path::new(directory))).map_err(|error| failed(&error))?;
+        let entries =
+            if_there(self.current().list(Path::new(directory))).map_err(|error| store_error(&error))?;
         let files = entries
             .unwrap_or_default()
             .into_iter()
@@ -150,21 +155,22 @@ impl Place for DiskPlace {
     }
 
     fn list_dated(&self, directory: &str) -> Result<Vec<Dated>, Error> {
-        let there = self.there();
+        let current = self.current();
         let dated = |name: String| {
-            let stat = there.stat(&Path::new(directory).join(&name));
+            let stat = current.stat(&Path::new(directory).join(&name));
             (name, stat.ok().and_then(|stat| stat.modified))
         };
         Ok(self.list(directory, "")?.into_iter().map(dated).collect())
     }
 
     fn remove(&self, name: &str) -> Result<(), Error> {
-        let removed = self.own().and_then(|disk| disk.remove_file(Path::new(name)));
-        if_there(removed).map(drop).map_err(|error| failed(&error))
+        let removed = self.writable().and_then(|disk| disk.remove_file(Path::new(name)));
+        if_there(removed).map(drop).map_err(|error| store_error(&error))
     }
 
     fn folders(&self, directory: &str) -> Result<Vec<String>, Error> {
-        let entries = if_there(self.there().list(Path::new(directory))).map_err(|error| failed(&error))?;
+        let entries =
+            if_there(self.current().list(Path::new(directory))).map_err(|error| store_error(&error))?;
         let folders = entries.unwrap_or_default().into_iter().filter(|entry| entry.kind == Kind::Dir);
         Ok(folders.filter_map(|entry| entry.name.into_string().ok()).collect())
     }
@@ -175,24 +181,24 @@ impl Place for DiskPlace {
 
     fn remove_own(&self, directory: &str, names: OwnNames) -> Result<(), Error> {
         let directory = Path::new(directory);
-        let removed = self.own().and_then(|disk| {
+        let removed = self.writable().and_then(|disk| {
             if !disk.remove_own(directory, names)? && !disk.try_sync_all()? {
                 disk.sync_tree(directory)?;
             }
             // A power failure must not bring the directory back after its name was reused.
             if_there(disk.sync_dir(directory.parent().unwrap_or(Path::new(""))))
         });
-        removed.map(drop).map_err(|error| failed(&error))
+        removed.map(drop).map_err(|error| store_error(&error))
     }
 }
 
 fn read(file: &File, part: Range<u64>) -> Result<Bytes, Error> {
     let mut bytes = vec![0; usize::try_from(part.end.saturating_sub(part.start)).unwrap_or(usize::MAX)];
-    file.read_exact_at(&mut bytes, part.start).map_err(|error| failed(&error))?;
+    file.read_exact_at(&mut bytes, part.start).map_err(|error| store_error(&error))?;
     Ok(bytes.into())
 }
 
-fn failed(error: &io::Error) -> Error {
+fn store_error(error: &io::Error) -> Error {
     let is_transient = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
     Error::Store { what: error.to_string(), is_transient }
 }

@@ -10,10 +10,10 @@ use crate::summary::Summary;
 
 /// The version of a marker. A marker has exactly the keys of version 1, so that earlier releases reject it by its
 /// version.
-const MARK_VERSION: u32 = 3;
+const MARKER_VERSION: u32 = 3;
 /// The version of a marker that reverts chunks.
-const UNDOING_VERSION: u32 = 4;
-const MARK_PATH: &str = "epochs/";
+const REVERT_MARKER_VERSION: u32 = 4;
+const MARKER_PATH_PREFIX: &str = "epochs/";
 
 /// The summary is stored just before the version, which is the last key.
 const SUMMARY_KEY: &str = ",\"summary\":";
@@ -22,18 +22,18 @@ const VERSION_KEY: &str = ",\"version\":";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Entry {
     Chunk(Box<Manifest>, Option<Summary>),
-    Mark(Mark),
+    Marker(EpochMarker),
 }
 
 /// Starts an epoch. After it, the chain only accepts chunks whose directory names have this epoch's number.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Mark {
+pub(crate) struct EpochMarker {
     pub(crate) dataset: String,
     pub(crate) epoch: u64,
     /// The ids of the chunks that leave the dataset, because they have expired or are lost.
     pub(crate) drops: Vec<String>,
     /// Whether the dropped chunks are reverted, so that the chunks which they replaced become live again.
-    pub(crate) undoes: bool,
+    pub(crate) is_revert: bool,
     pub(crate) previous: Option<String>,
     pub(crate) sequence: u64,
 }
@@ -52,7 +52,7 @@ impl Entry {
             Err(error) => {
                 // A later version may have other keys, so only the version can tell whether this is corruption.
                 if let Ok(VersionProbe { version }) = serde_json::from_slice(bytes)
-                    && ![MARK_VERSION, UNDOING_VERSION].contains(&version)
+                    && ![MARKER_VERSION, REVERT_MARKER_VERSION].contains(&version)
                 {
                     ensure_chunk_version(version)?;
                 }
@@ -60,12 +60,14 @@ impl Entry {
             }
         };
 
-        let epoch = manifest.path.strip_prefix(MARK_PATH).and_then(|number| number.parse().ok());
-        let entry = match epoch.filter(|_| [MARK_VERSION, UNDOING_VERSION].contains(&manifest.version)) {
+        let epoch = manifest.path.strip_prefix(MARKER_PATH_PREFIX).and_then(|number| number.parse().ok());
+        let entry = match epoch
+            .filter(|_| [MARKER_VERSION, REVERT_MARKER_VERSION].contains(&manifest.version))
+        {
             Some(epoch) => {
                 let Manifest { dataset, replaces, previous, sequence, version, .. } = manifest;
-                let undoes = version == UNDOING_VERSION;
-                Entry::Mark(Mark { dataset, epoch, drops: replaces, undoes, previous, sequence })
+                let is_revert = version == REVERT_MARKER_VERSION;
+                Entry::Marker(EpochMarker { dataset, epoch, drops: replaces, is_revert, previous, sequence })
             }
             None => {
                 manifest.validate()?;
@@ -73,7 +75,7 @@ impl Entry {
             }
         };
 
-        if entry.encode_keys() == bytes && (entry.gets_checksum() || bytes.len() == stored.len()) {
+        if entry.encode_without_checksum() == bytes && (entry.has_checksum() || bytes.len() == stored.len()) {
             Ok(entry)
         } else {
             Err(DecodeError::Corrupt("it is not in canonical form".to_owned()))
@@ -81,20 +83,20 @@ impl Entry {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let bytes = self.encode_keys();
-        if self.gets_checksum() { checksum::add(&bytes) } else { bytes }
+        let bytes = self.encode_without_checksum();
+        if self.has_checksum() { checksum::add(&bytes) } else { bytes }
     }
 
     /// Only chunks after the first marker get a checksum, because earlier releases read up to that marker, and reject
     /// unknown
     /// keys. A marker needs none, because the chain validates each of its values.
-    fn gets_checksum(&self) -> bool {
+    fn has_checksum(&self) -> bool {
         matches!(self, Entry::Chunk(chunk, _) if split_epoch(&chunk.path).is_some_and(|(_, epoch)| epoch > 0))
     }
 
-    fn encode_keys(&self) -> Vec<u8> {
+    fn encode_without_checksum(&self) -> Vec<u8> {
         match self {
-            Entry::Mark(mark) => mark.as_manifest().encode(),
+            Entry::Marker(marker) => marker.as_manifest().encode(),
             Entry::Chunk(manifest, None) => manifest.encode(),
             Entry::Chunk(manifest, Some(summary)) => {
                 let mut bytes = manifest.encode();
@@ -116,12 +118,12 @@ impl Entry {
     pub(crate) fn link(&self) -> (u64, Option<&str>, &str) {
         match self {
             Entry::Chunk(chunk, _) => (chunk.sequence, chunk.previous.as_deref(), &chunk.dataset),
-            Entry::Mark(mark) => (mark.sequence, mark.previous.as_deref(), &mark.dataset),
+            Entry::Marker(marker) => (marker.sequence, marker.previous.as_deref(), &marker.dataset),
         }
     }
 }
 
-impl Mark {
+impl EpochMarker {
     fn as_manifest(&self) -> Manifest {
         Manifest {
             chunk: String::new(),
@@ -134,24 +136,24 @@ impl Mark {
             last_hash: None,
             last_record: String::new(),
             last_transid: 0,
-            path: format!("{MARK_PATH}{}", self.epoch),
+            path: format!("{MARKER_PATH_PREFIX}{}", self.epoch),
             previous: self.previous.clone(),
             replaces: self.drops.clone(),
             sequence: self.sequence,
-            version: if self.undoes { UNDOING_VERSION } else { MARK_VERSION },
+            version: if self.is_revert { REVERT_MARKER_VERSION } else { MARKER_VERSION },
         }
     }
 }
 
 fn parse(bytes: &[u8]) -> serde_json::Result<(Manifest, Option<Summary>)> {
-    match without_summary(bytes) {
+    match split_summary(bytes) {
         Some((rest, summary)) => Ok((serde_json::from_str(&rest)?, Some(serde_json::from_str(summary)?))),
         None => Ok((serde_json::from_slice(bytes)?, None)),
     }
 }
 
 /// Splits the summary off a manifest, if it has one. `Manifest` cannot get a field for it, because it is released.
-fn without_summary(bytes: &[u8]) -> Option<(String, &str)> {
+fn split_summary(bytes: &[u8]) -> Option<(String, &str)> {
     let (rest, version) = str::from_utf8(bytes).ok()?.rsplit_once(VERSION_KEY)?;
     // Without a summary, the sequence number comes before the version.
     let (start, summary) = rest.ends_with('}').then(|| rest.rsplit_once(SUMMARY_KEY))??;
@@ -186,16 +188,16 @@ mod tests {
     #[test]
     fn a_mark_has_the_keys_of_a_manifest_and_is_no_chunk() {
         let previous = Some("0".repeat(64));
-        let mark = Entry::Mark(Mark {
+        let marker = Entry::Marker(EpochMarker {
             dataset: "d".to_owned(),
             epoch: 7,
             drops: Vec::new(),
-            undoes: false,
+            is_revert: false,
             previous,
             sequence: 2,
         });
-        assert_eq!(Entry::decode("m", &mark.encode()).unwrap(), mark);
-        assert_eq!(serde_json::from_slice::<Manifest>(&mark.encode()).unwrap().version, 3);
-        assert!(Manifest::decode("m", &mark.encode()).unwrap_err().to_string().contains("starts epoch 7"));
+        assert_eq!(Entry::decode("m", &marker.encode()).unwrap(), marker);
+        assert_eq!(serde_json::from_slice::<Manifest>(&marker.encode()).unwrap().version, 3);
+        assert!(Manifest::decode("m", &marker.encode()).unwrap_err().to_string().contains("starts epoch 7"));
     }
 }

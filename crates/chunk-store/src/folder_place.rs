@@ -11,7 +11,7 @@ use crate::place::{Created, Dated, Place};
 
 #[derive(Debug)]
 pub(crate) struct FolderPlace {
-    pub(crate) whole: Arc<dyn Place>,
+    pub(crate) parent: Arc<dyn Place>,
     /// The folder's path, without a leading or trailing slash.
     pub(crate) folder: String,
 }
@@ -24,7 +24,7 @@ impl FolderPlace {
 
 impl Place for FolderPlace {
     fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
-        self.whole.put(&self.name(name), bytes)
+        self.parent.put(&self.name(name), bytes)
     }
 
     fn put_pieces(
@@ -32,46 +32,46 @@ impl Place for FolderPlace {
         name: &str,
         pieces: &mut dyn Iterator<Item = io::Result<Bytes>>,
     ) -> Result<(), Error> {
-        self.whole.put_pieces(&self.name(name), pieces)
+        self.parent.put_pieces(&self.name(name), pieces)
     }
 
     fn put_new(&self, name: &str, bytes: Bytes) -> Result<Created, Error> {
-        self.whole.put_new(&self.name(name), bytes)
+        self.parent.put_new(&self.name(name), bytes)
     }
 
     fn get(&self, name: &str, bytes_max: u64) -> Result<Option<Bytes>, Error> {
-        self.whole.get(&self.name(name), bytes_max)
+        self.parent.get(&self.name(name), bytes_max)
     }
 
     fn get_pieces(&self, name: &str, bytes_max: u64, take: &mut dyn FnMut(&[u8])) -> Result<bool, Error> {
-        self.whole.get_pieces(&self.name(name), bytes_max, take)
+        self.parent.get_pieces(&self.name(name), bytes_max, take)
     }
 
     fn get_part(&self, name: &str, part: Range<u64>) -> Result<Option<Bytes>, Error> {
-        self.whole.get_part(&self.name(name), part)
+        self.parent.get_part(&self.name(name), part)
     }
 
     fn list(&self, directory: &str, after: &str) -> Result<Vec<String>, Error> {
-        self.whole.list(&self.name(directory), after)
+        self.parent.list(&self.name(directory), after)
     }
 
     fn list_dated(&self, directory: &str) -> Result<Vec<Dated>, Error> {
-        self.whole.list_dated(&self.name(directory))
+        self.parent.list_dated(&self.name(directory))
     }
 
     fn remove(&self, name: &str) -> Result<(), Error> {
-        self.whole.remove(&self.name(name))
+        self.parent.remove(&self.name(name))
     }
 
     fn folders(&self, directory: &str) -> Result<Vec<String>, Error> {
-        self.whole.folders(&self.name(directory))
+        self.parent.folders(&self.name(directory))
     }
 
     fn remove_own(&self, directory: &str, names: host::OwnNames) -> Result<(), Error> {
-        self.whole.remove_own(&self.name(directory), names)
+        self.parent.remove_own(&self.name(directory), names)
     }
 
     fn remove_folder(&self, directory: &str) -> Result<(), Error> {
-        self.whole.remove_folder(&self.name(directory))
+        self.parent.remove_folder(&self.name(directory))
     }
 }

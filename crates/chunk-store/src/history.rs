@@ -40,10 +40,11 @@ pub(crate) struct Timelines<'a> {
 
 impl Timelines<'_> {
     /// Returns the records of each timeline that has any.
-    fn runs(self) -> impl Iterator<Item = (u64, u64, u64)> {
+    fn spans(self) -> impl Iterator<Item = (u64, u64, u64)> {
         let ends = self.starts.iter().skip(1).map(|start| start.id).chain([self.next]);
-        let runs = self.starts.iter().zip(ends).map(move |(start, end)| (start, end.min(self.next)));
-        runs.filter(|(start, end)| start.id < *end)
+        let spans = self.starts.iter().zip(ends).map(move |(start, end)| (start, end.min(self.next)));
+        spans
+            .filter(|(start, end)| start.id < *end)
             .map(|(start, end)| (start.timeline(), start.id.get(), end.get() - 1))
     }
 }
@@ -60,12 +61,12 @@ impl History {
     /// records of any other log.
     pub(crate) fn with(&self, log: Timelines<'_>, is_only_log: bool) -> History {
         let mut sealed = self.sealed.clone();
-        for (timeline, _, last) in log.runs() {
+        for (timeline, _, last) in log.spans() {
             let known = sealed.entry(timeline).or_default();
             *known = last.max(*known);
         }
 
-        let of_log = match log.runs().next() {
+        let of_log = match log.spans().next() {
             Some((_, 1, _)) => 1,
             // The first records are older than all timelines that the log remembers.
             Some((timeline, ..)) => timeline,
@@ -97,7 +98,7 @@ impl History {
 
     /// Returns the id in a log before which all records are known to be sealed.
     pub(crate) fn sealed_before(&self, log: Timelines<'_>) -> TransId {
-        let last = log.runs().filter_map(|(timeline, _, last)| Some(last.min(*self.sealed.get(&timeline)?)));
+        let last = log.spans().filter_map(|(timeline, _, last)| Some(last.min(*self.sealed.get(&timeline)?)));
         TransId::after(last.max().and_then(TransId::new))
     }
 
@@ -106,9 +107,9 @@ impl History {
     pub(crate) fn first_unsealed(&self, log: Timelines<'_>) -> Option<TransId> {
         let first = self.sealed_before(log);
         let is_known = |timeline: u64| timeline >= self.known_from || self.sealed.contains_key(&timeline);
-        let mut runs = log.runs();
-        let run = runs.find(|(_, begin, last)| (*begin..=*last).contains(&first.get()));
-        (first == log.next || run.is_some_and(|(timeline, ..)| is_known(timeline))).then_some(first)
+        let mut spans = log.spans();
+        let span = spans.find(|(_, begin, last)| (*begin..=*last).contains(&first.get()));
+        (first == log.next || span.is_some_and(|(timeline, ..)| is_known(timeline))).then_some(first)
     }
 }
 

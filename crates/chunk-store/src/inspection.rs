@@ -7,11 +7,11 @@ use crate::entry::Entry;
 use crate::epoch::EPOCHS;
 use crate::error::Error;
 use crate::manifest::{MANIFEST_BYTES_MAX, MANIFESTS, Manifest, manifest_name, sequence_of};
-use crate::note::Note;
 use crate::origin::Origin;
 use crate::place::Created;
 use crate::salvage::Salvage;
 use crate::store::Store;
+use crate::timeline_note::TimelineNote;
 
 /// An object of a store that is missing or corrupt.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -126,7 +126,7 @@ pub fn inspect(store: &Store, problems: &mut Problems) -> Result<Inspection, Err
 
     if problems.note(refreshed)?.is_some() {
         problems.note(Origin::of(&mut chain).and_then(|origin| origin.expect_whole()))?;
-        problems.note(chain.head().map_or(Ok(()), |head| Note::expect_intact(store, head)))?;
+        problems.note(chain.head().map_or(Ok(()), |head| TimelineNote::ensure_intact(store, head)))?;
     }
 
     let replaced: HashSet<&String> = later.iter().flat_map(|chunk| &chunk.replaces).collect();
@@ -155,11 +155,12 @@ pub fn repair(store: &Store, begun: Begun) -> Result<Option<String>, Error> {
     let mut chain = ManifestChain::of(store);
     let damage = match chain.refresh() {
         Err(damage @ Error::Damaged { .. }) => damage,
-        whole => return whole.map(|()| None),
+        intact => return intact.map(|()| None),
     };
 
     let sequence = chain.next_sequence();
-    let lost_race = store.manifest(sequence)?.filter(|manifest| chain.ledger.has_lost_race(manifest));
+    let lost_race =
+        store.manifest(sequence)?.filter(|manifest| chain.state.is_lost_compaction_race(manifest));
     let after = store.place().list(MANIFESTS, &format!("{sequence:020}.json"))?;
     let is_last = !after.iter().any(|name| sequence_of(name).is_some());
     let Some(manifest) = lost_race.filter(|_| is_last) else { return Err(damage) };

@@ -25,9 +25,8 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-mod answer;
-mod background;
 mod chain;
+mod chain_state;
 mod checkpoint;
 pub mod checksum;
 mod copy;
@@ -36,41 +35,42 @@ mod disk_place;
 mod entry;
 mod epoch;
 mod error;
+mod failure_kind;
 mod folder_place;
+mod garbage_collection;
 mod history;
-mod insistence;
 mod inspection;
-mod ledger;
+mod log_identity;
 mod manifest;
-mod note;
 mod operation;
 mod origin;
+mod outage_retry;
 mod place;
 mod reach;
 mod remote_place;
-mod removal;
 mod roles;
 mod salvage;
-mod same_log;
+mod shared_runtime;
 mod store;
 mod summary;
 mod throttling;
+mod timeline_note;
 mod timeouts;
 
-pub use background::spawn_store_work;
 pub use chain::ManifestChain;
 pub use epoch::Epoch;
 pub use error::{Error, Halt};
-pub use insistence::Insisting;
 pub use inspection::{Begun, Inspection, Problem, Problems, inspect, repair};
+pub use log_identity::{compare_log, is_given_up, record_digest};
 pub use manifest::{ChunkId, FileEntry, FileKind, Manifest, chunk_folder};
 /// The library whose clients [`Store::of_client`] takes.
 pub use object_store;
 pub use origin::{Join, Origin};
+pub use outage_retry::Insisting;
 pub use place::{Copies, Created, Dated, Place, ReadBack};
 pub use reach::Reach;
 pub use roles::{Role, is_relay, is_sealer, open_consumer, register, slowest_relay};
 pub use salvage::Salvage;
-pub use same_log::{compare_log, is_given_up, record_digest};
+pub use shared_runtime::spawn_store_work;
 pub use store::{Checked, Store, missing_dir};
 pub use summary::{ColumnRange, Summary};

@@ -129,7 +129,7 @@ impl Manifest {
     pub fn decode(name: &str, bytes: &[u8]) -> Result<Manifest, Error> {
         match Entry::decode(name, bytes)? {
             Entry::Chunk(manifest, _) => Ok(*manifest),
-            Entry::Mark(mark) => {
+            Entry::Marker(mark) => {
                 let what = format!(
                     "it starts epoch {} and has no chunk: read this store through its manifest chain",
                     mark.epoch

@@ -10,16 +10,16 @@ use rtrans::{Likeness, Place, Reader, TransId};
 use crate::chain::ManifestChain;
 use crate::error::{Error, Halt};
 use crate::history::{History, Timelines};
+use crate::log_identity::{has_last_record, has_record, record_digest};
 use crate::manifest::{Manifest, manifest_name};
-use crate::note::{Note, TIMELINES};
-use crate::same_log::{has_last_record, has_record, record_digest};
 use crate::store::Store;
+use crate::timeline_note::{TIMELINES, TimelineNote};
 
 /// How often the store is read again because a sealer has added a chunk in the meantime.
 const RACES_MAX: usize = 64;
 
 /// How many notes of other chunks are checked for evidence of a missing manifest.
-const STRAYS_MAX: usize = 64;
+const OTHER_NOTES_MAX: usize = 64;
 
 /// The timeline notes of the last sealed chunk. Chunks of the first releases have none.
 #[derive(Clone, Debug, Default)]
@@ -29,11 +29,11 @@ pub struct Origin {
     /// The id of the chunk that was the last one then.
     head: Option<String>,
     /// The notes with their names.
-    notes: Vec<(String, Note)>,
+    notes: Vec<(String, TimelineNote)>,
     /// The sequence number of a manifest that was written, but no longer exists.
     missing: Option<u64>,
     /// The names of the notes that existed when the missing manifest was detected.
-    strays: Vec<String>,
+    evidence_notes: Vec<String>,
 }
 
 /// How a log relates to the sealed records.
@@ -58,7 +58,9 @@ impl Origin {
             let mut origin = Origin { is_read: true, head: id_of(head), ..Origin::default() };
             for (name, head) in names.iter().filter_map(|name| Some((name, head?))) {
                 if name.starts_with(&head.last_record) {
-                    origin.notes.extend(Note::read(store, name, head)?.map(|note| (name.clone(), note)));
+                    origin
+                        .notes
+                        .extend(TimelineNote::read(store, name, head)?.map(|note| (name.clone(), note)));
                 }
             }
 
@@ -69,13 +71,13 @@ impl Origin {
             }
             if id_of(chain.head()) == origin.head && origin.notes.is_empty() {
                 origin.missing = missing_manifest(chain, &names)?;
-                origin.strays = origin.missing.map_or_else(Vec::new, |_| names);
+                origin.evidence_notes = origin.missing.map_or_else(Vec::new, |_| names);
             }
             if id_of(chain.head()) == origin.head {
                 return Ok(origin);
             }
         }
-        Err(overtaken())
+        Err(too_many_races())
     }
 
     /// Returns whether these are the notes of the chain's last chunk, so that they need not be read again.
@@ -111,7 +113,7 @@ impl Origin {
     /// # Errors
     /// [`Error::Store`].
     pub fn forget_missing(&self, store: &Store) -> Result<(), Error> {
-        let mut notes = self.strays.iter().filter(|name| host::OwnNames(&["%-#*"]).has_file(name));
+        let mut notes = self.evidence_notes.iter().filter(|name| host::OwnNames(&["%-#*"]).has_file(name));
         notes.try_for_each(|name| store.place().remove(&format!("{TIMELINES}/{name}")))
     }
 
@@ -153,7 +155,7 @@ impl Origin {
                 joined => joined.map(Join::At),
             };
         }
-        Err(overtaken())
+        Err(too_many_races())
     }
 
     /// Returns the record of a log that follows the last chunk, without a request to the store. This works even
@@ -165,11 +167,11 @@ impl Origin {
         let sealed = TransId::new(head.last_transid).unwrap_or(TransId::FIRST);
         // A sealer that lost a race leaves its note behind, and its chunk may end with an equal record. So the notes of
         // other chunks are only used if the head has none of its own.
-        let is_own = |note: &Note| note.chunk == head.chunk && !note.is_continuation;
+        let is_own = |note: &TimelineNote| note.chunk == head.chunk && !note.is_continuation;
         let has_own = self.notes().any(is_own);
         let mut found = None;
         for note in self.notes().filter(|note| note.chunk == head.chunk || !has_own) {
-            if found < Some(note.next()) && fits(note, head, log)? {
+            if found < Some(note.next()) && matches_log(note, head, log)? {
                 found = Some(note.next());
             }
         }
@@ -194,9 +196,9 @@ impl Origin {
         }
 
         let timelines = Timelines { starts: &log.timelines(), next: last.id.next() };
-        let note = Note {
+        let note = TimelineNote {
             chunk: chunk.chunk.clone(),
-            follows_another: !self.notes.is_empty(),
+            previous_has_note: !self.notes.is_empty(),
             history: self.history().with(timelines, has_same_ids),
             is_continuation: false,
             next: last.id.next().get(),
@@ -239,7 +241,7 @@ impl Origin {
         let timeline = log.place(next).timeline();
         let witness = if timeline == 0 { witness(log, next)? } else { None };
         let note = self.continuation(head, Timelines { starts: &log.timelines(), next }, timeline);
-        Note { witness, ..note }.write(store, head).map(drop)
+        TimelineNote { witness, ..note }.write(store, head).map(drop)
     }
 
     /// Declares that a log which is behind the store will get the missing ids on a new `timeline`. They count as
@@ -261,10 +263,10 @@ impl Origin {
         self.continuation(head, Timelines { starts: &starts, next }, timeline).write(store, head).map(drop)
     }
 
-    fn continuation(&self, head: &Manifest, log: Timelines<'_>, timeline: u64) -> Note {
-        Note {
+    fn continuation(&self, head: &Manifest, log: Timelines<'_>, timeline: u64) -> TimelineNote {
+        TimelineNote {
             chunk: head.chunk.clone(),
-            follows_another: false,
+            previous_has_note: false,
             history: self.history().with(log, false),
             is_continuation: true,
             next: log.next.get(),
@@ -287,12 +289,12 @@ impl Origin {
         self.notes.iter().try_for_each(|(name, _)| store.place().remove(&format!("{TIMELINES}/{name}")))
     }
 
-    fn notes(&self) -> impl Iterator<Item = &Note> {
+    fn notes(&self) -> impl Iterator<Item = &TimelineNote> {
         self.notes.iter().map(|(_, note)| note)
     }
 
     fn history(&self) -> History {
-        let is_own = |note: &Note| Some(&note.chunk) == self.head.as_ref();
+        let is_own = |note: &TimelineNote| Some(&note.chunk) == self.head.as_ref();
         let has_own = self.notes().any(|note| is_own(note) && !note.is_continuation);
         let notes = self.notes().filter(|note| is_own(note) || !has_own);
         notes.fold(History::default(), |all, note| all.merge(&note.history))
@@ -300,7 +302,7 @@ impl Origin {
 }
 
 /// Returns true if a log is the one that a note describes.
-fn fits(note: &Note, head: &Manifest, log: &Reader) -> Result<bool, Error> {
+fn matches_log(note: &TimelineNote, head: &Manifest, log: &Reader) -> Result<bool, Error> {
     let last = note.next().previous();
     let likeness = log.look(Place::new(last.unwrap_or(TransId::FIRST), note.timeline))?;
     let has_timeline = match likeness {
@@ -342,10 +344,10 @@ fn witness(log: &Reader, next: TransId) -> Result<Option<(u64, String)>, Error> 
 /// Returns the next sequence number, if a note proves that this manifest was written. Call it if the head has no note.
 fn missing_manifest(chain: &mut ManifestChain, names: &[String]) -> Result<Option<u64>, Error> {
     let next = chain.next_sequence();
-    for name in names.iter().take(STRAYS_MAX) {
+    for name in names.iter().take(OTHER_NOTES_MAX) {
         let was_written =
-            |note: Note| note.sequence > next || (note.sequence == next && note.follows_another);
-        if Note::read_any(chain.store(), name)?.is_some_and(was_written) {
+            |note: TimelineNote| note.sequence > next || (note.sequence == next && note.previous_has_note);
+        if TimelineNote::read_any(chain.store(), name)?.is_some_and(was_written) {
             // The note may be newer than the chain.
             return Ok(chain.refresh().map(|()| chain.next_sequence() == next)?.then_some(next));
         }
@@ -357,7 +359,7 @@ fn id_of(chunk: Option<&Manifest>) -> Option<String> {
     chunk.map(|chunk| chunk.chunk.clone())
 }
 
-fn overtaken() -> Error {
+fn too_many_races() -> Error {
     let what = "comparing the log with the store: a sealer kept adding chunks".to_owned();
     Error::Store { what, is_transient: true }
 }

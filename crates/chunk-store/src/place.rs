@@ -12,9 +12,9 @@ use crate::manifest::Manifest;
 
 /// A backend that is always empty and read-only.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Nowhere;
+pub(crate) struct EmptyPlace;
 
-impl Place for Nowhere {
+impl Place for EmptyPlace {
     fn put(&self, name: &str, _: Bytes) -> Result<(), Error> {
         Err(Error::Store {
             what: format!("write {name}: the store was opened read-only"),

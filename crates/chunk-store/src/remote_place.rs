@@ -16,19 +16,19 @@ use object_store::{
 };
 use url::Url;
 
-use crate::answer::{Answer, is_outage};
-use crate::background::Background;
 use crate::error::Error;
-use crate::insistence::Insistence;
+use crate::failure_kind::{FailureKind, is_outage};
 use crate::operation::Operation;
+use crate::outage_retry::OutageRetry;
 use crate::place::{Created, Dated, Place};
 use crate::reach::Reach;
+use crate::shared_runtime::SharedRuntime;
 use crate::throttling::Throttling;
 use crate::timeouts::{DEFAULT_TIMEOUT, Outcome, Timeouts};
 
 /// How often and how long the client library retries a request. After that, the sealer backs off and tries again.
-const TRIES_MAX: usize = 4;
-const TRYING_MAX: Duration = Duration::from_mins(1);
+const CLIENT_RETRIES_MAX: usize = 4;
+const CLIENT_RETRY_TIMEOUT: Duration = Duration::from_mins(1);
 /// How often a request is sent if its connection is lost. A server may have closed all idle connections, and each
 /// attempt
 /// discards only one of them.
@@ -39,7 +39,7 @@ const CONFLICT_PAUSE: Duration = Duration::from_millis(25);
 /// How often a folder is emptied before its objects count as undeletable.
 const SWEEPS_MAX: usize = 3;
 /// An object up to this size is read in one piece. It is also the size of a range request that resumes a download.
-const WHOLE_BYTES_MAX: u64 = 4 << 20;
+const PIECE_BYTES_MAX: u64 = 4 << 20;
 /// A listing stops at this many names. Loghold never writes so many into one directory.
 const NAMES_MAX: usize = 10_000_000;
 
@@ -50,9 +50,9 @@ pub(crate) struct RemotePlace {
     /// The scheme of the URL, if the client was opened from it. `None` if the caller supplied the client.
     scheme: Option<String>,
     timeouts: Timeouts,
-    insistence: Insistence,
+    outage_retry: OutageRetry,
     /// Runs the requests, while the calling thread waits.
-    runtime: Background,
+    runtime: SharedRuntime,
 }
 
 impl fmt::Debug for RemotePlace {
@@ -66,18 +66,18 @@ impl RemotePlace {
         url: &Url,
         settings: &Settings,
         reach: &Reach,
-        insistence: Insistence,
+        outage_retry: OutageRetry,
     ) -> Result<RemotePlace, Error> {
-        let mut shown = url.clone();
-        let _has_none = shown.set_password(None);
-        let wrong = |what: &str| Error::plan("store", format!("{shown}: {what}"));
+        let mut redacted = url.clone();
+        let _has_none = redacted.set_password(None);
+        let invalid = |what: &str| Error::plan("store", format!("{redacted}: {what}"));
         if !buckets::SCHEMES.contains(&url.scheme()) {
-            return Err(wrong("the scheme must be one of file, s3, gs, az"));
+            return Err(invalid("the scheme must be one of file, s3, gs, az"));
         }
         let bucket = url.host_str().unwrap_or_default();
         let is_plain = url.username().is_empty() && url.password().is_none() && url.port().is_none();
         if bucket.is_empty() || !is_plain || url.query().is_some() || url.fragment().is_some() {
-            return Err(wrong(
+            return Err(invalid(
                 "not of the form SCHEME://BUCKET/PREFIX (the environment sets endpoint and account)",
             ));
         }
@@ -86,31 +86,31 @@ impl RemotePlace {
             read_timeout: None,
             endpoint: reach.endpoint.clone(),
             retry: RetryConfig {
-                max_retries: TRIES_MAX,
-                retry_timeout: TRYING_MAX,
+                max_retries: CLIENT_RETRIES_MAX,
+                retry_timeout: CLIENT_RETRY_TIMEOUT,
                 ..RetryConfig::default()
             },
-            connector: BucketConnector::from_pem_files(&reach.ca_files).map_err(|reason| wrong(&reason))?,
+            connector: BucketConnector::from_pem_files(&reach.ca_files).map_err(|reason| invalid(&reason))?,
         };
         let store = settings.open(url.scheme(), bucket, access);
-        let place = RemotePlace::of(store.map_err(|error| wrong(&error.to_string()))?, url)?;
+        let place = RemotePlace::of(store.map_err(|error| invalid(&error.to_string()))?, url)?;
         let timeouts = Timeouts::new(reach.answer_max.unwrap_or(DEFAULT_TIMEOUT));
-        Ok(RemotePlace { scheme: Some(url.scheme().to_owned()), timeouts, insistence, ..place })
+        Ok(RemotePlace { scheme: Some(url.scheme().to_owned()), timeouts, outage_retry, ..place })
     }
 
     /// Returns the backend below the path of a URL, with an existing client.
     pub(crate) fn of(store: Arc<dyn ObjectStore>, url: &Url) -> Result<RemotePlace, Error> {
         let prefix = Path::from_url_path(url.path())
             .map_err(|_| Error::plan("store", format!("{url}: the prefix is not a plain path")))?;
-        let failed =
+        let store_error =
             |error| Error::Store { what: format!("starting a runtime: {error}"), is_transient: false };
         Ok(RemotePlace {
             store,
             prefix,
             scheme: None,
             timeouts: Timeouts::new(DEFAULT_TIMEOUT),
-            insistence: Insistence::default(),
-            runtime: Background::shared().map_err(failed)?,
+            outage_retry: OutageRetry::default(),
+            runtime: SharedRuntime::shared().map_err(store_error)?,
         })
     }
 
@@ -138,37 +138,39 @@ impl RemotePlace {
         };
 
         let mut names = self
-            .ask(Operation::List, list)
-            .map_err(|error| self.failed(Operation::List, ("list", directory.as_ref()), &error))?;
+            .request(Operation::List, list)
+            .map_err(|error| self.store_error(Operation::List, ("list", directory.as_ref()), &error))?;
         // Some servers do not sort, and some ignore the offset.
         names.retain(|(name, _)| name.as_str() > after);
         names.sort_unstable();
         Ok(names)
     }
 
-    fn ask<T: Send, F: Future<Output = object_store::Result<T>> + Send>(
+    fn request<T: Send, F: Future<Output = object_store::Result<T>> + Send>(
         &self,
         operation: Operation,
         request: impl Fn(Progress) -> F + Sync,
     ) -> object_store::Result<T> {
-        self.ask_within(operation, self.timeouts, request)
+        self.request_with_timeouts(operation, self.timeouts, request)
     }
 
     /// Sends an idempotent request. Retries it after a lost connection or throttling, and through an outage while an
     /// [`Insisting`](crate::Insisting) guard exists.
-    fn ask_within<T: Send, F: Future<Output = object_store::Result<T>> + Send>(
+    fn request_with_timeouts<T: Send, F: Future<Output = object_store::Result<T>> + Send>(
         &self,
         operation: Operation,
         timeouts: Timeouts,
         request: impl Fn(Progress) -> F + Sync,
     ) -> object_store::Result<T> {
         let mut sends = 1;
-        let mut backs_off = self.backoff(operation);
+        let mut should_retry = self.backoff(operation);
         loop {
             match self.send(operation, timeouts, &request).result {
-                Err(error) if Answer::of(&error) == Answer::Cut && sends < SENDS_MAX => sends += 1,
-                Err(error) if backs_off(&error) => {}
-                answer => return answer,
+                Err(error) if FailureKind::of(&error) == FailureKind::ConnectionLost && sends < SENDS_MAX => {
+                    sends += 1
+                }
+                Err(error) if should_retry(&error) => {}
+                result => return result,
             }
         }
     }
@@ -181,7 +183,7 @@ impl RemotePlace {
     ) -> Outcome<T> {
         let outcome = self.runtime.block_on(timeouts.run(request, || probe(&*self.store)));
         if matches!(outcome.result, Ok(_) | Err(object_store::Error::NotFound { .. })) {
-            self.insistence.permit(operation);
+            self.outage_retry.permit(operation);
         }
         outcome
     }
@@ -190,10 +192,10 @@ impl RemotePlace {
     /// due.
     fn backoff(&self, operation: Operation) -> impl FnMut(&object_store::Error) -> bool {
         let mut throttling = Throttling::new(operation, self.timeouts.silence);
-        let mut insists = self.insistence.of_request();
+        let mut retries_outage = self.outage_retry.request_policy();
         move |error: &object_store::Error| {
             let Some(pause) = throttling.pause_after(&ClassifiedError::classify(error)) else {
-                return is_outage(error) && insists();
+                return is_outage(error) && retries_outage();
             };
             self.runtime.block_on(async { tokio::time::sleep(pause).await });
             true
@@ -214,7 +216,7 @@ impl RemotePlace {
 
     /// Reads a range of an object. With an `ETag`, it fails if the object has been replaced.
     fn download(&self, path: &Path, range: &Range<u64>, e_tag: Option<&str>) -> object_store::Result<Bytes> {
-        self.ask(Operation::Read, async |progress: Progress| {
+        self.request(Operation::Read, async |progress: Progress| {
             let range = Some(range.clone().into());
             let if_match = e_tag.map(str::to_owned);
             let options = GetOptions { range, if_match, ..GetOptions::default() };
@@ -242,7 +244,7 @@ impl RemotePlace {
         drop(pieces);
 
         while offset < size {
-            let end = size.min(offset + WHOLE_BYTES_MAX);
+            let end = size.min(offset + PIECE_BYTES_MAX);
             let piece = self.download(path, &(offset..end), e_tag.as_deref())?;
             if piece.len() as u64 != end - offset {
                 return Err(object_store::Error::Generic {
@@ -257,19 +259,19 @@ impl RemotePlace {
     }
 
     /// Returns `Ok` if the error proves that the object does not exist, and the error otherwise.
-    fn expect_absent(
+    fn ensure_absent(
         &self,
         operation: Operation,
         (what, name): (&str, &str),
         error: &object_store::Error,
     ) -> Result<(), Error> {
-        let is_absent = match Answer::of(error) {
-            Answer::Absent => true,
+        let is_absent = match FailureKind::of(error) {
+            FailureKind::Absent => true,
             // Some servers send no error code. A proxy cannot fake a listing, so one can confirm the absence.
-            Answer::BareNotFound => self.is_listed(name).is_ok_and(|is_listed| !is_listed),
+            FailureKind::BareNotFound => self.is_listed(name).is_ok_and(|is_listed| !is_listed),
             _ => false,
         };
-        is_absent.then_some(()).ok_or_else(|| self.failed(operation, (what, name), error))
+        is_absent.then_some(()).ok_or_else(|| self.store_error(operation, (what, name), error))
     }
 
     fn is_listed(&self, name: &str) -> object_store::Result<bool> {
@@ -277,7 +279,7 @@ impl RemotePlace {
         let (directory, file) = name.rsplit_once('/').unwrap_or(("", name));
         let before = file.get(..file.floor_char_boundary(file.len().saturating_sub(1))).unwrap_or_default();
         let directory = self.path(directory);
-        self.ask(Operation::List, async |progress: Progress| {
+        self.request(Operation::List, async |progress: Progress| {
             let mut found = self.store.list_with_offset(Some(&directory), &directory.clone().join(before));
             while let Some(object) = found.try_next().await? {
                 progress.advance();
@@ -292,10 +294,10 @@ impl RemotePlace {
     /// Compares the stored object with the bytes that were sent, to tell who won a conditional put. Returns `None` if
     /// the object
     /// does not exist.
-    fn writer_of(&self, name: &str, own: &Bytes) -> Result<Option<Created>, Error> {
-        match self.get(name, own.len() as u64) {
+    fn resolve_winner(&self, name: &str, sent: &Bytes) -> Result<Option<Created>, Error> {
+        match self.get(name, sent.len() as u64) {
             Ok(stored) => {
-                Ok(stored.map(|stored| if stored == *own { Created::Now } else { Created::Before }))
+                Ok(stored.map(|stored| if stored == *sent { Created::Now } else { Created::Before }))
             }
             Err(Error::Damaged { .. }) => Ok(Some(Created::Before)),
             Err(error) => Err(error),
@@ -303,22 +305,22 @@ impl RemotePlace {
     }
 
     /// Deletes the matching objects that one listing of a folder shows, and returns whether there were any.
-    fn sweep(&self, directory: &str, own: OwnNames) -> Result<bool, Error> {
+    fn sweep(&self, directory: &str, patterns: OwnNames) -> Result<bool, Error> {
         let path = self.path(directory);
         let list = async |progress: Progress| {
             let (mut names, mut found) = (Vec::new(), self.store.list(Some(&path)));
             while let Some(object) = found.try_next().await?.filter(|_| names.len() < NAMES_MAX) {
                 progress.advance();
                 let relative = object.location.as_ref().strip_prefix(path.as_ref()).unwrap_or_default();
-                if own.has_file(relative.trim_start_matches('/')) {
+                if patterns.has_file(relative.trim_start_matches('/')) {
                     names.push(object.location);
                 }
             }
             Ok(names)
         };
         let names = self
-            .ask(Operation::List, list)
-            .map_err(|error| self.failed(Operation::List, ("remove", directory), &error))?;
+            .request(Operation::List, list)
+            .map_err(|error| self.store_error(Operation::List, ("remove", directory), &error))?;
 
         let remove = async |progress: Progress| {
             let mut removed = self.store.delete_stream(Box::pin(stream::iter(names.clone()).map(Ok)));
@@ -331,14 +333,19 @@ impl RemotePlace {
                 }
             }
         };
-        self.ask_within(Operation::Delete, self.timeouts.for_delete(), remove)
-            .map_err(|error| self.failed(Operation::Delete, ("remove", directory), &error))?;
+        self.request_with_timeouts(Operation::Delete, self.timeouts.for_delete(), remove)
+            .map_err(|error| self.store_error(Operation::Delete, ("remove", directory), &error))?;
         Ok(!names.is_empty())
     }
 
-    fn failed(&self, operation: Operation, (what, name): (&str, &str), error: &object_store::Error) -> Error {
-        let answer = Answer::of(error);
-        if answer == Answer::BareNotFound {
+    fn store_error(
+        &self,
+        operation: Operation,
+        (what, name): (&str, &str),
+        error: &object_store::Error,
+    ) -> Error {
+        let kind = FailureKind::of(error);
+        if kind == FailureKind::BareNotFound {
             let reason = "something has answered 404, and it is not the store: check the endpoint, and any proxy before it";
             return Error::Store { what: format!("{what} {name}: {reason}"), is_transient: true };
         }
@@ -354,10 +361,10 @@ impl RemotePlace {
         };
 
         let is_denied = reason.is_forbidden() || reason.is_unauthenticated();
-        let awaits_credentials = is_denied && scheme.is_some() && self.insistence.was_permitted(operation);
+        let awaits_credentials = is_denied && scheme.is_some() && self.outage_retry.was_permitted(operation);
         Error::Store {
             what: format!("{what} {name}: {reason}{hint}"),
-            is_transient: reason.is_transient() || answer == Answer::Contended || awaits_credentials,
+            is_transient: reason.is_transient() || kind == FailureKind::Conflict || awaits_credentials,
         }
     }
 
@@ -370,17 +377,17 @@ impl Place for RemotePlace {
     fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
         let path = self.path(name);
         let put = |progress: Progress| self.upload(&path, &bytes, PutMode::Overwrite, progress);
-        self.ask_within(Operation::Write, self.timeouts.for_upload(bytes.len()), put)
-            .map_err(|error| self.failed(Operation::Write, ("write", name), &error))
+        self.request_with_timeouts(Operation::Write, self.timeouts.for_upload(bytes.len()), put)
+            .map_err(|error| self.store_error(Operation::Write, ("write", name), &error))
     }
 
     fn put_new(&self, name: &str, bytes: Bytes) -> Result<Created, Error> {
         let path = self.path(name);
         let timeouts = self.timeouts.for_upload(bytes.len());
         let put = |progress: Progress| self.upload(&path, &bytes, PutMode::Create, progress);
-        let mut cuts = 0;
+        let mut uncertain_sends = 0;
         let mut conflicts = 0;
-        let mut backs_off = self.backoff(Operation::Write);
+        let mut should_retry = self.backoff(Operation::Write);
         // This call can only have created the object with a request whose response it did not see.
         let mut may_have_won = false;
 
@@ -388,29 +395,29 @@ impl Place for RemotePlace {
             let Outcome { result, was_hedged } = self.send(Operation::Write, timeouts, &put);
             let Err(error) = result else { return Ok(Created::Now) };
             may_have_won |= was_hedged;
-            match Answer::of(&error) {
-                Answer::Exists if !may_have_won => return Ok(Created::Before),
-                Answer::Exists | Answer::Cut => {
-                    cuts += 1;
+            match FailureKind::of(&error) {
+                FailureKind::Exists if !may_have_won => return Ok(Created::Before),
+                FailureKind::Exists | FailureKind::ConnectionLost => {
+                    uncertain_sends += 1;
                     may_have_won = true;
                 }
-                Answer::Contended if conflicts < CONFLICTS_MAX => {
+                FailureKind::Conflict if conflicts < CONFLICTS_MAX => {
                     thread::park_timeout(CONFLICT_PAUSE * (1 << conflicts));
                     conflicts += 1;
                 }
                 // The store may have applied the write despite the error.
-                _ if backs_off(&error) => {
+                _ if should_retry(&error) => {
                     may_have_won = true;
                     continue;
                 }
-                _ => return Err(self.failed(Operation::Write, ("create", name), &error)),
+                _ => return Err(self.store_error(Operation::Write, ("create", name), &error)),
             }
 
-            if let Some(writer) = self.writer_of(name, &bytes)? {
+            if let Some(writer) = self.resolve_winner(name, &bytes)? {
                 return Ok(if may_have_won { writer } else { Created::Before });
             }
-            if cuts == SENDS_MAX {
-                return Err(self.failed(Operation::Write, ("create", name), &error));
+            if uncertain_sends == SENDS_MAX {
+                return Err(self.store_error(Operation::Write, ("create", name), &error));
             }
         }
     }
@@ -425,19 +432,19 @@ impl Place for RemotePlace {
             }
             read_body(found, progress).await.map(Ok)
         };
-        match self.ask(Operation::Read, read) {
+        match self.request(Operation::Read, read) {
             Ok(Ok(bytes)) => Ok(Some(bytes)),
             Ok(Err(len)) => Err(Error::damaged(name, format!("{len} bytes exceed the limit of {bytes_max}"))),
-            Err(error) => self.expect_absent(Operation::Read, ("read", name), &error).map(|()| None),
+            Err(error) => self.ensure_absent(Operation::Read, ("read", name), &error).map(|()| None),
         }
     }
 
     fn get_pieces(&self, name: &str, bytes_max: u64, take: &mut dyn FnMut(&[u8])) -> Result<bool, Error> {
-        if bytes_max <= WHOLE_BYTES_MAX {
+        if bytes_max <= PIECE_BYTES_MAX {
             return Ok(self.get(name, bytes_max)?.inspect(|whole| take(whole)).is_some());
         }
         let path = self.path(name);
-        match self.ask(Operation::Read, |_| self.store.get(&path)) {
+        match self.request(Operation::Read, |_| self.store.get(&path)) {
             Ok(found) if found.meta.size > bytes_max => Err(Error::damaged(
                 name,
                 format!("{} bytes exceed the limit of {bytes_max}", found.meta.size),
@@ -446,7 +453,7 @@ impl Place for RemotePlace {
                 what: format!("read {name}: {}", ClassifiedError::classify(&error)),
                 is_transient: true,
             }),
-            Err(error) => self.expect_absent(Operation::Read, ("read", name), &error).map(|()| false),
+            Err(error) => self.ensure_absent(Operation::Read, ("read", name), &error).map(|()| false),
         }
     }
 
@@ -454,7 +461,7 @@ impl Place for RemotePlace {
         match self.download(&self.path(name), &part, None) {
             Ok(bytes) if bytes.len() as u64 == part.end.saturating_sub(part.start) => Ok(Some(bytes)),
             Ok(_) => Err(Error::damaged(name, "it is shorter than it was")),
-            Err(error) => self.expect_absent(Operation::Read, ("read", name), &error).map(|()| None),
+            Err(error) => self.ensure_absent(Operation::Read, ("read", name), &error).map(|()| None),
         }
     }
 
@@ -468,15 +475,17 @@ impl Place for RemotePlace {
 
     fn remove(&self, name: &str) -> Result<(), Error> {
         let path = self.path(name);
-        self.ask_within(Operation::Delete, self.timeouts.for_delete(), |_| self.store.delete(&path))
-            .or_else(|error| self.expect_absent(Operation::Delete, ("remove", name), &error))
+        self.request_with_timeouts(Operation::Delete, self.timeouts.for_delete(), |_| {
+            self.store.delete(&path)
+        })
+        .or_else(|error| self.ensure_absent(Operation::Delete, ("remove", name), &error))
     }
 
     fn folders(&self, directory: &str) -> Result<Vec<String>, Error> {
         let path = self.path(directory);
-        let listed = self.ask(Operation::List, |_| self.store.list_with_delimiter(Some(&path)));
+        let listed = self.request(Operation::List, |_| self.store.list_with_delimiter(Some(&path)));
         let folders = listed
-            .map_err(|error| self.failed(Operation::List, ("list", directory), &error))?
+            .map_err(|error| self.store_error(Operation::List, ("list", directory), &error))?
             .common_prefixes;
         let mut names: Vec<String> = folders.iter().filter_map(Path::filename).map(str::to_owned).collect();
         names.sort_unstable();

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use host::Clock;
 
 use crate::decode_error::DecodeError;
-use crate::entry::{Entry, Mark};
+use crate::entry::{Entry, EpochMarker};
 use crate::epoch::{self, EPOCHS, Epoch, SPARE, VERSION, epoch_name};
 use crate::error::Error;
 use crate::manifest::{
@@ -66,17 +66,17 @@ impl Salvage {
             };
             salvage.last = (sequence, digest_of(&bytes));
             if let Some(entry) =
-                skip_corrupt(&name, Entry::try_decode(&bytes))?.filter(|own| own.sequence() == sequence)
+                skip_corrupt(&name, Entry::try_decode(&bytes))?.filter(|entry| entry.sequence() == sequence)
             {
-                salvage.take(entry);
+                salvage.apply(entry);
             }
         }
         Ok(salvage)
     }
 
-    fn take(&mut self, entry: Entry) {
+    fn apply(&mut self, entry: Entry) {
         match entry {
-            Entry::Mark(Mark { epoch, drops, sequence, .. }) => {
+            Entry::Marker(EpochMarker { epoch, drops, sequence, .. }) => {
                 self.chunks.retain(|_, (chunk, _)| !drops.contains(&chunk.chunk));
                 self.epoch = self.epoch.max(epoch);
                 self.first_mark.get_or_insert(sequence);
@@ -138,11 +138,11 @@ impl Salvage {
         let mark = self.last.0 + 1;
         let dataset = head.dataset.clone();
         let previous = Some(self.last.1);
-        let bytes = Entry::Mark(Mark {
+        let bytes = Entry::Marker(EpochMarker {
             dataset,
             epoch: number,
             drops: Vec::new(),
-            undoes: false,
+            is_revert: false,
             previous,
             sequence: mark,
         })

@@ -16,11 +16,11 @@ use crate::disk_place::DiskPlace;
 use crate::epoch::Epoch;
 use crate::error::Error;
 use crate::folder_place::FolderPlace;
-use crate::insistence::{Insistence, Insisting};
 use crate::manifest::{
     FileEntry, MANIFEST_BYTES_MAX, MANIFESTS, Manifest, digest_of, manifest_name, sequence_of,
 };
-use crate::place::{Copies, Created, Nowhere, Place, ReadBack};
+use crate::outage_retry::{Insisting, OutageRetry};
+use crate::place::{Copies, Created, EmptyPlace, Place, ReadBack};
 use crate::reach::Reach;
 use crate::remote_place::RemotePlace;
 
@@ -43,7 +43,7 @@ pub struct Store {
     place: Arc<dyn Place>,
     copies: Option<Arc<dyn Copies>>,
     read_back: Option<Arc<dyn ReadBack>>,
-    insistence: Insistence,
+    outage_retry: OutageRetry,
 }
 
 /// The result of checking a store's conditional writes.
@@ -80,10 +80,10 @@ impl Store {
     /// # Errors
     /// Those of [`Store::open`]; [`Error::Plan`] also for a certificate file that cannot be used.
     pub fn open_by(url: &str, reach: &Reach) -> Result<Store, Error> {
-        Store::open_sharing(url, reach, Insistence::default())
+        Store::open_with_retry(url, reach, OutageRetry::default())
     }
 
-    fn open_sharing(url: &str, reach: &Reach, insistence: Insistence) -> Result<Store, Error> {
+    fn open_with_retry(url: &str, reach: &Reach, outage_retry: OutageRetry) -> Result<Store, Error> {
         let parsed = Url::parse(url).map_err(|error| {
             Error::plan(
                 "store",
@@ -99,9 +99,9 @@ impl Store {
             let failed = |error: io::Error| Error::Store { what: error.to_string(), is_transient: false };
             Arc::new(DiskPlace::new(Disk::open(&path).map_err(failed)?))
         } else {
-            Arc::new(RemotePlace::open(&parsed, &Settings::from_environment(), reach, insistence.clone())?)
+            Arc::new(RemotePlace::open(&parsed, &Settings::from_environment(), reach, outage_retry.clone())?)
         };
-        Ok(Store { reach: Some(reach.clone()), insistence, ..Store::of(url, place) })
+        Ok(Store { reach: Some(reach.clone()), outage_retry, ..Store::of(url, place) })
     }
 
     /// Opens the store at a URL for reading. A directory that does not exist is not created, and counts as
@@ -111,7 +111,7 @@ impl Store {
     /// Those of [`Store::open`].
     pub fn open_to_read(url: &str) -> Result<Store, Error> {
         match missing_dir(url) {
-            Some(_) => Ok(Store::of(url, Arc::new(Nowhere))),
+            Some(_) => Ok(Store::of(url, Arc::new(EmptyPlace))),
             None => Store::open(url),
         }
     }
@@ -132,7 +132,7 @@ impl Store {
             place,
             copies: None,
             read_back: None,
-            insistence: Insistence::default(),
+            outage_retry: OutageRetry::default(),
         }
     }
 
@@ -156,9 +156,9 @@ impl Store {
     /// Returns the store in a subfolder of this one, such as `a/b`. The two share their client.
     #[must_use]
     pub fn below(&self, folder: &str) -> Store {
-        let place = FolderPlace { whole: Arc::clone(&self.place), folder: folder.to_owned() };
+        let place = FolderPlace { parent: Arc::clone(&self.place), folder: folder.to_owned() };
         Store {
-            insistence: self.insistence.clone(),
+            outage_retry: self.outage_retry.clone(),
             ..Store::of(&format!("{}/{folder}", self.url), Arc::new(place))
         }
     }
@@ -174,7 +174,7 @@ impl Store {
         let reach = self.reach.clone().map(|reach| Reach { answer_max: Some(answer_max), ..reach });
         reach.map_or_else(
             || Ok(self.clone()),
-            |reach| Store::open_sharing(&self.url, &reach, self.insistence.clone()),
+            |reach| Store::open_with_retry(&self.url, &reach, self.outage_retry.clone()),
         )
     }
 
@@ -183,7 +183,7 @@ impl Store {
     /// affects a bucket that was opened by its URL.
     #[doc(alias = "retry")]
     pub fn insist(&self) -> Insisting {
-        self.insistence.begin()
+        self.outage_retry.begin()
     }
 
     /// Makes every rejection of the credentials a transient error, also in the stores derived from this one. By
@@ -192,7 +192,7 @@ impl Store {
     /// credentials.
     #[must_use]
     pub fn retrying_denials(self) -> Store {
-        self.insistence.permit_all();
+        self.outage_retry.permit_all();
         self
     }
 
@@ -261,11 +261,11 @@ impl Store {
         let name = chunk.object_name(file);
         let entry =
             chunk.files.get(file).ok_or_else(|| Error::damaged(&name, "the manifest has no such file"))?;
-        if let Some(copy) = self.copy_of(chunk, file, entry) {
+        if let Some(copy) = self.verified_copy(chunk, file, entry) {
             return Ok(copy);
         }
         let bytes = self.place().get(&name, entry.bytes)?;
-        expect_as_sealed(&name, entry, bytes.as_ref().map(|bytes| (bytes.len() as u64, digest_of(bytes))))?;
+        ensure_as_sealed(&name, entry, bytes.as_ref().map(|bytes| (bytes.len() as u64, digest_of(bytes))))?;
         Ok(bytes.unwrap_or_default())
     }
 
@@ -320,19 +320,19 @@ impl Store {
     }
 
     fn verify_file(&self, chunk: &Manifest, file: &str, entry: &FileEntry) -> Result<(), Error> {
-        if self.copy_of(chunk, file, entry).is_some() {
+        if self.verified_copy(chunk, file, entry).is_some() {
             return Ok(());
         }
         let name = chunk.object_name(file);
         let mut hasher = blake3::Hasher::new();
-        let is_there = self.place().get_pieces(&name, entry.bytes, &mut |piece| {
+        let exists = self.place().get_pieces(&name, entry.bytes, &mut |piece| {
             hasher.update(piece);
         })?;
-        expect_as_sealed(&name, entry, is_there.then(|| (hasher.count(), hasher.finalize().to_string())))
+        ensure_as_sealed(&name, entry, exists.then(|| (hasher.count(), hasher.finalize().to_string())))
     }
 
     /// Returns the local copy of a file, if there is one that matches the manifest.
-    fn copy_of(&self, chunk: &Manifest, file: &str, entry: &FileEntry) -> Option<Bytes> {
+    fn verified_copy(&self, chunk: &Manifest, file: &str, entry: &FileEntry) -> Option<Bytes> {
         let copy = self.copies.as_ref()?.find(chunk, file, entry.bytes);
         copy.filter(|bytes| bytes.len() as u64 == entry.bytes && digest_of(bytes) == entry.blake3)
     }
@@ -364,7 +364,7 @@ impl Store {
             return Err(Error::plan("endpoint", what));
         }
 
-        let ways = others.len().saturating_add(1);
+        let endpoints = others.len().saturating_add(1);
         let mut clients: Vec<Store> = [self].into_iter().chain(others).cloned().collect();
         while clients.len() < CLIENTS {
             // If the store cannot be opened again, the writers share a client.
@@ -376,10 +376,10 @@ impl Store {
         let mut checked = Checked { races: RACES, writers: WRITERS, winners_max: 0 };
         for race in 0..RACES {
             let name = format!("check/{stamp}-{race}");
-            let seen = self.race(&name, &clients, ways);
+            let winners = self.race(&name, &clients, endpoints);
             // A failed delete does not affect the result. Maintenance reports a store that cannot delete.
             let _does_no_harm = self.place.remove(&name);
-            checked.winners_max = checked.winners_max.max(seen?);
+            checked.winners_max = checked.winners_max.max(winners?);
         }
         Ok(checked)
     }
@@ -412,24 +412,24 @@ impl Store {
     }
 
     /// Runs one race, and returns the number of winners. The first `endpoints` clients each use a different endpoint.
-    fn race(&self, name: &str, clients: &[Store], ways: usize) -> Result<usize, Error> {
+    fn race(&self, name: &str, clients: &[Store], endpoints: usize) -> Result<usize, Error> {
         // A lock and not a barrier, because the others would wait forever for a thread that could not be started.
         let start = RwLock::new(());
         let outcomes = thread::scope(|scope| {
-            let not_yet = start.write();
+            let start_gate = start.write();
             let mut writers = Vec::new();
             for (number, client) in (0..WRITERS).zip(clients.iter().cycle()) {
                 let start = &start;
                 let write = move || {
                     drop(start.read());
-                    client.place.put_new(name, probe(number))
+                    client.place.put_new(name, probe_content(number))
                 };
                 let spawned =
                     thread::Builder::new().name("store-check".to_owned()).spawn_scoped(scope, write);
                 writers.push(spawned);
             }
-            drop(not_yet);
-            writers.into_iter().map(joined).collect::<Vec<_>>()
+            drop(start_gate);
+            writers.into_iter().map(join_writer).collect::<Vec<_>>()
         });
 
         let won = |(number, outcome): (usize, &Result<Created, Error>)| {
@@ -445,7 +445,7 @@ impl Store {
         if winners.is_empty() {
             // The winner's response was lost, and its client's retry was rejected.
             let stored = self.place.get(name, PROBE_BYTES as u64)?;
-            winners.extend((0..WRITERS).find(|number| stored == Some(probe(*number))));
+            winners.extend((0..WRITERS).find(|number| stored == Some(probe_content(*number))));
         }
 
         let refused = |what: String| Err(Error::StoreRefused { what });
@@ -455,14 +455,14 @@ impl Store {
                 winners.len()
             ));
         };
-        for client in clients.iter().take(ways) {
-            if client.place.get(name, PROBE_BYTES as u64)? != Some(probe(*winner)) {
+        for client in clients.iter().take(endpoints) {
+            if client.place.get(name, PROBE_BYTES as u64)? != Some(probe_content(*winner)) {
                 return refused(
                     "the object contains the data of a writer whose write was rejected".to_owned(),
                 );
             }
         }
-        if self.place.put_new(name, probe(WRITERS))? != Created::Before {
+        if self.place.put_new(name, probe_content(WRITERS))? != Created::Before {
             return refused("a later writer was able to overwrite the object".to_owned());
         }
         Ok(winners.len())
@@ -470,7 +470,7 @@ impl Store {
 }
 
 /// Compares a file with its manifest entry. `found` is the file's length and digest, or `None` if it is missing.
-fn expect_as_sealed(name: &str, entry: &FileEntry, found: Option<(u64, String)>) -> Result<(), Error> {
+fn ensure_as_sealed(name: &str, entry: &FileEntry, found: Option<(u64, String)>) -> Result<(), Error> {
     let (len, digest) = found.ok_or_else(|| Error::damaged(name, "it is missing"))?;
     if (len, &digest) == (entry.bytes, &entry.blake3) {
         return Ok(());
@@ -490,12 +490,12 @@ fn unique_name() -> String {
 }
 
 /// Returns the content that one writer writes.
-fn probe(writer: usize) -> Bytes {
+fn probe_content(writer: usize) -> Bytes {
     let mark = u8::try_from(writer).unwrap_or(u8::MAX);
     vec![mark; PROBE_BYTES].into()
 }
 
-fn joined(
+fn join_writer(
     spawned: io::Result<thread::ScopedJoinHandle<'_, Result<Created, Error>>>,
 ) -> Result<Created, Error> {
     let failed = |what: String| Error::Store { what, is_transient: false };

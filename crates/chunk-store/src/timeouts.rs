@@ -11,7 +11,7 @@ use buckets::{ClassifiedError, Progress, UnreachableError};
 use object_store::{Error, Result};
 use tokio::time::{sleep, timeout};
 
-use crate::answer::{Answer, is_outage};
+use crate::failure_kind::{FailureKind, is_outage};
 
 /// The default for how long a request may make no progress while the store does not respond to probes either.
 pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_mins(2);
@@ -148,7 +148,7 @@ impl Timeouts {
 
 /// Returns whether the original request may still succeed after its duplicate has failed like this.
 fn is_inconclusive(error: &Error) -> bool {
-    Answer::of(error) == Answer::Contended || is_outage(error)
+    FailureKind::of(error) == FailureKind::Conflict || is_outage(error)
 }
 
 #[cfg(test)]

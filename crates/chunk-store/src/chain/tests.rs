@@ -12,48 +12,48 @@ use crate::place::Place;
 
 /// A store in memory that counts the requests.
 #[derive(Debug, Default)]
-struct Counted {
+struct CountingPlace {
     objects: Mutex<BTreeMap<String, Bytes>>,
     requests: AtomicUsize,
     /// Whether the next listing fails.
     fails_to_list: AtomicBool,
 }
 
-impl Counted {
-    fn asked(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Bytes>> {
+impl CountingPlace {
+    fn count_request(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Bytes>> {
         self.requests.fetch_add(1, Ordering::Relaxed);
         self.objects.lock().unwrap()
     }
 }
 
-impl Place for Counted {
+impl Place for CountingPlace {
     fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
-        self.asked().insert(name.to_owned(), bytes);
+        self.count_request().insert(name.to_owned(), bytes);
         Ok(())
     }
 
     fn put_new(&self, name: &str, bytes: Bytes) -> Result<Created, Error> {
-        let mut objects = self.asked();
+        let mut objects = self.count_request();
         let is_there = objects.contains_key(name);
         objects.entry(name.to_owned()).or_insert(bytes);
         Ok(if is_there { Created::Before } else { Created::Now })
     }
 
     fn get(&self, name: &str, _: u64) -> Result<Option<Bytes>, Error> {
-        Ok(self.asked().get(name).cloned())
+        Ok(self.count_request().get(name).cloned())
     }
 
     fn list(&self, directory: &str, after: &str) -> Result<Vec<String>, Error> {
         if self.fails_to_list.swap(false, Ordering::Relaxed) {
             return Err(Error::Store { what: "busy".to_owned(), is_transient: true });
         }
-        let names = self.asked();
+        let names = self.count_request();
         let names = names.keys().filter_map(|name| name.strip_prefix(directory)?.strip_prefix('/'));
         Ok(names.filter(|name| *name > after).map(str::to_owned).collect())
     }
 
     fn remove(&self, name: &str) -> Result<(), Error> {
-        self.asked().remove(name);
+        self.count_request().remove(name);
         Ok(())
     }
 
@@ -63,13 +63,13 @@ impl Place for Counted {
     }
 
     fn remove_folder(&self, directory: &str) -> Result<(), Error> {
-        self.asked().retain(|name, _| !name.starts_with(&format!("{directory}/")));
+        self.count_request().retain(|name, _| !name.starts_with(&format!("{directory}/")));
         Ok(())
     }
 }
 
 /// Returns how many manifests a new reader finds, and how many requests it makes.
-fn read(store: &Store, place: &Counted) -> (usize, usize) {
+fn read(store: &Store, place: &CountingPlace) -> (usize, usize) {
     place.requests.store(0, Ordering::Relaxed);
     let mut chain = ManifestChain::of(store);
     chain.refresh().unwrap();
@@ -78,7 +78,7 @@ fn read(store: &Store, place: &Counted) -> (usize, usize) {
 
 #[test]
 fn a_long_chain_is_read_by_few_requests_and_without_its_checkpoints_too() {
-    let place = Arc::new(Counted::default());
+    let place = Arc::new(CountingPlace::default());
     let store = Store::of("memory://", Arc::clone(&place) as Arc<dyn Place>);
     let mut chain = ManifestChain::of(&store);
     let seal = |chain: &mut ManifestChain, count: u64| {
@@ -114,7 +114,7 @@ fn a_long_chain_is_read_by_few_requests_and_without_its_checkpoints_too() {
     assert_eq!(count, 4229);
 
     let names: Vec<String> =
-        place.asked().keys().filter(|name| name.starts_with("checkpoints")).cloned().collect();
+        place.count_request().keys().filter(|name| name.starts_with("checkpoints")).cloned().collect();
     assert_eq!(names.len(), 264 + 16 + 1);
     for name in &names {
         place.put(name, "damaged".into()).unwrap();
@@ -134,7 +134,7 @@ fn a_long_chain_is_read_by_few_requests_and_without_its_checkpoints_too() {
 
 #[test]
 fn the_place_of_a_chunk_is_found_through_compactions() {
-    let store = Store::of("memory://", Arc::new(Counted::default()));
+    let store = Store::of("memory://", Arc::new(CountingPlace::default()));
     let mut chain = ManifestChain::of(&store);
     for first in [0, 10, 20, 30] {
         let next = manifest(chain.last(), first, first + 9);
@@ -145,7 +145,7 @@ fn the_place_of_a_chunk_is_found_through_compactions() {
     let replaces = vec![one.chunk.clone(), two.chunk.clone()];
     let both = Manifest { first_transid: 11, last_transid: 30, replaces, ..both };
     let part = Manifest { last_transid: 29, ..both.clone() };
-    assert!(chain.ledger.compacted(&part).is_none(), "it does not hold all of them");
+    assert!(chain.state.compacted_range(&part).is_none(), "it does not hold all of them");
     assert!(chain.publish(&both).unwrap());
     let blocks = |chunk: Option<&Manifest>| chunk.map(|chunk| (chunk.first_block, chunk.last_block));
     assert_eq!(chain.live().into_iter().map(|chunk| chunk.first_block).collect::<Vec<_>>(), [0, 10, 30]);
@@ -160,7 +160,7 @@ fn the_place_of_a_chunk_is_found_through_compactions() {
 
 #[test]
 fn a_manifest_that_breaks_a_rule_is_never_written() {
-    let store = Store::of("memory://", Arc::new(Counted::default()));
+    let store = Store::of("memory://", Arc::new(CountingPlace::default()));
     let mut chain = ManifestChain::of(&store);
     let first = manifest(None, 0, 9);
     assert!(chain.publish(&first).unwrap());
@@ -209,7 +209,7 @@ fn begin_and_remove(chain: &mut ManifestChain, drops: &[&Manifest]) {
 
 #[test]
 fn a_stalled_writer_wins_a_removed_number_and_nobody_believes_it() {
-    let store = Store::of("memory://", Arc::new(Counted::default()));
+    let store = Store::of("memory://", Arc::new(CountingPlace::default()));
     let mut chain = ManifestChain::of(&store);
     seal(&mut chain);
     begin_and_remove(&mut chain, &[]);
@@ -227,7 +227,7 @@ fn a_stalled_writer_wins_a_removed_number_and_nobody_believes_it() {
 
 #[test]
 fn a_chunk_that_was_written_in_an_earlier_epoch_is_refused_and_removed() {
-    let store = Store::of("memory://", Arc::new(Counted::default()));
+    let store = Store::of("memory://", Arc::new(CountingPlace::default()));
     let mut chain = ManifestChain::of(&store);
     let first = seal(&mut chain);
     let second = seal(&mut chain);
@@ -247,7 +247,7 @@ fn a_chunk_that_was_written_in_an_earlier_epoch_is_refused_and_removed() {
 
 #[test]
 fn a_new_reader_needs_as_few_requests_after_many_epochs_and_the_head_outlives_its_chunk() {
-    let place = Arc::new(Counted::default());
+    let place = Arc::new(CountingPlace::default());
     let store = Store::of("memory://", Arc::clone(&place) as Arc<dyn Place>);
     let mut chain = ManifestChain::of(&store);
     let mut stalled = None;
@@ -271,7 +271,7 @@ fn a_new_reader_needs_as_few_requests_after_many_epochs_and_the_head_outlives_it
 
 #[test]
 fn a_backup_with_later_marks_than_epochs_goes_on() {
-    let store = Store::of("memory://", Arc::new(Counted::default()));
+    let store = Store::of("memory://", Arc::new(CountingPlace::default()));
     let mut chain = ManifestChain::of(&store);
     for _ in 0..3 {
         seal(&mut chain);
@@ -298,35 +298,35 @@ fn replace_once(store: &Store, name: &str, old: &str, new: &str) {
 
 #[test]
 fn no_flipped_bit_in_an_epoch_or_the_newest_manifest_is_believed() {
-    let store = Store::of("memory://", Arc::new(Counted::default()));
+    let store = Store::of("memory://", Arc::new(CountingPlace::default()));
     let mut chain = ManifestChain::of(&store);
     seal(&mut chain);
     begin_and_remove(&mut chain, &[]);
-    let expect_refused = |name: &str, is_believed: &dyn Fn() -> bool| {
+    let assert_rejected = |name: &str, is_accepted: &dyn Fn() -> bool| {
         let whole = store.place().get(name, u64::MAX).unwrap().unwrap();
         for bit in 0..whole.len() * 8 {
             let mut flipped = whole.to_vec();
             flipped[bit / 8] ^= 1 << (bit % 8);
             store.place().put(name, flipped.into()).unwrap();
-            assert!(!is_believed(), "bit {bit} of {name}");
+            assert!(!is_accepted(), "bit {bit} of {name}");
         }
         store.place().put(name, whole).unwrap();
-        assert!(is_believed());
+        assert!(is_accepted());
     };
     let opens = || ManifestChain::of(&store).refresh().is_ok();
-    expect_refused(&crate::epoch::epoch_name(1), &opens);
+    assert_rejected(&crate::epoch::epoch_name(1), &opens);
     let spare = || store.place().get("upkeep/epoch.json", u64::MAX).unwrap().unwrap();
-    expect_refused("upkeep/epoch.json", &|| Epoch::try_decode_spare(&spare()).is_ok());
+    assert_rejected("upkeep/epoch.json", &|| Epoch::try_decode_spare(&spare()).is_ok());
     for summary in [None, Some(&Summary::default())] {
         let newest = upload(&chain);
         assert!(chain.publish_with(&newest, summary).unwrap());
-        expect_refused(&manifest_name(newest.sequence), &opens);
+        assert_rejected(&manifest_name(newest.sequence), &opens);
     }
 }
 
 #[test]
 fn a_damaged_path_in_a_manifest_without_a_checksum_costs_no_file() {
-    let store = Store::of("memory://", Arc::new(Counted::default()));
+    let store = Store::of("memory://", Arc::new(CountingPlace::default()));
     let mut chunk = manifest(None, 0, 9);
     chunk.path = format!("chunks/0-9-{}", chunk.computed_id().unwrap().short());
     store.place().put(&chunk.object_name("records.parquet"), "rows".into()).unwrap();
@@ -341,13 +341,13 @@ fn a_damaged_path_in_a_manifest_without_a_checksum_costs_no_file() {
 #[test]
 fn a_damaged_copy_that_looks_like_a_manifest_is_passed_over_and_written_again() {
     for number in 1..=32_u64 {
-        let store = Store::of("memory://", Arc::new(Counted::default()));
+        let store = Store::of("memory://", Arc::new(CountingPlace::default()));
         let mut chain = ManifestChain::of(&store);
         let all: Vec<Manifest> = (0..33).map(|_| seal(&mut chain)).collect();
-        let name = format!("checkpoints/16/{:020}.jsonl", number.next_multiple_of(RUN));
+        let name = format!("checkpoints/16/{:020}.jsonl", number.next_multiple_of(CHECKPOINT_SIZE_MIN));
         let whole = store.place().get(&name, u64::MAX).unwrap();
         replace_once(&store, &name, &all[cast(number) - 1].path, "chunks/other");
-        if !number.is_multiple_of(RUN) {
+        if !number.is_multiple_of(CHECKPOINT_SIZE_MIN) {
             store.each_manifest(&mut |read| assert_eq!(read, all[cast(read.sequence) - 1])).unwrap();
         }
         let mut late = ManifestChain::of(&store);
@@ -360,7 +360,7 @@ fn a_damaged_copy_that_looks_like_a_manifest_is_passed_over_and_written_again() 
 #[test]
 fn an_inspection_names_a_damaged_epoch_or_mark_and_nothing_that_upkeep_has_removed() {
     for (name, key) in [(crate::epoch::epoch_name(3), "first_mark"), (manifest_name(6), "dataset\":\"d")] {
-        let store = Store::of("memory://", Arc::new(Counted::default()));
+        let store = Store::of("memory://", Arc::new(CountingPlace::default()));
         let mut chain = ManifestChain::of(&store);
         for _ in 0..3 {
             seal(&mut chain);
@@ -375,7 +375,7 @@ fn an_inspection_names_a_damaged_epoch_or_mark_and_nothing_that_upkeep_has_remov
 
 #[test]
 fn a_salvage_names_only_directories_whose_rows_it_lacks() {
-    let store = Store::of("memory://", Arc::new(Counted::default()));
+    let store = Store::of("memory://", Arc::new(CountingPlace::default()));
     let mut chain = ManifestChain::of(&store);
     let [_, _, lost, _] = [(); 4].map(|()| seal(&mut chain));
     store.place().put("chunks/0-19-0123456789abcdef/records.parquet", "merged".into()).unwrap();
@@ -384,9 +384,9 @@ fn a_salvage_names_only_directories_whose_rows_it_lacks() {
 }
 
 #[test]
-fn a_hole_is_reported_until_it_is_mended_and_nothing_is_written_into_it() {
+fn a_gap_is_reported_until_it_is_repaired_and_nothing_is_written_into_it() {
     for fails_to_list in [false, true] {
-        let place = Arc::new(Counted::default());
+        let place = Arc::new(CountingPlace::default());
         let store = Store::of("memory://", Arc::clone(&place) as Arc<dyn Place>);
         let mut chain = ManifestChain::of(&store);
         let [_, lost, newest] = [(); 3].map(|()| seal(&mut chain));
@@ -414,7 +414,7 @@ fn a_hole_is_reported_until_it_is_mended_and_nothing_is_written_into_it() {
 #[test]
 fn a_reader_that_stands_before_damage_goes_on_when_the_loss_is_accepted() {
     for (epochs, is_removed) in [(0, true), (0, false), (2, true), (2, false)] {
-        let store = Store::of("memory://", Arc::new(Counted::default()));
+        let store = Store::of("memory://", Arc::new(CountingPlace::default()));
         let mut chain = ManifestChain::of(&store);
         let mut lost = seal(&mut chain);
         for epoch in 0..2 {
@@ -437,7 +437,7 @@ fn a_reader_that_stands_before_damage_goes_on_when_the_loss_is_accepted() {
 
 #[test]
 fn a_lost_epoch_does_not_keep_earlier_ones_from_being_emptied() {
-    let store = Store::of("memory://", Arc::new(Counted::default()));
+    let store = Store::of("memory://", Arc::new(CountingPlace::default()));
     let mut chain = ManifestChain::of(&store);
     for _ in 0..4 {
         seal(&mut chain);
@@ -451,7 +451,7 @@ fn a_lost_epoch_does_not_keep_earlier_ones_from_being_emptied() {
 
 #[test]
 fn a_store_has_its_name_as_long_as_one_manifest_has_it() {
-    let store = Store::of("memory://", Arc::new(Counted::default()));
+    let store = Store::of("memory://", Arc::new(CountingPlace::default()));
     assert_eq!(store.dataset().unwrap(), None);
     let mut chain = ManifestChain::of(&store);
     let [.., third] = [(); 3].map(|()| seal(&mut chain));
@@ -463,8 +463,8 @@ fn a_store_has_its_name_as_long_as_one_manifest_has_it() {
 }
 
 /// Returns a store with two chunks, the marker of epoch 1 with its object and spare copy, and manifests 4 and 5.
-fn store_with_an_epoch() -> (Store, Arc<Counted>) {
-    let place = Arc::new(Counted::default());
+fn store_with_an_epoch() -> (Store, Arc<CountingPlace>) {
+    let place = Arc::new(CountingPlace::default());
     let store = Store::of("memory://", Arc::clone(&place) as Arc<dyn Place>);
     let mut chain = ManifestChain::of(&store);
     seal(&mut chain);

@@ -47,7 +47,7 @@ fn place(script: impl Fn(&str, &[u8]) -> Reply + Send + Sync + 'static) -> Remot
     let settings =
         Settings::from_variables(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
     let reach = Reach { endpoint: Some(endpoint), answer_max: Some(TIMEOUT), ..Reach::default() };
-    RemotePlace::open(&Url::parse("s3://bucket/p").unwrap(), &settings, &reach, Insistence::default())
+    RemotePlace::open(&Url::parse("s3://bucket/p").unwrap(), &settings, &reach, OutageRetry::default())
         .unwrap()
 }
 
@@ -187,7 +187,7 @@ fn a_denial_is_transient_once_the_request_has_worked_or_in_a_server() {
     place.put("a", "1".into()).unwrap();
     assert!(place.put("a", "1".into()).unwrap_err().is_transient());
     assert!(!place.remove("a").unwrap_err().is_transient());
-    place.insistence.permit_all();
+    place.outage_retry.permit_all();
     assert!(place.remove("a").unwrap_err().is_transient());
 }
 

@@ -11,7 +11,7 @@ use object_store::Error;
 use object_store::client::{HttpError, HttpErrorKind};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum FailureKind {
     /// The store has no object of this name.
     Absent,
     /// A 404 without an error code that says what is missing. It may come from a proxy.
@@ -19,40 +19,40 @@ pub(crate) enum Answer {
     /// The store has an object of this name, and has not replaced it.
     Exists,
     /// Another write of this name was in progress. Either of the two may have won, or neither.
-    Contended,
+    Conflict,
     /// The connection ended before the response. The request may have been applied.
-    Cut,
+    ConnectionLost,
     /// Any other failure.
-    Failed,
+    Other,
 }
 
-impl Answer {
-    pub(crate) fn of(error: &Error) -> Answer {
+impl FailureKind {
+    pub(crate) fn of(error: &Error) -> FailureKind {
         let reason = ClassifiedError::classify(error);
         match (error, reason.status(), reason.code()) {
             // A client without HTTP has no status.
             (Error::NotFound { .. }, None, None)
-            | (Error::NotFound { .. }, _, Some("NoSuchKey" | "BlobNotFound")) => Answer::Absent,
+            | (Error::NotFound { .. }, _, Some("NoSuchKey" | "BlobNotFound")) => FailureKind::Absent,
             (_, Some(404), code) if !matches!(code, Some("NoSuchBucket" | "ContainerNotFound")) => {
-                Answer::BareNotFound
+                FailureKind::BareNotFound
             }
-            (_, _, Some("BlobAlreadyExists")) => Answer::Exists,
+            (_, _, Some("BlobAlreadyExists")) => FailureKind::Exists,
             // Some stores accept one write per second to a name.
-            (_, Some(409 | 429), _) => Answer::Contended,
-            (Error::AlreadyExists { .. } | Error::Precondition { .. }, ..) => Answer::Exists,
-            _ if is_cut(error) => Answer::Cut,
-            _ => Answer::Failed,
+            (_, Some(409 | 429), _) => FailureKind::Conflict,
+            (Error::AlreadyExists { .. } | Error::Precondition { .. }, ..) => FailureKind::Exists,
+            _ if is_connection_lost(error) => FailureKind::ConnectionLost,
+            _ => FailureKind::Other,
         }
     }
 }
 
 /// Returns whether a failure is transient, and says nothing about the object.
 pub(crate) fn is_outage(error: &Error) -> bool {
-    !matches!(Answer::of(error), Answer::Absent | Answer::BareNotFound | Answer::Exists)
+    !matches!(FailureKind::of(error), FailureKind::Absent | FailureKind::BareNotFound | FailureKind::Exists)
         && ClassifiedError::classify(error).is_transient()
 }
 
-fn is_cut(error: &Error) -> bool {
+fn is_connection_lost(error: &Error) -> bool {
     let mut causes = std::iter::successors(error.source(), |cause| (*cause).source());
     // A transparent error hides its own type, but not that of its cause.
     let is_closed = |cause: &std::io::Error| {
@@ -74,18 +74,18 @@ mod tests {
     fn a_status_counts_only_with_the_code_of_the_store() {
         let source = |status: u16, code: &str| format!("status code: {status} X: <Code>{code}</Code>").into();
         let not_found =
-            |code| Answer::of(&Error::NotFound { path: String::new(), source: source(404, code) });
+            |code| FailureKind::of(&Error::NotFound { path: String::new(), source: source(404, code) });
         assert_eq!(
             ["NoSuchKey", "BlobNotFound", "no route", "NoSuchBucket"].map(not_found),
-            [Answer::Absent, Answer::Absent, Answer::BareNotFound, Answer::Failed]
+            [FailureKind::Absent, FailureKind::Absent, FailureKind::BareNotFound, FailureKind::Other]
         );
         let exists = |(status, code)| {
-            Answer::of(&Error::AlreadyExists { path: String::new(), source: source(status, code) })
+            FailureKind::of(&Error::AlreadyExists { path: String::new(), source: source(status, code) })
         };
         assert_eq!(
             [(412, "PreconditionFailed"), (409, "BlobAlreadyExists"), (409, "ConditionalRequestConflict")]
                 .map(exists),
-            [Answer::Exists, Answer::Exists, Answer::Contended]
+            [FailureKind::Exists, FailureKind::Exists, FailureKind::Conflict]
         );
     }
 }

@@ -16,12 +16,12 @@ const PAUSE: Duration = Duration::from_millis(250);
 
 /// The retry state that a store shares with all stores derived from it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Insistence(Arc<Shared>);
+pub(crate) struct OutageRetry(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
     /// The number of live [`Insisting`] guards.
-    jobs: AtomicUsize,
+    guards: AtomicUsize,
     /// A bit for each `Operation` that the credentials are known to permit.
     permitted: AtomicU8,
 }
@@ -29,11 +29,11 @@ struct Shared {
 /// A retry guard. While it lives, a request with a transient failure is retried for half a minute.
 #[derive(Debug)]
 #[must_use]
-pub struct Insisting(Insistence);
+pub struct Insisting(OutageRetry);
 
-impl Insistence {
+impl OutageRetry {
     pub(crate) fn begin(&self) -> Insisting {
-        self.0.jobs.fetch_add(1, Ordering::Relaxed);
+        self.0.guards.fetch_add(1, Ordering::Relaxed);
         Insisting(self.clone())
     }
 
@@ -55,22 +55,22 @@ impl Insistence {
 
     /// Returns the retry policy of one request. Call it after each transient failure: it sleeps and returns true if a
     /// retry is due.
-    pub(crate) fn of_request(&self) -> impl FnMut() -> bool {
+    pub(crate) fn request_policy(&self) -> impl FnMut() -> bool {
         let mut since = None;
         move || {
             let now = Clock::system().monotonic();
-            let goes_on = self.0.jobs.load(Ordering::Relaxed) > 0
+            let should_retry = self.0.guards.load(Ordering::Relaxed) > 0
                 && now.saturating_sub(*since.get_or_insert(now)) < WAIT_MAX;
-            if goes_on {
+            if should_retry {
                 thread::park_timeout(PAUSE);
             }
-            goes_on
+            should_retry
         }
     }
 }
 
 impl Drop for Insisting {
     fn drop(&mut self) {
-        self.0.0.jobs.fetch_sub(1, Ordering::Relaxed);
+        self.0.0.guards.fetch_sub(1, Ordering::Relaxed);
     }
 }

@@ -9,7 +9,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 
 tokio::task_local! {
     /// Set inside [`spawn_store_work`], where the thread may block.
-    static MAY_WAIT: ();
+    static MAY_BLOCK: ();
 }
 
 /// Use this instead of tokio's `spawn_blocking` for work that uses stores. Tokio offers no way to tell a blocking
@@ -18,36 +18,36 @@ tokio::task_local! {
 ///
 /// The work must not use a store from within a `block_on` of its own.
 pub fn spawn_store_work<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
-    spawn_blocking(|| MAY_WAIT.sync_scope((), work))
+    spawn_blocking(|| MAY_BLOCK.sync_scope((), work))
 }
 
 /// One runtime serves all stores of the process. It starts with the first store and is never shut down, so a store
 /// can be
 /// dropped anywhere, even in an async task.
 #[derive(Clone, Copy)]
-pub(crate) struct Background(&'static Runtime);
+pub(crate) struct SharedRuntime(&'static Runtime);
 
-impl Background {
-    pub(crate) fn shared() -> io::Result<Background> {
+impl SharedRuntime {
+    pub(crate) fn shared() -> io::Result<SharedRuntime> {
         static RUNTIME: OnceLock<Runtime> = OnceLock::new();
         if let Some(runtime) = RUNTIME.get() {
-            return Ok(Background(runtime));
+            return Ok(SharedRuntime(runtime));
         }
         let mut builder = tokio::runtime::Builder::new_multi_thread();
-        let mut own = Some(builder.worker_threads(1).thread_name("sealer-store").enable_all().build()?);
-        let shared = RUNTIME.get_or_init(|| own.take().expect("it was just built"));
+        let mut built = Some(builder.worker_threads(1).thread_name("sealer-store").enable_all().build()?);
+        let shared = RUNTIME.get_or_init(|| built.take().expect("it was just built"));
         // Another thread won the race. Dropping the spare runtime normally would block, which panics in an async task.
-        if let Some(own) = own {
-            own.shutdown_background();
+        if let Some(built) = built {
+            built.shutdown_background();
         }
-        Ok(Background(shared))
+        Ok(SharedRuntime(shared))
     }
 
     /// Blocks on a future. Tokio does not allow that inside the caller's runtime, so there a helper thread blocks on
     /// the future,
     /// and this thread joins it.
     pub(crate) fn block_on<T: Send>(self, work: impl Future<Output = T> + Send) -> T {
-        if Handle::try_current().is_err() || MAY_WAIT.try_get().is_ok() {
+        if Handle::try_current().is_err() || MAY_BLOCK.try_get().is_ok() {
             return self.0.handle().block_on(work);
         }
         let waited = thread::scope(|scope| scope.spawn(|| self.0.handle().block_on(work)).join());
@@ -62,7 +62,8 @@ mod tests {
     #[tokio::test]
     async fn a_request_gets_a_thread_in_a_task_and_none_in_store_work() {
         let stays = || {
-            Background::shared().unwrap().block_on(async { thread::current().id() }) == thread::current().id()
+            SharedRuntime::shared().unwrap().block_on(async { thread::current().id() })
+                == thread::current().id()
         };
         assert!(!stays());
         assert!(spawn_store_work(stays).await.unwrap());

@@ -70,20 +70,20 @@ impl Epoch {
         }
 
         // Oldest first, because a retry after a crash only searches back to the first empty epoch.
-        let full = full_before(store, self.number)?;
-        full.into_iter().rev().try_for_each(|number| place.put(&epoch_name(number), Bytes::new()))
+        let unemptied = unemptied_epochs_before(store, self.number)?;
+        unemptied.into_iter().rev().try_for_each(|number| place.put(&epoch_name(number), Bytes::new()))
     }
 }
 
 /// Returns the earlier epochs whose objects are not empty yet, newest first. Their summaries contain row values that an
 /// erasure must remove, so the search continues past a missing object.
-fn full_before(store: &Store, epoch: u64) -> Result<Vec<u64>, Error> {
-    let (mut full, mut number) = (Vec::new(), epoch.saturating_sub(1));
+fn unemptied_epochs_before(store: &Store, epoch: u64) -> Result<Vec<u64>, Error> {
+    let (mut unemptied, mut number) = (Vec::new(), epoch.saturating_sub(1));
     while number > 0 {
         match store.place().get(&epoch_name(number), 0) {
             Ok(Some(bytes)) if bytes.is_empty() => break,
             Ok(Some(_)) | Err(Error::Damaged { .. }) => {
-                full.push(number);
+                unemptied.push(number);
                 number -= 1;
             }
             Ok(None) => {
@@ -94,5 +94,5 @@ fn full_before(store: &Store, epoch: u64) -> Result<Vec<u64>, Error> {
             Err(error) => return Err(error),
         }
     }
-    Ok(full)
+    Ok(unemptied)
 }

@@ -22,12 +22,12 @@ const BYTES_MAX: u64 = 1 << 20;
 
 /// The fields are sorted by name, because the JSON is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Note {
+pub(crate) struct TimelineNote {
     /// The id of the chunk; empty if an earlier version wrote the note.
     pub(crate) chunk: String,
     /// Whether the previous chunk had a note. That note is only deleted after this chunk's manifest was written.
     #[serde(rename = "follows_note")]
-    pub(crate) follows_another: bool,
+    pub(crate) previous_has_note: bool,
     pub(crate) history: History,
     /// Whether the log was declared to continue the store, as by `loghold store continue`. Otherwise the chunk was
     /// sealed from it.
@@ -43,24 +43,24 @@ pub(crate) struct Note {
     pub(crate) witness: Option<(u64, String)>,
 }
 
-impl Note {
+impl TimelineNote {
     /// Reads a note of this chunk. If its content is empty or corrupt, the note is derived from its name. Returns
     /// `None` if it
     /// is missing, or its name has no timeline either.
-    pub(crate) fn read(store: &Store, name: &str, chunk: &Manifest) -> Result<Option<Note>, Error> {
+    pub(crate) fn read(store: &Store, name: &str, chunk: &Manifest) -> Result<Option<TimelineNote>, Error> {
         let Some(bytes) = get(store, name)? else { return Ok(None) };
-        Ok(Note::decode(&bytes).or_else(|| Note::of_name(name, chunk)))
+        Ok(TimelineNote::decode(&bytes).or_else(|| TimelineNote::of_name(name, chunk)))
     }
 
     /// Reads the note of an unknown chunk. Returns `None` if it is missing, corrupt, or an empty note of an earlier
     /// version.
-    pub(crate) fn read_any(store: &Store, name: &str) -> Result<Option<Note>, Error> {
-        Ok(get(store, name)?.and_then(|bytes| Note::decode(&bytes)))
+    pub(crate) fn read_any(store: &Store, name: &str) -> Result<Option<TimelineNote>, Error> {
+        Ok(get(store, name)?.and_then(|bytes| TimelineNote::decode(&bytes)))
     }
 
     /// Returns [`Error::Damaged`] if a note of this chunk fails its checksum. Readers ignore the content of such a
     /// note.
-    pub(crate) fn expect_intact(store: &Store, chunk: &Manifest) -> Result<(), Error> {
+    pub(crate) fn ensure_intact(store: &Store, chunk: &Manifest) -> Result<(), Error> {
         for name in
             store.place().list(TIMELINES, "")?.iter().filter(|name| name.starts_with(&chunk.last_record))
         {
@@ -73,18 +73,18 @@ impl Note {
         Ok(())
     }
 
-    fn decode(bytes: &[u8]) -> Option<Note> {
+    fn decode(bytes: &[u8]) -> Option<TimelineNote> {
         serde_json::from_slice(&checksum::strip(TIMELINES, bytes).ok()?).ok()
     }
 
     /// Derives a note from its name, which ends with the timeline. Earlier versions wrote only such names, with empty
     /// objects.
-    fn of_name(name: &str, chunk: &Manifest) -> Option<Note> {
+    fn of_name(name: &str, chunk: &Manifest) -> Option<TimelineNote> {
         let timeline = name.strip_prefix(&chunk.last_record)?.strip_prefix('-')?.parse().ok()?;
         let last = TransId::new(chunk.last_transid)?;
-        Some(Note {
+        Some(TimelineNote {
             chunk: String::new(),
-            follows_another: false,
+            previous_has_note: false,
             history: History::of_last(Place::new(last, timeline)),
             is_continuation: false,
             next: last.next().get(),
