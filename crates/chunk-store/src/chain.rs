@@ -112,15 +112,21 @@ impl ManifestChain {
 
     fn read_new(&mut self) -> Result<(), Error> {
         // Requesting the next manifest by name costs a tenth of a listing, but only a listing finds gaps.
-        if self.state.length == 0 { self.read_initial() } else { self.read_to_end() }?;
-        let listing_interval = self.last().map_or(0, |_| LISTING_INTERVAL + self.manifests().len() / 16);
+        if self.state.length == 0 {
+            self.read_initial()?;
+        } else {
+            self.read_to_end()?;
+        }
+        let listing_interval =
+            if self.last().is_some() { LISTING_INTERVAL + self.manifests().len() / 16 } else { 0 };
         self.refreshes_since_listing =
             self.refreshes_since_listing.map(|count| count + 1).filter(|count| *count < listing_interval);
         if self.refreshes_since_listing.is_some() {
             return Ok(());
         }
 
-        let after = self.last().map_or_else(String::new, |_| format!("{:020}.json", self.state.length));
+        let after =
+            if self.last().is_some() { format!("{:020}.json", self.state.length) } else { String::new() };
         let names = self.store.place().list(MANIFESTS, &after)?;
         // Some stores truncate a listing in a way that the client cannot detect.
         self.read_to_end()?;
@@ -187,8 +193,10 @@ impl ManifestChain {
     /// name. Write its files after this call, and again if the directory has changed.
     pub fn link(&self, manifest: &mut Manifest) {
         manifest.sequence = self.next_sequence();
-        manifest.previous = self.state.digest.clone();
-        if let Some((without_epoch, _)) = split_epoch(&manifest.path).filter(|_| self.epoch() > 0) {
+        manifest.previous.clone_from(&self.state.digest);
+        if self.epoch() > 0
+            && let Some((without_epoch, _)) = split_epoch(&manifest.path)
+        {
             manifest.path = format!("{without_epoch}-e{}", self.epoch());
         }
     }
@@ -275,9 +283,10 @@ impl ManifestChain {
     /// # Errors
     /// Those of [`ManifestChain::refresh`].
     pub fn finish_epoch(&mut self, clock: &Clock) -> Result<(), Error> {
-        let Some(start) = (self.epoch() > self.base_epoch).then(|| self.state.epoch_start()).flatten() else {
+        if self.epoch() <= self.base_epoch {
             return Ok(());
-        };
+        }
+        let Some(start) = self.state.epoch_start() else { return Ok(()) };
         let number = start.number;
         start.write(&self.store, clock)?;
         self.read_to_end()?;
@@ -389,8 +398,10 @@ impl ManifestChain {
     /// Restarts from the newest epoch, if the hint names a later one than the state was loaded from. Returns whether
     /// it did.
     fn load_hinted_epoch(&mut self) -> Result<bool, Error> {
-        let recent = Epoch::hint(&self.store)?.filter(|recent| *recent > self.base_epoch);
-        recent.map_or(Ok(false), |recent| self.load_epoch_after(recent - 1))
+        match Epoch::hint(&self.store)? {
+            Some(recent) if recent > self.base_epoch => self.load_epoch_after(recent - 1),
+            _ => Ok(false),
+        }
     }
 
     /// Restarts from the newest epoch, if that is later than `known`. Returns whether it did.
@@ -475,8 +486,10 @@ impl ManifestChain {
 
     /// Reads the next manifest from its own object, and returns whether it exists.
     fn read_next(&mut self) -> Result<bool, Error> {
-        let bytes = self.store.place().get(&manifest_name(self.next_sequence()), MANIFEST_BYTES_MAX)?;
-        bytes.map_or(Ok(false), |bytes| self.apply(&bytes).map(|()| true))
+        let name = manifest_name(self.next_sequence());
+        let Some(bytes) = self.store.place().get(&name, MANIFEST_BYTES_MAX)? else { return Ok(false) };
+        self.apply(&bytes)?;
+        Ok(true)
     }
 
     /// Validates the next manifest, and appends it to the chain.

@@ -41,13 +41,16 @@ pub(crate) struct EpochStart {
 
 impl ChainState {
     /// Returns the state at the start of an epoch.
-    pub(crate) fn at(Epoch { chunks, digest, first_mark, head, mark, number, .. }: Epoch) -> ChainState {
+    pub(crate) fn at(epoch: Epoch) -> ChainState {
+        let Epoch { chunks, digest, first_mark, head, mark, number, .. } = epoch;
         let order: Vec<u64> = chunks.iter().map(|(chunk, _)| chunk.sequence).collect();
         let head_sequence = head.sequence;
         let mut manifests = vec![head];
         let mut summaries = HashMap::new();
         for (chunk, summary) in chunks {
-            summaries.extend(summary.map(|summary| (chunk.path.clone(), Arc::new(summary))));
+            if let Some(summary) = summary {
+                summaries.insert(chunk.path.clone(), Arc::new(summary));
+            }
             manifests.push(chunk);
         }
         manifests.sort_by_key(|chunk| chunk.sequence);
@@ -100,9 +103,13 @@ impl ChainState {
         match entry {
             Entry::Chunk(manifest, summary) => {
                 let index = self.manifests.len();
-                self.sealed.extend(manifest.replaces.is_empty().then_some(index));
+                if manifest.replaces.is_empty() {
+                    self.sealed.push(index);
+                }
                 self.live.splice(replaced, [index]);
-                self.summaries.extend(summary.map(|summary| (manifest.path.clone(), Arc::new(summary))));
+                if let Some(summary) = summary {
+                    self.summaries.insert(manifest.path.clone(), Arc::new(summary));
+                }
                 self.manifests.push(*manifest);
             }
             Entry::Marker(marker) => {
@@ -129,12 +136,13 @@ impl ChainState {
 
     /// Returns the range of `live` that an entry replaces, or which rule it breaks.
     pub(crate) fn validate(&self, entry: &Entry) -> Result<Range<usize>, String> {
-        let (sequence, previous, dataset) = entry.link();
+        let sequence = entry.sequence();
+        let dataset = entry.dataset();
         let next = self.length + 1;
         if sequence != next {
             return Err(format!("its sequence number is {sequence}, but {next} was expected"));
         }
-        if previous != self.digest.as_deref() {
+        if entry.previous() != self.digest.as_deref() {
             return Err(format!(
                 "it does not follow {}: one of the two was replaced",
                 manifest_name(self.length)
@@ -202,7 +210,7 @@ impl ChainState {
         let stays =
             |index: &usize| self.manifests.get(*index).is_some_and(|chunk| !drops.remove(&chunk.chunk));
         let live = self.live.iter().copied().filter(stays).collect();
-        drops.is_empty().then_some(live).ok_or_else(|| "it drops a chunk that is not live".to_owned())
+        if drops.is_empty() { Ok(live) } else { Err("it drops a chunk that is not live".to_owned()) }
     }
 
     /// Reverts a live chunk: the chunks that it has replaced take its place. They must have been live in this epoch,

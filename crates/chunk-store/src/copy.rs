@@ -31,7 +31,9 @@ impl ManifestChain {
                 from.place().list(TIMELINES, "")?.iter().filter(|name| name.starts_with(&head.last_record))
             {
                 let name = format!("{TIMELINES}/{name}");
-                notes.extend(from.place().get(&name, u64::MAX)?.map(|bytes| (name, bytes)));
+                if let Some(bytes) = from.place().get(&name, u64::MAX)? {
+                    notes.push((name, bytes));
+                }
             }
             // A chunk's notes are deleted when the next chunk is published, so they are only complete if the head is
             // unchanged.
@@ -40,10 +42,12 @@ impl ManifestChain {
                 continue;
             }
 
-            [MANIFESTS, TIMELINES, "epochs"]
-                .into_iter()
-                .try_for_each(|folder| to.place().remove_folder(folder))?;
-            notes.into_iter().try_for_each(|(name, bytes)| to.place().put(&name, bytes))?;
+            for folder in [MANIFESTS, TIMELINES, "epochs"] {
+                to.place().remove_folder(folder)?;
+            }
+            for (name, bytes) in notes {
+                to.place().put(&name, bytes)?;
+            }
             if self.copy_entries(to)? {
                 return Ok(());
             }

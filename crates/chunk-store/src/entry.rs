@@ -52,7 +52,7 @@ impl Entry {
             Err(error) => {
                 // A later version may have other keys, so only the version can tell whether this is corruption.
                 if let Ok(VersionProbe { version }) = serde_json::from_slice(bytes)
-                    && ![MARKER_VERSION, REVERT_MARKER_VERSION].contains(&version)
+                    && !is_marker_version(version)
                 {
                     ensure_chunk_version(version)?;
                 }
@@ -61,18 +61,15 @@ impl Entry {
         };
 
         let epoch = manifest.path.strip_prefix(MARKER_PATH_PREFIX).and_then(|number| number.parse().ok());
-        let entry = match epoch
-            .filter(|_| [MARKER_VERSION, REVERT_MARKER_VERSION].contains(&manifest.version))
+        let entry = if let Some(epoch) = epoch
+            && is_marker_version(manifest.version)
         {
-            Some(epoch) => {
-                let Manifest { dataset, replaces, previous, sequence, version, .. } = manifest;
-                let is_revert = version == REVERT_MARKER_VERSION;
-                Entry::Marker(EpochMarker { dataset, epoch, drops: replaces, is_revert, previous, sequence })
-            }
-            None => {
-                manifest.validate()?;
-                Entry::Chunk(Box::new(manifest), summary)
-            }
+            let Manifest { dataset, replaces, previous, sequence, version, .. } = manifest;
+            let is_revert = version == REVERT_MARKER_VERSION;
+            Entry::Marker(EpochMarker { dataset, epoch, drops: replaces, is_revert, previous, sequence })
+        } else {
+            manifest.validate()?;
+            Entry::Chunk(Box::new(manifest), summary)
         };
 
         if entry.encode_without_checksum() == bytes && (entry.has_checksum() || bytes.len() == stored.len()) {
@@ -111,14 +108,24 @@ impl Entry {
     }
 
     pub(crate) fn sequence(&self) -> u64 {
-        self.link().0
+        match self {
+            Entry::Chunk(chunk, _) => chunk.sequence,
+            Entry::Marker(marker) => marker.sequence,
+        }
     }
 
-    /// Returns its number, the digest of the entry before, and its dataset.
-    pub(crate) fn link(&self) -> (u64, Option<&str>, &str) {
+    /// Returns the digest of the previous entry.
+    pub(crate) fn previous(&self) -> Option<&str> {
         match self {
-            Entry::Chunk(chunk, _) => (chunk.sequence, chunk.previous.as_deref(), &chunk.dataset),
-            Entry::Marker(marker) => (marker.sequence, marker.previous.as_deref(), &marker.dataset),
+            Entry::Chunk(chunk, _) => chunk.previous.as_deref(),
+            Entry::Marker(marker) => marker.previous.as_deref(),
+        }
+    }
+
+    pub(crate) fn dataset(&self) -> &str {
+        match self {
+            Entry::Chunk(chunk, _) => &chunk.dataset,
+            Entry::Marker(marker) => &marker.dataset,
         }
     }
 }
@@ -145,6 +152,10 @@ impl EpochMarker {
     }
 }
 
+fn is_marker_version(version: u32) -> bool {
+    version == MARKER_VERSION || version == REVERT_MARKER_VERSION
+}
+
 fn parse(bytes: &[u8]) -> serde_json::Result<(Manifest, Option<Summary>)> {
     match split_summary(bytes) {
         Some((rest, summary)) => Ok((serde_json::from_str(&rest)?, Some(serde_json::from_str(summary)?))),
@@ -156,7 +167,10 @@ fn parse(bytes: &[u8]) -> serde_json::Result<(Manifest, Option<Summary>)> {
 fn split_summary(bytes: &[u8]) -> Option<(String, &str)> {
     let (rest, version) = str::from_utf8(bytes).ok()?.rsplit_once(VERSION_KEY)?;
     // Without a summary, the sequence number comes before the version.
-    let (start, summary) = rest.ends_with('}').then(|| rest.rsplit_once(SUMMARY_KEY))??;
+    if !rest.ends_with('}') {
+        return None;
+    }
+    let (start, summary) = rest.rsplit_once(SUMMARY_KEY)?;
     Some((format!("{start}{VERSION_KEY}{version}"), summary))
 }
 

@@ -139,7 +139,11 @@ impl Epoch {
     /// an erasure.
     pub(crate) fn write_spare(&self, store: &Store) -> Result<(), Error> {
         let mut spare = self.clone();
-        spare.chunks.iter_mut().flat_map(|(_, summary)| summary).for_each(|summary| summary.ranges.clear());
+        for (_, summary) in &mut spare.chunks {
+            if let Some(summary) = summary {
+                summary.ranges.clear();
+            }
+        }
         store.place().put(SPARE, spare.encode().into())
     }
 

@@ -78,7 +78,8 @@ impl Epoch {
 /// Returns the earlier epochs whose objects are not empty yet, newest first. Their summaries contain row values that an
 /// erasure must remove, so the search continues past a missing object.
 fn unemptied_epochs_before(store: &Store, epoch: u64) -> Result<Vec<u64>, Error> {
-    let (mut unemptied, mut number) = (Vec::new(), epoch.saturating_sub(1));
+    let mut unemptied = Vec::new();
+    let mut number = epoch.saturating_sub(1);
     while number > 0 {
         match store.place().get(&epoch_name(number), 0) {
             Ok(Some(bytes)) if bytes.is_empty() => break,

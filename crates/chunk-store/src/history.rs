@@ -38,14 +38,23 @@ pub(crate) struct Timelines<'a> {
     pub(crate) next: TransId,
 }
 
+/// The records that a log has of one timeline, from `first` to `last` inclusive.
+struct Span {
+    timeline: u64,
+    first: u64,
+    last: u64,
+}
+
 impl Timelines<'_> {
     /// Returns the records of each timeline that has any.
-    fn spans(self) -> impl Iterator<Item = (u64, u64, u64)> {
+    fn spans(self) -> impl Iterator<Item = Span> {
         let ends = self.starts.iter().skip(1).map(|start| start.id).chain([self.next]);
         let spans = self.starts.iter().zip(ends).map(move |(start, end)| (start, end.min(self.next)));
-        spans
-            .filter(|(start, end)| start.id < *end)
-            .map(|(start, end)| (start.timeline(), start.id.get(), end.get() - 1))
+        spans.filter(|(start, end)| start.id < *end).map(|(start, end)| Span {
+            timeline: start.timeline(),
+            first: start.id.get(),
+            last: end.get() - 1,
+        })
     }
 }
 
@@ -61,15 +70,15 @@ impl History {
     /// records of any other log.
     pub(crate) fn with(&self, log: Timelines<'_>, is_only_log: bool) -> History {
         let mut sealed = self.sealed.clone();
-        for (timeline, _, last) in log.spans() {
+        for Span { timeline, last, .. } in log.spans() {
             let known = sealed.entry(timeline).or_default();
             *known = last.max(*known);
         }
 
         let of_log = match log.spans().next() {
-            Some((_, 1, _)) => 1,
+            Some(Span { first: 1, .. }) => 1,
             // The first records are older than all timelines that the log remembers.
-            Some((timeline, ..)) => timeline,
+            Some(span) => span.timeline,
             None if log.next == TransId::FIRST => 1,
             None => u64::MAX,
         };
@@ -98,7 +107,7 @@ impl History {
 
     /// Returns the id in a log before which all records are known to be sealed.
     pub(crate) fn sealed_before(&self, log: Timelines<'_>) -> TransId {
-        let last = log.spans().filter_map(|(timeline, _, last)| Some(last.min(*self.sealed.get(&timeline)?)));
+        let last = log.spans().filter_map(|span| Some(span.last.min(*self.sealed.get(&span.timeline)?)));
         TransId::after(last.max().and_then(TransId::new))
     }
 
@@ -107,9 +116,8 @@ impl History {
     pub(crate) fn first_unsealed(&self, log: Timelines<'_>) -> Option<TransId> {
         let first = self.sealed_before(log);
         let is_known = |timeline: u64| timeline >= self.known_from || self.sealed.contains_key(&timeline);
-        let mut spans = log.spans();
-        let span = spans.find(|(_, begin, last)| (*begin..=*last).contains(&first.get()));
-        (first == log.next || span.is_some_and(|(timeline, ..)| is_known(timeline))).then_some(first)
+        let span = log.spans().find(|span| (span.first..=span.last).contains(&first.get()));
+        (first == log.next || span.is_some_and(|span| is_known(span.timeline))).then_some(first)
     }
 }
 

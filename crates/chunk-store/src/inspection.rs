@@ -96,7 +96,8 @@ pub fn inspect(store: &Store, problems: &mut Problems) -> Result<Inspection, Err
     let listed = names.iter().filter_map(|name| sequence_of(name)).filter(|number| *number >= first);
     let numbers: BTreeSet<u64> = listed.chain(first..first_bad).collect();
 
-    let (mut later, mut before) = (Vec::new(), first - 1);
+    let mut later = Vec::new();
+    let mut before = first - 1;
     for number in numbers {
         if number > before + 1 {
             let more = number - before - 2;
@@ -126,7 +127,9 @@ pub fn inspect(store: &Store, problems: &mut Problems) -> Result<Inspection, Err
 
     if problems.note(refreshed)?.is_some() {
         problems.note(Origin::of(&mut chain).and_then(|origin| origin.expect_whole()))?;
-        problems.note(chain.head().map_or(Ok(()), |head| TimelineNote::ensure_intact(store, head)))?;
+        if let Some(head) = chain.head() {
+            problems.note(TimelineNote::ensure_intact(store, head))?;
+        }
     }
 
     let replaced: HashSet<&String> = later.iter().flat_map(|chunk| &chunk.replaces).collect();

@@ -56,8 +56,11 @@ fn has_digest(log: &Reader, in_log: TransId, in_digest: TransId, digest: &str) -
 pub fn is_given_up(log: &Reader, ids: RangeInclusive<TransId>) -> bool {
     let mut gaps = log.gaps().unwrap_or_default();
     gaps.sort_unstable();
-    let pass = |next: TransId, (first, last): (TransId, TransId)| {
-        if first <= next { next.max(last.next()) } else { next }
-    };
-    gaps.into_iter().fold(*ids.start(), pass) > *ids.end()
+    let mut first_uncovered = *ids.start();
+    for (first, last) in gaps {
+        if first <= first_uncovered {
+            first_uncovered = first_uncovered.max(last.next());
+        }
+    }
+    first_uncovered > *ids.end()
 }

@@ -95,7 +95,8 @@ pub(crate) fn manifest_name(sequence: u64) -> String {
 /// Returns the sequence number in a manifest's file name; `None` for any other name.
 pub(crate) fn sequence_of(name: &str) -> Option<u64> {
     let digits = name.strip_suffix(".json")?;
-    (digits.len() == 20 && digits.bytes().all(|byte| byte.is_ascii_digit())).then(|| digits.parse().ok())?
+    let is_sequence = digits.len() == 20 && digits.bytes().all(|byte| byte.is_ascii_digit());
+    if is_sequence { digits.parse().ok() } else { None }
 }
 
 /// Splits the directory of a chunk, `chunks/FIRST-LAST-ID` or `chunks/FIRST-LAST-ID-eEPOCH`, into the part without

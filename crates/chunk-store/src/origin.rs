@@ -56,11 +56,11 @@ impl Origin {
             let head = chain.head();
             let names = store.place().list(TIMELINES, "")?;
             let mut origin = Origin { is_read: true, head: id_of(head), ..Origin::default() };
-            for (name, head) in names.iter().filter_map(|name| Some((name, head?))) {
-                if name.starts_with(&head.last_record) {
-                    origin
-                        .notes
-                        .extend(TimelineNote::read(store, name, head)?.map(|note| (name.clone(), note)));
+            if let Some(head) = head {
+                for name in names.iter().filter(|name| name.starts_with(&head.last_record)) {
+                    if let Some(note) = TimelineNote::read(store, name, head)? {
+                        origin.notes.push((name.clone(), note));
+                    }
                 }
             }
 
@@ -71,7 +71,9 @@ impl Origin {
             }
             if id_of(chain.head()) == origin.head && origin.notes.is_empty() {
                 origin.missing = missing_manifest(chain, &names)?;
-                origin.evidence_notes = origin.missing.map_or_else(Vec::new, |_| names);
+                if origin.missing.is_some() {
+                    origin.evidence_notes = names;
+                }
             }
             if id_of(chain.head()) == origin.head {
                 return Ok(origin);
@@ -92,8 +94,9 @@ impl Origin {
     /// # Errors
     /// [`Error::Damaged`].
     pub fn expect_whole(&self) -> Result<(), Error> {
+        let Some(sequence) = self.missing else { return Ok(()) };
         let what = "it is missing: a file in timelines/ shows that the store had more chunks";
-        self.missing.map_or(Ok(()), |sequence| Err(Error::damaged(manifest_name(sequence), what)))
+        Err(Error::damaged(manifest_name(sequence), what))
     }
 
     /// Like [`Origin::expect_whole`], for a reader that has only the store and no log. This may read new manifests.
@@ -349,7 +352,8 @@ fn missing_manifest(chain: &mut ManifestChain, names: &[String]) -> Result<Optio
             |note: TimelineNote| note.sequence > next || (note.sequence == next && note.previous_has_note);
         if TimelineNote::read_any(chain.store(), name)?.is_some_and(was_written) {
             // The note may be newer than the chain.
-            return Ok(chain.refresh().map(|()| chain.next_sequence() == next)?.then_some(next));
+            chain.refresh()?;
+            return Ok((chain.next_sequence() == next).then_some(next));
         }
     }
     Ok(None)

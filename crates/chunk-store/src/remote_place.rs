@@ -139,7 +139,7 @@ impl RemotePlace {
 
         let mut names = self
             .request(Operation::List, list)
-            .map_err(|error| self.store_error(Operation::List, ("list", directory.as_ref()), &error))?;
+            .map_err(|error| self.store_error(Operation::List, "list", directory.as_ref(), &error))?;
         // Some servers do not sort, and some ignore the offset.
         names.retain(|(name, _)| name.as_str() > after);
         names.sort_unstable();
@@ -167,7 +167,7 @@ impl RemotePlace {
         loop {
             match self.send(operation, timeouts, &request).result {
                 Err(error) if FailureKind::of(&error) == FailureKind::ConnectionLost && sends < SENDS_MAX => {
-                    sends += 1
+                    sends += 1;
                 }
                 Err(error) if should_retry(&error) => {}
                 result => return result,
@@ -262,7 +262,8 @@ impl RemotePlace {
     fn ensure_absent(
         &self,
         operation: Operation,
-        (what, name): (&str, &str),
+        verb: &str,
+        name: &str,
         error: &object_store::Error,
     ) -> Result<(), Error> {
         let is_absent = match FailureKind::of(error) {
@@ -271,7 +272,7 @@ impl RemotePlace {
             FailureKind::BareNotFound => self.is_listed(name).is_ok_and(|is_listed| !is_listed),
             _ => false,
         };
-        is_absent.then_some(()).ok_or_else(|| self.store_error(operation, (what, name), error))
+        if is_absent { Ok(()) } else { Err(self.store_error(operation, verb, name, error)) }
     }
 
     fn is_listed(&self, name: &str) -> object_store::Result<bool> {
@@ -308,7 +309,8 @@ impl RemotePlace {
     fn sweep(&self, directory: &str, patterns: OwnNames) -> Result<bool, Error> {
         let path = self.path(directory);
         let list = async |progress: Progress| {
-            let (mut names, mut found) = (Vec::new(), self.store.list(Some(&path)));
+            let mut names = Vec::new();
+            let mut found = self.store.list(Some(&path));
             while let Some(object) = found.try_next().await?.filter(|_| names.len() < NAMES_MAX) {
                 progress.advance();
                 let relative = object.location.as_ref().strip_prefix(path.as_ref()).unwrap_or_default();
@@ -320,7 +322,7 @@ impl RemotePlace {
         };
         let names = self
             .request(Operation::List, list)
-            .map_err(|error| self.store_error(Operation::List, ("remove", directory), &error))?;
+            .map_err(|error| self.store_error(Operation::List, "remove", directory, &error))?;
 
         let remove = async |progress: Progress| {
             let mut removed = self.store.delete_stream(Box::pin(stream::iter(names.clone()).map(Ok)));
@@ -334,20 +336,23 @@ impl RemotePlace {
             }
         };
         self.request_with_timeouts(Operation::Delete, self.timeouts.for_delete(), remove)
-            .map_err(|error| self.store_error(Operation::Delete, ("remove", directory), &error))?;
+            .map_err(|error| self.store_error(Operation::Delete, "remove", directory, &error))?;
         Ok(!names.is_empty())
     }
 
+    /// Converts a failed request into an error, with a hint for known misconfigurations. The message starts with `verb`
+    /// and `name`.
     fn store_error(
         &self,
         operation: Operation,
-        (what, name): (&str, &str),
+        verb: &str,
+        name: &str,
         error: &object_store::Error,
     ) -> Error {
         let kind = FailureKind::of(error);
         if kind == FailureKind::BareNotFound {
             let reason = "something has answered 404, and it is not the store: check the endpoint, and any proxy before it";
-            return Error::Store { what: format!("{what} {name}: {reason}"), is_transient: true };
+            return Error::Store { what: format!("{verb} {name}: {reason}"), is_transient: true };
         }
 
         let reason = ClassifiedError::classify(error);
@@ -363,7 +368,7 @@ impl RemotePlace {
         let is_denied = reason.is_forbidden() || reason.is_unauthenticated();
         let awaits_credentials = is_denied && scheme.is_some() && self.outage_retry.was_permitted(operation);
         Error::Store {
-            what: format!("{what} {name}: {reason}{hint}"),
+            what: format!("{verb} {name}: {reason}{hint}"),
             is_transient: reason.is_transient() || kind == FailureKind::Conflict || awaits_credentials,
         }
     }
@@ -378,7 +383,7 @@ impl Place for RemotePlace {
         let path = self.path(name);
         let put = |progress: Progress| self.upload(&path, &bytes, PutMode::Overwrite, progress);
         self.request_with_timeouts(Operation::Write, self.timeouts.for_upload(bytes.len()), put)
-            .map_err(|error| self.store_error(Operation::Write, ("write", name), &error))
+            .map_err(|error| self.store_error(Operation::Write, "write", name, &error))
     }
 
     fn put_new(&self, name: &str, bytes: Bytes) -> Result<Created, Error> {
@@ -410,14 +415,14 @@ impl Place for RemotePlace {
                     may_have_won = true;
                     continue;
                 }
-                _ => return Err(self.store_error(Operation::Write, ("create", name), &error)),
+                _ => return Err(self.store_error(Operation::Write, "create", name, &error)),
             }
 
             if let Some(writer) = self.resolve_winner(name, &bytes)? {
                 return Ok(if may_have_won { writer } else { Created::Before });
             }
             if uncertain_sends == SENDS_MAX {
-                return Err(self.store_error(Operation::Write, ("create", name), &error));
+                return Err(self.store_error(Operation::Write, "create", name, &error));
             }
         }
     }
@@ -435,7 +440,7 @@ impl Place for RemotePlace {
         match self.request(Operation::Read, read) {
             Ok(Ok(bytes)) => Ok(Some(bytes)),
             Ok(Err(len)) => Err(Error::damaged(name, format!("{len} bytes exceed the limit of {bytes_max}"))),
-            Err(error) => self.ensure_absent(Operation::Read, ("read", name), &error).map(|()| None),
+            Err(error) => self.ensure_absent(Operation::Read, "read", name, &error).map(|()| None),
         }
     }
 
@@ -453,7 +458,7 @@ impl Place for RemotePlace {
                 what: format!("read {name}: {}", ClassifiedError::classify(&error)),
                 is_transient: true,
             }),
-            Err(error) => self.ensure_absent(Operation::Read, ("read", name), &error).map(|()| false),
+            Err(error) => self.ensure_absent(Operation::Read, "read", name, &error).map(|()| false),
         }
     }
 
@@ -461,7 +466,7 @@ impl Place for RemotePlace {
         match self.download(&self.path(name), &part, None) {
             Ok(bytes) if bytes.len() as u64 == part.end.saturating_sub(part.start) => Ok(Some(bytes)),
             Ok(_) => Err(Error::damaged(name, "it is shorter than it was")),
-            Err(error) => self.ensure_absent(Operation::Read, ("read", name), &error).map(|()| None),
+            Err(error) => self.ensure_absent(Operation::Read, "read", name, &error).map(|()| None),
         }
     }
 
@@ -478,14 +483,14 @@ impl Place for RemotePlace {
         self.request_with_timeouts(Operation::Delete, self.timeouts.for_delete(), |_| {
             self.store.delete(&path)
         })
-        .or_else(|error| self.ensure_absent(Operation::Delete, ("remove", name), &error))
+        .or_else(|error| self.ensure_absent(Operation::Delete, "remove", name, &error))
     }
 
     fn folders(&self, directory: &str) -> Result<Vec<String>, Error> {
         let path = self.path(directory);
         let listed = self.request(Operation::List, |_| self.store.list_with_delimiter(Some(&path)));
         let folders = listed
-            .map_err(|error| self.store_error(Operation::List, ("list", directory), &error))?
+            .map_err(|error| self.store_error(Operation::List, "list", directory, &error))?
             .common_prefixes;
         let mut names: Vec<String> = folders.iter().filter_map(Path::filename).map(str::to_owned).collect();
         names.sort_unstable();

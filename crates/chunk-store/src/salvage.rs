@@ -27,8 +27,10 @@ pub struct Salvage {
     /// The highest epoch number that any object mentions.
     epoch: u64,
     first_mark: Option<u64>,
-    /// The last entry, even if it is corrupt. The new epoch marker links to it.
-    last: (u64, String),
+    /// The sequence number of the last entry, even if that is corrupt.
+    last_sequence: u64,
+    /// The digest of that entry, to which the new epoch marker links.
+    last_digest: String,
 }
 
 impl Salvage {
@@ -52,11 +54,12 @@ impl Salvage {
             salvage.chunks = chunks.into_iter().map(|chunk| (chunk.0.first_transid, chunk)).collect();
             salvage.head = Some(head);
             salvage.first_mark = Some(first_mark);
-            salvage.last = (mark, digest);
+            salvage.last_sequence = mark;
+            salvage.last_digest = digest;
             salvage.epoch = epoch.max(number);
         }
 
-        let names = store.place().list(MANIFESTS, &format!("{:020}.json", salvage.last.0))?;
+        let names = store.place().list(MANIFESTS, &format!("{:020}.json", salvage.last_sequence))?;
         for sequence in names.iter().filter_map(|name| sequence_of(name)) {
             let name = manifest_name(sequence);
             let bytes = match store.place().get(&name, MANIFEST_BYTES_MAX) {
@@ -64,9 +67,10 @@ impl Salvage {
                 Err(Error::Damaged { .. }) => Bytes::new(),
                 read => read?.unwrap_or_default(),
             };
-            salvage.last = (sequence, digest_of(&bytes));
-            if let Some(entry) =
-                skip_corrupt(&name, Entry::try_decode(&bytes))?.filter(|entry| entry.sequence() == sequence)
+            salvage.last_sequence = sequence;
+            salvage.last_digest = digest_of(&bytes);
+            if let Some(entry) = skip_corrupt(&name, Entry::try_decode(&bytes))?
+                && entry.sequence() == sequence
             {
                 salvage.apply(entry);
             }
@@ -135,9 +139,9 @@ impl Salvage {
         };
 
         let number = self.epoch + 1;
-        let mark = self.last.0 + 1;
+        let mark = self.last_sequence + 1;
         let dataset = head.dataset.clone();
-        let previous = Some(self.last.1);
+        let previous = Some(self.last_digest);
         let bytes = Entry::Marker(EpochMarker {
             dataset,
             epoch: number,

@@ -171,11 +171,9 @@ impl Store {
     /// Those of [`Store::open`].
     #[doc(alias = "timeout")]
     pub fn with_patience(&self, answer_max: Duration) -> Result<Store, Error> {
-        let reach = self.reach.clone().map(|reach| Reach { answer_max: Some(answer_max), ..reach });
-        reach.map_or_else(
-            || Ok(self.clone()),
-            |reach| Store::open_with_retry(&self.url, &reach, self.outage_retry.clone()),
-        )
+        let Some(reach) = self.reach.clone() else { return Ok(self.clone()) };
+        let reach = Reach { answer_max: Some(answer_max), ..reach };
+        Store::open_with_retry(&self.url, &reach, self.outage_retry.clone())
     }
 
     /// Makes requests retry through a short outage while the guard lives, also in the stores derived from this one.
@@ -432,10 +430,12 @@ impl Store {
             writers.into_iter().map(join_writer).collect::<Vec<_>>()
         });
 
-        let won = |(number, outcome): (usize, &Result<Created, Error>)| {
-            matches!(outcome, Ok(Created::Now)).then_some(number)
-        };
-        let mut winners: Vec<usize> = outcomes.iter().enumerate().filter_map(won).collect();
+        let mut winners = Vec::new();
+        for (number, outcome) in outcomes.iter().enumerate() {
+            if matches!(outcome, Ok(Created::Now)) {
+                winners.push(number);
+            }
+        }
         // Two winners prove a bug, whatever the others report. With fewer, an error may be the cause.
         if winners.len() < 2
             && let Some(error) = outcomes.into_iter().find_map(Result::err)

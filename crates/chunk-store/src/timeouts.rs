@@ -1,8 +1,8 @@
 //! `Timeouts`: when a request to a bucket is hedged, and when it times out. Both depend on its progress.
 //!
 //! A request without progress may be stuck, or only slow: an upload can sit in socket buffers or a proxy, and a listing
-//! can take minutes for one page. So it is not cancelled. A duplicate is sent beside it (a hedged request), and the first
-//! response counts. The request fails only if the store does not respond to a probe either.
+//! can take minutes for one page. So it is not cancelled. A duplicate is sent beside it (a hedged request), and the
+//! first response counts. The request fails only if the store does not respond to a probe either.
 
 use std::future::pending;
 use std::time::Duration;
@@ -162,8 +162,8 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
     const NEVER: u32 = 1_000_000;
 
-    /// Runs a request with a timeout of 4 s. `script` gets the number of the attempt, and returns the seconds before each of
-    /// its steps of progress. Returns the attempt that won, the elapsed seconds and the number of attempts.
+    /// Runs a request with a timeout of 4 s. `script` gets the number of the attempt, and returns the seconds before
+    /// each of its steps of progress. Returns the attempt that won, the elapsed seconds and the number of attempts.
     async fn run(
         timeouts: fn(Timeouts) -> Timeouts,
         is_up: bool,

@@ -124,7 +124,7 @@ mod tests {
         (name.to_owned(), info)
     }
 
-    /// Returns the entries that go for the room of this many tenths of an entry.
+    /// Returns the entries that are evicted to free this many tenths of an entry's disk space.
     fn gone(entries: &[(String, EntryInfo)], tenths: u64) -> Vec<String> {
         let entries = entries.iter().map(|(name, info)| (name, info));
         victims(entries, tenths * disk_usage_of(10, 10) / 10, 1 << 20, 100)

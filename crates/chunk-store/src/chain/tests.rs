@@ -1,4 +1,4 @@
-//! Tests of the chain, on a store in memory.
+//! Tests of the manifest chain, its epochs and its salvage, on an in-memory store.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -90,8 +90,8 @@ fn a_long_chain_is_read_by_few_requests_and_without_its_checkpoints_too() {
         }
     };
     seal(&mut chain, 4096 + 2 * 64 + 5);
-    // The requests: a missing hint of epochs; checkpoints of 16, 256 and 4,096 manifests from the first on; one of 16, and a
-    // missing one of 256; seven of 16, and a missing one; five manifests, and a missing one; a listing,
+    // The requests: a missing hint of epochs; checkpoints of 16, 256 and 4,096 manifests from the first on; one of
+    // 16, and a missing one of 256; seven of 16, and a missing one; five manifests, and a missing one; a listing,
     // and the next manifest.
     assert_eq!(read(&store, &place), (4229, 1 + 3 + 2 + 7 + 1 + 6 + 2));
 

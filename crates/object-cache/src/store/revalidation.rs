@@ -200,6 +200,7 @@ impl CachedStore {
                 if self.should_prefetch(&found.meta, is_head) {
                     found = self.prefetch(&found.meta, response.take()).await.unwrap_or(found);
                 }
+
                 let mut objects = self.objects();
                 let now = self.now();
                 objects.requested(location, now).history.record(found, true, sent_at, now);

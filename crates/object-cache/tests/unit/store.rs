@@ -104,7 +104,7 @@ impl Fixture {
         Fixture::in_pieces(slow, usize::MAX)
     }
 
-    /// The bucket answers in pieces of this many bytes.
+    /// The bucket responds in pieces of this many bytes.
     fn in_pieces(slow: Duration, piece_bytes: usize) -> Fixture {
         let home = tempfile::tempdir().unwrap();
         let clock = host::sim::ManualClock::new(std::time::SystemTime::UNIX_EPOCH + Duration::from_hours(1));
