@@ -59,7 +59,7 @@ impl LocalCopy {
 pub(crate) enum VersionCopy {
     Entry(Arc<Entry>),
     File(Arc<LocalCopy>),
-    /// There is none: the cache has no space, or the version has no ETag.
+    /// There is none: the cache has no space, or the version has no `ETag`.
     Uncached,
 }
 

@@ -5,7 +5,7 @@
 //! between, the query must not get a mix of two versions. The rules use only the request, and never who has sent it.
 //!
 //! 1. A request gets the version that the store had at most [`FRESH`] before it.
-//! 2. It gets an earlier version only if it is unambiguous: it names that version's ETag, or it reads a range of a
+//! 2. It gets an earlier version only if it is unambiguous: it names that version's `ETag`, or it reads a range of a
 //!    deleted object, or its range matches only the earlier Parquet footer. That ends after [`EARLIER_MAX`].
 //! 3. A new version stays *pending* while a *conflicting* version is being read, one whose ranges also match the new
 //!    version. Requests that start a query then wait, so that running queries can drain. These get [`DRAIN_TIME`]. For
@@ -55,7 +55,7 @@ const DUCKDB_TAIL_BYTES: [u64; 5] = [16 << 10, 32 << 10, 64 << 10, 128 << 10, 25
 /// The kind of a read request, as far as it matters for selecting a version.
 #[derive(Clone, Debug)]
 pub(crate) enum ReadKind<'a> {
-    /// A read of the version with one of these comma-separated ETags.
+    /// A read of the version with one of these comma-separated `ETag`s.
     Tagged(&'a str),
     /// A read of the whole object in one response.
     Whole,
@@ -83,7 +83,7 @@ struct TrackedVersion {
     version: Arc<Version>,
     /// The send time of the last request for which the store reported this version.
     confirmed_at: Duration,
-    /// When a query last read the version without naming its ETag, with a request that others may follow.
+    /// When a query last read the version without naming its `ETag`, with a request that others may follow.
     last_read: Duration,
     /// Whether the version was restored from the journal and not read since. `last_read` is then only a guess.
     is_restored: bool,

@@ -44,7 +44,7 @@ impl Source {
     }
 }
 
-/// Removes an empty ETag, because it cannot distinguish versions.
+/// Removes an empty `ETag`, because it cannot distinguish versions.
 pub(crate) fn without_empty_etag(mut meta: ObjectMeta) -> ObjectMeta {
     meta.e_tag.take_if(|tag| tag.trim_start_matches("W/").trim_matches(['"', ' ']).is_empty());
     meta

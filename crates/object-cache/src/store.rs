@@ -336,7 +336,7 @@ fn not_cached(location: &Path) -> Error {
     Error::NotFound { path: location.to_string(), source: "the object is not in the cache".into() }
 }
 
-/// Checks the preconditions of a request. Stores and clients write ETags with and without quotes, so both match.
+/// Checks the preconditions of a request. Stores and clients write `ETag`s with and without quotes, so both match.
 fn check_preconditions(options: &GetOptions, meta: &ObjectMeta) -> Result<()> {
     let normalized = |tags: &Option<String>| {
         let tags = tags.as_deref()?;

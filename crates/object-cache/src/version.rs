@@ -20,7 +20,7 @@ pub(crate) struct Version {
     pub(crate) meta: ObjectMeta,
     pub(crate) headers: ObjectHeaders,
     pub(crate) content: Arc<Content>,
-    /// A hash of the ETag, modification time and headers. Each request compares it with the one that was last
+    /// A hash of the `ETag`, modification time and headers. Each request compares it with the one that was last
     /// journaled.
     fingerprint: u64,
 }
@@ -63,7 +63,7 @@ impl Version {
         Version::new(response.meta.clone(), ObjectHeaders::from_response(response))
     }
 
-    /// Returns true if this version's ETag is in the comma-separated list `tags`.
+    /// Returns true if this version's `ETag` is in the comma-separated list `tags`.
     pub(crate) fn matches_etag(&self, tags: &str) -> bool {
         self.meta.e_tag.as_deref().is_some_and(|etag| tags.split(',').any(|tag| etags_match(etag, tag)))
     }
@@ -115,7 +115,7 @@ impl Holder for Content {
     }
 }
 
-/// Returns true if two ETags match, or `other` is `*`. Quotes are ignored, because Azure omits them in listings.
+/// Returns true if two `ETag`s match, or `other` is `*`. Quotes are ignored, because Azure omits them in listings.
 pub(crate) fn etags_match(one: &str, other: &str) -> bool {
     fn unquoted(tag: &str) -> &str {
         tag.trim().trim_start_matches("W/").trim_matches('"')
@@ -123,7 +123,7 @@ pub(crate) fn etags_match(one: &str, other: &str) -> bool {
     other.trim() == "*" || unquoted(one) == unquoted(other)
 }
 
-/// Returns true if two versions have the same bytes, judging by size and ETag.
+/// Returns true if two versions have the same bytes, judging by size and `ETag`.
 pub(crate) fn has_same_bytes(one: &ObjectMeta, other: &ObjectMeta) -> bool {
     let tags = one.e_tag.as_deref().zip(other.e_tag.as_deref());
     one.size == other.size && tags.is_some_and(|(one, other)| etags_match(one, other))

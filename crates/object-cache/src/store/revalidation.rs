@@ -44,7 +44,7 @@ pub(super) struct Revalidation {
     pub(super) response: Option<GetResult>,
     /// Held until the response's fetch is registered, so that the queued requests can share its bytes.
     pub(super) queue_guard: Option<QueueGuard>,
-    /// The version of the response, if it has no ETag. No other response can be matched to such a version.
+    /// The version of the response, if it has no `ETag`. No other response can be matched to such a version.
     pub(super) untagged: Option<Arc<Version>>,
     /// Set if the store is unreachable, and an old response is served instead.
     pub(super) stale: Option<StaleResponse>,
@@ -125,7 +125,7 @@ impl CachedStore {
         self.send_and_record(location, GetOptions { head: true, ..GetOptions::default() }, is_head).await
     }
 
-    /// Returns true if the object had no ETag when it was last seen. Each of its readers then needs its own response.
+    /// Returns true if the object had no `ETag` when it was last seen. Each of its readers then needs its own response.
     fn has_no_etag(&self, location: &Path) -> bool {
         let newest = self.objects().get(location).and_then(|object| object.history.newest().cloned());
         newest.is_some_and(|newest| newest.meta.e_tag.is_none())
@@ -238,7 +238,7 @@ impl CachedStore {
     /// whose bytes
     /// can be lost. This applies to small objects that change: the version was just written, or it replaces one that
     /// is being
-    /// read. A version without an ETag cannot be cached.
+    /// read. A version without an `ETag` cannot be cached.
     fn should_prefetch(&self, meta: &ObjectMeta, is_head: bool) -> bool {
         // The store's clock may differ a little.
         let age = self.cache.shared.clock.wall().duration_since(meta.last_modified.into());

@@ -271,7 +271,7 @@ async fn a_socket_gets_only_blocks_that_were_verified_since_their_file_was_chang
     // Returns how many bytes were parts of the file.
     let mapped = async |allows_mmap| {
         let mut options = GetOptions::default();
-        options.extensions.insert(ReadHints { allows_mmap: allows_mmap, ..ReadHints::default() });
+        options.extensions.insert(ReadHints { allows_mmap, ..ReadHints::default() });
         let found = store.get_opts(&location, options).await.unwrap();
         let pieces: Vec<Bytes> = found.into_stream().try_collect().await.unwrap();
         assert!(pieces.concat() == bytes);
