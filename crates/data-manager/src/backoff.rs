@@ -1,4 +1,4 @@
-//! The arithmetic of waits that grow after failures. Pure.
+//! Exponential backoff and jitter. Pure.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ pub(crate) fn doubled(first: Duration, times: u32, last: Duration) -> Duration {
     2u32.checked_pow(times).and_then(|factor| first.checked_mul(factor)).unwrap_or(last).min(last)
 }
 
-/// Returns the fraction `random` / 2^64 of `whole`.
+/// Returns the fraction `random` / 2^64 of `duration`.
 pub(crate) fn share(whole: Duration, random: u64) -> Duration {
     let part_ns = (whole.as_nanos() * u128::from(random)) >> 64;
     u64::try_from(part_ns).map_or(whole, Duration::from_nanos)

@@ -1,4 +1,4 @@
-//! `Cancel`: tells a running task to stop.
+//! `CancelToken`: a shared flag that tells a running task to stop.
 
 use std::sync::Arc;
 

@@ -1,7 +1,8 @@
-//! `DataCatalogue`: the registry of all chunks, in memory. One lock protects the state; readers use a
-//! snapshot and take no lock.
+//! `DataCatalogue`: the in-memory registry of all chunks. One lock protects the `State`. Readers use an immutable
+//! snapshot, and take no lock.
 //!
-//! It does no IO, and releases its lock before it notifies anyone.
+//! API calls change the desired state, the task loop (`tasks.rs`) polls for the next action, and tasks report their
+//! results. The catalogue does no I/O, and releases its lock before it notifies anyone.
 
 pub(crate) mod chunk_ref;
 pub(crate) mod snapshot;
@@ -59,11 +60,11 @@ pub(crate) use self::queue::{Turn, UNKNOWN_BYTES};
 pub(crate) use self::state::State;
 pub(crate) use self::wakeup::Wakeup;
 
-/// The longest time that a disk may take to write a lease.
+/// How long a blocking call waits for a lease file to be written or removed.
 const LEASE_TIME_MAX: Duration = Duration::from_mins(1);
 
-/// The lock is released after the leases of this many chunks were looked up, so that other callers can take
-/// it.
+/// How many chunks have their leases looked up under one acquisition of the lock, so that other callers are not
+/// starved.
 const STATUSES_AT_ONCE: usize = 1024;
 
 /// The registry of all chunks.
@@ -77,17 +78,17 @@ pub(crate) struct DataCatalogue {
     changed_in_tasks: Notify,
     /// The snapshot that readers use without a lock.
     pub(crate) visible: Published,
-    /// `None` after the hold was closed, which ends the watchers. Locked to clone it or take it.
+    /// The event channel. `None` after closing, which ends the watchers. Locked only to clone or take the sender.
     events: PlainMutex<Option<broadcast::Sender<Event>>>,
-    /// Set under the lock of the state. A call therefore either is refused, or has made its change before the
-    /// loop ends.
+    /// Set under the state's lock, so a call is either rejected, or makes its change before the task loop ends.
     is_closed: AtomicBool,
     wakeup: Arc<Wakeup>,
     started: Duration,
 }
 
 impl DataCatalogue {
-    /// `places` must be those of the ready chunks in `found`, and must wake `wakeup`.
+    /// Builds the catalogue from what startup found. `locations` must be those of the ready chunks in `found`, and must
+    /// notify `wakeup`.
     pub(crate) fn new(
         (wakeup, places): (Arc<Wakeup>, Places),
         rooms: Vec<Room>,
@@ -103,6 +104,7 @@ impl DataCatalogue {
         }
         ready_chunks.load(found.ready);
         let snapshot = ready_chunks.changed().unwrap_or_default();
+
         let started = clock.monotonic();
         let mut state = State::new(ready_chunks, disks, last_sequence, chunks_in_flight_max);
         // Leases come first, because they decide what may be removed.
@@ -124,6 +126,7 @@ impl DataCatalogue {
         for (id, staged) in found.staged {
             state.found_staged(id, staged);
         }
+
         DataCatalogue {
             state: Mutex::new(state),
             changed: Condvar::new(),
@@ -146,7 +149,7 @@ impl DataCatalogue {
         Watch { receiver: lock(&self.events).as_ref().map_or_else(ended, broadcast::Sender::subscribe) }
     }
 
-    /// Refuses all further calls, and ends all waits and watchers. Tasks still report their ends.
+    /// Rejects all further calls, and ends all waits and watchers. Running tasks can still report their results.
     pub(crate) fn close(&self) {
         self.change(|state, effects| {
             if !self.is_closed.swap(true, Ordering::AcqRel) {
@@ -163,18 +166,18 @@ impl DataCatalogue {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        // A change of the state is all or nothing. A panic in one is a bug, but it does not stop other
-        // callers.
+        // State changes are atomic. A panic in one is a bug, but must not block other callers.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Looks at the state.
+    /// Reads the state under the lock.
     pub(crate) fn read<R>(&self, look: impl FnOnce(&State) -> R) -> R {
         look(&self.lock())
     }
 
-    /// Changes the state and updates the snapshot for readers. Then releases the lock and notifies everyone
-    /// who waits.
+    /// Changes the state under the lock, and publishes a new snapshot if needed. Then releases the lock, and applies
+    /// the
+    /// effects: cancellations, notifications and events.
     pub(crate) fn change<R>(&self, work: impl FnOnce(&mut State, &mut Effects) -> R) -> R {
         let mut effects = Effects { now: self.now(), ..Effects::default() };
         let mut state = self.lock();
@@ -182,10 +185,12 @@ impl DataCatalogue {
         if let Some(snapshot) = state.ready_chunks.changed() {
             self.visible.publish(snapshot);
         }
+
         let is_news = effects.is_news || !effects.events.is_empty();
         state.changes += u64::from(is_news);
         let watchers = if effects.events.is_empty() { None } else { lock(&self.events).clone() };
         drop(state);
+
         // If this drops the last reference to a chunk, it wakes the loop.
         drop(effects.released);
         for cancel in effects.cancels {
@@ -207,9 +212,9 @@ impl DataCatalogue {
         result
     }
 
-    // ---- calls ----
+    // ---- API calls ----
 
-    /// Like `change`, for a caller. It is refused if the hold is closed.
+    /// Like `change`, but fails if the data manager is closed.
     fn call<R>(&self, work: impl FnOnce(&mut State, &mut Effects) -> Result<R>) -> Result<R> {
         self.change(|state, effects| if self.is_closed() { Err(closed()) } else { work(state, effects) })
     }
@@ -222,7 +227,7 @@ impl DataCatalogue {
         self.call(|state, effects| state.want(wanted, effects))
     }
 
-    /// Returns whether the chunk was known, and its deletion can be recorded.
+    /// Deletes a chunk. Returns whether the chunk was known, and its deletion can be made durable.
     pub(crate) fn unwant(&self, id: ChunkId) -> bool {
         self.call(|state, effects| Ok(state.unwant(id, effects) && state.stuck_in(&id).is_none()))
             .unwrap_or(false)
@@ -248,7 +253,7 @@ impl DataCatalogue {
         })
     }
 
-    /// Calls `look` after every change until it returns a value. Returns `None` after `time`.
+    /// Calls `poll` after every change until it returns a value. Returns `None` if `time` passes first.
     pub(crate) fn wait_for<R>(
         &self,
         time: Duration,
@@ -264,6 +269,7 @@ impl DataCatalogue {
             if left.is_zero() {
                 return None;
             }
+
             // The wait ends at once if anything has changed since `seen` was read.
             let state = self.lock();
             let waited = self.changed.wait_timeout_while(state, left, |state| state.changes == seen);
@@ -275,7 +281,7 @@ impl DataCatalogue {
     pub(crate) async fn found_in_task<R>(&self, mut look: impl FnMut(&DataCatalogue) -> Option<R>) -> R {
         loop {
             let mut changed_in_tasks = std::pin::pin!(self.changed_in_tasks.notified());
-            // Changes from here on end the wait.
+            // Registers the waiter before polling, so that no change is missed.
             changed_in_tasks.as_mut().enable();
             if let Some(found) = look(self) {
                 return found;
@@ -364,14 +370,15 @@ impl DataCatalogue {
         state.ready_chunks.get(id).is_some() || state.entries.contains_key(id)
     }
 
-    /// Returns whether any part of a chunk is here, or is being added or removed.
+    /// Returns whether a chunk is ready, wanted or being removed. An unavailable chunk that is not wanted does not
+    /// count.
     pub(crate) fn is_left(&self, id: &ChunkId) -> bool {
         let state = self.lock();
         let is_busy = |entry: &Entry| entry.wanted.is_some() || !matches!(entry.actual, Actual::Away);
         state.ready_chunks.get(id).is_some() || state.entries.get(id).is_some_and(is_busy)
     }
 
-    // ---- the loop ----
+    // ---- the task loop ----
 
     pub(crate) fn next_action(&self) -> Option<Action> {
         let is_unpinned = self.wakeup.take_unpinned();
@@ -383,7 +390,7 @@ impl DataCatalogue {
         })
     }
 
-    /// Returns the time until `next_action` may have more work without any event.
+    /// Returns the time until the next timer is due, when `next_action` may have more work.
     pub(crate) fn next_time(&self) -> Option<Duration> {
         let now = self.now();
         self.lock().next_time(now).map(|at| at.saturating_sub(now))
@@ -393,7 +400,7 @@ impl DataCatalogue {
         self.change(|state, effects| state.disks.poison(dir, reason, effects));
     }
 
-    // ---- reports of tasks ----
+    // ---- task results ----
 
     pub(crate) fn published(&self, task: u64, record: &Record) {
         self.change(|state, effects| state.published(task, record, effects));
@@ -414,7 +421,7 @@ pub(crate) fn closed() -> Error {
     Error::new(ErrorKind::Closed, "the data manager is closed: open it again")
 }
 
-/// Turns the outcome of a lease change into a result. `None` means that there was no outcome in time.
+/// Converts the outcome of a lease change to a result. `None` means that the wait timed out.
 fn told_lease(lease: Lease, outcome: Option<std::result::Result<(), (ErrorKind, String)>>) -> Result<Lease> {
     let failed = |kind, reason: &str| Err(Error::new(kind, format!("the lease {}: {reason}", lease.name)));
     match outcome {

@@ -90,7 +90,7 @@ pub fn dataset_id(name: &str) -> DatasetId {
 /// Returns an id as a string: `0x` and 64 hex digits.
 pub fn hex_id(id: &[u8; 32]) -> String {
     let mut digits = [0; 64];
-    // The buffer has room for all digits, so this cannot fail.
+    // The buffer fits all 64 digits, so this cannot fail.
     hex::encode_to_slice(id, &mut digits).unwrap_or_default();
     ["0x", str::from_utf8(&digits).unwrap_or_default()].concat()
 }

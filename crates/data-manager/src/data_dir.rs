@@ -1,4 +1,5 @@
-//! `OpenDir`: one data directory, from its recovery at the start to the removal of a chunk's files.
+//! `OpenDir`: one open data directory. It handles locking, crash recovery at startup, and moving chunks to the trash or
+//! to quarantine.
 
 pub(crate) mod aside;
 pub(crate) mod dataset_names;
@@ -40,7 +41,7 @@ pub(crate) const SINGLE_SYNCS_MAX: usize = 24;
 /// How a data directory is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
-    /// As the only owner. The contents may be changed.
+    /// With the directory's exclusive lock. The contents may be changed.
     Own,
     /// For reading only: while another process owns it, or on a disk that cannot be written.
     Look,
@@ -50,26 +51,27 @@ pub(crate) enum Access {
 const OWN_DIRS: [&str; 6] =
     [layout::STAGING, layout::TRASH, layout::QUARANTINE, layout::CATALOGUE, layout::LEASES, layout::HIDDEN];
 
-/// If the index is replaced while it is read, it is read again, up to this many times in total.
+/// How often a read-only open reads the index, which the owner may replace during a read.
 const READS_MAX: u32 = 3;
 
 /// One data directory.
 #[derive(Debug)]
 pub(crate) struct OpenDir {
     pub(crate) disk: Disk,
-    /// Its position among the data directories of the hold.
+    /// The directory's position in `Options::data_dirs`.
     pub(crate) dir: u16,
     access: Access,
-    /// Whether this start has already checked every chunk, because there was no valid index.
+    /// Whether startup has already checked every chunk, because there was no valid index.
     pub(crate) has_looked: bool,
-    /// Whether this start has seen every directory in a chunk's place, and each was a complete chunk or known
-    /// from the index. A second look at all directories could then add nothing.
+    /// Whether startup has visited every chunk directory, and each was complete or listed in the index. The
+    /// background scan
+    /// could then find no unknown chunk.
     pub(crate) has_seen_all: bool,
-    /// What the staged parts that were found at the start are of, as far as their part maps say.
+    /// The metadata of the partial downloads found at startup, from their part maps.
     pub(crate) begun: HashMap<ChunkId, Begun>,
-    /// The highest number that an earlier run gave to a directory that it moved aside.
+    /// The highest suffix that an earlier run gave to a directory in the trash or in quarantine.
     found_aside: u64,
-    /// The last number given to a directory that was moved aside. No number is used twice.
+    /// The last suffix given to a directory in the trash or in quarantine. No suffix is used twice.
     last_aside: AtomicU64,
     /// `None` after the directory was released. Locked for that, and to check that the directory is still
     /// owned.
@@ -80,8 +82,9 @@ pub(crate) struct OpenDir {
 }
 
 impl OpenDir {
-    /// Opens a data directory, and returns its contents. An owner locks it, and continues its index or writes
-    /// a new one.
+    /// Opens a data directory, and returns its contents. Read-write access locks the directory, and resumes or
+    /// rebuilds its
+    /// index.
     ///
     /// # Errors
     /// Returns `Locked` if another process has it open, and `Io` if it cannot be read or written.
@@ -97,6 +100,7 @@ impl OpenDir {
             Access::Own => Some(take(&disk, &shown)?),
             Access::Look => None,
         };
+
         let found_aside = last_aside(&disk);
         let mut data_dir = OpenDir {
             disk,
@@ -110,6 +114,7 @@ impl OpenDir {
             lock: Mutex::new(lock),
             damage: Mutex::default(),
         };
+
         let (contents, mut found) = data_dir.find(places).map_err(failed)?;
         let file = match access {
             Access::Own => Some(data_dir.resume_index(&contents, &mut found).map_err(failed)?),
@@ -118,7 +123,7 @@ impl OpenDir {
         Ok((data_dir, file, found))
     }
 
-    /// Continues the index that was read, or writes a new one.
+    /// Opens the index for appending, or rebuilds it.
     fn resume_index(&self, contents: &Contents, found: &mut Found) -> io::Result<CatalogueFile> {
         // If the journal is short, its few chunks are inserted one by one later. That is cheaper than sorting
         // all chunks here.
@@ -141,15 +146,18 @@ impl OpenDir {
         Ok(contents)
     }
 
-    /// Reads the index. If the index is missing or damaged, reads the directories too.
+    /// Recovers the directory's contents from the index. If the index is missing or corrupt, also scans the
+    /// directories.
     fn find(&mut self, places: &mut Places) -> io::Result<(Contents, Found)> {
         let mut contents = self.read_index(places)?;
         let leases = lease_file::read_all(&self.disk, self.dir)?;
         let ready = mem::take(&mut contents.ready);
         let mut found = Found { ready, leases, staged: self.staged(), ..Found::default() };
+
         self.hide_absent(&mut found);
         let kept = self.keep_promised(mem::take(&mut contents.promised), &mut found)?;
         found.ready.extend(kept.iter().filter_map(|record| places.ready_chunk(record)));
+
         for (record, why) in mem::take(&mut contents.hidden) {
             match why {
                 Hidden::Away if scan::check(&self.disk, &record).is_ok() => {
@@ -167,6 +175,7 @@ impl OpenDir {
                 }
             }
         }
+
         if let Some(doubt) = &contents.doubt {
             self.has_looked = found.ready.is_empty();
             self.scan_into(&mut found, &contents.deleted, places)?;
@@ -192,6 +201,7 @@ impl OpenDir {
             .filter(|ready_chunk| is_absent(ready_chunk))
             .map(|ready_chunk| *ready_chunk.dataset_id())
             .collect();
+
         if lacking.is_empty() {
             return;
         }
@@ -206,9 +216,12 @@ impl OpenDir {
         }
     }
 
-    /// Returns the promised chunks that exist, and makes them durable. A promised chunk without a directory
-    /// counts as away: it was published, but cannot be seen now. If its staged parts still exist, it was
-    /// never published, and the promise is void.
+    /// Resolves the publications that the journal announced, and returns those that completed, after making them
+    /// durable.
+    ///
+    /// If a chunk has no directory but still has staged parts, its rename never happened, and the record is void.
+    /// Without
+    /// staged parts, the chunk was published and is now unavailable.
     fn keep_promised(&self, promised: Vec<Record>, found: &mut Found) -> io::Result<Vec<Record>> {
         let staged: HashSet<ChunkId> = found.staged.iter().map(|(id, _)| *id).collect();
         let mut kept = Vec::new();
@@ -234,6 +247,7 @@ impl OpenDir {
         let known: HashSet<ChunkId> = ready.chain(hidden.map(|record| record.id)).collect();
         let mut sequence = found.last_sequence();
         self.has_seen_all = true;
+
         for candidate in scan::Walk::begin(&self.disk)?.filter(|candidate| !known.contains(&candidate.id)) {
             let scan::Seen::Chunk(mut record) = scan::look(&self.disk, self.dir, &candidate) else {
                 self.has_seen_all = false;
@@ -271,11 +285,10 @@ impl OpenDir {
         Ok(kept)
     }
 
-    /// Returns whether a chunk has a directory, or `None` if its place cannot be looked at.
+    /// Returns whether a chunk's directory exists, or `None` if its path cannot be accessed.
     fn is_there(&self, record: &Record) -> io::Result<Option<bool>> {
         let path = record.path();
-        // A second attempt is made, because the error may be temporary, but its consequences would be
-        // permanent.
+        // Retries once, because a transient error would have permanent consequences.
         match self.disk.stat(&path).or_else(|_| self.disk.stat(&path)) {
             Ok(stat) => Ok(Some(stat.kind == Kind::Dir)),
             Err(error) if is_absent(&error) => Ok(Some(false)),
@@ -309,8 +322,8 @@ impl OpenDir {
         self.access == Access::Own
     }
 
-    /// Checks that the directory still belongs to this hold. If it was moved away, everything that is written
-    /// into it is lost.
+    /// Checks that this data manager still owns the directory. If the directory was moved away, further writes would
+    /// be lost.
     pub(crate) fn expect_owned(&self) -> std::result::Result<(), Lost> {
         lock(&self.lock).as_ref().map_or(Ok(()), |lock| lock.look().map(drop))
     }
@@ -320,12 +333,12 @@ impl OpenDir {
         drop(lock(&self.lock).take());
     }
 
-    /// Remembers the damage of a chunk until a verification reports it.
+    /// Records the corruption of a chunk, for the next verification to report.
     pub(crate) fn note_damage(&self, id: ChunkId, reason: String) {
         lock(&self.damage).push((id, reason));
     }
 
-    /// Returns the remembered damage of these chunks, and forgets it.
+    /// Removes and returns the recorded corruption of the selected chunks.
     pub(crate) fn take_damage(&self, is_asked: impl Fn(&ChunkId) -> bool) -> Vec<(ChunkId, String)> {
         lock(&self.damage).extract_if(.., |(id, _)| is_asked(id)).collect()
     }
@@ -340,7 +353,7 @@ impl OpenDir {
         for entry in self.disk.list(Path::new(layout::TRASH))? {
             let number = entry.name.to_str().and_then(layout::parse_set_aside_name).map(|(_, number)| number);
             if number.is_none_or(|number| number > self.found_aside) {
-                // It is foreign, or was moved here by this run, whose task deletes it.
+                // The entry is not the data manager's, or this run moved it here and a removal task will delete it.
                 continue;
             }
             let removed = self.disk.remove_tree(&Path::new(layout::TRASH).join(&entry.name));
@@ -385,13 +398,12 @@ impl OpenDir {
         }
     }
 
-    /// Syncs the directory above a chunk's place, which makes a move out of it durable.
+    /// Syncs a chunk's parent directory, which makes a move out of it durable.
     pub(crate) fn sync_above(&self, record: &Record) -> io::Result<()> {
         record.path().parent().map_or(Ok(()), |parent| self.disk.sync_dir(parent))
     }
 
-    /// Moves anything that is in a chunk's place, but is not the complete chunk, to quarantine. This is
-    /// durable on return.
+    /// Moves an incomplete or corrupt directory from a chunk's path to quarantine. The move is durable on return.
     pub(crate) fn put_aside(&self, id: &ChunkId, path: &Path) -> io::Result<()> {
         match self.set_aside(id, path) {
             Err(error) if is_absent(&error) => return Ok(()),
@@ -401,9 +413,9 @@ impl OpenDir {
         path.parent().map_or(Ok(()), |parent| self.disk.sync_dir(parent))
     }
 
-    /// Puts a staged chunk in place of what is there, which is moved to quarantine. If the file system can
-    /// exchange two directories, a reader with paths into this place finds either the old or the new files at
-    /// any moment.
+    /// Replaces the directory at `target` with a staged chunk, and moves the old directory to quarantine. If the file
+    /// system
+    /// can exchange directories atomically, a reader always finds either the old or the new files.
     pub(crate) fn replace(&self, id: &ChunkId, staged: &Path, place: &Path) -> io::Result<()> {
         if self.disk.exchange(staged, place).is_err() {
             self.put_aside(id, place)?;
@@ -415,8 +427,8 @@ impl OpenDir {
         Ok(())
     }
 
-    /// Removes the directories above a chunk's place that are empty. Only the publisher may call this, so
-    /// that no directory disappears while a chunk is being moved into it.
+    /// Removes a chunk's parent directories if they are empty. Only the publisher may call this, so that no directory
+    /// disappears while a chunk is being moved into it.
     pub(crate) fn tidy_parents(&self, record: &Record) {
         if record.foreign_path.is_some() {
             return;
@@ -431,7 +443,7 @@ impl OpenDir {
     }
 }
 
-/// Locks a data directory and creates the hold's own directories in it.
+/// Locks a data directory, and creates the internal directories in it.
 fn take(disk: &Disk, shown: &str) -> Result<DirLock> {
     let failed = |error| Error::io(format!("opening the data directory {shown}"), error);
     ensure_no_foreign_entries(disk).map_err(failed)?;
@@ -439,6 +451,7 @@ fn take(disk: &Disk, shown: &str) -> Result<DirLock> {
     for name in OWN_DIRS {
         make_own_dir(disk, Path::new(name)).map_err(failed)?;
     }
+
     if !disk.keeps_names().map_err(failed)? {
         tracing::warn!(
             data_dir = shown,
@@ -448,12 +461,14 @@ fn take(disk: &Disk, shown: &str) -> Result<DirLock> {
     Ok(lock)
 }
 
-/// Fails if a directory that has never been a hold has foreign entries where a hold deletes or overwrites.
+/// Protects a user's files: fails if a directory that was never a data directory has entries at paths that the data
+/// manager deletes or overwrites.
 fn ensure_no_foreign_entries(disk: &Disk) -> io::Result<()> {
     let kind = |name: &str| host::if_there(disk.stat(Path::new(name))).map(|stat| Some(stat?.kind));
     if kind(layout::QUARANTINE)?.is_some() {
         return Ok(());
     }
+
     let mut foreign = Vec::new();
     if disk.is_foreign_lock(Path::new(layout::LOCK))? {
         foreign.push(PathBuf::from(layout::LOCK));
@@ -467,6 +482,7 @@ fn ensure_no_foreign_entries(disk: &Disk) -> io::Result<()> {
             foreign.extend(disk.foreign_entries(Path::new(dir), names)?);
         }
     }
+
     let Some(path) = foreign.first() else { return Ok(()) };
     let reason = format!(
         "the data manager did not create {}, but needs that path: move it, or choose another directory",
@@ -475,7 +491,7 @@ fn ensure_no_foreign_entries(disk: &Disk) -> io::Result<()> {
     Err(io::Error::new(io::ErrorKind::AlreadyExists, reason))
 }
 
-/// Creates one of the hold's own directories. Anything else that is in its place is moved aside.
+/// Creates an internal directory. Any other kind of file at its path is moved aside.
 fn make_own_dir(disk: &Disk, path: &Path) -> io::Result<()> {
     match disk.create_dir_all(path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
@@ -500,8 +516,8 @@ fn list_or_warn(disk: &Disk, path: &Path) -> Vec<Entry> {
     })
 }
 
-/// Returns the highest number that earlier runs gave to a directory that was moved aside. If a higher one was
-/// missed, a move to the same name fails, and the next attempt takes the next number.
+/// Returns the highest suffix of the directories in the trash and in quarantine. If a higher one is missed, a move to
+/// that name fails, and the retry takes the next number.
 fn last_aside(disk: &Disk) -> u64 {
     let mut last = 0;
     for place in [layout::TRASH, layout::QUARANTINE] {
@@ -530,8 +546,9 @@ fn lock_error(disk: &Disk, shown: &str, error: LockError) -> Error {
             });
             format!("in use by {owner}: stop it, or choose another directory")
         }
-        // Other things in the place of our files are moved aside, but not this one. If two processes start
-        // together, the second could move the lock that the first has just created.
+        // Foreign files at other reserved paths are moved aside, but not this one: if two processes start together,
+        // the second
+        // could move the lock file that the first has just created.
         LockError::Io(error) if is_no_file() => {
             let what = format!(
                 "{shown}/{lock} is not a regular file, so the data directory cannot be locked: the data \

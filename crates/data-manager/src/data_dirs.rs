@@ -1,4 +1,4 @@
-//! `DataDirs`: all data directories of a hold, opened together, with their combined contents.
+//! `DataDirs`: opens all data directories at startup, and merges their contents.
 
 use std::collections::{BTreeMap, HashSet};
 use std::io;
@@ -21,14 +21,14 @@ use crate::options::Options;
 
 /// The opened data directories.
 pub(crate) struct DataDirs {
-    /// Each directory with its catalogue file, or without one if it was opened for reading only.
+    /// Each directory with its index. A directory that was opened read-only has none.
     pub(crate) dirs: Vec<(OpenDir, Option<CatalogueFile>)>,
     pub(crate) rooms: Vec<Room>,
     pub(crate) found: Found,
     pub(crate) places: Places,
 }
 
-/// Opens the disks at the paths in the options. Missing directories are created, except for reading only.
+/// Opens the disks at the paths in the options. Missing directories are created, unless the access is read-only.
 fn open_disks(options: &Options, access: Access) -> Result<Vec<Disk>> {
     if access == Access::Own {
         expect_mounted(options)?;
@@ -41,8 +41,8 @@ fn open_disks(options: &Options, access: Access) -> Result<Vec<Disk>> {
 }
 
 impl DataDirs {
-    /// Opens the directories on the given disks or, if there are none, at the paths in the options, and
-    /// collects what they contain. `wakeup` is rung when the last pin of a hidden chunk is dropped.
+    /// Opens the directories on the given disks or, if there are none, at the paths in the options, and collects their
+    /// contents. `wakeup` is notified when the last pin of a hidden chunk is dropped.
     ///
     /// # Errors
     /// As [`OpenDir::open`].
@@ -56,10 +56,12 @@ impl DataDirs {
             let message = "Options::data_dirs is empty: name at least one directory";
             return Err(Error::new(ErrorKind::Invalid, message));
         }
+
         let are_named = disks.is_empty();
         if are_named {
             disks = open_disks(options, access)?;
         }
+
         let roots = disks.iter().map(|disk| Arc::from(disk.root())).collect();
         let places = Places::new(roots, wakeup);
         let mut opened = DataDirs { dirs: Vec::new(), rooms: Vec::new(), found: Found::default(), places };
@@ -78,11 +80,12 @@ impl DataDirs {
             opened.found.staged.extend(found.staged);
             opened.found.leases.extend(found.leases);
         }
+
         if opened.dirs.len() > 1 {
             opened.found.ready.sort_by_key(|ready_chunk| ready_chunk.order());
-            // If a chunk was copied from one directory to another, only the first copy counts. Copies of
-            // chunks that are to be removed are ignored. A chunk that is away in one directory may be present
-            // in another.
+            // If a chunk was copied from one directory to another, only the first copy counts. Copies of chunks that
+            // are to be
+            // removed are ignored. A chunk that is unavailable in one directory may be ready in another.
             let is_over = |(_, why): &&(Record, Hidden)| *why != Hidden::Away;
             let hidden = opened.found.hidden.iter().filter(is_over);
             let mut seen: HashSet<ChunkId> = hidden.map(|(record, _)| record.id).collect();
@@ -92,13 +95,14 @@ impl DataDirs {
             })?;
             opened.drop_repeated_parts(seen);
         }
+
         if are_named && access == Access::Own {
             note_mounts(&disks);
         }
         Ok(opened)
     }
 
-    /// Gives new sequence numbers to chunks that have the same one.
+    /// Assigns new sequence numbers to chunks whose index keys collide.
     ///
     /// If directories were used separately, or a catalogue was rebuilt, two chunks of a dataset with the same
     /// first block may have the same number. The index would then confuse them, and a deletion could hide the
@@ -123,6 +127,7 @@ impl DataDirs {
                 anew.entry(record.dir).or_default().push(record);
             }
         }
+
         for (dir, records) in anew {
             if let Some((_, Some(file))) = self.dirs.get_mut(usize::from(dir)) {
                 file.append(records.into_iter().map(JournalEntry::Publishing))?;

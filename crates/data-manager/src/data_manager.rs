@@ -38,14 +38,13 @@ use crate::status::{ChunkProgress, ChunkState, ChunkStatus, DataDirStatus, PinSt
 use crate::tasks::{LoopWork, TasksManager};
 use crate::verify::{Verification, Verifications, Verify};
 
-/// Removals that may move or delete files at the same time. This is enough to keep a disk busy.
+/// How many removals may move or delete files concurrently. This is enough to keep a disk busy.
 const REMOVALS_ON_DISK_MAX: usize = 4;
 
-/// The most chunks in one assignment. A larger one is refused before anything changes.
+/// The maximum number of chunks in one assignment. A larger one is rejected before anything changes.
 const ASSIGNMENT_CHUNKS_MAX: usize = 4 << 20;
 
-/// The most files in one assignment, over all its chunks: four for each of the most chunks. A file takes
-/// several hundred bytes of memory.
+/// The maximum number of files in one assignment, across all its chunks. A file takes several hundred bytes of memory.
 const ASSIGNMENT_FILES_MAX: usize = 4 * ASSIGNMENT_CHUNKS_MAX;
 
 /// Keeps chunks on local disks.
@@ -181,6 +180,7 @@ impl DataManagerImpl {
     ///
     /// # Errors
     /// Returns `Io` if a directory does not exist or cannot be read.
+    #[doc(alias("open_read_only", "read-only"))]
     pub fn look(options: Options) -> Result<DataManagerImpl> {
         DataManagerImpl::open_as(options, Parts::default(), Access::Look)
     }
@@ -192,6 +192,7 @@ impl DataManagerImpl {
         for (scheme, source) in parts.sources {
             sources.register(&scheme, source);
         }
+
         let wakeup = Arc::new(Wakeup::default());
         let opened = DataDirs::open(&options, parts.disks, Arc::clone(&wakeup), access)?;
         let first_disk = opened.dirs.first().map(|(data_dir, _)| &data_dir.disk);
@@ -204,6 +205,7 @@ impl DataManagerImpl {
             (limits.free_bytes_min, limits.chunks_in_flight_max as usize),
             clock.clone(),
         ));
+
         let mut tasks =
             parts.runtime.map_or_else(TasksManager::new, |runtime| Ok(TasksManager::on(runtime)))?;
         // Timers belong to the runtime that creates them.
@@ -218,6 +220,7 @@ impl DataManagerImpl {
             catalogue: Arc::clone(&catalogue),
             removals: Semaphore::new(REMOVALS_ON_DISK_MAX),
         });
+
         let mut publishers = Vec::new();
         let mut data_dirs = Vec::new();
         for (data_dir, file) in opened.dirs {
@@ -226,6 +229,7 @@ impl DataManagerImpl {
             publishers.extend(file.map(begin));
             data_dirs.push(data_dir);
         }
+
         if access == Access::Own {
             let (publishers, targets) = publishers.into_iter().unzip();
             tasks.start(LoopWork { shared: Arc::clone(&shared), targets, wakeup }, publishers);
@@ -233,6 +237,7 @@ impl DataManagerImpl {
         for data_dir in &data_dirs {
             tasks.spawn(recheck::settle(Arc::clone(&shared), Arc::clone(data_dir)));
         }
+
         let inner = Inner {
             catalogue,
             shared,
@@ -257,7 +262,7 @@ impl DataManagerImpl {
         }
     }
 
-    // ---- what is wanted ----
+    // ---- desired state ----
 
     /// Requests a chunk, which is then downloaded in the background. Requesting it again changes nothing,
     /// except that new URLs replace the old ones.
@@ -290,11 +295,11 @@ impl DataManagerImpl {
         self.checked(chunk).map(drop)
     }
 
-    /// Checks a descriptor that a caller requests.
+    /// Validates a requested descriptor, and checks that a source serves its URLs, unless the chunk is already on disk.
     ///
-    /// A descriptor that was accepted before is not checked again when its chunk is downloaded again after
-    /// damage. If its source no longer exists, that download fails with a message, and the hold still starts.
-    /// A chunk that is on disk needs no source.
+    /// The repair of a corrupt chunk skips this check. If its source no longer exists, only that download fails, and
+    /// the
+    /// data manager still starts.
     fn checked(&self, chunk: DataChunk) -> Result<Arc<CheckedChunk>> {
         let chunk = checked_chunk(chunk, self.inner.shared.sources.paths())?;
         match self.inner.shared.check_served(&chunk) {
@@ -346,7 +351,7 @@ impl DataManagerImpl {
         self.inner.catalogue.applied()
     }
 
-    // ---- what is here: `find_*` take no lock ----
+    // ---- lookups: `find_*` take no lock ----
 
     /// Returns the ids of all chunks that are available, in no particular order.
     pub fn list_chunks(&self) -> Vec<ChunkId> {
@@ -437,7 +442,7 @@ impl DataManagerImpl {
                 dataset_id: begun.dataset_id,
                 block_range: begun.block_range,
                 state: ChunkState::Partial,
-                // Files of unknown length are as long as what has arrived of them.
+                // A file of unknown length is not preallocated, so its length is the number of bytes received.
                 bytes_done: if begun.total_bytes.is_some() { staged.done_bytes } else { staged.taken_bytes },
                 bytes_total: begun.total_bytes,
                 ..ChunkStatus::default()
@@ -465,7 +470,7 @@ impl DataManagerImpl {
     /// # Ok::<(), data_manager::Error>(())
     /// ```
     pub fn note_dataset(&self, name: &str) {
-        // The data directory of a closed hold may belong to another one.
+        // After closing, another data manager may own the data directory.
         if !self.is_closed() {
             self.inner.names.note(name);
         }
@@ -516,7 +521,7 @@ impl DataManagerImpl {
     /// # Errors
     /// Returns `Closed` after the data manager was closed.
     pub fn verify(&self, what: Verify) -> Result<Verification> {
-        // In this order, a hold that is closed meanwhile either ends this verification or refuses it.
+        // With this order, a concurrent close either ends this verification or rejects it.
         let (reporter, verification) = self.inner.verifications.begin();
         self.check_open()?;
         let shared = Arc::clone(&self.inner.shared);

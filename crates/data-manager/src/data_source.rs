@@ -78,8 +78,8 @@ pub trait DataSource: Send + Sync + fmt::Debug {
     fn fetch(&self, request: FetchRequest) -> BoxFuture<'_, Result<FetchResponse, SourceError>>;
 
     /// Like [`DataSource::fetch`], but a body with a content encoding is returned as it was sent, instead of being
-    /// rejected, because an object may be stored encoded. The caller must find out whether these are the bytes that it
-    /// wants; the data manager does so by the digest or the size in the descriptor.
+    /// rejected, because an object may be stored encoded. The caller must verify that these are the expected bytes. The
+    /// data manager compares them with the digest or the size in the descriptor.
     ///
     /// # Errors
     /// Same as [`DataSource::fetch`], which the default implementation calls.
@@ -177,7 +177,7 @@ impl Sent {
         Sent { response, encoding: None }
     }
 
-    /// Returns the response if it has no encoding. Otherwise lengths and ranges might be those of other bytes.
+    /// Returns the response, or an error if it is encoded, because lengths and ranges might then refer to other bytes.
     pub(crate) fn into_plain(self, url: &Url) -> Result<FetchResponse, SourceError> {
         let Some(encoding) = self.encoding else { return Ok(self.response) };
         Err(SourceError::permanent(format!(
@@ -211,7 +211,7 @@ pub enum SourceErrorKind {
     Transient,
     /// The source failed on this object (500 and similar). Retry soon; other objects may be fine.
     Internal,
-    /// The source is overloaded (429, 503). Retry after the time it asked for, or later than for `Transient`.
+    /// The source is overloaded (429, 503). Retry after [`SourceError::retry_after`], or later than for `Transient`.
     Busy,
     /// The object does not exist or may not be read (404, 410, 403, 401). Retry rarely.
     Permanent,

@@ -27,11 +27,12 @@ impl Dataset {
     /// # Errors
     /// Returns a description of valid names or ids.
     pub fn parse(text: &str) -> Result<Dataset, String> {
-        // Text copied from a web page or a table is often surrounded by blanks, some of them invisible.
+        // Text copied from a web page or a table is often surrounded by whitespace, some of it invisible.
         let is_blank = |letter: char| {
             letter.is_whitespace() || "\u{feff}\u{200b}\u{200c}\u{200d}\u{2060}".contains(letter)
         };
         let text = text.trim_matches(is_blank);
+
         let digits = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X"));
         if let Some(id) = parse_hex_id(digits.unwrap_or(text)) {
             return Ok(Dataset { id, text: hex_id(&id) });
@@ -46,6 +47,7 @@ impl Dataset {
                 digits.chars().count()
             ));
         }
+
         if text.is_empty() || text.len() > NAME_BYTES_MAX || text.chars().any(char::is_control) {
             return Err(format!("a dataset name has 1 to {NAME_BYTES_MAX} bytes and no control characters"));
         }
@@ -88,10 +90,11 @@ fn neighbours(letters: &[char]) -> impl Iterator<Item = String> + '_ {
     const ALPHABET: &str = "abcdefghijklmnopqrstuvwxyz0123456789-_./:";
     let name: String = letters.iter().collect();
     let cases = [name.to_lowercase(), name.to_uppercase(), name.replace('_', "-"), name.replace('-', "_")];
-    // Puts letters in the place of `left_out` others.
+    // Replaces `removed` letters at position `at` with `inserted`.
     let edited = move |at: usize, left_out: usize, put: &[char]| -> String {
         letters.iter().take(at).chain(put).chain(letters.iter().skip(at + left_out)).collect()
     };
+
     let edits = (0..=letters.len()).flat_map(move |at| {
         let swapped: Vec<char> = letters.iter().skip(at).take(2).rev().copied().collect();
         let changed =

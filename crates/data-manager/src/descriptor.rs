@@ -37,7 +37,7 @@ pub const INPUT_BYTES_MAX: usize = 64 << 20;
 /// The maximum number of chunks in one input.
 pub const CHUNKS_MAX: usize = 1_000_000;
 
-/// Keys that users may write instead of ours, and that differ too much for a search by edit distance.
+/// Common wrong keys for each valid key. They differ too much to be suggested by edit distance.
 const SYNONYMS: [(&str, &[&str]); 7] = [
     ("id", &["chunk_id", "chunk", "hash"]),
     ("dataset_id", &["dataset"]),
@@ -97,11 +97,13 @@ pub fn parse_descriptors(text: &[u8]) -> Result<Vec<Descriptor>, String> {
     if text.len() > INPUT_BYTES_MAX {
         return Err(format!("the input is longer than {} MiB: split it", INPUT_BYTES_MAX >> 20));
     }
+
     let text = std::str::from_utf8(text).map_err(|error| {
         let line = text.iter().take(error.valid_up_to()).filter(|byte| **byte == b'\n').count() + 1;
         format!("line {line}: the text is not UTF-8: save it in that encoding")
     })?;
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+
     let mut read = Vec::new();
     for value in serde_json::Deserializer::from_str(text).into_iter::<OneOrMany>() {
         read.extend(value.map_err(|error| located(&error))?.0);
@@ -109,7 +111,7 @@ pub fn parse_descriptors(text: &[u8]) -> Result<Vec<Descriptor>, String> {
     without_repeats(read)
 }
 
-/// Removes repeated descriptors. Returns an error if one id has different content.
+/// Removes duplicate descriptors. Returns an error if one id appears with different content.
 fn without_repeats(read: Vec<Descriptor>) -> Result<Vec<Descriptor>, String> {
     let mut places: HashMap<ChunkId, usize> = HashMap::with_capacity(read.len());
     let mut kept: Vec<Descriptor> = Vec::with_capacity(read.len());
@@ -190,6 +192,7 @@ impl<'de> Deserialize<'de> for Descriptor {
                         }
                     }
                 }
+
                 let IdField(id) = required(id, "id")?;
                 let dataset = required(dataset, "dataset_id")?;
                 let RangeField(block_range) = required(block_range, "block_range")?;
@@ -261,6 +264,7 @@ impl<'de> Deserialize<'de> for RangeField {
                         _ => return Err(unknown_key(&key, &["start", "end"])),
                     }
                 }
+
                 let Block(start) = required(start, "start")?;
                 let Block(end) = required(end, "end")?;
                 if start >= end {
@@ -284,7 +288,7 @@ impl<'de> Deserialize<'de> for Block {
         let expected = &"a block number";
         match Value::deserialize(deserializer)? {
             Value::Number(number) => {
-                // A fraction has a point, which is not a digit.
+                // A fractional number fails to parse, because of its decimal point.
                 let whole = || number.as_f64().filter(is_exact)?.abs().to_string().parse().ok();
                 let block = number.as_u64().or_else(whole).map(Block);
                 block
@@ -326,6 +330,7 @@ impl<'de> Deserialize<'de> for FilesField {
                         return Err(de::Error::custom(format!("a chunk has at most {FILES_MAX} files")));
                     }
                 }
+
                 if files.is_empty() {
                     return Err(de::Error::custom("a chunk has at least one file"));
                 }
@@ -340,7 +345,7 @@ fn check_url(url: &str) -> Result<(), String> {
     if url.starts_with('/') {
         return Ok(());
     }
-    // The text is left out, because it may contain credentials.
+    // The message omits the URL, because it may contain credentials.
     url::Url::parse(url).map(drop).map_err(|problem| {
         format!("not a URL ({problem}): use an absolute URL, such as https://data.example/blocks.parquet")
     })

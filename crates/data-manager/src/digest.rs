@@ -14,7 +14,7 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 /// of the file's hash tree.
 pub(crate) const SEGMENT_BYTES: u64 = 1 << 20;
 
-/// A checksum algorithm. The later one is the stronger one.
+/// A checksum algorithm, ordered from weaker to stronger.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Algorithm {
     Xxh3,
@@ -77,14 +77,14 @@ pub(crate) fn segment_len(index: u64, file_len: u64) -> u64 {
     segment_len_of(index, file_len, SEGMENT_BYTES)
 }
 
-/// Returns the place of a segment in its file.
+/// Returns the byte range of a segment in its file.
 pub(crate) fn segment_range(index: u64, file_len: u64) -> Range<u64> {
     let start = index * SEGMENT_BYTES;
     start..start + segment_len(index, file_len)
 }
 
-/// Returns the sum of a file, given the sums of all its segments in order. Returns `None` if their number is
-/// wrong or one has another algorithm.
+/// Returns the checksum of a file, given the checksums of all its segments in order. Returns `None` if their number is
+/// wrong, or if one uses another algorithm.
 pub(crate) fn file_sum(algorithm: Algorithm, file_len: u64, segments: &[Sum]) -> Option<Sum> {
     let is_whole = u64::try_from(segments.len()).ok()? == segment_count(file_len);
     if !is_whole || segments.iter().any(|sum| sum.algorithm() != algorithm) {
@@ -107,7 +107,7 @@ pub(crate) fn file_sum(algorithm: Algorithm, file_len: u64, segments: &[Sum]) ->
 #[derive(Clone)]
 pub(crate) struct SegmentHasher {
     hasher: Hasher,
-    /// Bytes that the segment still lacks. More than this never reaches the hasher, whatever a server sends.
+    /// The bytes that the segment still lacks. Excess bytes from a server never reach the hasher.
     missing_bytes: u64,
     /// Whether the segment got too many bytes, or begins after the end of the file.
     is_overrun: bool,

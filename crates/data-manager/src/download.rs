@@ -1,4 +1,9 @@
-//! Downloads one chunk from its sources into staging, until it is complete and verified.
+//! Downloads one chunk from its sources into its staging directory, until it is complete and verified.
+//!
+//! A file is divided into *segments* of 1 MiB, the unit of hashing and resuming. A *run* is a range of consecutive
+//! segments that one task fetches, usually with one range request. The runs of a chunk proceed in parallel. An
+//! *attempt*
+//! is one try at the whole chunk; if it fails, the catalogue schedules the next one.
 
 pub(crate) mod bandwidth;
 pub(crate) mod fetch;
@@ -25,16 +30,19 @@ use crate::download::plan::FilePlan;
 use crate::download_error::{DownloadError, DownloadErrorKind, Result};
 use crate::pool::blocking;
 
-/// The most requests of one chunk, including those that wait. With more, none would start earlier.
+/// The maximum number of concurrent runs of one chunk, including those that wait for a permit. More would not start
+/// any sooner.
 const RUNS_MAX: usize = 64;
 
-/// An attempt is given up after this many files were damaged or changed.
+/// An attempt fails after this many restarts of files that were corrupt or changed at the source. The same limit
+/// applies
+/// to interrupted responses that cannot be resumed.
 const SPOILT_MAX: u32 = 3;
 
-/// The file, and the result of the run.
+/// The file of a finished run, and the run's result.
 type RunEnd = (Arc<StagedFile>, Result<()>);
 
-/// Downloads everything of the chunk that is not staged yet. After `Ok`, every file is complete and verified.
+/// Downloads all parts of the chunk that are not staged yet. After `Ok`, every file is complete and verified.
 pub(crate) async fn download(job: &Arc<Job>) -> Result<()> {
     let mut runs = JoinSet::new();
     let result = tokio::select! {
@@ -51,6 +59,7 @@ pub(crate) async fn download(job: &Arc<Job>) -> Result<()> {
 async fn fetch_all(job: &Arc<Job>, runs: &mut JoinSet<RunEnd>) -> Result<()> {
     job.show_progress();
     verify_complete(job).await?;
+
     let mut spoilt = 0;
     let mut broken = 0;
     let mut failed: Option<DownloadError> = None;
@@ -65,29 +74,33 @@ async fn fetch_all(job: &Arc<Job>, runs: &mut JoinSet<RunEnd>) -> Result<()> {
                 (file, end)
             });
         }
+
         let ended = tokio::select! {
             biased;
             ended = runs.join_next() => ended,
             () = job.more.notified() => continue,
         };
         let Some(ended) = ended else { break };
-        // A panic in a source ends only this attempt. The set of runs is dropped, which releases what they
-        // hold.
+        // A panic in a source ends only this attempt. The caller then aborts the other runs, which releases their
+        // resources.
         let (file, end) = ended.map_err(|_| DownloadError::panicked())?;
+
         let Err(error) = end else { continue };
         match error.kind {
             // The other runs complete the segments that they have begun, and request no more.
             _ if failed.is_some() => {}
             DownloadErrorKind::Damaged | DownloadErrorKind::Source(SourceErrorKind::Changed) => {
-                // Other runs of this file may have the same bad object. They must not write any more when the
-                // file starts over.
+                // Other runs of this file may be reading the same bad object. They must stop writing before the file
+                // restarts.
                 runs.shutdown().await;
                 job.files.iter().for_each(|file| file.plan(FilePlan::release_all));
                 start_over(job, &file);
+
                 spoilt += 1;
                 if spoilt >= SPOILT_MAX {
                     return Err(error);
                 }
+
                 // A run that was stopped may have completed a file that nothing has verified yet.
                 verify_complete(job).await?;
                 if spoilt + 1 == SPOILT_MAX && error.kind != DownloadErrorKind::Damaged {
@@ -98,7 +111,7 @@ async fn fetch_all(job: &Arc<Job>, runs: &mut JoinSet<RunEnd>) -> Result<()> {
             }
             // The file's plan has already been changed.
             DownloadErrorKind::WholeOnly => job.show_progress(),
-            // If the response for a whole object breaks off, the request starts over.
+            // An interrupted response that cannot be resumed is requested again from the beginning.
             DownloadErrorKind::Source(SourceErrorKind::Transient)
                 if broken < SPOILT_MAX && file.is_whole_only() =>
             {
@@ -116,6 +129,7 @@ async fn fetch_all(job: &Arc<Job>, runs: &mut JoinSet<RunEnd>) -> Result<()> {
             _ => return Err(error),
         }
     }
+
     match failed {
         Some(error) => Err(error),
         None if job.files.iter().all(|file| file.is_complete()) => Ok(()),
@@ -125,8 +139,8 @@ async fn fetch_all(job: &Arc<Job>, runs: &mut JoinSet<RunEnd>) -> Result<()> {
     }
 }
 
-/// Returns the next run to download. It is from the file with the most left, so that the longest file does
-/// not come last.
+/// Claims the next run to download, from the file with the most bytes left, so that the longest file does not finish
+/// last.
 fn claim(job: &Job) -> Option<(Arc<StagedFile>, Range<u64>)> {
     let mut files: Vec<&Arc<StagedFile>> = job.files.iter().collect();
     files.sort_by_cached_key(|file| {
@@ -158,13 +172,14 @@ async fn verify_complete(job: &Job) -> Result<()> {
     Ok(())
 }
 
-/// Verifies a complete file by the digests in the descriptor. The file is first cut to the length of its
-/// object, because a response that broke off may have left more. This also creates an empty file.
+/// Verifies a complete file against the digests in the descriptor. The file is first truncated to the object's length,
+/// because an interrupted response may have left more bytes. This also creates an empty file.
 async fn verify(job: &Job, file: &StagedFile) -> Result<()> {
     let spec = &file.spec;
     if let Some(total) = file.total() {
         job.staging.cut(file.number, total)?;
     }
+
     let damaged = |what: &str, found: String, wanted: String| {
         let encoding = file.plan(|plan| plan.encoding.clone());
         let sent =
@@ -174,6 +189,7 @@ async fn verify(job: &Job, file: &StagedFile) -> Result<()> {
         );
         Err(file.error(DownloadErrorKind::Damaged, why))
     };
+
     if let Some(wanted) = spec.sum {
         let algorithm = wanted.algorithm();
         let found = file.plan(|plan| plan.sum(algorithm));
@@ -191,7 +207,7 @@ async fn verify(job: &Job, file: &StagedFile) -> Result<()> {
     Ok(())
 }
 
-/// Discards everything that was downloaded of a file.
+/// Discards the download progress of a file.
 fn start_over(job: &Job, file: &StagedFile) {
     file.plan(|plan| plan.start_over(file.spec.size));
     // Older records in the part map are checked against the bytes before they are used, so they can stay.

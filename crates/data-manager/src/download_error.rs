@@ -1,5 +1,4 @@
-//! `DownloadError`: why an attempt to download a chunk failed. Its kind decides when the next attempt is
-//! made.
+//! `DownloadError`: why an attempt to download a chunk failed. Its kind decides the retry backoff.
 
 use std::fmt;
 use std::time::Duration;
@@ -14,12 +13,11 @@ pub(crate) type Result<T> = std::result::Result<T, DownloadError>;
 /// The shortest delay before a chunk is retried.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 
-/// The longest wait that a source may ask for.
+/// The upper limit for a source's `Retry-After`.
 const RETRY_AFTER_MAX: Duration = Duration::from_mins(5);
 
-/// After this many attempts in a row with bytes that do not match the descriptor, the descriptor or the
-/// object must be wrong, and the next attempts are minutes apart. Each attempt has tried several times
-/// itself.
+/// The number of consecutive checksum or size mismatches that are retried quickly. After these, the descriptor or the
+/// object must be wrong, so further attempts are minutes apart. Each attempt already includes several tries.
 const DAMAGED_QUICK_MAX: u32 = 4;
 
 /// Why an attempt failed.
@@ -37,11 +35,11 @@ pub(crate) enum DownloadErrorKind {
     Source(SourceErrorKind),
     /// A local file cannot be opened. This is usually a wrong path, so the caller gets the error at once.
     LocalFile,
-    /// No request was made, because the source is not being asked for a while after failures.
+    /// No request was sent, because the source is in backoff after failures (its circuit breaker is open).
     Closed,
     /// The source sent nothing, or very little, for too long. Other downloads get its slot.
     TooSlow,
-    /// The source does not serve ranges that could be joined. The object is downloaded by a single request.
+    /// The source does not serve ranges that can be combined, so a single request must download the whole object.
     WholeOnly,
     /// The bytes do not match the descriptor. The staged file is useless.
     Damaged,
@@ -54,7 +52,7 @@ pub(crate) enum DownloadErrorKind {
     OtherMount,
     /// The process or the file system allows no file of this size. Only an operator can change that.
     TooLarge,
-    /// This crate, or a source that the user provides, panicked. It is unknown what was written.
+    /// This crate, or a custom source, panicked. The state of the staged files is unknown.
     Panicked,
     /// The download was stopped.
     Cancelled,
@@ -83,7 +81,7 @@ impl DownloadErrorKind {
     }
 }
 
-/// An error of the staged files.
+/// Converts an I/O error on the staged files.
 impl From<std::io::Error> for DownloadError {
     fn from(error: std::io::Error) -> DownloadError {
         DownloadError::disk("staging", &error)
@@ -99,12 +97,13 @@ impl DownloadError {
         DownloadError::new(DownloadErrorKind::Cancelled, "cancelled")
     }
 
-    /// The panic's message is left out, because it may contain credentials. The panic hook has printed it.
+    /// Returns the error for a panic. It omits the panic's message, which may contain credentials, and which the panic
+    /// hook has already printed.
     pub(crate) fn panicked() -> DownloadError {
         DownloadError::new(DownloadErrorKind::Panicked, "a task of the download panicked")
     }
 
-    /// Returns the error for a source that is resting for this much longer.
+    /// Returns the error for a source that stays in backoff for `remaining`.
     pub(crate) fn closed(source: &str, rest: Duration) -> DownloadError {
         let message = format!("{source} is temporarily skipped after repeated failures");
         DownloadError { kind: DownloadErrorKind::Closed, message, retry_after: Some(rest) }
@@ -124,11 +123,12 @@ impl DownloadError {
         DownloadError::new(kind, format!("{what}: {error}"))
     }
 
-    /// Returns the delay before the next attempt, after `attempts` failures in a row. `None`: the chunk is
-    /// not retried until it is requested again.
+    /// Returns the delay before the next attempt, after `attempts` consecutive failures. `None`: the chunk is not
+    /// retried
+    /// until it is requested again.
     ///
-    /// The delay doubles with each attempt. `random` shortens it by up to half, so that what failed together
-    /// is not all retried at the same time. It is never shorter than the source asked for.
+    /// The delay doubles with each attempt. `random` adds jitter, which shortens it by up to half, so that chunks that
+    /// failed together are not retried together. The delay is never shorter than the source's `Retry-After`.
     pub(crate) fn backoff(&self, mut attempts: u32, random: u64) -> Option<Duration> {
         let (first_ms, last_ms) = match self.kind {
             DownloadErrorKind::Source(SourceErrorKind::Refused)
@@ -145,7 +145,7 @@ impl DownloadError {
                 (200, 60_000)
             }
             DownloadErrorKind::Cancelled => return Some(Duration::ZERO),
-            // The next attempt is made when the source is asked again.
+            // The next attempt starts when the source's backoff ends, which `retry_after` gives.
             DownloadErrorKind::Closed => (0, 0),
             DownloadErrorKind::Damaged if attempts > DAMAGED_QUICK_MAX => {
                 attempts -= DAMAGED_QUICK_MAX;
@@ -155,6 +155,7 @@ impl DownloadError {
             DownloadErrorKind::NoRoom => (10_000, 10_000),
             DownloadErrorKind::Disk | DownloadErrorKind::Panicked => (5_000, 300_000),
         };
+
         let first = Duration::from_millis(first_ms);
         let last = Duration::from_millis(last_ms);
         let whole = doubled(first, attempts.saturating_sub(1), last);
@@ -162,18 +163,18 @@ impl DownloadError {
         Some(delay.max(self.asked_pause()).max(PAUSE_MIN))
     }
 
-    /// Returns how long the source asked the caller to wait, up to five minutes.
+    /// Returns the source's `Retry-After`, capped at five minutes.
     pub(crate) fn asked_pause(&self) -> Duration {
         self.retry_after.unwrap_or_default().min(RETRY_AFTER_MAX)
     }
 
-    /// Returns whether all places that were asked do not have the object, or refused it. This is unlikely to
-    /// change soon.
+    /// Returns whether the object does not exist, may not be read, or is blocked by policy. A retry is unlikely to
+    /// help.
     pub(crate) fn is_refusal(&self) -> bool {
         matches!(self.kind, DownloadErrorKind::Source(SourceErrorKind::Permanent | SourceErrorKind::Refused))
     }
 
-    /// Returns this error as that of a chunk whose files are all local.
+    /// Converts the error for a chunk whose files are all local: a permanent failure is then not retried.
     pub(crate) fn of_local_files(self) -> DownloadError {
         match self.kind {
             DownloadErrorKind::Source(SourceErrorKind::Permanent) => {

@@ -1,15 +1,14 @@
-//! Decides from a disk error whether a chunk is damaged, away, or not affected.
+//! Classifies I/O errors: whether they mean that a chunk is corrupt or unavailable, or say nothing about the chunk.
 
 use std::io;
 
-/// Returns whether an error proves that a chunk is damaged: its bytes were read or counted, and differ from
-/// what was published.
+/// Returns whether an error proves that a chunk is corrupt: its contents or lengths differ from what was published.
 pub(crate) fn is_proof(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
 }
 
-/// Returns whether an error is caused by the path: something there is missing, wrong or cannot be reached.
-/// Other errors come from the process or the machine, and say nothing about the chunk.
+/// Returns whether an error is caused by the path: a file there is missing, corrupt or unreachable. Other errors come
+/// from the process or the machine, and say nothing about the chunk.
 pub(crate) fn is_damage(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidData, InvalidInput, IsADirectory, NotADirectory, NotFound, UnexpectedEof};
     // `InvalidInput` means that there is a symbolic link on the path. Chunks are never behind symbolic links.
@@ -29,8 +28,8 @@ pub(crate) fn invalid(message: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, message.into())
 }
 
-/// Returns whether an error means that nothing of ours is at a path. This includes paths with a symbolic
-/// link, which are invalid.
+/// Returns whether an error means that a path does not exist. A path through a symbolic link is invalid, and counts as
+/// absent too.
 pub(crate) fn is_absent(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidInput, NotADirectory, NotFound};
     matches!(error.kind(), NotFound | NotADirectory | InvalidInput)

@@ -1,4 +1,4 @@
-//! The names that a chunk's files may have. A valid name means the same on every disk, and never leaves its
+//! Validates the names of a chunk's files. A valid name means the same on every file system, and cannot escape its
 //! directory. Pure.
 
 use crate::on_disk::layout;
@@ -10,7 +10,7 @@ pub const FILES_MAX: usize = 64;
 /// The longest file name, in bytes.
 pub(crate) const NAME_BYTES_MAX: usize = 128;
 
-/// Names that the hold itself uses in these directories, alone or with an extension.
+/// Names that are reserved for the data manager's own files in a chunk's directory, with or without an extension.
 const OURS: [&str; 2] = [layout::MANIFEST, layout::PARTS];
 
 /// Checks the names of all files of a chunk. The error has the first invalid name and the rule that it
@@ -58,7 +58,7 @@ pub fn check_file_name(name: &str) -> Result<(), String> {
     }
 }
 
-/// Returns whether `name` is `ours`, or `ours` with an extension. Case is ignored.
+/// Returns whether `name` is `reserved`, with or without an extension. Case is ignored.
 fn is_or_extends(name: &str, ours: &str) -> bool {
     name.split_at_checked(ours.len()).is_some_and(|(head, tail)| {
         head.eq_ignore_ascii_case(ours) && (tail.is_empty() || tail.starts_with('.'))

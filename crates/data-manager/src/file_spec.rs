@@ -1,5 +1,4 @@
-//! The checked form of a chunk's descriptor: for each file its name, its URL, and the expected size and
-//! digests.
+//! `CheckedChunk`: a validated chunk descriptor, with the name, URL, expected size and digests of each file.
 
 use std::path::{Component, Path};
 
@@ -38,8 +37,9 @@ pub(crate) struct FileSpec {
     pub(crate) url: Url,
     pub(crate) size: Option<u64>,
     pub(crate) sha256: Option<[u8; 32]>,
-    /// The expected sum: the BLAKE3 digest in the descriptor, or the sum recorded when the file was published
-    /// before. It is computed during the download.
+    /// The expected checksum, which the download verifies: the BLAKE3 digest in the descriptor, or the checksum
+    /// recorded
+    /// when the file was published earlier.
     pub(crate) sum: Option<Sum>,
 }
 
@@ -83,10 +83,12 @@ fn check(chunk: DataChunk, paths: Paths) -> std::result::Result<CheckedChunk, St
             block_range.start, block_range.end,
         ));
     }
+
     check_file_names(files.keys().map(String::as_str))?;
     let specs = files.iter().map(|(name, url_text)| FileSpec::parse(name, url_text, paths));
     let mut specs = specs.collect::<std::result::Result<Vec<_>, String>>()?;
     specs.sort_unstable_by(|left, right| left.name.cmp(&right.name));
+
     let sizes = specs.iter().filter_map(|spec| spec.size);
     if sizes.into_iter().try_fold(0u64, u64::checked_add).is_none() {
         return Err("the sizes of its files add up to more than 2^64 bytes".to_string());
@@ -104,6 +106,7 @@ impl FileSpec {
         if url_text.len() > URL_BYTES_MAX {
             return Err(of_file(format!("its URL has more than {URL_BYTES_MAX} bytes")));
         }
+
         let (url, fragment) = if paths == Paths::Literal && is_path(url_text) {
             (literal_path(url_text).map_err(of_file)?, None)
         } else {
@@ -113,6 +116,7 @@ impl FileSpec {
         if url.as_str().len() > URL_BYTES_MAX {
             return Err(of_file(format!("its URL has more than {URL_BYTES_MAX} bytes when it is encoded")));
         }
+
         let mut spec = FileSpec { name: name.to_string(), url, size: None, sha256: None, sum: None };
         if let Some(fragment) = fragment {
             let advice = if url_text.starts_with('/') {
@@ -126,8 +130,7 @@ impl FileSpec {
         Ok(spec)
     }
 
-    /// Returns whether the descriptor has a digest of the file. The version that a source reports then does
-    /// not matter.
+    /// Returns whether the descriptor has a digest of the file. If so, the source's `ETag` is irrelevant.
     pub(crate) fn has_digest(&self) -> bool {
         self.sha256.is_some() || self.sum.is_some()
     }
@@ -184,7 +187,7 @@ fn literal_path(text: &str) -> std::result::Result<Url, String> {
     Url::from_file_path(path).map_err(|()| format!("its path cannot be written as a URL: {ADVICE}"))
 }
 
-/// Error messages leave out the text, because credentials can only be removed from a valid URL.
+/// Parses a URL or an absolute path. Errors omit the text, because credentials can only be redacted from a valid URL.
 fn parse_place(text: &str) -> std::result::Result<Url, String> {
     if text.is_empty() {
         return Err(format!("its URL is empty: {ADVICE} {PATH_ADVICE}"));
@@ -192,10 +195,12 @@ fn parse_place(text: &str) -> std::result::Result<Url, String> {
     if text.starts_with('/') {
         return parse_path(text);
     }
+
     let url = Url::parse(text).map_err(|error| match error {
         url::ParseError::RelativeUrlWithoutBase => format!("its URL is relative: {ADVICE} {PATH_ADVICE}"),
         other => format!("its URL cannot be read ({other}): {ADVICE}"),
     })?;
+
     // The parser is lenient: it would read `file:a` as the path `/a`, and `https:a` as the host `a`.
     if !text.trim_start().get(url.scheme().len()..).is_some_and(|rest| rest.starts_with("://")) {
         return Err(format!("its URL has no `://` after {}: {ADVICE}", shown(url.scheme())));

@@ -63,7 +63,7 @@ pub struct LeaseStatus {
     pub damage: Option<String>,
 }
 
-/// The part of a lease that is stored. Times are milliseconds since 1970.
+/// The persistent part of a lease. Timestamps are Unix time in milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct LeaseRecord {
     pub(crate) name: Arc<str>,
@@ -87,14 +87,15 @@ impl LeaseRecord {
         }
     }
 
-    /// Returns the time left after a restart. It is never longer than the lifetime: otherwise a clock that
-    /// was set back, or was not set yet, would keep the lease for years.
+    /// Returns the remaining lifetime after a restart. It is capped at the full lifetime, because a wall clock that
+    /// was set
+    /// back, or not set yet, would otherwise keep the lease for years.
     pub(crate) fn left(&self, wall_ms: u64) -> Duration {
         Duration::from_millis(self.expires_ms.saturating_sub(wall_ms).min(self.lifetime_ms))
     }
 }
 
-/// Returns a wall clock time as leases store it.
+/// Returns a timestamp as Unix time in milliseconds, which is how leases store it.
 pub(crate) fn milliseconds_of(time: SystemTime) -> u64 {
     time.duration_since(UNIX_EPOCH).map_or(0, milliseconds)
 }

@@ -1,4 +1,4 @@
-//! Converts a time to the unit in which it is stored and compared. Pure.
+//! Converts a duration to milliseconds, the unit in which durations are stored and compared. Pure.
 
 use std::time::Duration;
 

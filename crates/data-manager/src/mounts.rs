@@ -1,5 +1,5 @@
-//! Remembers where the disks of the data directories are mounted, so that a hold does not begin anew in a
-//! directory whose disk is away.
+//! Detects unmounted disks. Each data directory records the mount points of all of them, so that the data manager does
+//! not initialize an empty directory where a disk should be mounted.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -11,10 +11,11 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::on_disk::layout;
 use crate::options::Options;
 
-/// A longer file was not written by the hold.
+/// The read limit for the file of mount points. The data manager never writes a longer one.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// A data directory whose disk is not mounted.
+#[doc(alias = "unmounted")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AwayDir {
     /// The data directory.
@@ -40,7 +41,7 @@ pub fn away_dirs(options: &Options) -> Vec<AwayDir> {
     away.filter(|away| !has_catalogue(&away.dir) && !is_mounted(&away.mount)).collect()
 }
 
-/// Records the mount points of all the hold's directories in each of them.
+/// Records the mount points of all data directories in each of them. Does nothing for a single directory.
 pub(crate) fn note_mounts(disks: &[Disk]) {
     let root = Path::new("/");
     let here = disks.iter().filter_map(|disk| Some((disk.root().to_owned(), mount_point(disk.root()).ok()?)));
@@ -63,8 +64,8 @@ fn read_mounts(disk: &Disk) -> Mounts {
     pairs.map(|(dir, mount)| (dir.into(), mount.into())).collect()
 }
 
-/// Returns one line for each directory. A path with a tab or a newline is left out, so that directory is not
-/// protected.
+/// Formats the mount points, one line for each directory. A path with a tab or a newline is omitted, so a missing
+/// mount of that directory goes undetected.
 fn mounts_text(mounts: &Mounts) -> String {
     let plain = |path: &Path| path.to_str().filter(|path| !path.contains(['\t', '\n'])).map(str::to_owned);
     let lines =
@@ -72,7 +73,7 @@ fn mounts_text(mounts: &Mounts) -> String {
     lines.collect()
 }
 
-/// Checks that all disks are mounted, because opening a directory writes to it.
+/// Checks that all disks are mounted. This must precede the opening of a directory, which writes to it.
 ///
 /// # Errors
 /// Returns `Missing` with the first directory that is not mounted.

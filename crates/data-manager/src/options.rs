@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-/// Default for the space that stays free on a disk. On a small disk it is a tenth of the disk instead. The
-/// byte above 1 GiB distinguishes the default from 1 GiB as a caller's choice, which counts on every disk.
+/// The default for the disk space to keep free. On a small disk, a tenth of the disk applies instead. The extra byte
+/// distinguishes the default from an explicit setting of 1 GiB, which applies to every disk.
 pub(crate) const FREE_BYTES_MIN: u64 = (1 << 30) + 1;
 
 /// The options for opening a data manager; see [`crate::data_manager::DataManagerImpl::open`].

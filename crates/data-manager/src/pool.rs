@@ -1,4 +1,4 @@
-//! Runs blocking work so that the other tasks of a runtime can continue.
+//! Runs blocking work without stalling the other tasks of a Tokio runtime.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -6,10 +6,10 @@ use std::task::{Context, Wake, Waker};
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// Runs work of one of the hold's tasks that may block on a disk or use a core for milliseconds.
+/// Runs work that may block on a disk or use the CPU for milliseconds. Called from the data manager's own tasks.
 ///
-/// If the runtime has several threads, the others take over the remaining tasks. A single thread runs everything
-/// in turn, as simulations need it.
+/// On a multi-threaded runtime, other threads take over this thread's tasks. On a single-threaded runtime the work runs
+/// inline, as simulations require.
 pub(crate) fn blocking<R>(work: impl FnOnce() -> R) -> R {
     let runtime = Handle::try_current();
     if runtime.is_ok_and(|runtime| runtime.runtime_flavor() != RuntimeFlavor::CurrentThread) {
@@ -19,8 +19,8 @@ pub(crate) fn blocking<R>(work: impl FnOnce() -> R) -> R {
     }
 }
 
-/// Like [`blocking`], on a thread of the caller. That thread may run a `LocalSet`, whose tasks no other thread
-/// can take over, and where tokio panics at the attempt.
+/// Like [`blocking`], but safe on any thread of the embedding program. That thread may run a `LocalSet`, where
+/// `block_in_place` panics, because no other thread can take over its tasks.
 pub(crate) fn blocking_anywhere<R>(work: impl FnOnce() -> R) -> R {
     if runs_spawned_tasks() { blocking(work) } else { work() }
 }
@@ -28,8 +28,8 @@ pub(crate) fn blocking_anywhere<R>(work: impl FnOnce() -> R) -> R {
 /// Returns whether this thread runs the tasks of `tokio::spawn` at the moment. A thread of `spawn_blocking`
 /// does not, and neither does one in `block_on` of a multi-threaded runtime, with or without a `LocalSet`.
 ///
-/// Tokio has no stable call for this question. But only on such a thread does `yield_now` keep the waker for
-/// later. Everywhere else it wakes at once.
+/// Tokio has no stable API for this. But `yield_now` defers its wakeup, and so keeps the waker, only on such a thread.
+/// Everywhere else it wakes immediately.
 pub(crate) fn runs_spawned_tasks() -> bool {
     struct Probe;
     impl Wake for Probe {

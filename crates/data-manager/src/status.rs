@@ -23,12 +23,13 @@ pub enum ChunkState {
     Staging,
     /// Published and visible.
     Ready,
-    /// Hidden, waiting for the last pin to be dropped.
+    /// Deleted or corrupt, and hidden. Its files are removed after the last pin is dropped.
     Retired,
     /// Being removed.
     Removing,
     /// Unavailable: published earlier, but now hidden because its files were missing or unreadable. The chunk becomes
     /// ready again when the files are back.
+    #[doc(alias = "Unavailable")]
     Away,
     /// Partially downloaded by an earlier run, and not requested since. See
     /// [`partial_chunks`](crate::Hold::partial_chunks).
@@ -49,6 +50,7 @@ pub enum FailureKind {
     /// The downloaded bytes do not match the descriptor.
     Damaged,
     /// No data directory has enough disk space.
+    #[doc(alias = "NoSpace")]
     NoRoom,
     /// The disk failed.
     Disk,
@@ -192,7 +194,7 @@ pub struct SourceStatus {
     pub failures: u64,
     /// Why the last failed request failed.
     pub last_error: Option<String>,
-    /// The remaining backoff after failures: no requests are sent to the source for this long.
+    /// The remaining backoff after failures (circuit breaker): no requests are sent to the source for this long.
     pub closed_for: Option<Duration>,
     /// Requests in flight.
     pub connections: u32,

@@ -1,5 +1,5 @@
-//! Locks, atomics and `ArcSwap`, as the hold uses them. In this crate's unit tests, a scheduler can take
-//! them over to try interleavings. The code that uses them is the same.
+//! The locks, atomics and `ArcSwap` of this crate. Unit tests replace them with versions that a deterministic scheduler
+//! controls, to explore thread interleavings of the same code.
 
 #[cfg(not(test))]
 pub(crate) use std::sync::{Condvar, Mutex, MutexGuard, atomic};
@@ -19,13 +19,13 @@ mod uncontrolled {
 
     pub(crate) type PlainMutex<T> = Mutex<T>;
 
-    /// Locks data that is usable even if a thread has panicked while it held the lock.
+    /// Locks a mutex and ignores poisoning. The data must stay usable if a thread panics while it holds the lock.
     pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
         mutex.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// The scheduler knows no `ArcSwap`, so this one is made of a lock that it knows.
+/// The test scheduler cannot control `arc_swap`, so this replacement is built on a lock that it does control.
 #[cfg(test)]
 mod scheduled {
     use std::sync::Arc;

@@ -1,5 +1,6 @@
-//! `TasksManager`: owns the threads of the hold, runs its background tasks, and runs the loop that starts
-//! them. The catalogue decides what to start.
+//! `TasksManager`: owns the data manager's Tokio runtime, and runs the *task loop*, which polls the catalogue for
+//! actions
+//! and spawns a background task for each.
 
 mod ending;
 pub(crate) mod io_task;
@@ -21,17 +22,18 @@ use crate::pool::{blocking, blocking_anywhere, runs_spawned_tasks};
 use crate::sync::lock;
 use crate::tasks::ending::Ending;
 
-/// While downloads start, the free space is read again after this time.
+/// The task loop measures the free disk space again if its last measurement is this old.
 const SPACE_AGE: Duration = Duration::from_millis(100);
 
-/// While downloads wait for free space, it is read again after this time.
+/// The polling interval for free disk space while downloads are paused.
 const ROOM_LOOK: Duration = Duration::from_secs(5);
 
-/// The most threads that may wait for a disk at once.
+/// The maximum number of threads that may block on a disk at once.
 const BLOCKING_THREADS_MAX: usize = 32;
 
-/// The size of a block that is freed once, so that the allocator keeps up to twice as much free memory. Its
-/// own limit for this is 32 MiB.
+/// The size of the block that `keep_freed_memory` allocates and frees. glibc then keeps up to twice as much free
+/// memory.
+/// It ignores blocks above 32 MiB for this purpose.
 const FREED_BLOCK_BYTES: usize = 16 << 20;
 
 /// How long `close` waits for running tasks.
@@ -44,10 +46,10 @@ pub(crate) struct TasksManager {
     /// Set when the hold is closed.
     stop: Cancel,
     ending: Arc<Ending>,
-    /// Whether the loop was started. It then reaches the ending.
+    /// Whether the task loop was started. If so, it signals `shutdown` when it ends.
     has_loop: bool,
-    /// Tasks that do not report their end to the catalogue. The lock is held to add one, and to take all of
-    /// them at the end.
+    /// Tasks that do not report to the catalogue, such as verifications. Locked to add one, and to take all at
+    /// shutdown.
     extras: Arc<Mutex<JoinSet<()>>>,
 }
 
@@ -66,6 +68,7 @@ impl TasksManager {
         host::expect_handles(host::RUNTIME_HANDLES).map_err(failed)?;
         let workers = std::thread::available_parallelism().map_or(1, NonZero::get);
         host::expect_threads(workers.saturating_add(host::RUNTIME_THREADS)).map_err(failed)?;
+
         keep_freed_memory();
         let runtime = Builder::new_multi_thread()
             .worker_threads(workers)
@@ -74,6 +77,7 @@ impl TasksManager {
             .max_blocking_threads(BLOCKING_THREADS_MAX)
             .build()
             .map_err(failed)?;
+
         let mut tasks = TasksManager::on(runtime.handle().clone());
         tasks.ending = Arc::new(Ending::of(runtime));
         Ok(tasks)
@@ -92,6 +96,7 @@ impl TasksManager {
         let running =
             Running { catalogue: Arc::clone(&work.shared.catalogue), ending: Arc::clone(&self.ending) };
         self.has_loop = true;
+
         self.handle.spawn(async move {
             let data_dirs: Vec<_> = work.targets.iter().map(|target| Arc::clone(&target.data_dir)).collect();
             run(work, publishers, stop).await;
@@ -107,8 +112,9 @@ impl TasksManager {
 
     /// Runs a future until it ends or the hold is closed.
     ///
-    /// The future is always polled at least once, even if the hold is closed immediately. Otherwise a program
-    /// that is started again and again, and each time ends quickly, would never make any progress with it.
+    /// The future is always polled at least once, even if the data manager is closed immediately. Otherwise a
+    /// short-lived
+    /// program would never make progress with it, however often it runs.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let stop = self.stop.clone();
         let task = async move {
@@ -164,15 +170,15 @@ impl TasksManager {
 
 impl Drop for TasksManager {
     fn drop(&mut self) {
-        // Whoever has closed the hold before has waited as long as they wanted.
+        // After an explicit close, the caller has already waited.
         if !self.stop.is_cancelled() {
             self.close();
         }
     }
 }
 
-/// Reaches the ending when the loop is over, also if it has panicked or its runtime was dropped. Calls are refused
-/// from then on, because nothing would carry them out.
+/// Closes the catalogue and signals shutdown when the task loop ends, even after a panic or if its runtime was dropped.
+/// Calls are rejected from then on, because nothing would carry them out.
 struct Running {
     catalogue: Arc<DataCatalogue>,
     ending: Arc<Ending>,
@@ -187,14 +193,14 @@ impl Drop for Running {
 
 /// Makes glibc keep freed memory for the bodies of later downloads.
 ///
-/// glibc returns free memory to the kernel beyond twice the largest block that it has seen freed. If that
-/// block was the buffer of one body, the next bodies need new pages from the kernel, which took a tenth of
-/// all CPU time. Nothing is written to the block here, so it uses no memory itself.
+/// glibc returns free memory to the kernel beyond twice the largest block that it has seen freed. If that block is only
+/// the buffer of one body, later bodies need new pages from the kernel, which costs a tenth of all CPU time. The block
+/// is never written here, so it uses no physical memory itself.
 fn keep_freed_memory() {
     drop(std::hint::black_box(Vec::<u8>::with_capacity(FREED_BLOCK_BYTES)));
 }
 
-/// The main loop: starts whatever the catalogue allows, until it is stopped.
+/// The task loop: starts the catalogue's actions until it is stopped, and then shuts down in order.
 async fn run(work: LoopWork, publishers: Vec<Publisher>, stop: Cancel) {
     let mut publishing: JoinSet<()> = publishers.into_iter().map(Publisher::run).collect();
     let mut tasks: JoinSet<()> = JoinSet::new();
@@ -205,16 +211,18 @@ async fn run(work: LoopWork, publishers: Vec<Publisher>, stop: Cancel) {
             read_space(&work);
             space_read = Some(now);
         }
+
         while let Some(action) = work.shared.catalogue.next_action() {
             start(&work, action, &mut tasks, &stop).await;
         }
+
         let mut wait = work.shared.catalogue.next_time();
         if work.shared.catalogue.read(|state| state.disks.are_paused()) {
             // There is no notification when space becomes free, so the loop checks regularly.
             wait = Some(wait.map_or(ROOM_LOOK, |wait| wait.min(ROOM_LOOK)));
         }
-        // The loop does the same after each of these. They are polled in a fixed order, so that a simulation
-        // depends on its seed alone.
+
+        // The branches are polled in a fixed order, so that a simulation depends on its seed alone.
         tokio::select! {
             biased;
             () = stop.cancelled() => break,
@@ -228,14 +236,17 @@ async fn run(work: LoopWork, publishers: Vec<Publisher>, stop: Cancel) {
             () = sleep(wait.unwrap_or(Duration::MAX)), if wait.is_some() => {}
         }
     }
+
     work.shared.catalogue.change(|state, effects| effects.cancels = state.running());
     while tasks.join_next().await.is_some() {}
+
     // Records deletions that were requested just before the end, so that the next start does not undo them.
     note(&work.targets, work.shared.catalogue.change(|state, _| state.take_intents())).await;
     for action in work.shared.catalogue.change(|state, _| state.last_actions()) {
         start(&work, action, &mut tasks, &stop).await;
     }
     while tasks.join_next().await.is_some() {}
+
     rest(&work.targets).await;
     drop(work);
     while publishing.join_next().await.is_some() {}
@@ -292,7 +303,7 @@ async fn note(targets: &[Target], intents: Vec<Intent>) {
     }
 }
 
-/// Shortens the journals, so that the next start is fast.
+/// Compacts each journal into a new snapshot, so that the next startup is fast.
 async fn rest(targets: &[Target]) {
     for target in targets {
         let (reply, rested) = tokio::sync::oneshot::channel();

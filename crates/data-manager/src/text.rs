@@ -1,4 +1,4 @@
-//! Text from outside: reads a number in it, and prepares it for a message. Pure.
+//! Helpers for untrusted strings: strict integer parsing, and quoting for error messages. Pure.
 
 /// The most characters of an invalid name that are shown in a message.
 const SHOWN_CHARACTERS_MAX: usize = 64;
@@ -8,7 +8,7 @@ pub(crate) fn parse_digits(text: &str) -> Option<u64> {
     if text.bytes().all(|byte| byte.is_ascii_digit()) { text.parse().ok() } else { None }
 }
 
-/// Prepares text from outside for a message: escaped, quoted and shortened.
+/// Returns an untrusted string escaped, truncated and quoted, for an error message.
 pub(crate) fn shown(text: &str) -> String {
     let mut escaped = text.escape_debug();
     let cut: String = escaped.by_ref().take(SHOWN_CHARACTERS_MAX).collect();

@@ -66,7 +66,7 @@ pub struct Verification {
     progress: watch::Receiver<VerifyProgress>,
 }
 
-/// Where a report is sent. It is empty after that, and after the hold was closed.
+/// The sender of a report. It is `None` after the report was sent, or the data manager was closed.
 type Outlet = Mutex<Option<oneshot::Sender<VerifyReport>>>;
 
 /// The sending end of a [`Verification`].
@@ -79,7 +79,7 @@ pub(crate) struct Reporter {
 impl Reporter {
     pub(crate) fn finish(self, report: VerifyReport) {
         let sender = lock(&self.outlet).take();
-        // The caller may no longer wait.
+        // The caller may have stopped waiting.
         drop(sender.map(|sender| sender.send(report)));
     }
 }
@@ -100,7 +100,7 @@ impl Verifications {
         (Reporter { outlet, progress: progress_in }, Verification { report: Some(report), progress })
     }
 
-    /// Ends all waits for reports at once, although the verifications may still wait for a disk.
+    /// Wakes all callers that wait for a report, even if their verifications are still blocked on a disk.
     pub(crate) fn end_all(&self) {
         let running = std::mem::take(&mut *lock(&self.0));
         for outlet in running.iter().filter_map(Weak::upgrade) {

@@ -1,4 +1,4 @@
-//! `Action`: the work that the state gives to the loop. Pure.
+//! `Action`: the work that `State` gives to the task loop. Pure.
 
 use std::sync::Arc;
 
@@ -14,15 +14,15 @@ use crate::on_disk::record::{Hidden, Record};
 pub(crate) enum Action {
     /// Download and publish a chunk.
     Download(Order),
-    /// Move the directory of a hidden, unpinned chunk away, and delete it or keep it in quarantine.
+    /// Move the directory of a hidden, unpinned chunk to the trash and delete it, or move it to quarantine.
     Remove(Removal),
     /// Delete staged parts that are no longer wanted.
     Discard { task: u64, id: ChunkId, dir: u16 },
-    /// Make intents durable, in this order.
+    /// Write intents to the journal and fsync it, in this order.
     Note(Vec<Intent>),
     /// Write or remove the file of a lease.
     Lease(LeaseWork),
-    /// Check whether chunks that were away are back.
+    /// Check whether unavailable chunks are back.
     Look(Vec<HiddenCopy>),
 }
 
@@ -34,8 +34,7 @@ pub(crate) struct Order {
     /// The data directory that the chunk goes to.
     pub(crate) dir: u16,
     pub(crate) attempts: u32,
-    /// Set when the download is stopped from outside. Hashing of files that are already on disk stops at the
-    /// next segment.
+    /// Cancels the download. Hashing of files that are already on disk stops at the next segment.
     pub(crate) cancel: Cancel,
     pub(crate) progress: Arc<StagingProgress>,
 }
@@ -45,16 +44,16 @@ pub(crate) struct Order {
 pub(crate) struct Removal {
     pub(crate) task: u64,
     pub(crate) record: Record,
-    /// A damaged chunk is kept in quarantine.
+    /// Why the chunk is removed. A corrupt chunk is moved to quarantine instead of being deleted.
     pub(crate) why: Hidden,
     /// Other data directories, from which the chunk is deleted too, because somebody may have put a copy there.
     pub(crate) elsewhere: Vec<u16>,
 }
 
-/// A decision that must survive a crash.
+/// A change of a chunk's visibility, which is written to the journal so that it survives a crash.
 #[derive(Debug, Clone)]
 pub(crate) struct Intent {
     pub(crate) record: Record,
-    /// Why the chunk is hidden. `None` if it was hidden and is shown again.
+    /// Why the chunk is hidden. `None` if a hidden chunk becomes visible again.
     pub(crate) hidden: Option<Hidden>,
 }

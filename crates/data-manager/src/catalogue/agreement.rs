@@ -1,4 +1,4 @@
-//! Checks that a request for a chunk agrees with what is known of the chunk. Pure.
+//! Detects conflicts: a request that reuses the id of a known chunk for different content. Pure.
 
 use crate::catalogue::entry::{Content, Wanted};
 use crate::data_chunk::{ChunkId, hex_id};

@@ -45,7 +45,7 @@ impl AssignmentProgress {
         self.draining.retain(|draining| draining != id);
     }
 
-    /// Returns the assignment's id once, when all its chunks have become ready.
+    /// Returns the assignment's id on the first call after all its chunks have become ready.
     pub(crate) fn newly_applied(&mut self, now: Duration) -> Option<String> {
         if self.applied_at.is_some() || !self.missing.is_empty() {
             return None;

@@ -1,5 +1,5 @@
-//! Chunks that are away: they were published, but were missing, unreadable or damaged when last checked.
-//! Pure.
+//! The part of `State` that handles unavailable chunks (`Away`): they were published, but were missing, unreadable or
+//! corrupt when last checked. They are rechecked periodically, and downloaded again if they are wanted. Pure.
 
 use std::sync::Weak;
 use std::time::Duration;
@@ -15,13 +15,13 @@ use crate::event::Event;
 use crate::on_disk::record::{Hidden, Record};
 use crate::sorted::sorted;
 
-/// The shortest time between two checks of the chunks that are away.
+/// The minimum interval between two rechecks of the unavailable chunks.
 const LOOK_PAUSE: Duration = Duration::from_secs(5);
 
-/// The time between two checks is at least this many times the duration of the last one.
+/// The interval is at least this multiple of the last recheck's duration, which limits the load on the disk.
 const LOOK_SHARE: u32 = 20;
 
-/// Returns whether pins or leases keep the remaining files of a chunk in place.
+/// Returns whether a pin or a lease still protects the files of a hidden chunk.
 pub(super) fn is_held(leases: &Leases, copy: &HiddenCopy) -> bool {
     copy.held.strong_count() > 0 || leases.is_held(&copy.record.id, copy.record.dir)
 }
@@ -33,7 +33,7 @@ impl State {
         self.found_away(record, Fault::Missing);
     }
 
-    /// Adds a chunk that was away when the last run ended. It may be back.
+    /// Adds a chunk that was unavailable when the last run ended. Its files may be back.
     pub(crate) fn found_away(&mut self, record: Record, fault: Fault) {
         let id = record.id;
         if self.ready_chunks.get(&id).is_none() && !self.entries.contains_key(&id) {
@@ -43,8 +43,9 @@ impl State {
         }
     }
 
-    /// Marks a chunk that is to be removed, but could not be checked. If it is requested again, it becomes
-    /// visible only after its files were seen.
+    /// Marks a deleted chunk whose directory could not be checked at startup. If the chunk is requested again, its
+    /// files
+    /// must be checked before it becomes visible.
     pub(crate) fn may_have_gone(&mut self, id: &ChunkId) {
         if let Some(Entry { actual: Actual::Retired { .. }, copy: Some(copy), .. }) = self.entries.get_mut(id)
         {
@@ -52,8 +53,8 @@ impl State {
         }
     }
 
-    /// Hides a ready chunk that is missing or cannot be read. If it does not come back, it is downloaded
-    /// again as `again` says. Returns whether the chunk was ready.
+    /// Hides a ready chunk that is missing or unreadable. If its files do not come back, it is downloaded from the
+    /// descriptor `redownload`. Returns whether the chunk was ready.
     pub(crate) fn went_away(
         &mut self,
         id: ChunkId,
@@ -65,6 +66,7 @@ impl State {
             return false;
         }
         let Some(copy) = self.hide(id, Hidden::Away, effects) else { return false };
+
         let copy = HiddenCopy { fault: Some(fault), ..copy };
         let mut entry = Entry::of(copy, Actual::Away, effects.now);
         entry.wanted = again;
@@ -76,27 +78,27 @@ impl State {
         true
     }
 
-    /// Schedules a check at once, because a chunk that is away was requested. It may be back; otherwise it
-    /// must be downloaded.
+    /// Schedules an immediate recheck, which decides whether an unavailable chunk is back or must be downloaded.
     pub(super) fn look_soon(&mut self) {
         self.next_look = Duration::ZERO;
         self.is_look_due = self.is_looking;
     }
 
-    /// Returns the time of the next check.
+    /// Returns when the next recheck is due, or `None` if one is running or none is needed.
     pub(super) fn next_look_time(&self) -> Option<Duration> {
         (!self.away.is_empty() && !self.is_looking).then_some(self.next_look)
     }
 
-    /// Returns the check of the chunks that are away, if it is due.
+    /// Starts a recheck of the unavailable chunks, if one is due.
     pub(super) fn next_look(&mut self, now: Duration) -> Option<Action> {
         self.next_look_time().filter(|at| *at <= now)?;
         self.is_looking = true;
         Some(Action::Look(self.to_look_at().cloned().collect()))
     }
 
-    /// Returns the chunks that may be back. Damaged ones that wait for a download are left out, because they
-    /// have been read already.
+    /// Returns the chunks to recheck. Corrupt chunks that are queued for download are omitted, because they have
+    /// already
+    /// been read.
     fn to_look_at(&self) -> impl Iterator<Item = &HiddenCopy> {
         let entries = self.away.iter().filter_map(|id| self.entries.get(id));
         let away = entries.filter(|entry| entry.may_come_back());
@@ -105,15 +107,14 @@ impl State {
         })
     }
 
-    /// Returns the damaged chunks that have not been replaced yet, and those of them that are to be read
-    /// again.
+    /// Returns the ids of corrupt chunks that have not been replaced yet, and of unavailable chunks that are wanted.
     pub(crate) fn unhealed(&self) -> (Vec<ChunkId>, Vec<HiddenCopy>) {
         let is_fetched = |id: &&ChunkId| self.entries.get(*id).is_some_and(|entry| entry.wanted.is_some());
         let ids = sorted(self.away.iter().filter(is_fetched).chain(&self.unhealed).copied());
         (ids, self.to_look_at().filter(|copy| copy.fault == Some(Fault::Damaged)).cloned().collect())
     }
 
-    /// Records that a chunk that was found damaged earlier was read again and is still damaged.
+    /// Records that a recheck found a corrupt chunk to be still corrupt.
     pub(crate) fn still_damaged(&mut self, id: ChunkId, again: Option<Wanted>, effects: &mut Effects) {
         let Some(entry) = self.entries.get_mut(&id).filter(|entry| matches!(entry.actual, Actual::Away))
         else {
@@ -137,8 +138,9 @@ impl State {
         self.retired.insert(id);
     }
 
-    /// Retires damaged chunks that wait for a download and are no longer pinned or leased. They need not stay
-    /// in place until their source works again.
+    /// Schedules the quarantine of corrupt chunks that are queued for download and no longer pinned or leased. They
+    /// need
+    /// not stay in place until their source works again.
     pub(super) fn give_way(&mut self) {
         let is_free = |id: &ChunkId| {
             let entry = self.entries.get(id).filter(|entry| entry.is_waiting());
@@ -153,11 +155,13 @@ impl State {
         }
     }
 
-    /// Queues the download of a damaged chunk that is wanted and still in use. The new copy replaces the old
-    /// one in one step.
+    /// Queues the download of a corrupt chunk that is wanted and still pinned or leased. The new copy replaces the
+    /// old one
+    /// in one step.
     ///
-    /// This does nothing for a chunk that is not in use, which is moved to quarantine first. It also does
-    /// nothing for a chunk in another program's layout, because a new copy cannot take its place.
+    /// Does nothing for a chunk that is not in use, which is moved to quarantine first. Also does nothing for a chunk
+    /// in
+    /// another program's layout, because the new copy would get a different path.
     pub(super) fn heal_beside(&mut self, id: ChunkId, effects: &mut Effects) {
         let Some(entry) = self.entries.get_mut(&id).filter(|entry| entry.wanted.is_some()) else { return };
         let (Actual::Retired { why: Hidden::Damaged, is_recorded: true }, Some(copy)) =
@@ -168,6 +172,7 @@ impl State {
         if copy.record.foreign_path.is_some() || !is_held(&self.leases, copy) {
             return;
         }
+
         copy.fault = Some(Fault::Damaged);
         entry.actual = Actual::Nothing;
         self.queue.push(entry.turn(id), entry.not_before, effects.now);
@@ -177,7 +182,7 @@ impl State {
         effects.wakes = true;
     }
 
-    /// Makes a chunk that was away ready again, without a download.
+    /// Makes an unavailable chunk ready again, because its files are back.
     pub(crate) fn came_back(&mut self, record: Record, effects: &mut Effects) {
         let id = record.id;
         let is_it = |entry: &&mut Entry| {
@@ -194,11 +199,12 @@ impl State {
         self.show_again(record, held, effects);
     }
 
-    /// Ends a check that began at `began`. Chunks that are still away and wanted are downloaded, even while
-    /// readers use what is left of them, because the new copy takes the same place.
+    /// Completes a recheck that started at `began`, and queues the downloads of wanted chunks that are still
+    /// unavailable.
+    /// Readers may still use the remaining files, because the new copy gets the same path.
     ///
-    /// A chunk in another program's layout waits until it is no longer in use, because a new copy cannot take
-    /// its place.
+    /// A chunk in another program's layout would get a different path, so its download waits until it is no longer in
+    /// use.
     pub(crate) fn looked(&mut self, began: Duration, effects: &mut Effects) {
         self.is_looking = false;
         let took = effects.now.saturating_sub(began);
@@ -207,6 +213,7 @@ impl State {
         let pause = LOOK_PAUSE.max(took.saturating_mul(LOOK_SHARE));
         self.next_look = if is_asked { Duration::ZERO } else { effects.now.saturating_add(pause) };
         effects.wakes = true;
+
         for id in &self.away {
             let Some(entry) = self.entries.get_mut(id) else { continue };
             let Some(copy) = entry.copy.as_ref().filter(|_| matches!(entry.actual, Actual::Away)) else {
@@ -222,7 +229,7 @@ impl State {
         }
     }
 
-    /// Removes what is left of a chunk that is away and no longer wanted.
+    /// Schedules the removal of an unavailable chunk that is no longer wanted.
     pub(super) fn retire_away(&mut self, id: ChunkId, effects: &mut Effects) {
         self.away.remove(&id);
         let Some(Entry { actual, copy: Some(copy), .. }) = self.entries.get_mut(&id) else { return };

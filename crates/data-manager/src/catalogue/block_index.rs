@@ -1,6 +1,6 @@
-//! `BlockIndex`: the visible chunks of one dataset by block, as a copy-on-write tree. A clone takes constant
-//! time, and a change does not affect other clones. Leaves have the chunks, and inner nodes the highest block of
-//! each child.
+//! `BlockIndex`: the visible chunks of one dataset by block, in a copy-on-write B+ tree. A clone takes constant time,
+//! and a change does not affect other clones. Leaves store the chunks. Inner nodes store the highest end block of each
+//! child, as in an interval tree.
 
 mod change;
 mod load;

@@ -1,4 +1,4 @@
-//! `ById`: the ready chunks by id, in tables that stay nearly full. Pure.
+//! `ById`: a memory-efficient hash map of the ready chunks by id. Pure.
 
 use std::hash::{BuildHasher, RandomState};
 use std::mem;
@@ -9,21 +9,20 @@ use hashbrown::HashTable;
 use crate::catalogue::chunk_ref::ReadyChunk;
 use crate::data_chunk::ChunkId;
 
-/// The bits of the golden ratio: an odd number without a pattern.
+/// The multiplier of Fibonacci hashing: 2^64 divided by the golden ratio.
 const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// The ready chunks by id.
 ///
-/// A hash table doubles when it is full, and is then half empty. To save memory, chunks that do not fit into
-/// the first table go into a second one, which begins small. When both are full and have the same size, they
-/// are merged. A chunk takes at most 14 bytes in the two tables, and at most 20 in a single one. If chunks
-/// are often removed, it can be up to 21 here too, because removed entries leave marks that take up space
-/// until the next growth.
+/// A hash table doubles when it is full, and is then half empty. To save memory, chunks that do not fit into the main
+/// table go into an overflow table, which begins small. When both are full and have the same size, they are merged. A
+/// chunk takes at most 14 bytes this way, instead of 20 in a single table. With frequent removals it can take up to 21,
+/// because tombstones occupy slots until the next growth.
 #[derive(Debug)]
 pub(crate) struct ById {
-    /// Grows only when `rest` is merged into it.
+    /// Grows only when `overflow` is merged into it.
     full: HashTable<Arc<ReadyChunk>>,
-    /// Chunks that do not fit into `full`.
+    /// Chunks that do not fit into `main`.
     rest: HashTable<Arc<ReadyChunk>>,
     seed: u64,
 }

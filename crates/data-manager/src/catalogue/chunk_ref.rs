@@ -30,8 +30,8 @@ pub struct ChunkRef {
 impl ChunkRef {
     /// Pins a chunk. The caller has an `Arc` of it, so it cannot be removed in the meantime.
     pub(crate) fn pin(ready_chunk: &Arc<ReadyChunk>, clock: &Clock) -> ChunkRef {
-        // While an index is being copied, the copy counts as a pin too, so the first pin may be missed for
-        // microseconds. The time of an earlier pin then stays, and the new pin only looks older than it is.
+        // A copy of an index node also holds a reference, so this check may miss the first pin for microseconds. The
+        // timestamp of an earlier pin then stays, and the new pin only appears older than it is.
         if Arc::strong_count(ready_chunk) <= OWNERS {
             ready_chunk.pinned_at_s.store(now_s(clock), Ordering::Relaxed);
         }
@@ -97,13 +97,13 @@ impl fmt::Debug for ChunkRef {
 
 /// A published chunk in memory. It takes 72 bytes, and 88 with the counters of its `Arc`.
 ///
-/// A drop only wakes the loop, because nothing can see or use the chunk any more.
+/// Dropping the last reference wakes the task loop, which can then remove the chunk's files.
 //
 // Fields are stored in this order, so that the data that `find` reads is next to the counters of the `Arc`.
 #[repr(C)]
 #[derive(Debug)]
 pub(crate) struct ReadyChunk {
-    /// When the current pins began, in seconds of the clock.
+    /// When the chunk was last pinned after having no pins, in seconds of the monotonic clock.
     pinned_at_s: AtomicU32,
     bytes: U48,
     sequence: U48,
@@ -116,9 +116,9 @@ pub(crate) struct ReadyChunk {
 impl ReadyChunk {
     /// Returns a chunk that was just published, or was found at the start.
     ///
-    /// `place` comes from [`Places::of`] for the same record. Bytes and sequence are stored in 48 bits each,
-    /// and larger values are capped. That is enough for 256 TiB, and for 8,900 years with a thousand
-    /// publications per second.
+    /// `location` comes from [`Locations::of`] for the same record. Bytes and sequence are stored in 48 bits each, and
+    /// larger values are capped. That is enough for 256 TiB, and for 8,900 years with a thousand publications per
+    /// second.
     pub(crate) fn new(record: &Record, place: Arc<Place>) -> Arc<ReadyChunk> {
         Arc::new(ReadyChunk {
             pinned_at_s: AtomicU32::new(0),
@@ -147,7 +147,7 @@ impl ReadyChunk {
         self.sequence.get()
     }
 
-    /// Returns the position of its data directory.
+    /// Returns the position of the chunk's data directory.
     pub(crate) fn dir(&self) -> u16 {
         self.place.shared.dir
     }
@@ -185,8 +185,8 @@ impl ReadyChunk {
         Arc::strong_count(ready_chunk).saturating_sub(OWNERS)
     }
 
-    /// Returns how many seconds it has been pinned without interruption. The value has no meaning if there is
-    /// no pin.
+    /// Returns for how many seconds the chunk has been continuously pinned. The value is meaningless if there is no
+    /// pin.
     pub(crate) fn pinned_for_s(&self, clock: &Clock) -> u32 {
         now_s(clock).saturating_sub(self.pinned_at_s.load(Ordering::Relaxed))
     }
@@ -202,11 +202,11 @@ impl Drop for ReadyChunk {
 /// bytes.
 const HASH_BYTES_MAX: usize = 12;
 
-/// Where a chunk is, apart from what follows from its blocks and its id. Most chunks have the same as others.
+/// The parts of a chunk's path that cannot be derived from its block range and id. Most chunks share one value.
 #[derive(Debug)]
 pub(crate) struct Place {
     shared: Arc<SharedPlace>,
-    /// The end of the chunk's path in SQD's layout, where each chunk has another one.
+    /// The suffix of the chunk's path in SQD's layout, which differs for each chunk. Empty in other layouts.
     hash: ArrayString<HASH_BYTES_MAX>,
 }
 
@@ -222,29 +222,30 @@ struct SharedPlace {
     wakeup: Arc<Wakeup>,
 }
 
-/// The place of a chunk in another program's layout, relative to the data directory.
+/// The path of a chunk in another program's layout, relative to the data directory.
 #[derive(Debug)]
 enum Foreign {
-    /// The directory above the chunk's. The rest follows from the chunk's blocks and its hash.
+    /// The parent directory. The chunk's own name is derived from its block range and its hash.
     In(Box<str>),
-    /// The chunk's own directory.
+    /// The full path of the chunk's directory.
     At(Arc<str>),
 }
 
-/// The places in use, each stored once. The lock of the ready chunks protects them.
+/// Interns the locations of chunks, so that each is stored once. Protected by the catalogue's lock.
 #[derive(Debug, Default)]
 pub(crate) struct Places {
     roots: Vec<Arc<Path>>,
     wakeup: Arc<Wakeup>,
-    /// The places of chunks in our layout.
+    /// The locations of chunks in the native layout.
     known: HashMap<(DatasetId, u16, Arc<str>), Weak<Place>>,
-    /// The place of the last chunk. The next one is usually the same, or next to it.
+    /// The location of the last chunk, as a cache. The next chunk usually has the same one, or differs only in its
+    /// hash.
     last: Option<Arc<Place>>,
-    /// Unused places are removed when this many are known, but at least [`SWEEP_MIN`].
+    /// Unused locations are swept when `interned` has this many entries, but at least [`SWEEP_MIN`].
     sweep_at: usize,
 }
 
-/// Unused places are kept while fewer than this are known.
+/// No sweep runs while fewer locations than this are interned.
 const SWEEP_MIN: usize = 1_024;
 
 impl Places {
@@ -259,13 +260,14 @@ impl Places {
         self.of(record).map(|place| ReadyChunk::new(record, place))
     }
 
-    /// Returns the place of a chunk. Returns `None` if the record's data directory does not exist.
+    /// Returns the location of a chunk. Returns `None` if the record's data directory does not exist.
     pub(crate) fn of(&mut self, record: &Record) -> Option<Arc<Place>> {
         let parts = record.foreign_path.as_deref().and_then(|path| {
             let (folder, hash) = layout::split_foreign_path(path, &record.block_range)?;
             Some((folder, ArrayString::from(hash).ok()?))
         });
         let hash = parts.map(|(_, hash)| hash).unwrap_or_default();
+
         let is_next_to = |last: &&Arc<Place>| {
             let SharedPlace { dataset_id, dir, names, foreign, .. } = &*last.shared;
             let is_beside = match foreign {
@@ -275,6 +277,7 @@ impl Places {
             };
             is_beside && (dataset_id, *dir, names) == (&record.dataset_id, record.dir, &record.names)
         };
+
         let place = match self.last.as_ref().filter(is_next_to) {
             Some(last) if last.hash == hash => return Some(Arc::clone(last)),
             Some(last) => Arc::new(Place { shared: Arc::clone(&last.shared), hash }),
@@ -301,6 +304,7 @@ impl Places {
         if let Some(place) = self.known.get(&key).filter(|_| is_ours).and_then(Weak::upgrade) {
             return Some(place);
         }
+
         let shared = SharedPlace {
             dataset_id: record.dataset_id,
             dir: record.dir,
@@ -310,6 +314,7 @@ impl Places {
             wakeup: Arc::clone(&self.wakeup),
         };
         let place = Arc::new(Place { shared: Arc::new(shared), hash });
+
         if is_ours {
             if self.known.len() >= self.sweep_at.max(SWEEP_MIN) {
                 self.known.retain(|_, place| place.strong_count() > 0);

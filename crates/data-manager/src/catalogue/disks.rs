@@ -1,4 +1,4 @@
-//! `Disks`: the space in each data directory, and the choice of a directory for the next chunk. Pure.
+//! `Disks`: disk space accounting for each data directory, and the choice of a directory for the next chunk. Pure.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -8,7 +8,7 @@ use crate::event::Event;
 use crate::options::FREE_BYTES_MIN;
 use crate::status::DataDirStatus;
 
-/// By default, at most one part in this many of a disk is kept free.
+/// With the default setting, at most this fraction (1/n) of a disk is kept free.
 const SMALL_DISK_DIVISOR: u64 = 10;
 
 /// The space in all data directories.
@@ -24,7 +24,7 @@ pub(crate) struct Disks {
 struct Reservation {
     dir: u16,
     bytes: u64,
-    /// Whether its files are allocated on the disk, so that the file system counts them already.
+    /// Whether the download's files are preallocated, so that the file system's free space already reflects them.
     is_allocated: bool,
 }
 
@@ -50,9 +50,9 @@ pub(crate) struct Room {
     /// Bytes reserved for running downloads, allocated or not. They count against `bytes_max` until the
     /// downloads end.
     promised_bytes: u64,
-    /// Set after a failed sync. Nothing can be acknowledged in this directory until the next start.
+    /// The reason why an fsync failed. The directory then accepts no writes until a restart.
     poison: Option<String>,
-    /// Why downloads into it are paused, and how many bytes they need.
+    /// Set while downloads into the directory are paused for lack of disk space.
     paused: Option<(String, u64)>,
 }
 
@@ -105,8 +105,9 @@ impl Disks {
         self.rooms.get_mut(usize::from(dir))
     }
 
-    /// Sets the free space that the file system reports. Reservations are subtracted from it later. If there
-    /// is enough space again, an event says so, even if no download needs it any more.
+    /// Updates the free space as the file system reports it, without reservations. If a paused directory has enough
+    /// space
+    /// again, emits `Resumed`, even if no download needs the space any more.
     pub(crate) fn set_free(&mut self, dir: u16, free_bytes: u64, effects: &mut Effects) {
         let Some(room) = self.room(dir) else { return };
         room.free_bytes = free_bytes;
@@ -189,14 +190,15 @@ impl Disks {
         Ok(dir)
     }
 
-    /// Returns whether a directory lacks space for the `rest` of what is staged there, while another has
-    /// space for the `whole`.
+    /// Returns whether a partial download should restart elsewhere: its directory lacks space for the `rest_bytes`, and
+    /// another directory has space for all `chunk_bytes`.
     pub(crate) fn is_better_elsewhere(&self, staged_dir: u16, rest: u64, whole: u64) -> bool {
         let mut rooms = (0..=u16::MAX).zip(&self.rooms);
         self.rooms.get(usize::from(staged_dir)).is_some_and(|room| !room.takes(rest))
             && rooms.any(|(dir, room)| dir != staged_dir && room.takes(whole))
     }
 
+    /// Pauses downloads into `staged_dir`, or into all directories if it is `None`. Returns the error message.
     fn refuse(&mut self, staged_dir: Option<u16>, bytes: u64, effects: &mut Effects) -> String {
         let mut reasons = Vec::new();
         let rooms = (0..=u16::MAX).zip(&mut self.rooms);
@@ -217,6 +219,7 @@ impl Disks {
                     )),
                 ),
             };
+
             if room.paused.replace((reason.clone(), bytes)).is_none() {
                 let data_dir = room.path.clone();
                 let reason = reason.clone();

@@ -1,4 +1,4 @@
-//! `Effects`: what remains to be done after a change of the state. Pure.
+//! `Effects`: the side effects of a state change, which are deferred until the lock is released. Pure.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +20,6 @@ pub(crate) struct Effects {
     pub(crate) released: Vec<Arc<ReadyChunk>>,
     /// Whether the loop has new work.
     pub(crate) wakes: bool,
-    /// Whether waiting callers must check again although there is no event.
+    /// Whether waiting callers must be notified although there is no event.
     pub(crate) is_news: bool,
 }

@@ -1,4 +1,4 @@
-//! `Entry`: the desired and the actual state of a chunk that is not simply ready. Pure.
+//! `Entry`: the desired and the actual state of a chunk that is not ready. Pure.
 
 use std::fmt;
 use std::sync::{Arc, Weak};
@@ -52,18 +52,18 @@ pub(crate) struct Entry {
     /// Failed attempts in a row.
     pub(crate) attempts: u32,
     pub(crate) error: Option<DownloadError>,
-    /// The chunk was requested with new URLs while a download runs. If that download fails, the new URLs are
-    /// tried at once.
+    /// Whether the chunk was requested with new URLs during a download. If that download fails, the new URLs are tried
+    /// without a backoff.
     pub(crate) is_refreshed: bool,
-    /// When it was requested, which decides its turn.
+    /// When the chunk was requested, which determines its position in the queue.
     pub(crate) arrived: Duration,
     /// The earliest time for the next attempt.
     pub(crate) not_before: Duration,
-    /// Its staged parts, if there are any.
+    /// The chunk's staged parts, if there are any.
     pub(crate) staged: Option<Staged>,
     /// The published copy, if there is one. It is removed, comes back, or is replaced by a download.
     pub(crate) copy: Option<HiddenCopy>,
-    /// The size that the last attempt found no space for, if the descriptor does not have it.
+    /// The size for which the last attempt lacked disk space. Used if the descriptor has no size.
     pub(crate) needed_bytes: Option<u64>,
 }
 
@@ -93,21 +93,20 @@ pub(crate) struct HiddenCopy {
 pub(crate) enum Fault {
     /// Files were missing.
     Missing,
-    /// The files were there with the right lengths, but the disk could not read them. Only reading them shows
-    /// whether they are back.
+    /// The files had the right lengths, but reading them failed. A recheck must read them in full.
     Unreadable,
-    /// The bytes are wrong, which only reading them shows.
+    /// The contents are corrupt. A recheck must read them in full.
     Damaged,
 }
 
 impl Fault {
-    /// Returns the reason that the index records for this fault.
+    /// Returns the reason that the index records for this defect.
     pub(crate) fn hidden(self) -> Hidden {
         if self == Fault::Damaged { Hidden::Damaged } else { Hidden::Away }
     }
 }
 
-/// What an id stands for. It must not change while any part of the chunk is here.
+/// The immutable content that an id identifies. It must not change while any part of the chunk is on disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Content {
     pub(crate) dataset_id: DatasetId,
@@ -144,7 +143,7 @@ impl Entry {
         Entry { content: Some(Content::of_record(&copy.record)), copy: Some(copy), ..Entry::new(actual, now) }
     }
 
-    /// Returns its position in the queue, which is valid until the entry changes.
+    /// Returns the chunk's key in the download queue, which is valid until the entry changes.
     pub(crate) fn turn(&self, id: ChunkId) -> Turn {
         let wanted = self.wanted.as_ref();
         let bytes = wanted.and_then(Wanted::bytes).unwrap_or(UNKNOWN_BYTES);
@@ -158,7 +157,7 @@ impl Entry {
         self.copy.is_some() && (matches!(self.actual, Actual::Away) || self.is_waiting())
     }
 
-    /// Returns the task that is running for it.
+    /// Returns the id of the task that is running for the chunk.
     pub(crate) fn task(&self) -> Option<u64> {
         match self.actual {
             Actual::Staging { task, .. } | Actual::Removing { task, .. } => Some(task),
@@ -176,7 +175,7 @@ impl Entry {
         Some((&copy.record, why))
     }
 
-    /// Returns whether it waits in the queue: it is wanted, and no task is running for it.
+    /// Returns whether the chunk is in the download queue: it is wanted, and no task is running for it.
     pub(crate) fn is_waiting(&self) -> bool {
         self.wanted.is_some() && matches!(self.actual, Actual::Nothing)
     }

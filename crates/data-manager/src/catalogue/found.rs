@@ -1,4 +1,4 @@
-//! `Found`: what a start has found in the data directories. The catalogue begins with it.
+//! `StartupContents`: what startup found in the data directories. The catalogue is initialized from it.
 
 use std::sync::Arc;
 

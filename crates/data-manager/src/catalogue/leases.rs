@@ -24,7 +24,7 @@ pub(crate) struct LeaseChange {
     pub(crate) outcome: Outcome,
 }
 
-/// The work of one data directory's publisher for a lease.
+/// A request to the publisher of one data directory, to write or remove a lease file.
 #[derive(Debug, Clone)]
 pub(crate) struct LeaseWork {
     pub(crate) name: Arc<str>,
@@ -33,11 +33,11 @@ pub(crate) struct LeaseWork {
     pub(crate) bytes: Option<Arc<[u8]>>,
 }
 
-/// One moment, on two clocks.
+/// The current time on the monotonic clock and on the wall clock.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Moment {
-    /// Time since the hold was opened, which never goes back. Only this clock decides when a lease ends while
-    /// the hold is open.
+    /// Monotonic time since the data manager was opened. While it is open, only this clock decides when a lease
+    /// expires.
     pub(crate) now: Duration,
     /// Wall clock time in milliseconds since 1970, to be stored for later runs.
     pub(crate) wall_ms: u64,
@@ -48,7 +48,7 @@ pub(crate) struct Moment {
 pub(crate) struct Loaded {
     pub(crate) record: LeaseRecord,
     pub(crate) dir: u16,
-    /// Why it could not be read, if so. `record` then has only its name.
+    /// Why the lease file is unreadable, if it is. `record` then has only the name.
     pub(crate) damage: Option<String>,
 }
 
@@ -82,7 +82,7 @@ enum Phase {
         is_new: bool,
     },
     Ending(Pending),
-    /// Its file could not be removed, and is tried again at this time.
+    /// Removing the lease file failed, and is retried at this time.
     EndingAgain(Duration),
 }
 
@@ -97,7 +97,7 @@ struct Pending {
 }
 
 impl Leases {
-    // ---- the start ----
+    // ---- startup ----
 
     /// Adds the leases in the data directories. A lease may be in several of them.
     pub(crate) fn load(&mut self, loaded: Vec<Loaded>, wall_ms: u64) {
@@ -107,8 +107,8 @@ impl Leases {
             let ends_at = if damage.is_some() { Duration::MAX } else { record.left(wall_ms) };
             let held = match self.known.remove(&record.name) {
                 None => Held { record, dirs: vec![dir], ends_at, phase: Phase::Standing, damage },
-                // If a crash interrupted a change, the directories may differ. Then the later end and the
-                // chunks of both count.
+                // If a crash interrupted a change, the directories may disagree. The later expiry and the union of
+                // the chunks apply.
                 Some(mut known) => {
                     self.let_go(&known.record);
                     let both = known.record.chunks.iter().chain(record.chunks.iter());
@@ -120,6 +120,7 @@ impl Leases {
                     known
                 }
             };
+
             self.hold(&held.record);
             self.known.insert(Arc::clone(&held.record.name), held);
         }
@@ -127,7 +128,7 @@ impl Leases {
 
     // ---- queries ----
 
-    /// Returns whether the files of a chunk in a data directory must stay.
+    /// Returns whether a lease protects the files of a chunk in a data directory.
     pub(crate) fn is_held(&self, id: &ChunkId, dir: u16) -> bool {
         self.by_chunk.contains_key(id) || self.closed_dirs.contains(&dir)
     }
@@ -137,7 +138,7 @@ impl Leases {
         self.by_chunk.get(id).into_iter().flatten().map(ToString::to_string).collect()
     }
 
-    // ---- calls ----
+    // ---- API calls ----
 
     /// Takes a lease. It protects its chunks at once, but survives a restart only after its outcome is `Ok`.
     pub(crate) fn take(
@@ -153,7 +154,8 @@ impl Leases {
             return Err(Error::new(ErrorKind::Conflict, message));
         }
         self.check_room(chunks.len())?;
-        // Two leases with the same name never have the same time, even if the clock stands still.
+
+        // Two leases with the same name never get the same timestamp, even if the clock stands still.
         self.last_taken_ms = at.wall_ms.max(self.last_taken_ms.saturating_add(1));
         let record = LeaseRecord {
             name: name.into(),
@@ -163,6 +165,7 @@ impl Leases {
             lifetime_ms: milliseconds(lifetime),
             chunks: chunks.into(),
         };
+
         self.hold(&record);
         let ends_at = at.now.saturating_add(lifetime);
         let held = Held { record, dirs, ends_at, phase: Phase::Standing, damage: None };
@@ -170,23 +173,23 @@ impl Leases {
         self.write(name, true)
     }
 
-    /// Sets the time that a lease has left.
+    /// Sets the remaining lifetime of a lease.
     pub(crate) fn renew(&mut self, lease: &Lease, lifetime: Duration, at: Moment) -> Result<LeaseChange> {
         let held = self.standing(lease)?;
         held.record.expires_ms = at.wall_ms.saturating_add(milliseconds(lifetime));
         held.record.lifetime_ms = milliseconds(lifetime);
-        // Until the file is written, the old end may still count, so the later of the two applies.
+        // Until the file is written, the old expiry may still be in force, so the later of the two applies.
         held.ends_at = at.now.saturating_add(lifetime).max(held.ends_at);
         self.write(&lease.name, false)
     }
 
-    /// Ends a lease for its owner.
+    /// Releases a lease on behalf of its owner.
     pub(crate) fn release(&mut self, lease: &Lease) -> Result<LeaseChange> {
         self.standing(lease)?;
         self.end(&lease.name)
     }
 
-    /// Ends a lease of any owner.
+    /// Revokes a lease, regardless of its owner.
     pub(crate) fn break_by_name(&mut self, name: &str) -> Result<LeaseChange> {
         match self.known.get(name).map(|held| &held.phase) {
             None | Some(Phase::Ending(_)) => Err(missing(name)),
@@ -202,7 +205,7 @@ impl Leases {
         let is_over = |held: &Held| held.due_at().is_some_and(|at| at <= now);
         let over = self.known.iter().filter(|(_, held)| is_over(held));
         for name in over.map(|(name, _)| Arc::clone(name)).collect::<Vec<_>>() {
-            // Nobody waits for this end.
+            // No caller waits for the outcome of an expiry.
             drop(self.end(&name));
         }
         self.work.pop_front()
@@ -213,9 +216,10 @@ impl Leases {
         self.known.values().filter_map(Held::due_at).min()
     }
 
-    // ---- reports ----
+    // ---- task results ----
 
-    /// Records the report of a data directory. Returns the name of the lease if it no longer exists.
+    /// Records the result of one data directory's write or removal. Returns the lease's name if the lease has now
+    /// ended.
     pub(crate) fn noted(
         &mut self,
         work: &LeaseWork,
@@ -231,14 +235,14 @@ impl Leases {
         if pending.open > 0 {
             return None;
         }
+
         let failure = pending.failure.take();
         // This fails only if the hold was closed meanwhile, and the caller knows that.
         drop(pending.outcome.set(failure.clone().map_or(Ok(()), Err)));
         match (&held.phase, failure) {
             // The caller gets an error, so the lease must not exist. Files that were written are removed.
             (Phase::Writing { is_new: true, .. }, Some(_)) => drop(self.end(&work.name)),
-            // After a failed renewal, the file may have the old or the new end. The lease lasts until the
-            // later one.
+            // After a failed renewal, the file may have the old or the new expiry. The lease lasts until the later one.
             (Phase::Writing { .. }, _) => held.phase = Phase::Standing,
             (_, Some(_)) => held.phase = Phase::EndingAgain(now.saturating_add(END_RETRY)),
             (_, None) => return self.forget(&work.name),
@@ -246,8 +250,8 @@ impl Leases {
         None
     }
 
-    /// Ends all waits with an error, because the hold is closed. A lease that was just being taken must not
-    /// exist after an error, so its files are removed again.
+    /// Fails all pending changes, because the data manager is closed. A new lease must not exist after an error, so its
+    /// files are removed again.
     pub(crate) fn close(&mut self) {
         for held in self.known.values() {
             if let Phase::Writing { pending, .. } | Phase::Ending(pending) = &held.phase {
@@ -267,9 +271,9 @@ impl Leases {
         self.work.drain(..)
     }
 
-    // ---- parts ----
+    // ---- helpers ----
 
-    /// Returns the lease that the caller means, if no change of it is in progress.
+    /// Returns the entry of exactly this lease, or an error if it has ended or is being changed.
     fn standing(&mut self, lease: &Lease) -> Result<&mut Held> {
         let name = &lease.name;
         let held = self.known.get_mut(name.as_str()).filter(|held| held.damage.is_none());
@@ -354,7 +358,7 @@ impl Leases {
 }
 
 impl Held {
-    /// Returns when it ends, or when its end is tried again.
+    /// Returns when the lease expires, or when the removal of its file is retried.
     fn due_at(&self) -> Option<Duration> {
         match self.phase {
             Phase::Standing => Some(self.ends_at).filter(|at| *at < Duration::MAX),

@@ -1,4 +1,4 @@
-//! Decides what the loop starts next, and when it asks again. Pure.
+//! The part of `State` that decides which action the task loop starts next, and when its next timer is due. Pure.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,10 +16,10 @@ use crate::download_error::{DownloadError, DownloadErrorKind};
 use crate::event::Event;
 use crate::sorted::sorted;
 
-/// The most removals at once. Most of them wait for a sync, which they share.
+/// The maximum number of concurrent removals. Most of them only wait for a shared fsync.
 const REMOVING_MAX: usize = 128;
 
-/// The most downloads at once, including those that wait for their sources, as a multiple of
+/// The maximum number of concurrent downloads, including idle ones that wait for their sources, as a multiple of
 /// `chunks_in_flight_max`.
 const IDLE_SHARE_MAX: usize = 8;
 
@@ -65,7 +65,7 @@ impl State {
         now == Some((record.sequence, *hidden))
     }
 
-    /// Queues the intents again that could not be written, and are to be tried again by `now`.
+    /// Requeues the intents whose write failed, and whose retry is due by `now`.
     fn retry_intents(&mut self, now: Duration) {
         while self.intents_later.front().is_some_and(|(at, _)| *at <= now)
             && let Some((_, intents)) = self.intents_later.pop_front()
@@ -85,8 +85,9 @@ impl State {
         self.intents.drain(..).collect()
     }
 
-    /// Returns what must still be done when the hold is closed, because the next start would not know of it:
-    /// the changes of leases, and the removal of staged parts whose chunks were deleted.
+    /// Returns the actions that must run before closing, because the next startup would not know of them: lease
+    /// changes,
+    /// and the removal of staged parts whose chunks were deleted.
     pub(crate) fn last_actions(&mut self) -> Vec<Action> {
         let mut actions: Vec<Action> = self.leases.take_work().map(Action::Lease).collect();
         for id in sorted(self.removals.iter().copied()) {
@@ -110,6 +111,7 @@ impl State {
         {
             self.removals.push_back(id);
         }
+
         while let Some(id) = self.removals.pop_front() {
             let task = self.next_task();
             let Some(entry) = self.entries.get_mut(&id) else { continue };
@@ -134,6 +136,7 @@ impl State {
                 }
                 _ => continue,
             };
+
             entry.actual = Actual::Removing { task, why };
             self.retired.remove(&id);
             self.removing += 1;
@@ -171,20 +174,24 @@ impl State {
         if self.is_full() {
             return None;
         }
+
         while let Some(id) = self.next_in_queue(effects.now) {
             let task = self.next_task();
             let Some(entry) = self.entries.get_mut(&id) else { continue };
             let Some(wanted) = entry.wanted.clone() else { continue };
             let bytes = wanted.bytes().or(entry.needed_bytes).unwrap_or(FIRST_ROOM_BYTES);
+
             if let Some(Staged { dir, taken_bytes, .. }) = entry.staged
                 && self.disks.is_poisoned(dir)
             {
-                // Nothing can be acknowledged there any more, so the download starts over in another
-                // directory. The next start removes the old parts.
+                // That directory accepts no more writes, so the download restarts in another one. The next startup
+                // removes the
+                // old parts.
                 self.disks.adjust_staged(dir, taken_bytes, 0);
                 entry.staged = None;
             }
-            // If a reader has paths into the damaged copy, the new copy must go to the same place.
+
+            // If a reader still uses paths into the old copy, the new copy must go to the same directory.
             let home = entry.copy.as_ref().filter(|copy| is_held(&self.leases, copy));
             let home = home.map(|copy| copy.record.dir);
             let staged_dir = entry.staged.map(|staged| staged.dir);
@@ -203,6 +210,7 @@ impl State {
                 self.removing += 1;
                 return Some(Action::Discard { task, id, dir });
             }
+
             let dir = match self.disks.choose(home.or(staged_dir), more_bytes, effects) {
                 Ok(dir) => dir,
                 Err(reason) => {
@@ -211,6 +219,7 @@ impl State {
                     continue;
                 }
             };
+
             entry.staged = Some(Staged { dir, done_bytes, taken_bytes });
             entry.is_refreshed = false;
             let cancel = Cancel::default();
@@ -222,6 +231,7 @@ impl State {
                 progress: Arc::clone(&progress),
                 is_idle: false,
             };
+
             self.staging += 1;
             self.disks.reserve(dir, task, more_bytes);
             effects.events.push(Event::Started(id));
@@ -233,18 +243,19 @@ impl State {
 
     /// Returns the next chunk to download.
     ///
-    /// If many downloads wait for their sources, the chunks at the front of the queue may all come from a
-    /// source that hangs. Then every second chunk is taken from the other end.
+    /// If many downloads are idle, the chunks at the front of the queue may all come from one source that hangs. To
+    /// avoid
+    /// head-of-line blocking, every second chunk is then taken from the back of the queue.
     fn next_in_queue(&mut self, now: Duration) -> Option<ChunkId> {
         let is_mostly_idle = self.idle > self.chunks_in_flight_max / 4 && self.last_task.is_multiple_of(2);
         if is_mostly_idle { self.queue.pop_last(now) } else { self.queue.pop(now) }
     }
 
-    /// Returns the time when `next_action` may have more work without any event.
+    /// Returns when the next timer is due, after which `next_action` may have more work.
     pub(crate) fn next_time(&self, now: Duration) -> Option<Duration> {
         let leftovers = (!self.leftovers.is_empty() && now < LEFTOVER_AGE).then_some(LEFTOVER_AGE);
         let drops = self.assignment.as_ref().and_then(AssignmentProgress::next_time);
-        // If no download can start, the loop waits for a report. A time in the past would make it spin.
+        // If no download can start, the task loop waits for a task's report. A time in the past would make it spin.
         let downloads = if self.is_full() { None } else { self.queue.next_time() };
         let can_remove = self.removing < REMOVING_MAX;
         let removals = self.removals_later.first().filter(|_| can_remove).map(|&(at, _)| at);

@@ -1,4 +1,4 @@
-//! `StagingProgress`: how far one download is. It is read without a lock while the download runs.
+//! `StagingProgress`: the byte counters of one download, which are read without a lock while it runs.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

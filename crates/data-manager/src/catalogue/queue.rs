@@ -1,4 +1,4 @@
-//! `Queue`: the order of downloads, and the chunks that wait for a later attempt. Pure.
+//! `Queue`: the priority queue of downloads, including those that wait for a retry. Pure.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,15 +7,14 @@ use crate::assignment::Priority;
 use crate::data_chunk::ChunkId;
 use crate::milliseconds::milliseconds;
 
-/// One second of waiting counts as much as being this many bytes shorter, so that large chunks do not wait
-/// forever.
+/// The rate of ageing: one second of waiting counts as much as being this many bytes shorter, so that large chunks do
+/// not starve.
 const AGEING_BYTES_PER_SECOND: u64 = 8 << 20;
 
 /// The size that is assumed for a chunk of unknown size.
 pub(crate) const UNKNOWN_BYTES: u64 = 64 << 20;
 
-/// A position in the queue: higher priority first, then the chunk that would be complete first. The smallest
-/// value is next.
+/// The sort key of a download: higher priority first, then shortest job first, with ageing. The smallest key is next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Turn {
     priority_reversed: i32,
@@ -24,10 +23,11 @@ pub(crate) struct Turn {
 }
 
 impl Turn {
-    /// Returns the position of a chunk that was requested at `arrived` and has `bytes` left to download.
+    /// Returns the key of a chunk that was requested at `arrived` and has `bytes` left to download.
     ///
-    /// The position never changes, because it is the arrival time plus the size, converted to a time. This
-    /// gives the same order as if all waiting chunks aged at the same rate.
+    /// The key is the arrival time plus the size, converted to a duration, so it never changes. This gives the same
+    /// order
+    /// as if all waiting chunks aged at the same rate.
     pub(crate) fn new(priority: Priority, arrived: Duration, bytes: u64, id: ChunkId) -> Turn {
         let size_ms = bytes.saturating_mul(1_000) / AGEING_BYTES_PER_SECOND;
         let due_ms = milliseconds(arrived).saturating_add(size_ms);
@@ -35,7 +35,7 @@ impl Turn {
     }
 }
 
-/// The waiting chunks: those that may start, and those that must wait until a certain time.
+/// The waiting chunks: those that may start now, and those in backoff.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
     due: BTreeSet<Turn>,
@@ -82,7 +82,7 @@ impl Queue {
         }
     }
 
-    /// Returns the time when the next of the chunks that must wait may start.
+    /// Returns when the earliest backoff ends.
     pub(crate) fn next_time(&self) -> Option<Duration> {
         self.later.first().map(|&(at, _)| at)
     }

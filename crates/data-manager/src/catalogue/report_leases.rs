@@ -1,4 +1,4 @@
-//! The part of `State` that takes leases, ends them, and reports what they hold back. Pure.
+//! The part of `State` that takes and ends leases, and reports which deleted chunks they retain. Pure.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::lease::LeaseStatus;
 use crate::sorted::sorted;
 
 impl State {
-    /// Takes a lease on pinned chunks. Their pins keep them here until the lease is written.
+    /// Takes a lease on pinned chunks. The pins protect the chunks until the lease is durable.
     pub(crate) fn take_lease(
         &mut self,
         names: (&str, &str),
@@ -64,6 +64,7 @@ impl State {
             }
             _ => None,
         };
+
         let status = |held: &Held| {
             let held_back: Vec<u64> = if held.damage.is_some() {
                 let all = self.entries.keys().filter_map(hidden_bytes);

@@ -108,7 +108,7 @@ impl State {
         hidden.chain(visible).collect()
     }
 
-    /// Returns the state of the data directory with a chunk whose deletion cannot be completed before a
+    /// Returns the status of the chunk's data directory, if a failed fsync there blocks the chunk's deletion until a
     /// restart.
     pub(crate) fn stuck_in(&self, id: &ChunkId) -> Option<DataDirStatus> {
         // A removal that has begun completes by itself.
@@ -135,6 +135,7 @@ fn entry_status(id: &ChunkId, entry: &Entry, now: Duration, clock: &Clock) -> Op
     let wanted = entry.wanted.as_ref();
     let copy = entry.copy.as_ref();
     let copy_bytes = copy.map(|copy| copy.record.bytes);
+
     let (staged_bytes, total_bytes) = match &entry.actual {
         Actual::Staging { progress, .. } => (progress.done_bytes(), progress.total_bytes()),
         Actual::Retired { .. } => (copy_bytes.unwrap_or_default(), copy_bytes),
@@ -149,6 +150,7 @@ fn entry_status(id: &ChunkId, entry: &Entry, now: Duration, clock: &Clock) -> Op
         Actual::Away => ChunkState::Away,
         Actual::Removing { .. } => ChunkState::Removing,
     };
+
     let pins = copy.map_or(0, |copy| copy.held.strong_count());
     let pinned_for = copy.and_then(|copy| copy.held.upgrade()).map(|held| held.pinned_for_s(clock));
     let waits = entry.is_waiting() && entry.not_before != Duration::MAX;

@@ -1,4 +1,4 @@
-//! The part of `State` that handles the reports of tasks. Pure.
+//! The part of `State` that handles the results of tasks: downloads, journal writes, removals and inspections. Pure.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -35,6 +35,7 @@ impl State {
             self.disks.adjust_staged(staged.dir, staged.taken_bytes, 0);
         }
         effects.wakes = true;
+
         if let Some(copy) = entry.copy.filter(|copy| copy.record.dir == record.dir) {
             // Pins of the old copy become pins of the new one, because their paths lead to it.
             self.show_again(record.clone(), copy.held.upgrade(), effects);
@@ -49,6 +50,7 @@ impl State {
                 self.reached(id, effects);
             }
         }
+
         if entry.wanted.is_none() {
             // The chunk was deleted after the commit point. It was never visible, because readers get a new
             // snapshot only after this.
@@ -76,8 +78,9 @@ impl State {
         grown
     }
 
-    /// Records that a download has ended without a published chunk. `staged_bytes` is the size of the parts
-    /// that it left, or `None` if it left nothing, not even a directory.
+    /// Records a failed or cancelled download. `staged_bytes` is the size of the parts that it left, or `None` if it
+    /// left
+    /// nothing, not even a directory. `random` is the jitter for the backoff.
     pub(crate) fn not_published(
         &mut self,
         (id, task): (ChunkId, u64),
@@ -88,10 +91,12 @@ impl State {
         self.leave_staging(id, task);
         let Some(entry) = entry_of(&mut self.entries, id, task) else { return };
         entry.actual = Actual::Nothing;
+
         if let Some(before) = entry.staged {
             entry.staged = staged_bytes.map(|done_bytes| {
-                // If the download continued earlier parts, its files keep the space that they had. If less is
-                // done than before, it started over.
+                // If the download resumed earlier parts, its files keep the space that they had. If fewer bytes are
+                // done than
+                // before, it restarted from zero.
                 let kept = if done_bytes >= before.done_bytes { before.taken_bytes } else { 0 };
                 Staged { done_bytes, taken_bytes: done_bytes.max(kept), ..before }
             });
@@ -101,6 +106,8 @@ impl State {
         self.failed(id, error, random, effects);
     }
 
+    /// Queues the retry of a failed download with a backoff. If the chunk is no longer wanted, queues its removal
+    /// instead.
     pub(super) fn failed(&mut self, id: ChunkId, error: DownloadError, random: u64, effects: &mut Effects) {
         effects.wakes = true;
         let Some(entry) = self.entries.get_mut(&id) else { return };
@@ -108,6 +115,7 @@ impl State {
             self.removals.push_back(id);
             return;
         }
+
         if error.kind == DownloadErrorKind::NoRoom {
             self.no_room.insert(id);
         }
@@ -117,6 +125,7 @@ impl State {
             self.counters.failures += 1;
             self.counters.panics += u64::from(error.kind == DownloadErrorKind::Panicked);
         }
+
         let delay = if std::mem::take(&mut entry.is_refreshed) {
             entry.attempts = 0;
             Some(Duration::ZERO)
@@ -126,10 +135,11 @@ impl State {
         self.given_up += u64::from(delay.is_none());
         entry.not_before = delay.map_or(Duration::MAX, |delay| effects.now.saturating_add(delay));
         self.queue.push(entry.turn(id), entry.not_before, effects.now);
+
         if is_failure {
             effects.events.push(Event::Failed { id, reason: error.message.clone(), next_try: delay });
         }
-        // `Closed` does not explain why the source is not being asked. The earlier error does, so it is kept.
+        // `Backoff` does not explain why the source is skipped. The earlier error does, so it is kept.
         let is_told = error.kind == DownloadErrorKind::Closed && entry.error.is_some();
         if error.kind != DownloadErrorKind::Cancelled && !is_told {
             entry.error = Some(error);
@@ -146,8 +156,9 @@ impl State {
         }
     }
 
-    /// Records whether a download waits for its source and transfers no bytes. Another download may run in
-    /// the meantime.
+    /// Records whether a download is idle: it waits for its source and transfers no bytes. Another download may then
+    /// use
+    /// its slot.
     pub(crate) fn set_idle(&mut self, id: ChunkId, task: u64, idle: bool, effects: &mut Effects) {
         if let Some(Entry { actual: Actual::Staging { is_idle, .. }, .. }) =
             entry_of(&mut self.entries, id, task)
@@ -210,12 +221,14 @@ impl State {
             self.disks.adjust_staged(staged.dir, staged.taken_bytes, 0);
         }
         effects.wakes = true;
+
         if !self.away.contains(&id) {
             entry.copy = None;
         } else if entry.wanted.is_none() {
             // The parts that were removed were staged to replace this chunk.
             return self.retire_away(id, effects);
         }
+
         effects.events.push(Event::Removed(id));
         if entry.wanted.is_some() {
             entry.not_before = Duration::ZERO;
@@ -239,7 +252,7 @@ impl State {
         }
     }
 
-    /// Makes a chunk ready again that was to be moved to quarantine, because its files are undamaged.
+    /// Cancels the quarantine of a chunk whose files turned out to be intact, and makes it ready again.
     pub(crate) fn sound_after_all(&mut self, task: u64, record: Record, effects: &mut Effects) {
         self.removing -= 1;
         let id = record.id;
@@ -252,8 +265,8 @@ impl State {
         self.removals.push_back(id);
     }
 
-    /// Reserves an unknown id while a directory with this id is checked. No task starts for the id until
-    /// [`State::judged`] is called. Returns `None` if the id is known.
+    /// Reserves an unknown id while a directory with this id is inspected. No task starts for the id until
+    /// [`State::end_inspection`] is called. Returns `None` if the id is known.
     pub(crate) fn begin_judging(&mut self, id: ChunkId, now: Duration) -> Option<u64> {
         if self.ready_chunks.get(&id).is_some() || self.entries.contains_key(&id) {
             return None;
@@ -265,7 +278,7 @@ impl State {
         Some(task)
     }
 
-    /// Ends the check of a directory. A complete chunk becomes ready, unless the id was requested with other
+    /// Ends the inspection of a directory. A complete chunk becomes ready, unless the id was requested with different
     /// content in the meantime.
     pub(crate) fn judged(
         &mut self,
@@ -276,6 +289,7 @@ impl State {
         let Some(entry) = entry_of(&mut self.entries, id, task) else { return };
         effects.wakes = true;
         entry.actual = Actual::Nothing;
+
         let content = entry.content.as_ref();
         let is_asked_for = |record: &Record| content.is_none_or(|asked| *asked == Content::of_record(record));
         if let Some(record) = found.filter(is_asked_for) {
@@ -293,7 +307,7 @@ impl State {
         }
     }
 
-    /// Retries the downloads that had no space, because there may be some now.
+    /// Ends the backoff of downloads that lacked disk space, because some may have been freed.
     pub(crate) fn retry_what_had_no_room(&mut self, now: Duration) {
         for id in std::mem::take(&mut self.no_room) {
             let Some(entry) = self.entries.get_mut(&id) else { continue };

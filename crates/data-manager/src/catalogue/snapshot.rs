@@ -1,5 +1,5 @@
-//! `Snapshot`: all visible chunks at one moment, by dataset and block. Readers take the one that is published
-//! now, and a writer never changes it in place.
+//! `Snapshot`: an immutable view of all visible chunks, by dataset and block. Readers load the current snapshot without
+//! a lock, and writers replace it with a new one.
 
 use std::iter;
 use std::ops::Range;
@@ -178,7 +178,7 @@ impl Published {
         self.current.load_full()
     }
 
-    /// Replaces the snapshot that readers get. Writers take turns under a lock of their own.
+    /// Replaces the current snapshot. The catalogue's lock serializes the callers.
     pub(crate) fn publish(&self, snapshot: Snapshot) {
         self.current.store(Arc::new(snapshot));
     }

@@ -1,7 +1,7 @@
 //! `State`: the desired and the actual state of every chunk. Pure: no IO, no clock, no lock.
 //!
-//! Calls and reports change it, and collect what remains to be done in `Effects`. The loop asks it for the
-//! next `Action`.
+//! API calls and task results change the state, and collect their side effects in `Effects`. The task loop polls it for
+//! the next `Action`, which moves the actual state towards the desired one.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::{Arc, Weak};
@@ -47,22 +47,26 @@ pub(crate) struct State {
     pub(super) removals: VecDeque<ChunkId>,
     /// Failed removals, with the time of the next attempt.
     pub(super) removals_later: BTreeSet<(Duration, ChunkId)>,
-    /// Exactly the entries that have `away` set and are not being removed.
+    /// The unavailable chunks: those whose `Entry::copy` awaits a recheck, or a download that replaces it.
     pub(super) away: BTreeSet<ChunkId>,
-    /// The time of the next check whether they are back. `is_looking` is true during a check, and
-    /// `is_look_due` if another one must follow it at once.
+    /// When the next recheck of the unavailable chunks is due. `is_rechecking` is true during a recheck, and
+    /// `is_recheck_due` if another one must follow immediately.
     pub(super) next_look: Duration,
     pub(super) is_looking: bool,
     pub(super) is_look_due: bool,
-    /// The number of data directories that the scan after the start has finished.
+    /// The number of data directories whose startup scan is complete.
     pub(crate) settled_dirs: usize,
-    /// Waiting chunks that there was no space for.
+    /// Queued chunks whose last attempt lacked disk space.
     pub(super) no_room: HashSet<ChunkId>,
+    /// Intents that are still to be written to the journal.
     pub(super) intents: VecDeque<Intent>,
     /// Intents that could not be written, with the time of the next attempt.
     pub(super) intents_later: VecDeque<(Duration, Vec<Intent>)>,
+    /// The number of running downloads, including idle ones.
     pub(super) staging: usize,
+    /// The number of running downloads that wait for their sources and transfer no bytes.
     pub(super) idle: usize,
+    /// The number of running removals.
     pub(super) removing: usize,
     pub(crate) chunks_in_flight_max: usize,
     pub(super) last_task: u64,
@@ -112,7 +116,7 @@ impl State {
         self.disks.adjust_staged(staged.dir, 0, staged.taken_bytes);
     }
 
-    /// Makes a chunk wanted. This call is newer than the assignment, which therefore no longer drops the
+    /// Marks a chunk as wanted. The request overrides the current assignment, which therefore no longer drops the
     /// chunk.
     pub(crate) fn want(&mut self, wanted: Wanted, effects: &mut Effects) -> Result<()> {
         self.check(&wanted)?;
@@ -127,7 +131,7 @@ impl State {
         Ok(())
     }
 
-    /// Returns an error if no chunk can arrive any more, because a sync has failed in every data directory.
+    /// Returns an error if no chunk can be stored any more, because an fsync has failed in every data directory.
     pub(crate) fn unwritable(&self) -> Option<Error> {
         if self.disks.writable().next().is_some() {
             return None;
@@ -157,6 +161,7 @@ impl State {
             same_content(&id, &Content::of_record(&ready_chunk.record()), &content)?;
             return same_bytes(&id, ready_chunk.bytes(), asked);
         }
+
         let Some(entry) = self.entries.get(&id) else { return Ok(()) };
         if let Some(known) = &entry.content {
             same_content(&id, known, &content)?;
@@ -178,11 +183,13 @@ impl State {
         if self.ready_chunks.get(&id).is_some() {
             return;
         }
+
         let entry = self.entries.entry(id).or_insert_with(|| {
             let staged = self.leftovers.remove(&id);
             Entry { staged, ..Entry::new(Actual::Nothing, effects.now) }
         });
         entry.content.get_or_insert_with(|| Content::of(&wanted.chunk));
+
         let before = entry.wanted.as_ref().map(|before| Arc::clone(&before.chunk));
         // Sizes and digests from an earlier request still apply if this one lacks them.
         let wanted = match &before {
@@ -190,13 +197,14 @@ impl State {
             None => wanted,
         };
         let is_refreshed = before.as_ref().is_some_and(|before| before.files != wanted.chunk.files);
+
         let was_waiting = entry.is_waiting();
         if was_waiting {
             self.queue.remove(entry.turn(id), entry.not_before);
             if is_refreshed || entry.not_before == Duration::MAX {
-                // New URLs may work, so the next attempt is made at once. With the same URLs an earlier
-                // attempt would only fail again, except for chunks that are not retried until they are
-                // requested.
+                // New URLs may work, so the backoff is reset. With the same URLs an early retry would only fail
+                // again, unless the
+                // chunk is one that is retried only on request.
                 entry.attempts = 0;
                 entry.not_before = Duration::ZERO;
             }
@@ -209,11 +217,13 @@ impl State {
                 effects.cancels.push(cancel.clone());
             }
         }
+
         entry.wanted = Some(wanted);
         if entry.is_waiting() {
             self.queue.push(entry.turn(id), entry.not_before, effects.now);
             effects.events.extend((!was_waiting).then_some(Event::Queued(id)));
         }
+
         if matches!(entry.actual, Actual::Away) {
             self.look_soon();
         }
@@ -224,8 +234,8 @@ impl State {
 
     /// Makes a deleted chunk visible again, without a download, if it is wanted again and undamaged.
     ///
-    /// It is reported as ready only after this is durable. Before that, a crash could still complete the
-    /// deletion. A chunk that may be away or damaged is checked first.
+    /// The chunk is reported as ready only once this is durable, because until then a crash could still complete the
+    /// deletion. A chunk that may be missing or corrupt is rechecked first.
     fn revive(&mut self, id: ChunkId, effects: &mut Effects) {
         let Some(Entry { actual, copy: Some(copy), .. }) = self.entries.get_mut(&id) else { return };
         if !matches!(actual, Actual::Retired { why: Hidden::Unwanted, .. }) {
@@ -243,8 +253,9 @@ impl State {
         self.look_soon();
     }
 
-    /// Makes a chunk ready that is on disk: one that was hidden, or that the catalogue did not know. `held`
-    /// is the chunk in memory, if it is still pinned.
+    /// Makes a chunk ready that is already on disk: it was hidden, or unknown to the catalogue. `pinned` is the chunk
+    /// in
+    /// memory, if it is still pinned.
     pub(super) fn show_again(
         &mut self,
         record: Record,
@@ -272,6 +283,7 @@ impl State {
         if let Some(assignment) = &mut self.assignment {
             assignment.forget(&id);
         }
+
         if self.ready_chunks.get(&id).is_some() {
             self.retire(id, Hidden::Unwanted, effects);
             return true;
@@ -281,11 +293,13 @@ impl State {
             effects.wakes = true;
             return true;
         }
+
         let Some(entry) = self.entries.get_mut(&id) else { return false };
         let was_waiting = entry.is_waiting();
         let turn = entry.turn(id);
         entry.wanted = None;
         let has_copy = entry.copy.is_some();
+
         if was_waiting || matches!(entry.actual, Actual::Away) {
             self.queue.remove(turn, entry.not_before);
             if entry.staged.is_some() {
@@ -300,7 +314,7 @@ impl State {
         } else if let Actual::Staging { cancel, .. } = &entry.actual {
             effects.cancels.push(cancel.clone());
         } else if let Some(copy) = &mut entry.copy {
-            // A start downloads damaged chunks again, so the index must say that this one is not wanted.
+            // Startup downloads corrupt chunks again, so the index must record that this one is no longer wanted.
             if let Actual::Retired { why: Hidden::Damaged, .. } = entry.actual {
                 copy.fault = Some(Fault::Damaged);
                 self.retire_away(id, effects);
@@ -317,8 +331,8 @@ impl State {
     /// Hides a ready chunk. After the last pin is dropped, its files are deleted or, if it is damaged, moved to
     /// quarantine.
     pub(super) fn retire(&mut self, id: ChunkId, why: Hidden, effects: &mut Effects) {
-        // This is written for a damaged chunk too, because it may be in quarantine at the next start, which
-        // must not show it.
+        // The intent is written for a corrupt chunk too. It may be in quarantine by the next startup, which must not
+        // list it.
         let Some(copy) = self.hide(id, why, effects) else { return };
         let actual = Actual::Retired { why, is_recorded: false };
         self.entries.insert(id, Entry::of(copy, actual, effects.now));
@@ -338,8 +352,8 @@ impl State {
         Some(HiddenCopy { record, held, fault: None })
     }
 
-    /// Hides a ready chunk that was found damaged. It is moved to quarantine once it is unpinned, and
-    /// downloaded again as `again` says. Returns whether the chunk was ready.
+    /// Hides a ready chunk that was found corrupt. It is moved to quarantine once it is unpinned, and downloaded from
+    /// the descriptor `redownload`. Returns whether the chunk was ready.
     pub(crate) fn damaged(
         &mut self,
         id: ChunkId,
@@ -358,7 +372,7 @@ impl State {
         true
     }
 
-    /// Reports a chunk that is damaged or away. Returns whether it was ready.
+    /// Counts and reports a chunk that is corrupt or unavailable. Returns whether it was ready.
     pub(super) fn report_lost(&mut self, id: ChunkId, reason: String, effects: &mut Effects) -> bool {
         if self.ready_chunks.get(&id).is_none() {
             return false;
@@ -371,33 +385,38 @@ impl State {
         true
     }
 
-    /// Makes the set of wanted chunks equal to `wanted`. All other chunks are dropped as `goal` says.
+    /// Replaces the set of wanted chunks with `wanted`. All other chunks are deleted according to
+    /// `assignment.dropping`.
     pub(crate) fn apply(
         &mut self,
         mut assignment: AssignmentProgress,
         mut wanted: Vec<Wanted>,
         effects: &mut Effects,
     ) -> Result<()> {
-        // Neither the downloads nor the deletions of an assignment could be recorded.
+        // If no directory is writable, neither downloads nor deletions could be made durable.
         self.unwritable().map_or(Ok(()), Err)?;
+
         wanted.sort_unstable_by_key(|each| each.chunk.id);
         // Conflicts are found before anything changes, so that the assignment applies completely or not at
         // all.
         for each in &wanted {
             self.check(each)?;
         }
+
         self.assignment = None;
         let is_unassigned = |id: &ChunkId| !assignment.members.contains(id);
         let ready = self.ready_chunks.by_id.iter().map(|ready_chunk| ready_chunk.id);
         let unassigned = sorted(ready.chain(self.leftovers.keys().copied()).filter(is_unassigned));
         let wanted_before = self.entries.iter().filter(|(_, entry)| entry.wanted.is_some());
         let unwanted = sorted(wanted_before.map(|(id, _)| *id).filter(is_unassigned));
+
         for each in wanted {
             self.make_present(each, effects);
         }
         for id in unwanted {
             self.unwant(id, effects);
         }
+
         let is_missing = |id: &&ChunkId| self.ready_chunks.get(id).is_none();
         assignment.missing = assignment.members.iter().filter(is_missing).copied().collect();
         if assignment.dropping == Dropping::Now {
@@ -407,12 +426,14 @@ impl State {
         } else {
             assignment.draining = unassigned;
         }
+
         self.assignment = Some(assignment);
         self.check_assignment(effects);
         effects.wakes = true;
         Ok(())
     }
 
+    /// Records for the current assignment that a chunk has become ready.
     pub(super) fn reached(&mut self, id: ChunkId, effects: &mut Effects) {
         if let Some(assignment) = &mut self.assignment {
             assignment.missing.remove(&id);
@@ -420,8 +441,8 @@ impl State {
         }
     }
 
-    /// Reports the assignment as applied once it is, and drops the chunks that it no longer names when it is
-    /// time.
+    /// Emits `Applied` once all chunks of the assignment are ready, and deletes the omitted chunks after the grace
+    /// period.
     pub(super) fn check_assignment(&mut self, effects: &mut Effects) {
         let Some(assignment) = &mut self.assignment else { return };
         if let Some(id) = assignment.newly_applied(effects.now) {

@@ -13,14 +13,13 @@ pub(crate) struct Wakeup {
 }
 
 impl Wakeup {
-    /// Makes the loop look for chunks to remove. This returns at once and never fails, because `drop` calls
-    /// it, on any thread.
+    /// Wakes the task loop to collect unpinned chunks. Never blocks or fails, because `drop` calls it, on any thread.
     pub(crate) fn unpinned(&self) {
         self.is_unpinned.store(true, Ordering::Release);
         self.ring();
     }
 
-    /// Returns whether `unpinned` was called since the last call of this.
+    /// Returns whether `unpinned` was called, and resets the flag.
     pub(super) fn take_unpinned(&self) -> bool {
         self.is_unpinned.swap(false, Ordering::AcqRel)
     }
@@ -30,7 +29,7 @@ impl Wakeup {
         self.notified.notify_one();
     }
 
-    /// Waits for a call of `ring` or `unpinned`.
+    /// Waits for a call of `notify` or `unpinned`.
     pub(crate) async fn notified(&self) {
         self.notified.notified().await;
     }

@@ -1,18 +1,18 @@
-//! Moves things aside that are in the place of the hold's own files and directories. Nothing is deleted.
+//! Renames foreign files that occupy a path reserved for the data manager. Nothing is deleted.
 
 use std::io;
 use std::path::Path;
 
 use host::Disk;
 
-/// The most names that are tried.
+/// The maximum number of suffixes to try.
 const ASIDE_MAX: u32 = 1_024;
 
-/// Renames what is at a path to a free name next to it, durably, and logs a warning.
+/// Durably renames the file or directory at `path` to `<path>.aside-N`, and logs a warning.
 pub(crate) fn move_aside(disk: &Disk, path: &Path) -> io::Result<()> {
     let parent = path.parent().unwrap_or(Path::new(""));
     for number in 1..=ASIDE_MAX {
-        // The hold uses no such name. It begins like the path, so it is hidden if the path is.
+        // The data manager uses no such name. It keeps the path's prefix, so a dot file stays a dot file.
         let aside = path.with_added_extension(format!("aside-{number}"));
         match disk.rename(path, &aside) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}

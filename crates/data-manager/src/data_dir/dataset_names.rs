@@ -1,5 +1,4 @@
-//! `DatasetNames`: the names of datasets, which are shown to people. The hold itself only needs a dataset's
-//! id, the SHA-256 of its name.
+//! `DatasetNames`: the display names of datasets. Everything else uses only a dataset's id, the SHA-256 of its name.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -28,7 +27,8 @@ pub(crate) struct DatasetNames {
 }
 
 impl DatasetNames {
-    /// Reads the names in a data directory. If they cannot be read, they are collected again.
+    /// Reads the names in a data directory. An unreadable file counts as empty, and names are added again as they are
+    /// used.
     pub(crate) fn read(disk: Option<&Disk>, is_owned: bool) -> DatasetNames {
         let text = disk.map(|disk| read_text(disk, Path::new(layout::NAMES), FILE_BYTES_MAX));
         let text = text.unwrap_or_default();
@@ -54,8 +54,7 @@ impl DatasetNames {
     }
 }
 
-/// Appends a name to the file. If the process is killed, a part of the line may remain, which does no harm:
-/// it is the name of no dataset.
+/// Appends a name to the file. A crash may leave a partial line, which is harmless, because it matches no dataset's id.
 fn append(disk: &Disk, name: &str) -> io::Result<()> {
     let path = Path::new(layout::NAMES);
     let file = match if_there(disk.edit_file(path))? {

@@ -1,5 +1,6 @@
-//! `.hidden/`: the ids of chunks that were deleted or replaced while their files are still in use. Query
-//! engines that list the directories of a hold skip these chunks.
+//! `HiddenMarkers`: the files in `.hidden/`, which mark chunks that were deleted or replaced while their files are
+//! still
+//! in use. Query engines that list a data directory skip the marked chunks.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -10,15 +11,15 @@ use host::Disk;
 use crate::data_chunk::{ChunkId, hex_id};
 use crate::on_disk::layout;
 
-/// The ids in one data directory. Only its publisher changes them.
+/// The markers of one data directory. Only its publisher changes them.
 ///
-/// Each id is the name of an empty file. The file is created before the deletion is recorded, and removed
-/// after the chunk's directory. These files are never synced, because each start corrects them.
+/// A marker is an empty file named by the chunk's id. It is created before the deletion is recorded, and removed after
+/// the chunk's directory. Markers are never synced, because each startup reconciles them with the index.
 #[derive(Debug)]
 pub(crate) struct HiddenNames {
     disk: Disk,
     hidden: BTreeSet<ChunkId>,
-    /// Files that could not be created or removed yet, for instance because the disk is full.
+    /// Markers that could not be created or removed yet, for instance because the disk is full.
     late: BTreeSet<ChunkId>,
 }
 
@@ -41,7 +42,7 @@ impl HiddenNames {
         }
     }
 
-    /// Tries again what has failed before.
+    /// Retries the failed creations and removals.
     pub(crate) fn catch_up(&mut self) {
         for id in std::mem::take(&mut self.late) {
             self.write(id);

@@ -1,7 +1,7 @@
-//! `CatalogueFile`: the index of one data directory, which is read at the start and kept up to date.
+//! `CatalogueFile`: the persistent index of one data directory, which spares startup a scan of all directories.
 //!
-//! It consists of a snapshot and a journal. The journal promises a chunk before it is published, so a
-//! promised chunk counts only if its directory exists.
+//! The index is a snapshot and a write-ahead journal, tied together by a generation number. The journal *announces* a
+//! chunk before the rename that publishes it, so an announced chunk counts only if its directory exists.
 
 mod fields;
 pub(crate) mod journal;
@@ -29,17 +29,17 @@ use crate::faults;
 use crate::on_disk::layout;
 use crate::on_disk::record::{Hidden, Record};
 
-/// The largest snapshot, which is read as a whole. With 64 million chunks it has 4 GiB.
+/// The size limit of a snapshot, which is read into memory. It allows 64 million chunks.
 const FILE_BYTES_MAX: u64 = 4 << 30;
 
 /// A journal is replaced by a new snapshot if it has more records than this, and more than a quarter of the
 /// snapshot's.
 const JOURNAL_RECORDS_MAX: usize = 4_096;
 
-/// The highest valid generation. No hold lives long enough to reach it, so there is always a next one.
+/// The highest valid generation. It is never reached in practice, so incrementing a generation cannot overflow.
 const GENERATION_MAX: u64 = u64::MAX / 2;
 
-/// The least space that the journal keeps allocated after its last record, enough for 1,500 deletions.
+/// The minimum space that the journal keeps preallocated after its last record, enough for 1,500 deletions.
 const JOURNAL_RESERVE_BYTES: u64 = 64 << 10;
 
 /// The index of one data directory.
@@ -57,7 +57,8 @@ pub(crate) struct CatalogueFile {
     /// The journal's space is allocated up to here, so that deletions can be recorded even if the disk is
     /// full.
     reserved_len: u64,
-    /// If a new snapshot found no space, the next one is tried when the journal has more records than this.
+    /// After a snapshot failed for lack of disk space, the next attempt waits until the journal has more records than
+    /// this.
     rewrite_from: usize,
 }
 
@@ -67,11 +68,11 @@ pub(crate) struct Contents {
     generation: u64,
     /// Chunks in the snapshot, sorted by dataset, first block and sequence.
     pub(crate) ready: Vec<Arc<ReadyChunk>>,
-    /// Chunks that were promised since the snapshot. They exist if their directory does.
+    /// Chunks that the journal announced since the snapshot. Each was published only if its directory exists.
     pub(crate) promised: Vec<Record>,
     /// Chunks that must not be visible.
     pub(crate) hidden: Vec<(Record, Hidden)>,
-    /// Chunks that were to be removed, and about which a damaged index has nothing else.
+    /// Deleted chunks whose records a corrupt index has lost, so that only their ids are known.
     pub(crate) deleted: HashSet<ChunkId>,
     /// Why the index cannot be trusted, if so. The directories must then be scanned.
     pub(crate) doubt: Option<String>,
@@ -85,8 +86,8 @@ pub(crate) struct Contents {
 #[derive(Debug, Clone, Copy, Default)]
 struct Fate {
     hidden: Option<Hidden>,
-    /// The position of the chunk's last promise, if it has one that still counts. A journal may have several
-    /// promises for one chunk, each with another record.
+    /// The position of the chunk's latest `Publishing` record, unless a `Gone` record follows it. A journal may have
+    /// several `Publishing` records for one chunk.
     promise: Option<usize>,
 }
 
@@ -94,12 +95,12 @@ fn journal_path(generation: u64) -> PathBuf {
     Path::new(layout::CATALOGUE).join(format!("{}.{generation}", layout::JOURNAL))
 }
 
-/// Returns the contents of a file, or `None` if there is none. If the file itself cannot be used, returns the
-/// reason, because the directories can be scanned instead. Errors that have nothing to do with the file, such
-/// as too many open files, are returned as errors.
+/// Reads a file of the index. The inner result is the contents, `None` if the file does not exist, or the reason why it
+/// is unusable, in which case the directories are scanned instead. The outer error is unrelated to the file, such as
+/// too
+/// many open files.
 ///
-/// If the read fails, it is repeated once. A temporary failure must not lose the deletions, which are
-/// recorded only in the journal.
+/// A failed read is retried once. A transient failure must not lose the deletions, which only the journal records.
 fn read_or_doubt(disk: &Disk, path: &Path) -> io::Result<Result<Option<Vec<u8>>, String>> {
     let read = || if_there(read_uncached(disk, path, FILE_BYTES_MAX));
     match read().or_else(|_| read()) {
@@ -113,7 +114,7 @@ fn is_no_file(disk: &Disk, path: &Path) -> bool {
     disk.stat(path).is_ok_and(|stat| stat.kind != Kind::File)
 }
 
-/// Reads the index of a data directory. The chunks get their places from `places`.
+/// Reads the index of a data directory. The locations of its chunks are interned in `locations`.
 pub(crate) fn read(disk: &Disk, dir: u16, places: &mut Places) -> io::Result<Contents> {
     let snapshot = match read_or_doubt(disk, Path::new(layout::SNAPSHOT))? {
         Ok(Some(snapshot)) => snapshot,
@@ -128,6 +129,7 @@ pub(crate) fn read(disk: &Disk, dir: u16, places: &mut Places) -> io::Result<Con
         Err(reason) => return without_snapshot(disk, format!("the snapshot: {reason}")),
     };
     drop(snapshot);
+
     match read_or_doubt(disk, &journal_path(contents.generation))? {
         Ok(Some(journal)) => read_journal(&journal, dir, &mut contents),
         _ if contents.doubt.is_some() => {}
@@ -137,7 +139,7 @@ pub(crate) fn read(disk: &Disk, dir: u16, places: &mut Places) -> io::Result<Con
     Ok(contents)
 }
 
-/// Returns only the deletions, because without a snapshot it is unknown which journal is valid.
+/// Recovers only the deletions from the journals, because without a snapshot it is unknown which journal is current.
 fn without_snapshot(disk: &Disk, doubt: String) -> io::Result<Contents> {
     let mut journals = Vec::new();
     // The directory of another program has no catalogue.
@@ -166,17 +168,20 @@ fn read_snapshot(snapshot: &IndexSnapshot<'_>, dir: u16, places: &mut Places) ->
     contents
 }
 
+/// Replays the journal on top of the snapshot's `contents`.
 fn read_journal(journal: &[u8], dir: u16, contents: &mut Contents) {
     if journal_generation(journal) != Some(contents.generation) {
         contents.doubt.get_or_insert_with(|| "the journal belongs to another generation".to_string());
         return;
     }
+
     let (entries, valid_len) = decode_journal(journal, contents.generation);
     contents.journal_valid_len = u64::try_from(valid_len).unwrap_or_default();
     let tail = journal.get(valid_len..).unwrap_or_default();
     contents.is_journal_torn = tail.iter().any(|byte| *byte != 0);
     let begun = begun_len(&entries);
     let count = entries.len();
+
     let mut fates: HashMap<ChunkId, Fate> = HashMap::new();
     let mut records: Vec<Record> = Vec::new();
     for entry in entries {
@@ -192,11 +197,13 @@ fn read_journal(journal: &[u8], dir: u16, contents: &mut Contents) {
     if fates.is_empty() {
         return;
     }
+
     if contents.doubt.is_some() {
         let is_deleted = |fate: &Fate| fate.hidden == Some(Hidden::Unwanted) && fate.promise.is_none();
         let deleted = fates.iter().filter(|(_, fate)| is_deleted(fate));
         contents.deleted.extend(deleted.map(|(id, _)| *id));
     }
+
     let hidden = &mut contents.hidden;
     contents.ready.retain(|ready_chunk| {
         let fate = fates.get(&ready_chunk.id);
@@ -205,6 +212,7 @@ fn read_journal(journal: &[u8], dir: u16, contents: &mut Contents) {
         }
         fate.is_none()
     });
+
     for (place, record) in records.into_iter().enumerate() {
         match fates.get(&record.id).filter(|fate| fate.promise == Some(place)) {
             Some(Fate { hidden: None, .. }) => contents.promised.push(record),
@@ -245,6 +253,7 @@ impl CatalogueFile {
             let lens = (contents.journal_valid_len, contents.journal_records);
             return Self::over(disk, generation, journal, lens, ready.len() + hidden.len());
         }
+
         // A snapshot that cannot be read may have any generation. The new one must be higher than all
         // journals, so that it never matches an old one.
         let highest = highest_generation(disk)?.max(generation);
@@ -264,12 +273,14 @@ impl CatalogueFile {
             bytes.extend(journal_record(generation, &JournalEntry::Publishing(record.clone())));
             bytes.extend(journal_record(generation, &JournalEntry::Hiding(*why, record.id)));
         }
+
         let path = journal_path(generation);
         for place in [&*path, Path::new(layout::SNAPSHOT)] {
             if is_no_file(disk, place) {
                 aside::move_aside(disk, place)?;
             }
         }
+
         // The journal comes first, because a snapshot is not valid without the journal of its generation.
         disk.publish_file(&path, &bytes)?;
         let push_all = |writer: &mut SnapshotWriter<'_>| {
@@ -278,12 +289,13 @@ impl CatalogueFile {
         disk.publish_written(Path::new(layout::SNAPSHOT), |file| {
             write_snapshot(generation, push_all, &mut |bytes, at| file.write_all_at(bytes, at))
         })?;
+
         remove_other_journals(disk, generation)?;
         let journal_len = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
         Self::over(disk, generation, disk.edit_file(&path)?, (journal_len, 0), ready.len() + hidden.len())
     }
 
-    /// Returns the index with a journal that has this length and this many records.
+    /// Builds the handle for an open journal, and preallocates space in it.
     fn over(
         disk: &Disk,
         generation: u64,
@@ -306,7 +318,7 @@ impl CatalogueFile {
         Ok(file)
     }
 
-    /// Allocates space for the next records, if there is any. The file then has zeros after the last record.
+    /// Preallocates space for the next records, if the disk has any. The file then has zeros after the last record.
     fn reserve(&mut self) {
         if self.reserved_len.saturating_sub(self.journal_len) < JOURNAL_RESERVE_BYTES {
             let wanted = self.journal_len.saturating_add(2 * JOURNAL_RESERVE_BYTES);
@@ -350,7 +362,7 @@ impl CatalogueFile {
         self.journal_records > long.max(self.rewrite_from)
     }
 
-    /// Appends records to the journal. They count only after the journal was synced.
+    /// Appends records to the journal. They are durable only after the journal is synced.
     pub(crate) fn append(&mut self, entries: impl IntoIterator<Item = JournalEntry>) -> io::Result<()> {
         let mut bytes = Vec::new();
         let mut count = 0;
@@ -358,13 +370,14 @@ impl CatalogueFile {
             bytes.extend(journal_record(self.generation, &entry));
             count += 1;
         }
+
         if let Err(error) = self.journal.write_all_at(&bytes, self.journal_len) {
-            // A partly written record must not stay in front of the next one. If this fails too, the
-            // checksums still reveal it.
+            // A torn record must not precede the next one. If the truncation fails too, its checksum still reveals it.
             drop(self.journal.set_len(self.journal_len));
             self.reserved_len = self.journal_len;
             return Err(error);
         }
+
         self.journal_len += u64::try_from(bytes.len()).unwrap_or(u64::MAX);
         self.journal_records += count;
         self.reserve();
@@ -385,7 +398,7 @@ fn highest_generation(disk: &Disk) -> io::Result<u64> {
 fn remove_other_journals(disk: &Disk, generation: u64) -> io::Result<()> {
     for entry in disk.list(Path::new(layout::CATALOGUE))? {
         let is_other = generation_of(&entry.name).is_some_and(|other| other != generation);
-        // Only regular files can be journals. Anything else is not ours and stays.
+        // Only regular files can be journals. Anything else is foreign, and stays.
         if entry.kind == Kind::File && (is_other || host::is_unpublished(&entry.name)) {
             disk.remove_file(&Path::new(layout::CATALOGUE).join(&entry.name))?;
         }

@@ -1,4 +1,4 @@
-//! Reads, writes and removes the files of leases. Each data directory with a chunk of a lease has one.
+//! Reads, writes and removes lease files. A lease has a file in each data directory that contains one of its chunks.
 //!
 //! A damaged file is reported and never ignored, because it is unknown which chunks the lease protects.
 
@@ -20,7 +20,7 @@ const BYTES_MAX: u64 = 8 << 20;
 /// The end of a lease's file name, after the name of the lease.
 const SUFFIX: &str = ".json";
 
-/// The name of a file before it is renamed. One name is enough, because only the publisher writes here.
+/// The temporary name of a lease file before its rename. One name is enough, because only the publisher writes here.
 const UNPUBLISHED: &str = ".unpublished-0";
 
 /// Why a lease's file was not written or removed.
@@ -45,6 +45,7 @@ pub(crate) fn read_all(disk: &Disk, dir: u16) -> io::Result<Vec<Loaded>> {
         }
     }
     names.sort_unstable();
+
     let mut found = Vec::with_capacity(names.len());
     let mut chunk_count = 0usize;
     for (position, name) in names.into_iter().enumerate() {
@@ -57,6 +58,7 @@ pub(crate) fn read_all(disk: &Disk, dir: u16) -> io::Result<Vec<Loaded>> {
                 Err(error) => return Err(error),
             }
         };
+
         found.push(match read {
             Ok(record) => {
                 chunk_count += record.chunks.len();
@@ -82,10 +84,12 @@ pub(crate) fn write(disk: &Disk, name: &str, bytes: &[u8]) -> Result<(), LeaseFa
         }
         created => created,
     };
+
     let file = file.map_err(LeaseFault::Refused)?;
     file.write_all_at(bytes, 0).map_err(LeaseFault::Refused)?;
     file.sync().map_err(LeaseFault::Sync)?;
     drop(file);
+
     // COMMIT POINT of a lease, once the directory is synced: every later start knows the lease.
     disk.replace(&unpublished, &path_of(name)).map_err(LeaseFault::Refused)?;
     disk.sync_dir(Path::new(layout::LEASES)).map_err(LeaseFault::Sync)

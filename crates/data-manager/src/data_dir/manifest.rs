@@ -20,13 +20,14 @@ use crate::on_disk::record::Record;
 use crate::on_disk::summed_json::{check_sum, encode_with_sum};
 use crate::text::shown;
 
-/// The first format needs a BLAKE3 digest of every file. It is written whenever all files have one, because
-/// older programs can read it.
+/// The supported format versions. Version 1 requires a BLAKE3 digest of every file. It is written whenever possible,
+/// because older programs can read it.
 const FORMATS: RangeInclusive<u32> = 1..=2;
 /// Twice the length of a manifest with 64 files and the longest names and URLs.
 const BYTES_MAX: usize = 1 << 20;
 /// A longer URL is left out. The chunk's descriptor still has it.
 const URL_BYTES_MAX: usize = 4096;
+
 /// The contents of a published chunk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Manifest {
@@ -90,7 +91,7 @@ impl Manifest {
         Manifest::decode(&bytes).map_err(faults::invalid)
     }
 
-    /// Returns the record of the chunk, which has two things more than its manifest.
+    /// Returns the chunk's index record. The manifest does not store `dir` and `sequence`.
     pub(crate) fn record(&self, dir: u16, sequence: u64) -> Record {
         let names: Vec<&str> = self.files.iter().map(|file| file.name.as_str()).collect();
         Record {
@@ -105,7 +106,7 @@ impl Manifest {
         }
     }
 
-    /// Returns the document, formatted for people. The same manifest always gives the same bytes.
+    /// Returns the manifest as pretty-printed JSON. The encoding is deterministic.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let is_first = self.files.iter().all(|file| file.sum.algorithm() == Algorithm::Blake3);
         let document = Document {
@@ -125,6 +126,7 @@ impl Manifest {
         if bytes.len() > BYTES_MAX {
             return Err(format!("it has {} bytes, and at most {BYTES_MAX} are read", bytes.len()));
         }
+
         check_sum(bytes)?;
         let document: Document =
             serde_json::from_slice(bytes).map_err(|error| format!("it is not a chunk manifest: {error}"))?;
@@ -135,12 +137,14 @@ impl Manifest {
                 document.format
             ));
         }
+
         let id = parse_hex_id(&document.id).ok_or("its id is not 64 hex digits")?;
         let dataset_id = parse_hex_id(&document.dataset_id).ok_or("its dataset_id is not 64 hex digits")?;
         let first = document.first_block;
         let last = document.last_block;
         let block_range = layout::half_open(first, last)
             .ok_or_else(|| format!("the blocks {first} to {last} are not a range"))?;
+
         check_file_names(document.files.iter().map(|file| file.name.as_str()))?;
         if !document.files.is_sorted_by(|left, right| left.name < right.name) {
             return Err("its files are not sorted by name".to_string());

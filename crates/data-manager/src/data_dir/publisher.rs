@@ -1,5 +1,5 @@
-//! `Publisher`: the only task that adds chunks to a data directory and writes its index. It handles many
-//! changes at once, which share their syncs.
+//! `Publisher`: the only task that adds chunks to a data directory and writes its index. It handles queued changes in
+//! batches that share their fsyncs (group commit).
 
 use std::collections::{BTreeSet, HashSet};
 use std::fmt::Display;
@@ -26,7 +26,7 @@ use crate::on_disk::layout;
 use crate::on_disk::record::{Hidden, Record};
 use crate::pool::blocking;
 
-/// The most work that can be queued. After that, callers wait.
+/// The capacity of the work queue. Senders wait while it is full.
 const QUEUE_MAX: usize = 256;
 
 /// A data directory and its publisher.
@@ -45,7 +45,7 @@ type Reply = oneshot::Sender<Result<(), DownloadError>>;
 pub(crate) enum Work {
     /// Publish a chunk whose files are staged and verified.
     Publish { job: Arc<Job>, reply: Reply },
-    /// Make intents durable.
+    /// Write intents to the journal, and fsync it.
     Note(Vec<Intent>),
     /// Record that a chunk's directory was moved away. The reply says whether the move is durable; only then
     /// may the files be deleted.
@@ -64,7 +64,7 @@ pub(crate) struct Publisher {
     names: HiddenNames,
     catalogue: Arc<DataCatalogue>,
     receiver: mpsc::Receiver<Work>,
-    /// Why nothing is acknowledged any more: a sync has failed, or the directory was lost.
+    /// Why the directory accepts no more writes: an fsync has failed, or the directory was lost.
     poison: Option<String>,
 }
 
@@ -73,9 +73,9 @@ struct Item {
     job: Arc<Job>,
     record: Record,
     target: PathBuf,
-    /// All its files, already open, so that only a failing disk can prevent their sync.
+    /// The chunk's files, already open, so that only a failing disk can prevent their fsync.
     files: Vec<File>,
-    /// Whether it replaces a chunk that is away or damaged.
+    /// Whether the chunk replaces a copy that is unavailable or corrupt.
     is_replacing: bool,
 }
 
@@ -110,12 +110,14 @@ impl Publisher {
         let mut gone = Vec::new();
         let mut leases = Vec::new();
         let mut rests = Vec::new();
+
         self.names.catch_up();
         if self.poison.is_none()
             && let Err(lost) = self.data_dir.expect_owned()
         {
             self.poisoned("looking for the data directory", &lost);
         }
+
         for work in batch {
             match work {
                 Work::Publish { job, reply } => publish.push((job, reply)),
@@ -125,6 +127,7 @@ impl Publisher {
                 Work::Compact(reply) => rests.push(reply),
             }
         }
+
         self.note(&intents);
         for lease in &leases {
             let written = self.write_lease(lease);
@@ -136,6 +139,7 @@ impl Publisher {
         if !gone.is_empty() {
             self.forget(gone);
         }
+
         if self.file.is_long() || (!rests.is_empty() && self.file.journal_records > 0) {
             self.rewrite();
         }
@@ -153,7 +157,7 @@ impl Publisher {
         reason
     }
 
-    /// Returns the reason why nothing may be written any more, if there is one.
+    /// Returns an error if the directory accepts no more writes.
     fn expect_healthy(&self) -> Result<(), String> {
         match &self.poison {
             None => Ok(()),
@@ -170,6 +174,7 @@ impl Publisher {
     fn note(&mut self, intents: &[Intent]) {
         let is_mine = |intent: &&Intent| intent.record.dir == self.data_dir.dir;
         let mine: Vec<Intent> = intents.iter().filter(is_mine).cloned().collect();
+
         for Intent { record, hidden } in &mine {
             match hidden {
                 Some(why) if is_passed_over(record, *why) => self.names.set(record.id, true),
@@ -177,6 +182,7 @@ impl Publisher {
                 None => self.names.set(record.id, false),
             }
         }
+
         if mine.is_empty() || self.poison.is_some() {
             return;
         }
@@ -188,8 +194,7 @@ impl Publisher {
             // COMMIT POINT of a deletion: after a crash, the next start completes it.
             Ok(Ok(())) => self.catalogue.change(|state, effects| state.noted(&mine, effects)),
             Ok(Err(error)) => drop(self.poisoned("syncing the catalog journal", &error)),
-            // There is no space for a record in the journal. The chunks stay hidden, and are removed when
-            // there is space.
+            // The journal has no space for a record. The chunks stay hidden, and the write is retried later.
             Err(error) => {
                 tracing::warn!(%error, "cannot record a deletion; it is postponed");
                 self.catalogue.change(|state, effects| state.not_noted(mine, effects.now));
@@ -215,9 +220,11 @@ impl Publisher {
         }
     }
 
-    /// Makes it durable that directories were moved away. Nothing may rely on a move before that. If a crash
-    /// undid a move that is already recorded, the deleted chunk would be back. If its files were already
-    /// deleted, half a chunk would be left.
+    /// Makes the moves of directories to the trash or to quarantine durable, and then records them in the journal.
+    ///
+    /// The order matters. If a crash undid a move that is already recorded, the deleted chunk would reappear. If its
+    /// files
+    /// were already being deleted, a partial chunk would be left.
     fn forget(&mut self, gone: Vec<(Record, oneshot::Sender<bool>)>) {
         if self.poison.is_none() {
             let disk = &self.data_dir.disk;
@@ -226,13 +233,13 @@ impl Publisher {
                 self.poisoned("syncing the directory of removed chunks", &error);
             }
         }
+
         for (record, reply) in gone {
             let is_durable = self.poison.is_none();
             if is_durable {
                 self.names.set(record.id, false);
                 self.data_dir.tidy_parents(&record);
-                // This needs no sync. If it is lost, the next start looks for the directory and does not find
-                // it.
+                // This needs no fsync. If the record is lost, the next startup finds that the directory is gone.
                 if let Err(error) = self.file.append([JournalEntry::Gone(record.id)]) {
                     tracing::debug!(%error, "cannot record the completion of a removal");
                 }
@@ -258,6 +265,7 @@ impl Publisher {
         }
     }
 
+    /// Publishes a batch of staged chunks: announces them in the journal, syncs files and journal, and commits them.
     fn publish(&mut self, batch: Vec<(Arc<Job>, Reply)>) {
         let mut items = Vec::new();
         let mut parents = HashSet::new();
@@ -270,20 +278,26 @@ impl Publisher {
                 Err(error) => drop(reply.send(Err(error))),
             }
         }
-        // A promise counts as soon as the directory exists. If the chunk replaces another, the old directory
-        // exists already, so no promise is written. The index says that the old chunk is damaged or away
-        // until the new one is in place. A start in between checks the files that it finds.
+
+        // An announced chunk counts as soon as its directory exists. A replacement is therefore not announced,
+        // because the old
+        // directory exists already. The index lists the old chunk as corrupt or unavailable until the new one is in
+        // place, and
+        // a startup in between checks the files that it finds.
         let promised = items.iter().filter(|(item, _)| !item.is_replacing);
         let promised = promised.map(|(item, _)| JournalEntry::Publishing(item.record.clone()));
         if let Err(error) = self.file.append(promised) {
             fail_all(items, &DownloadError::disk("writing the catalog journal", &error));
             return;
         }
-        // The files are complete, so the list of their parts is no longer needed. Before this point, a
-        // failure without the list would have lost the download.
+
+        // The files are complete, so their part maps are no longer needed. Removing them any earlier would lose the
+        // download
+        // if one of the steps above failed.
         for (item, _) in &items {
             item.job.staging.drop_parts();
         }
+
         let syncs: usize = items.iter().map(|(item, _)| item.job.files.len() + 6).sum();
         let is_bulk = syncs > SINGLE_SYNCS_MAX;
         let synced = self.sync(is_bulk, || self.sync_staged(&items));
@@ -295,17 +309,18 @@ impl Publisher {
         self.commit(items, is_bulk);
     }
 
-    /// Renames durable chunks into place, and makes their names durable.
+    /// Renames the synced chunks to their final paths, and syncs the parent directories.
     fn commit(&mut self, items: Vec<(Item, Reply)>, is_bulk: bool) {
         let mut moved = Vec::new();
         for (item, reply) in items {
-            // COMMIT POINT of a publication: a chunk that was not renamed does not exist, and its promise in
-            // the journal is void.
+            // COMMIT POINT of a publication: a chunk that was not renamed does not exist, and its journal record is
+            // void.
             match self.rename(&item) {
                 Ok(()) => moved.push((item, reply)),
                 Err(error) => drop(reply.send(Err(not_moved(&item.target, &error)))),
             }
         }
+
         let disk = &self.data_dir.disk;
         let synced = self.sync(is_bulk, || sync_parents(disk, &moved));
         if let Err(error) = synced {
@@ -313,6 +328,7 @@ impl Publisher {
             fail_all(moved, &DownloadError::new(DownloadErrorKind::Disk, reason));
             return;
         }
+
         for (item, reply) in moved {
             // This happens here, and not in the task that waits, so that every new snapshot of the index
             // includes the chunk.
@@ -333,10 +349,11 @@ impl Publisher {
         }
     }
 
-    /// Writes the manifest next to the staged files, and creates the directories above the chunk's place.
+    /// Writes the manifest next to the staged files, and creates the chunk's parent directories.
     fn prepare(&self, job: Arc<Job>, parents: &mut HashSet<PathBuf>) -> io::Result<Item> {
         let disk = &self.data_dir.disk;
         let manifest = manifest_of(&job)?;
+
         let manifest_path = job.staging.path.join(layout::MANIFEST);
         let file = match disk.create_file(&manifest_path) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
@@ -347,6 +364,7 @@ impl Publisher {
         file.write_all_at(&manifest.encode(), 0)?;
         let mut files = job.staging.files()?;
         files.push(file);
+
         let replaced = self.catalogue.read(|state| state.replaced(&manifest.id, self.data_dir.dir));
         let sequence = replaced.unwrap_or_else(|| self.catalogue.change(|state, _| state.next_sequence()));
         let record = manifest.record(self.data_dir.dir, sequence);
@@ -372,14 +390,14 @@ impl Publisher {
     }
 }
 
-/// Returns whether query engines must skip a hidden chunk. They only read our own layout, and a chunk that is
-/// away has nothing to read.
+/// Returns whether a hidden chunk needs a marker in `.hidden/`. Query engines read only the native layout, and an
+/// unavailable chunk has nothing to read.
 fn is_passed_over(record: &Record, why: Hidden) -> bool {
     record.foreign_path.is_none() && why != Hidden::Away
 }
 
-/// Creates the directories above a chunk's place. The sync before the rename makes them durable. Directories
-/// in `made` exist, because only the publisher removes any.
+/// Creates a chunk's parent directories. The fsync before the rename makes them durable. Those in `created` are known
+/// to exist, because only the publisher removes directories.
 fn make_parents(disk: &Disk, target: &Path, made: &mut HashSet<PathBuf>) -> io::Result<()> {
     let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !made.contains(*path);
     let mut parents: Vec<&Path> = target.ancestors().skip(1).take_while(is_missing).collect();
@@ -399,7 +417,7 @@ fn sync_parents(disk: &Disk, moved: &[(Item, Reply)]) -> io::Result<()> {
     if moved.is_empty() { Ok(()) } else { disk.sync_dir(Path::new(layout::STAGING)) }
 }
 
-/// Returns the error for a chunk that could not be moved into its place.
+/// Returns the error for a chunk that could not be renamed to its final path.
 fn not_moved(target: &Path, error: &io::Error) -> DownloadError {
     if error.kind() != io::ErrorKind::CrossesDevices {
         return DownloadError::disk("renaming a chunk into place", error);

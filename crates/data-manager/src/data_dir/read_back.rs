@@ -30,7 +30,7 @@ pub(crate) async fn read_back(data_dir: &OpenDir, record: &Record) -> io::Result
     verify_chunk(data_dir, record, reading, &mut VerifyReport::default()).await
 }
 
-/// Checks that a chunk is what was published, as thoroughly as `reading` says.
+/// Verifies a chunk against its manifest, to the depth that `context` specifies.
 pub(super) async fn verify_chunk(
     data_dir: &OpenDir,
     record: &Record,
@@ -44,10 +44,11 @@ pub(super) async fn verify_chunk(
     }
     if reading.depth == Depth::Lengths {
         found.sound += 1;
-        // This allows the hold to be closed in between.
+        // Yields, so that closing the data manager can cancel the verification.
         tokio::task::yield_now().await;
         return Ok(());
     }
+
     let manifest = blocking(|| Manifest::read(&data_dir.disk, &record.path()))?;
     let path = record.path();
     for file in &manifest.files {
@@ -62,6 +63,7 @@ pub(super) async fn verify_chunk(
             reading.progress.send_modify(|progress| progress.bytes_done += bytes);
             tokio::task::yield_now().await;
         }
+
         if file_sum(algorithm, file.size, &sums) != Some(file.sum) {
             let message =
                 format!("{}: checksum mismatch: the file has changed since it was downloaded", file.name);
@@ -72,8 +74,7 @@ pub(super) async fn verify_chunk(
     Ok(())
 }
 
-/// Hashes a segment as it is on the disk. The page cache has what was written, which proves nothing about the
-/// disk.
+/// Hashes a segment, bypassing the page cache. The cache has what was written, which proves nothing about the disk.
 fn hash(file: &File, algorithm: Algorithm, segment: u64, file_len: u64) -> io::Result<Sum> {
     let wanted = usize::try_from(segment_len(segment, file_len)).unwrap_or_default();
     let mut blocks = Blocks::new(wanted, segment * SEGMENT_BYTES);

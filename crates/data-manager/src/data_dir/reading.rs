@@ -12,13 +12,13 @@ pub(crate) fn read_file(disk: &Disk, path: &Path, bytes_max: u64) -> io::Result<
     disk.open_file(path)?.read_all(bytes_max)
 }
 
-/// Like [`read_file`], for text that can be done without: nothing is returned if it cannot be read.
+/// Like [`read_file`], for optional text: returns an empty string if the file cannot be read or is not UTF-8.
 pub(crate) fn read_text(disk: &Disk, path: &Path, bytes_max: u64) -> String {
     String::from_utf8(read_file(disk, path, bytes_max).unwrap_or_default()).unwrap_or_default()
 }
 
-/// Returns the contents of a file as they are on the disk. After a failed sync, the page cache may have data
-/// that is not there.
+/// Returns the contents of a file, after evicting it from the page cache. After a failed fsync, the cache may have data
+/// that is not on the disk.
 ///
 /// A file of more than `bytes_max` is `InvalidData`.
 pub(crate) fn read_uncached(disk: &Disk, path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {

@@ -1,7 +1,7 @@
-//! The scan after a start, which compares the catalogue with the directories, and the check whether chunks
-//! that were away are back.
+//! Background checks of the data directories: the startup scan, which compares the catalogue with the directories, and
+//! the periodic recheck of unavailable chunks.
 //!
-//! Only wrong bytes prove that a chunk is damaged. Other errors may be temporary.
+//! Only wrong contents or lengths prove that a chunk is corrupt. Other errors may be transient.
 
 use std::io;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use crate::on_disk::record::Record;
 use crate::pool::blocking;
 use crate::sorted::sorted;
 
-/// The number of directories that are checked before other tasks get a turn.
+/// The number of directories that are checked before the task yields.
 const STEP_DIRECTORIES: usize = 64;
 
 /// Empties the trash after a start, and compares the catalogue with the directories.
@@ -34,6 +34,7 @@ pub(crate) async fn settle(shared: Arc<Shared>, data_dir: Arc<OpenDir>) {
     {
         tracing::warn!(%error, "the trash could not be emptied; retrying at the next start");
     }
+
     // If the hold is closed right after its start, it waits only for the work up to here.
     tokio::task::yield_now().await;
     find_missing(&shared, &data_dir).await;
@@ -42,6 +43,7 @@ pub(crate) async fn settle(shared: Arc<Shared>, data_dir: Arc<OpenDir>) {
     {
         tracing::warn!(%error, "the scan of the data directory is incomplete");
     }
+
     shared.catalogue.change(|state, effects| {
         state.settled_dirs += 1;
         effects.is_news = true;
@@ -54,19 +56,21 @@ async fn find_missing(shared: &Shared, data_dir: &OpenDir) {
         return;
     }
     let snapshot = shared.catalogue.visible.load();
-    // Chunks that follow each other are next to each other on most disks.
+    // Checks chunks in block order, in which they are adjacent on most disks.
     let datasets = sorted(snapshot.datasets());
     let chunks = datasets.iter().flat_map(|dataset| snapshot.overlapping(dataset, 0..u64::MAX));
     let here = chunks.filter(|ready_chunk| ready_chunk.dir() == data_dir.dir);
     let ids: Vec<ChunkId> = here.map(|ready_chunk| ready_chunk.id).collect();
     drop(snapshot);
+
     for step in ids.chunks(STEP_DIRECTORIES) {
         blocking(|| {
             for id in step {
                 let Some(pin) = shared.catalogue.get(id) else { continue };
                 let Err(error) = scan::check(&data_dir.disk, &pin.ready_chunk().record()) else { continue };
-                // The next verification no longer finds the chunk, so its damage is remembered for it. This
-                // comes first, so that the chunk is always either visible or about to be reported.
+                // The next verification will not see the hidden chunk, so its corruption is recorded for that report.
+                // This comes
+                // first, so that the chunk is always either visible or about to be reported.
                 if faults::is_damage(&error) {
                     data_dir.note_damage(*id, error.to_string());
                 }
@@ -79,7 +83,7 @@ async fn find_missing(shared: &Shared, data_dir: &OpenDir) {
     }
 }
 
-/// Checks whether chunks that were away are back.
+/// Checks whether unavailable chunks are back.
 pub(crate) async fn recheck_away(shared: Arc<Shared>, targets: Vec<Target>, away: Vec<HiddenCopy>) {
     let began = shared.catalogue.now();
     for step in away.chunks(STEP_DIRECTORIES) {
@@ -114,7 +118,7 @@ pub(crate) async fn recheck(shared: &Shared, data_dir: &OpenDir, away: &HiddenCo
     }
 }
 
-/// Checks the directories that are in a chunk's place but not in the catalogue.
+/// Inspects the chunk directories that the catalogue does not know.
 async fn find_unknown(shared: &Shared, data_dir: &OpenDir) -> io::Result<()> {
     let mut walk = blocking(|| Walk::begin(&data_dir.disk))?;
     let mut judge_next = || {
@@ -166,7 +170,7 @@ fn judge_alone(data_dir: &OpenDir, candidate: &Candidate) -> io::Result<Option<R
     }
 }
 
-/// Reports a chunk as damaged or away, if that is what the error means. Returns whether this was new.
+/// Hides a chunk as corrupt or unavailable, if the error means that. Returns whether the chunk was ready until now.
 pub(crate) fn report(
     shared: &Shared,
     data_dir: &OpenDir,
@@ -178,6 +182,7 @@ pub(crate) fn report(
         tracing::warn!(chunk = hex_id(&record.id), %error, "cannot check a chunk; keeping it");
         return false;
     }
+
     let reason = error.to_string();
     let again = wanted_again(data_dir, &record);
     let refetch = again.is_some();
@@ -202,7 +207,7 @@ pub(crate) fn report(
 
 /// Returns a descriptor of the chunk from its manifest, with the digests of what was published.
 fn wanted_again(data_dir: &OpenDir, record: &Record) -> Option<Wanted> {
-    // In another program's chunk, a file with this name is not our manifest and may contain anything.
+    // A foreign chunk has no manifest. A file with that name may contain anything.
     if record.foreign_path.is_some() {
         return None;
     }

@@ -1,4 +1,4 @@
-//! Finds the chunks in a data directory, in our layout and in those of other programs.
+//! Finds the chunks in a data directory, in the native layout and in the layouts of other programs.
 
 use std::path::{Path, PathBuf};
 use std::{io, vec};
@@ -13,14 +13,14 @@ use crate::file_name::{FILES_MAX, check_file_names};
 use crate::on_disk::layout::{self, ChunkKey, ForeignChunk, ForeignDataset};
 use crate::on_disk::record::Record;
 
-/// Our layout has four levels of directories, and the others have fewer.
+/// The native layout has four levels of directories, and the others have fewer.
 const DEPTH_MAX: usize = 4;
 
-/// Finds the directories that may be chunks, one at a time.
+/// A depth-first iterator over the directories that may be chunks.
 #[derive(Debug)]
 pub(crate) struct Walk {
     disk: Disk,
-    /// The directories on the way to the current one, each with the entries that are left of it.
+    /// The stack of directories from the root to the current one, each with its unvisited entries.
     open: Vec<(PathBuf, vec::IntoIter<Entry>)>,
 }
 
@@ -30,7 +30,7 @@ pub(crate) struct Candidate {
     pub(crate) path: PathBuf,
     /// The id of the chunk that belongs there.
     pub(crate) id: ChunkId,
-    /// `None` in our layout.
+    /// `None` in the native layout.
     foreign: Option<ForeignChunk>,
 }
 
@@ -39,7 +39,7 @@ pub(crate) struct Candidate {
 pub(crate) enum Seen {
     /// A complete chunk. Its sequence number is not known yet and is 0.
     Chunk(Record),
-    /// Certainly not the complete chunk, for this reason.
+    /// A corrupt chunk, with the reason.
     Damaged(String),
     /// Anything else, such as an incomplete chunk of another program. It is left alone.
     Other,
@@ -63,12 +63,14 @@ impl Iterator for Walk {
                 self.open.pop();
                 continue;
             };
+
             // A new file system has a directory `lost+found`, which only root may read.
             let is_other =
                 entry.name.as_encoded_bytes().starts_with(b".") || (depth == 1 && entry.name == "lost+found");
             if entry.kind != Kind::Dir || is_other {
                 continue;
             }
+
             let path = parent.join(&entry.name);
             if let Some((id, foreign)) = identify(&path) {
                 return Some(Candidate { path, id, foreign });
@@ -89,7 +91,7 @@ impl Iterator for Walk {
     }
 }
 
-/// Returns what a path says about the chunk that belongs there, if it is that of a chunk.
+/// Parses the path of a chunk in any known layout. Returns `None` for other paths.
 fn identify(path: &Path) -> Option<(ChunkId, Option<ForeignChunk>)> {
     if let Some(ChunkKey { id, .. }) = layout::parse_chunk_path(path) {
         return Some((id, None));
@@ -128,7 +130,7 @@ fn look_at_own(disk: &Disk, dir: u16, path: &Path) -> io::Result<Record> {
 
 /// Checks that a chunk in the index exists, and that its files have the right lengths.
 pub(crate) fn check(disk: &Disk, record: &Record) -> io::Result<()> {
-    // A second attempt is made, because the error may be temporary.
+    // Retries once, because the error may be transient.
     check_once(disk, record).or_else(|_| check_once(disk, record))
 }
 
@@ -156,8 +158,7 @@ fn check_sizes(disk: &Disk, path: &Path, manifest: &Manifest) -> io::Result<()> 
     Ok(())
 }
 
-/// Returns `NotFound` if something else is in a file's place. This does not prove damage, because the file
-/// may come back.
+/// Returns `NotFound` if a path is not a regular file. This does not prove corruption, because the file may come back.
 fn expect_file(kind: Kind, name: &str) -> io::Result<()> {
     if kind == Kind::File {
         return Ok(());
@@ -191,6 +192,7 @@ fn look_at_foreign(disk: &Disk, dir: u16, candidate: &Candidate, chunk: &Foreign
         names.push(name.to_str().filter(|_| stat.kind == Kind::File)?);
         bytes = bytes.checked_add(stat.len)?;
     }
+
     if names.len() > FILES_MAX || check_file_names(names.iter().copied()).is_err() {
         return None;
     }
@@ -199,6 +201,7 @@ fn look_at_foreign(disk: &Disk, dir: u16, candidate: &Candidate, chunk: &Foreign
     if is_sqd && !names.contains(&"blocks.parquet") {
         return None;
     }
+
     Some(Record {
         id: candidate.id,
         dataset_id: match &chunk.dataset {

@@ -26,10 +26,12 @@ pub(crate) async fn verify(
     } else {
         what.chunks
     };
+
     let rate = Bandwidth::new(what.bytes_per_second_max);
     let reading = Reading { depth: what.depth, rate: &rate, progress: &reporter.progress };
     let mut found = VerifyReport::default();
     let progress = &reporter.progress;
+
     // Nothing is read of a chunk that has no digests or does not exist.
     let bytes_of = |id: &ChunkId| {
         let pin = shared.catalogue.get(id).filter(|pin| pin.ready_chunk().record().foreign_path.is_none());
@@ -41,6 +43,7 @@ pub(crate) async fn verify(
         progress.chunks_total = u64::try_from(sizes.len()).unwrap_or(u64::MAX);
         progress.bytes_total = sizes.iter().map(|(_, bytes)| *bytes).fold(0, u64::saturating_add);
     });
+
     let mut ended = 0u64;
     for (id, bytes) in sizes {
         if let Some(pin) = shared.catalogue.get(&id)
@@ -60,12 +63,14 @@ pub(crate) async fn verify(
             progress.bytes_done = ended;
         });
     }
+
     // Chunks that were damaged when the last run ended may not have been checked yet.
     for away in shared.catalogue.read(State::unhealed).1 {
         if let Some(data_dir) = data_dirs.get(usize::from(away.record.dir)) {
             recheck::recheck(&shared, data_dir, &away).await;
         }
     }
+
     let noted = data_dirs.iter().flat_map(|data_dir| data_dir.take_damage(|id| is_all || asked.contains(id)));
     let unhealed =
         shared.catalogue.read(State::unhealed).0.into_iter().filter(|id| is_all || asked.contains(id));

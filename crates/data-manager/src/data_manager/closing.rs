@@ -44,7 +44,7 @@ impl DataManagerImpl {
     ///     }
     /// }
     /// let hold = tokio::task::spawn_blocking(|| Hold::open(options)).await??;
-    /// // The new hold must be told again which chunks are wanted.
+    /// // The new data manager must be told again which chunks are wanted.
     /// # Ok(())
     /// # }
     /// ```
@@ -73,8 +73,9 @@ impl DataManagerImpl {
 }
 
 impl Inner {
-    /// Ends all waits. This comes before the loop is stopped, so that the loop still records every change
-    /// that a caller was promised.
+    /// Rejects further calls, and ends all waits. This precedes stopping the task loop, so that the loop still
+    /// records every
+    /// change that a call has acknowledged.
     fn refuse_calls(&self) {
         self.catalogue.close();
         self.verifications.end_all();

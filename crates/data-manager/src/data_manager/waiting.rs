@@ -1,4 +1,4 @@
-//! Calls that wait: for blocks, for a chunk, for the end of a removal, and for the scan at the start.
+//! Calls that wait: for blocks, for a chunk, for the end of a removal, and for the startup scan.
 
 use std::time::Duration;
 
@@ -145,6 +145,7 @@ impl DataManagerImpl {
     ///
     /// Returns whether the scan is complete, and `false` if the data manager is closed. Short-lived programs call this
     /// before they report that something is missing.
+    #[doc(alias("wait_scanned", "startup scan"))]
     pub fn wait_looked(&self, time: Duration) -> bool {
         let is_through = |catalogue: &DataCatalogue| {
             let settled_dirs = catalogue.read(|state| state.settled_dirs);
@@ -154,14 +155,14 @@ impl DataManagerImpl {
     }
 }
 
-/// Returns a check that fails in a closed hold, and is `look` otherwise.
+/// Wraps a wait condition, so that it fails once the data manager is closed.
 fn while_open<R>(
     mut look: impl FnMut(&DataCatalogue) -> Option<Result<R>>,
 ) -> impl FnMut(&DataCatalogue) -> Option<Result<R>> {
     move |catalogue| if catalogue.is_closed() { Some(Err(closed())) } else { look(catalogue) }
 }
 
-/// Returns a check that looks for all blocks of a range, or for a reason why they will not come.
+/// Returns a wait condition that completes when all blocks of a range are available, or when they cannot arrive.
 fn look_for_range(
     dataset_id: DatasetId,
     range: BlockRange,
@@ -178,8 +179,8 @@ fn look_for_range(
         if let Some(error) = unwritable {
             return Some(Err(error));
         }
-        // There may be a million chunks to check, so this is done only after another chunk has failed for
-        // good.
+
+        // There may be a million chunks to check, so this is done only after another chunk has failed permanently.
         if given_up_seen == given_up_now {
             return None;
         }
@@ -190,6 +191,7 @@ fn look_for_range(
         if given_up.is_empty() {
             given_up_seen = given_up_now;
         }
+
         let is_filled_by_another = |status: &ChunkStatus| {
             hopeful.iter().any(|other| overlap(&other.block_range, &status.block_range))
         };
@@ -200,7 +202,7 @@ fn look_for_range(
     }
 }
 
-/// Returns a check that looks for a chunk, or for a reason why it will not come.
+/// Returns a wait condition that completes when a chunk is available, or when it cannot arrive.
 fn look_for_chunk(chunk_id: ChunkId) -> impl FnMut(&DataCatalogue) -> Option<Result<ChunkRef>> {
     move |catalogue| {
         let unwritable = catalogue.read(State::unwritable);

@@ -1,4 +1,4 @@
-//! `Bandwidth`: a limit in bytes per second that all downloads share. It can be changed while they run.
+//! `Bandwidth`: a token bucket that limits the combined rate of all downloads. The rate can be changed while they run.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -8,11 +8,11 @@ use tokio::time::Instant;
 
 use crate::sync::lock;
 
-/// While nothing passes, the bytes of one second divided by this may be saved up. That hardly changes the
-/// rate of a whole second, and makes up for timers that are a millisecond late.
+/// The burst size is this fraction (1/n) of a second's bytes. That hardly affects the rate over a whole second, and
+/// compensates for timers that fire a millisecond late.
 const BURST_DIVISOR: u64 = 50;
 
-/// Lets bytes pass at a limited rate.
+/// A rate limiter in bytes per second.
 #[derive(Debug)]
 pub(crate) struct Bandwidth {
     /// Locked for arithmetic only.
@@ -32,8 +32,9 @@ impl Bandwidth {
         }
     }
 
-    /// Waits until `bytes` may pass. They count even if this future is dropped, because they have been
-    /// received already.
+    /// Waits until the limit allows `bytes`. They are charged even if this future is dropped, because they have
+    /// already been
+    /// received.
     pub(crate) async fn pass(&self, bytes: u64) {
         let mark = lock(&self.bucket).take(self.started.elapsed(), bytes);
         loop {
@@ -60,17 +61,16 @@ impl Bandwidth {
     }
 }
 
-/// Units in one byte. In these units, a rate multiplied by nanoseconds is an exact whole number.
+/// Tokens per byte. At this scale, a rate multiplied by nanoseconds is an exact integer.
 const UNIT: u128 = 1_000_000_000;
 
-/// The bytes that may pass, as a level that rises with time.
+/// A token bucket, as two growing counters: tokens issued, and tokens taken.
 #[derive(Debug)]
 struct Bucket {
     rate: Option<u64>,
-    /// The level at the time `at`: the bytes that may have passed since the start, in units.
+    /// The tokens issued up to the time `at`.
     risen: u128,
-    /// The bytes that callers have taken since the start, in units. It is above the level while a caller
-    /// waits, and at most one burst below it.
+    /// The tokens that callers have taken. It exceeds `issued` while a caller waits, and is at most one burst below it.
     taken: u128,
     at: Duration,
 }
@@ -80,7 +80,7 @@ impl Bucket {
         Bucket { rate: rate.map(|rate| rate.max(1)), risen: 0, taken: 0, at: Duration::ZERO }
     }
 
-    /// Returns a mark on the scale of the level. The caller may continue when the level has reached it.
+    /// Takes tokens for `bytes`, and returns the value that `issued` must reach before the caller may continue.
     fn take(&mut self, now: Duration, bytes: u64) -> u128 {
         self.rise(now);
         self.taken += u128::from(bytes) * UNIT;

@@ -1,5 +1,6 @@
-//! Downloads one run of a file's segments from a source to the disk. If a request fails, another one
-//! continues it. If a request is silent, a second one is sent for the same bytes.
+//! Downloads one run of a file's segments from a source to the disk. If a request fails, a retry resumes it. If a
+//! request
+//! stalls, a *hedged request* is sent for the same bytes, and the faster one is used.
 
 use std::ops::Range;
 use std::pin::pin;
@@ -21,16 +22,16 @@ use crate::download::throughput::{CRAWL_BYTES, CRAWL_TIME, Pace};
 use crate::download_error::{DownloadError, DownloadErrorKind, Result};
 use crate::sync::lock;
 
-/// The attempt of the whole chunk fails after this many attempts of one run that brought no bytes.
+/// The chunk's attempt fails after this many consecutive requests of one run that made no progress.
 const FRUITLESS_MAX: u32 = 4;
 
-/// The wait after an attempt of a run that brought no bytes. It doubles each time.
+/// The base delay before a run retries a request that made no progress. It doubles each time.
 const PAUSE: Duration = Duration::from_millis(25);
 
-/// If a body is silent for this long, its bytes are requested a second time.
+/// A body that stalls for this long gets a hedged request.
 const STALL_HEDGE: Duration = Duration::from_secs(1);
 
-/// A body that is silent for this long is given up.
+/// A body that stalls for this long fails.
 const STALL_MAX: Duration = Duration::from_secs(10);
 
 /// Downloads a claimed run, and releases the claim at the end, also after an error.
@@ -47,19 +48,21 @@ pub(crate) async fn fetch_run(job: &Job, file: &StagedFile, claim: Range<u64>) -
             Ok(()) => continue,
             Err(error) => error,
         };
+
         let is_changed = error.kind == DownloadErrorKind::Source(SourceErrorKind::Changed);
-        // A mirror may have the object, so it is asked at once. Each place is ruled out only once, so this
-        // ends.
+        // A mirror may have the object, so it is tried without a delay. Each URL is ruled out only once, so this
+        // terminates.
         let has_mirror = error.is_refusal() && writer.is_resumable && !job.places_left(&file.spec).is_empty();
         let is_outpaced = writer.throughput.outpaced > outpaced && !job.ending.is_cancelled();
         if (is_changed && writer.ask_whole()) || has_mirror || is_outpaced {
             continue;
         }
+
         if !can_try_again(&writer, &error) {
             break Err(error);
         }
         fruitless = match error.kind {
-            // This has already taken long, so it counts twice.
+            // A timeout has already taken long, so it counts twice.
             DownloadErrorKind::TooSlow => fruitless + 2,
             _ if writer.reached() > before => 0,
             _ => fruitless + 1,
@@ -67,6 +70,7 @@ pub(crate) async fn fetch_run(job: &Job, file: &StagedFile, claim: Range<u64>) -
         if fruitless >= FRUITLESS_MAX {
             break Err(error);
         }
+
         if fruitless > 0 {
             // Another chunk can use this chunk's slot during the wait.
             let _pausing = job.begin(Doing::Pausing);
@@ -86,15 +90,16 @@ pub(crate) async fn fetch_run(job: &Job, file: &StagedFile, claim: Range<u64>) -
 fn can_try_again(writer: &RangeWriter<'_>, error: &DownloadError) -> bool {
     let is_passing = match error.kind {
         DownloadErrorKind::Source(SourceErrorKind::Transient | SourceErrorKind::Internal) => true,
-        // A silent source is asked again at once only if an incomplete segment would be lost. Otherwise other
-        // requests come first.
+        // A stalled source is retried immediately only if a partial segment would be lost. Otherwise other requests
+        // go first.
         DownloadErrorKind::TooSlow => writer.has_unfinished(),
         _ => false,
     };
     is_passing && error.retry_after.is_none() && writer.is_resumable && !writer.job.ending.is_cancelled()
 }
 
-/// Sends one request for the rest of the run. After `Ok`, the server has sent all that it wanted to send.
+/// Sends one request for the rest of the run. `Ok` means that the response is complete, though it may be shorter than
+/// the requested range.
 async fn attempt(writer: &mut RangeWriter<'_>, fruitless: u32) -> Result<()> {
     let job = writer.job;
     let file = writer.file;
@@ -105,9 +110,11 @@ async fn attempt(writer: &mut RangeWriter<'_>, fruitless: u32) -> Result<()> {
         () = job.ending.cancelled() => return Err(DownloadError::cancelled()),
         permit = enter(job, &source, writer.rest_bytes()) => permit?,
     };
+
     writer.settle(&source);
     let request = file.request(url.clone(), writer.next_range()?);
     let patience = job.shared.scheduler.patience(&source, job.order.attempts + fruitless);
+
     let mut asked = Asked { job, url, permit, active: job.begin(Doing::Moving), patience };
     let result = match asked.answer(file, request).await {
         Ok(response) => asked.receive(writer, response).await,
@@ -122,11 +129,10 @@ async fn attempt(writer: &mut RangeWriter<'_>, fruitless: u32) -> Result<()> {
     result
 }
 
-/// Waits for a permit.
+/// Waits for a permit to send a request.
 ///
-/// If all requests of a chunk are silent, the chunk sends no more until one of them receives bytes or ends,
-/// because the others would probably wait too. If a source is silent to most requests, the chunk begins with
-/// a single one.
+/// If all requests of a chunk are stalled, the chunk sends no more until one of them receives bytes or ends, because
+/// further ones would probably stall too. If most requests to a source are stalled, the chunk begins with a single one.
 async fn enter(job: &Job, source: &str, bytes: u64) -> Result<RequestPermit> {
     let is_retry = job.order.attempts > 0;
     // A chunk that has failed before may wait long. Another chunk can use its slot in the meantime.
@@ -144,8 +150,8 @@ async fn enter(job: &Job, source: &str, bytes: u64) -> Result<RequestPermit> {
     }
 }
 
-/// Sends a request. An encoded body is taken as it is sent, if the descriptor can show that these bytes are the
-/// file: by a digest, or by a size that the source confirms for the encoded bytes.
+/// Sends a request. A body with a content encoding is accepted undecoded, if the descriptor can prove that these bytes
+/// are the file: by a digest, or by a size that the source confirms for the encoded bytes.
 async fn fetch(
     source: &dyn DataSource,
     file: &StagedFile,
@@ -160,6 +166,7 @@ async fn fetch(
     } else {
         is_size == Some(true) && length.is_some()
     };
+
     match sent.encoding {
         Some(encoding) if can_be_checked => {
             file.plan(|plan| plan.encoding = Some(encoding));
@@ -179,20 +186,23 @@ struct Asked<'a> {
 }
 
 impl Asked<'_> {
-    /// Sends a request and waits for the response. If the response is late, sends a second request, and uses
-    /// the one that is answered first.
+    /// Sends a request and waits for the response. If the response is overdue, sends a hedged request, and uses
+    /// whichever
+    /// responds first.
     async fn answer(&mut self, file: &StagedFile, request: FetchRequest) -> Result<FetchResponse> {
         let job = self.job;
         let patience = self.patience;
         let started = job.shared.clock.monotonic();
         let source = job.shared.sources.get(&request.url)?;
+
         let mut first = pin!(fetch(&*source, file, request.clone()));
         let answer = if let Ok(answer) = timeout(patience.overdue, &mut first).await {
             answer
         } else {
             self.silent();
+
             let hedge = async {
-                // If there is no capacity for a second request now, there may be later.
+                // If there is no capacity for a hedged request now, there may be later.
                 let mut wait = STALL_HEDGE.min(patience.first_byte / 4);
                 loop {
                     sleep(wait).await;
@@ -202,11 +212,13 @@ impl Asked<'_> {
                     wait = wait.saturating_mul(2);
                 }
             };
+
             let too_slow = |why: &str| {
                 let silent_for = job.shared.clock.monotonic().saturating_sub(started).as_secs_f64();
                 let message = format!("{}: no response for {silent_for:.1} s, {why}", redacted(&request.url));
                 DownloadError::new(DownloadErrorKind::TooSlow, message)
             };
+
             tokio::select! {
                 biased;
                 answer = first => answer,
@@ -222,6 +234,7 @@ impl Asked<'_> {
                 }
             }
         };
+
         self.active.set_overdue(false);
         let response = answer?;
         self.permit.answered();
@@ -236,6 +249,7 @@ impl Asked<'_> {
         let sent_to = sent_bytes.map(|length| response.offset.saturating_add(length));
         let mut body = response.body;
         writer.throughput.begin();
+
         let mut last_stop = None;
         loop {
             let is_early = writer.rest().is_some() && sent_to == Some(writer.reached());
@@ -253,6 +267,7 @@ impl Asked<'_> {
                     return Err(DownloadError::cancelled());
                 }
             }
+
             let Some(bytes) = self.next_piece(writer, &mut body).await? else { return writer.end() };
             self.job.shared.bandwidth.pass(bytes.len() as u64).await;
             self.permit.received(bytes.len() as u64);
@@ -260,8 +275,8 @@ impl Asked<'_> {
         }
     }
 
-    /// Returns the next bytes of a body. If the body stalls, the rest is requested a second time, and the
-    /// body that brings bytes first is continued. Nothing is received twice.
+    /// Returns the next bytes of a body. If the body stalls, a hedged request is sent for the rest, and whichever body
+    /// delivers first is kept. No byte is received twice.
     async fn next_piece(&mut self, writer: &mut RangeWriter<'_>, body: &mut Body) -> Result<Option<Bytes>> {
         let shared = &self.job.shared;
         let started = shared.clock.monotonic();
@@ -274,6 +289,7 @@ impl Asked<'_> {
             self.active.set_overdue(false);
             next?
         };
+
         let waited = shared.clock.monotonic().saturating_sub(started);
         let bytes = next.as_ref().map_or(0, |bytes| bytes.len() as u64);
         let source = &self.permit.source;
@@ -281,6 +297,7 @@ impl Asked<'_> {
         let pace = writer.throughput.on_piece(bytes, waited, others);
         let is_hopeless = !writer.is_resumable
             && writer.throughput.is_hopeless(self.job.order.attempts, shared.scheduler.rate_before(source));
+
         let why = match pace {
             Pace::Crawling => format!("fewer than {CRAWL_BYTES} bytes in {CRAWL_TIME:?}"),
             Pace::Sound if !is_hopeless => return Ok(next),
@@ -289,11 +306,12 @@ impl Asked<'_> {
         Err(writer.file.error(DownloadErrorKind::TooSlow, why))
     }
 
-    /// Returns what arrives after a stall. If the body may be outpaced by now and the rate of other requests
-    /// is known, returns an empty piece, so that the caller can compare the rates.
+    /// Waits for the next bytes of a stalled body or of its hedge. Returns an empty piece once the body may count as
+    /// outpaced and the rate of other requests is known, so that the caller compares the rates.
     async fn after_stall(&mut self, writer: &mut RangeWriter<'_>, body: &mut Body) -> Result<Option<Bytes>> {
         writer.flush()?;
         let too_slow = |why: String| Err(writer.file.error(DownloadErrorKind::TooSlow, why));
+
         let scheduler = &self.job.shared.scheduler;
         let source = self.permit.source.clone();
         let silence_max = writer.throughput.silence_max().filter(|_| writer.is_resumable);
@@ -307,11 +325,13 @@ impl Asked<'_> {
                 wait = STALL_HEDGE;
             }
         };
+
         let url = self.url.clone();
         let hedge = async {
             sleep(STALL_HEDGE).await;
             fresh_body(writer, url).await
         };
+
         let (bytes, hedged) = tokio::select! {
             biased;
             piece = body.next() => return Ok(piece.transpose()?),
@@ -326,7 +346,7 @@ impl Asked<'_> {
         Ok(Some(bytes))
     }
 
-    /// Continues with the second request.
+    /// Replaces this request with the hedged one.
     fn continue_with(&mut self, hedged: HedgeAnswer) -> FetchResponse {
         self.permit = hedged.permit;
         self.permit.takes_over();
@@ -336,13 +356,13 @@ impl Asked<'_> {
         hedged.response
     }
 
-    /// Marks the request as silent, so that others may start.
+    /// Marks the request as overdue, so that others may start.
     fn silent(&mut self) {
         self.permit.overdue();
         self.active.set_overdue(true);
     }
 
-    /// Waits until the request must give way to others, which is not before `after`.
+    /// Waits at least `after`, and then until the scheduler preempts this request in favour of others.
     async fn gives_way(&mut self, after: Duration) {
         sleep(after).await;
         self.permit.give_way().await;
@@ -353,18 +373,19 @@ impl Asked<'_> {
     }
 }
 
-/// A second request for the same bytes, which has received a response.
+/// A hedged request that has received a response.
 struct HedgeAnswer {
     url: Url,
     permit: RequestPermit,
     response: FetchResponse,
 }
 
-/// Sends a silent request a second time, if there is capacity that no other request needs. Uses another
-/// source that has the object, or the same one if there is none.
+/// Sends a hedge for a stalled request, if the scheduler has spare capacity. Prefers another source that has the
+/// object.
 async fn send_hedge(job: &Job, file: &StagedFile, silent: &FetchRequest) -> Option<HedgeAnswer> {
     let url = job.hedge_url(&file.spec, &silent.url);
     let source = job.shared.sources.get(&url).ok()?;
+
     let bytes = match (&silent.range, file.total()) {
         (Some(range), Some(total)) => total.min(range.end).saturating_sub(range.start),
         (None, Some(total)) => total,
@@ -373,8 +394,10 @@ async fn send_hedge(job: &Job, file: &StagedFile, silent: &FetchRequest) -> Opti
     };
     let name = source_of(&url);
     let mut permit = job.shared.scheduler.try_enter(&name, bytes, name == source_of(&silent.url))?;
-    // This request never keeps others from starting.
+
+    // A hedge does not count against the concurrency limit.
     permit.overdue();
+
     let request = FetchRequest { url: url.clone(), ..silent.clone() };
     let answer = tokio::select! {
         biased;
@@ -387,8 +410,9 @@ async fn send_hedge(job: &Job, file: &StagedFile, silent: &FetchRequest) -> Opti
     Some(HedgeAnswer { url, permit, response })
 }
 
-/// Requests the rest of a stalled body a second time, and returns its first piece. Returns `None` if no
-/// suitable response arrives.
+/// Sends a hedge for the rest of a stalled body, and returns its first piece. Returns `None` if no response with the
+/// same
+/// offset, length and version arrives.
 async fn fresh_body(writer: &RangeWriter<'_>, stalled: Url) -> Option<(Bytes, HedgeAnswer)> {
     let rest = writer.rest().filter(|_| writer.is_resumable)?;
     let file = writer.file;
@@ -403,7 +427,7 @@ async fn fresh_body(writer: &RangeWriter<'_>, stalled: Url) -> Option<(Bytes, He
     Some((first, hedged))
 }
 
-/// Returns a number that spreads retries. It is different for each chunk and each moment.
+/// Returns the jitter for a retry: a number derived from the chunk's id and the current time.
 pub(crate) fn random(job: &Job) -> u64 {
     let now = job.shared.clock.monotonic();
     let mut hasher = crc32fast::Hasher::new();

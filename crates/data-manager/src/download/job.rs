@@ -1,4 +1,4 @@
-//! `Job`: one download in progress, shared by its requests.
+//! `Job`: the state of one attempt to download a chunk, which all its runs share.
 
 use std::collections::HashSet;
 use std::fmt::Display;
@@ -20,7 +20,7 @@ use crate::download_error::{DownloadError, DownloadErrorKind, Result};
 use crate::file_spec::FileSpec;
 use crate::sync::lock;
 
-/// Each earlier failure of a chunk puts its requests this much later in the queue.
+/// Each earlier failure of a chunk moves its requests back in the scheduler's queue by this much.
 const RETRY_AFTER: Duration = Duration::from_mins(1);
 const RETRIES_MAX: u32 = 10;
 
@@ -40,13 +40,15 @@ pub(crate) struct Job {
     began: Duration,
     /// In the order of the descriptor.
     pub(crate) files: Vec<Arc<StagedFile>>,
-    /// Places that do not have an object, or do not allow access to it. This attempt asks others, as long as there
-    /// are any. Locked for work in memory only.
+    /// URLs that lack the object, or deny access to it. This attempt uses other URLs as long as there are any. Locked
+    /// for
+    /// work in memory only.
     pub(crate) lost: Mutex<HashSet<Url>>,
-    /// The number of requests that receive bytes, are overdue or pause. Locked to count them, and to report to the
-    /// catalogue whether the chunk is idle.
+    /// The number of requests in each phase. Locked to update the counts, and to report to the catalogue whether the
+    /// chunk
+    /// is idle.
     activity: Mutex<Activity>,
-    /// Notified when the chunk is no longer silent.
+    /// Notified when the chunk's requests are no longer all stalled.
     pub(crate) moved: Notify,
 }
 
@@ -59,7 +61,7 @@ struct Activity {
     is_answered: bool,
 }
 
-/// Counts a request as receiving, overdue or pausing, until this value is dropped.
+/// Counts a request in its current phase, until the guard is dropped.
 #[derive(Debug)]
 pub(crate) struct Active<'a> {
     job: &'a Job,
@@ -68,11 +70,11 @@ pub(crate) struct Active<'a> {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Doing {
-    /// It is open, and receives bytes or will soon.
+    /// The request is open, and receives bytes or is expected to soon.
     Moving,
-    /// It is open, and waits unusually long for bytes.
+    /// The request is open, but has stalled: it has waited unusually long for bytes.
     Overdue,
-    /// It waits for its next attempt.
+    /// The request waits to be retried.
     Pausing,
 }
 
@@ -139,22 +141,22 @@ impl Job {
         urls.into_iter().nth(turn).unwrap_or_else(|| file.url.clone())
     }
 
-    /// Returns the URL for a second request while the first is silent: at another source if there is one,
-    /// otherwise at the same one.
+    /// Returns the URL for the hedge of a stalled request: at another source if there is one, otherwise the same URL.
     pub(crate) fn hedge_url(&self, file: &FileSpec, silent: &Url) -> Url {
         let source = source_of(silent);
         let mut urls = self.urls(file).into_iter();
         urls.find(|url| source_of(url) != source).unwrap_or_else(|| silent.clone())
     }
 
-    /// Returns the places that may still have a file.
+    /// Returns the URLs of a file that this attempt has not ruled out.
     pub(crate) fn places_left(&self, file: &FileSpec) -> Vec<Url> {
         let lost = lock(&self.lost);
         self.shared.places(file).into_iter().filter(|place| !lost.contains(place)).collect()
     }
 
-    /// Returns the URLs of a file, the best first. Places without the file are returned only if there are no
-    /// others. Of the rest, shunned sources are returned only if there are no others.
+    /// Returns the URLs to use for a file, the best first. URLs that were ruled out are returned only if there are no
+    /// others,
+    /// and likewise the URLs of sources that the scheduler avoids.
     fn urls(&self, file: &FileSpec) -> Vec<Url> {
         let left = self.places_left(file);
         self.shared.sought(if left.is_empty() { self.shared.places(file) } else { left })
@@ -171,9 +173,10 @@ impl Job {
         self.count(|activity| activity.is_answered = true);
     }
 
-    /// Returns whether the chunk must wait with further requests until an open one is answered or ends. This
-    /// is the case if all its requests are silent. It is also the case if the source is silent to most
-    /// requests and the chunk has had no response yet.
+    /// Returns whether the chunk must hold back further requests until an open one gets a response or ends. This is
+    /// the case
+    /// if all its requests are stalled, or if most requests to the source are stalled and the chunk has had no
+    /// response yet.
     pub(crate) fn is_held(&self, source: &str) -> bool {
         let activity = lock(&self.activity);
         let has_one_out = !activity.is_answered && activity.moving + activity.overdue > 0;
@@ -191,7 +194,7 @@ impl Job {
         }
         let is_idle = activity.is_idle();
         if is_idle != was_idle {
-            // The lock is held meanwhile, so that the last report is correct.
+            // The lock stays held, so that reports reach the catalogue in order.
             let catalogue = &self.shared.catalogue;
             let id = self.order.wanted.chunk.id;
             catalogue.change(|state, effects| state.set_idle(id, self.order.task, is_idle, effects));
@@ -242,7 +245,7 @@ impl Drop for Active<'_> {
 
 #[derive(Debug)]
 pub(crate) struct StagedFile {
-    /// Its position in the descriptor.
+    /// The file's position in the descriptor.
     pub(crate) number: usize,
     pub(crate) spec: FileSpec,
     /// Locked for work in memory only.
@@ -269,8 +272,9 @@ impl StagedFile {
         self.plan(|plan| plan.is_whole_only)
     }
 
-    /// Returns a request for a part of the file. It must be of the same version as the parts that are already
-    /// here. With a digest the version does not matter, and mirrors may name it differently.
+    /// Returns a request for a range of the file. It carries the validator (`ETag`) of the staged parts, if there is
+    /// one, so
+    /// that versions are not mixed. A file with a digest needs none, and its mirrors may have different ones.
     pub(crate) fn request(&self, url: Url, range: Option<Range<u64>>) -> FetchRequest {
         FetchRequest { url, range, validator: self.plan(|plan| plan.validator.clone()) }
     }

@@ -1,5 +1,5 @@
-//! `PartMap`: the parts of a staged chunk that are on disk. They are listed in an append-only text file,
-//! `_parts`, from which a download resumes.
+//! `PartMap`: records which segments of a staged chunk are on disk, so that a download can resume. It is stored in
+//! `_parts`, an append-only file of checksummed JSON lines.
 
 use std::collections::BTreeMap;
 
@@ -20,32 +20,33 @@ const LINE_BYTES_MAX: usize = 64 << 10;
 /// A longer validator is not stored, and its file starts over after a restart.
 const VALIDATOR_BYTES_MAX: usize = 1024;
 
-/// The parts of a staged chunk that are known.
+/// The decoded contents of a part map.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct PartMap {
-    /// `None` if nothing is known. Then there are no files either.
+    /// `None` if the header is missing or corrupt. `files` is then empty.
     header: Option<Header>,
     /// One for each file of the header, in its order.
     files: Vec<FileParts>,
     valid_len: usize,
 }
 
-/// The chunk whose download was begun.
+/// The metadata of a partially downloaded chunk.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Begun {
     pub(crate) dataset_id: DatasetId,
     pub(crate) block_range: BlockRange,
-    /// Its size, if the length of every file is known.
+    /// The chunk's size, if the length of every file is known.
     pub(crate) total_bytes: Option<u64>,
 }
 
 /// One record about a staged chunk. Files are numbered in the order of their names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PartRecord<'a> {
-    /// The object's length and version. Written before its first segment, and whenever they change. Earlier
-    /// segments of another length or version are then worthless.
+    /// The object's length and version. Written before its first segment, and whenever they change, which invalidates
+    /// the
+    /// earlier segments.
     Object { file: usize, total: u64, validator: Option<&'a str> },
-    /// A segment that was written to its place.
+    /// A segment that was completely written.
     Segment { file: usize, segment: u64, len: u64, sum: Sum },
 }
 
@@ -107,8 +108,7 @@ impl PartMap {
         line(&Header::of(chunk))
     }
 
-    /// Returns one more line of the file. Write the segment's bytes first, because the line says that they
-    /// are on disk.
+    /// Encodes a record as a line. Write the segment's bytes first, because the line asserts that they are on disk.
     pub(crate) fn record(record: &PartRecord<'_>) -> Vec<u8> {
         line(&match *record {
             PartRecord::Object { file, total, validator } => Line {
@@ -136,6 +136,7 @@ impl PartMap {
         let Some((header, header_len)) = header else {
             return PartMap::default();
         };
+
         let files = vec![FileParts::default(); header.files.len()];
         let mut map = PartMap { header: Some(header), files, valid_len: header_len };
         for whole in lines {
@@ -155,8 +156,9 @@ impl PartMap {
         self.valid_len
     }
 
-    /// Returns whether the files on disk can become part of this chunk. They must be for the same content,
-    /// and each must come from the same URL unless its digest is known.
+    /// Returns whether the staged files can be resumed for this descriptor. The content must be the same, and each
+    /// file must
+    /// come from the same URL unless its digest is known.
     pub(crate) fn is_of(&self, chunk: &CheckedChunk) -> bool {
         let Some(found) = &self.header else { return false };
         let mut wanted = Header::of(chunk);
@@ -178,20 +180,22 @@ impl PartMap {
         self.files.get(file)?.validator.as_deref()
     }
 
-    /// Returns the segments of a file that are on disk, in order: number, length and checksum.
+    /// Returns the positions and checksums of a file's segments that are on disk, in order, as (index, length,
+    /// checksum).
     pub(crate) fn segments(&self, file: usize) -> impl Iterator<Item = (u64, u64, &Sum)> {
         let parts = self.files.get(file);
         parts.into_iter().flat_map(FileParts::segments)
     }
 
-    /// Returns how many bytes a resumed download would keep, given the lengths of the files on disk and
-    /// undamaged segments.
+    /// Returns how many bytes a resumed download would keep, assuming that no segment is corrupt. `len_of` returns
+    /// the length
+    /// of a file on disk.
     pub(crate) fn done_bytes(&self, len_of: impl Fn(&str) -> u64) -> u64 {
         let files = self.header.iter().flat_map(|header| &header.files).zip(&self.files);
         let done = files.filter_map(|(file, parts)| {
             let total = parts.total?;
             let is_whole = u64::try_from(parts.segments.len()) == Ok(segment_count(total));
-            // Otherwise it would be unknown whether the remaining segments are of the same version.
+            // Without a validator or a digest, the remaining segments could come from another version.
             let can_go_on = is_whole || parts.validator.is_some() || file.has_digest();
             let is_there = can_go_on && len_of(&file.name) >= total;
             is_there.then(|| parts.segments().map(|(_, len, _)| len).sum::<u64>())
@@ -199,7 +203,7 @@ impl PartMap {
         done.fold(0, u64::saturating_add)
     }
 
-    /// Returns what the parts are of, or `None` if that is unknown.
+    /// Returns the chunk's metadata, or `None` if there is no valid header.
     pub(crate) fn begun(&self) -> Option<Begun> {
         let header = self.header.as_ref()?;
         let mut totals = header.files.iter().zip(&self.files).map(|(file, parts)| parts.total.or(file.size));

@@ -1,7 +1,8 @@
 //! `FilePlan`: which ranges of a file are complete, which are being downloaded, and which come next. Pure.
 //!
-//! A request claims a range of segments, and settles for a part of it when it is sent. The rest is free for
-//! other requests.
+//! A run first *claims* the whole next gap of the file. Just before its first request, it *trims* the claim to the
+//! length
+//! that suits the source. The rest is then free for other runs.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -20,14 +21,13 @@ pub(crate) struct FilePlan {
     pub(crate) encoding: Option<String>,
     /// Segments that are written and hashed.
     done: BTreeMap<u64, Sum>,
-    /// Ranges that are being downloaded, as the end of each run by its start. A run of unknown length ends at
-    /// `u64::MAX`.
+    /// The claimed byte ranges, as a map from start to end. A run of unknown length ends at `u64::MAX`.
     claimed: BTreeMap<u64, u64>,
-    /// The start of the run whose request has not been sent yet. Until then the run has everything up to the
-    /// next one. There is at most one such run.
+    /// The start of the claim that has not been trimmed yet. There is at most one, and no other can be made meanwhile.
     unsettled: Option<u64>,
-    /// The source does not send parts that could be joined, so a single request downloads the whole file. No
-    /// other request can continue it.
+    /// Whether a single request must download the whole file, because the source's ranges cannot be combined. Such a
+    /// request
+    /// cannot be resumed.
     pub(crate) is_whole_only: bool,
     /// Whether the part map has the current length and validator.
     is_noted: bool,
@@ -39,7 +39,7 @@ impl FilePlan {
         FilePlan { total, ..FilePlan::default() }
     }
 
-    /// Continues with the parts that an earlier run of the program has left.
+    /// Resumes with the segments that an earlier attempt has staged.
     pub(crate) fn resume(&mut self, total: u64, validator: Option<Validator>, done: BTreeMap<u64, Sum>) {
         self.total = Some(total);
         self.validator = validator;
@@ -63,14 +63,15 @@ impl FilePlan {
         file_sum(algorithm, self.total?, &sums)
     }
 
-    /// Returns the range that the next request may download. The range belongs to this request until it
-    /// settles for a part. An empty range means an object of unknown length, from its beginning.
+    /// Claims the next missing range for a new run. An empty range means an object of unknown length, from its
+    /// beginning.
     pub(crate) fn claim(&mut self) -> Option<Range<u64>> {
         // A single request finds out how long the object is.
         let is_for_one = self.total.is_none() || self.is_whole_only;
         if self.unsettled.is_some() || self.is_complete() || (is_for_one && !self.claimed.is_empty()) {
             return None;
         }
+
         let Some(total) = self.total else {
             self.take(0, u64::MAX);
             return Some(0..0);
@@ -80,6 +81,7 @@ impl FilePlan {
             self.take(0, total);
             return Some(0..total);
         }
+
         let segments = segment_count(total);
         let first = (0..segments).find(|index| self.is_free(*index))?;
         let start = first * SEGMENT_BYTES;
@@ -95,9 +97,9 @@ impl FilePlan {
         self.unsettled = Some(start);
     }
 
-    /// Cuts the run that begins at `start` to `bytes`, rounded up to whole segments, because its first
-    /// request is about to be sent. The rest is free for other requests. Returns the end of the run, or
-    /// `None` if the run was already settled or the length is unknown.
+    /// Trims the claim at `start` to `bytes`, rounded up to whole segments, and frees the rest for other runs.
+    /// Returns the new
+    /// end, or `None` if the claim was already trimmed or the file's length is unknown.
     pub(crate) fn settle(&mut self, start: u64, bytes: u64) -> Option<u64> {
         self.unsettled.take_if(|unsettled| *unsettled == start)?;
         self.total?;
@@ -115,8 +117,9 @@ impl FilePlan {
         !is_claimed && !self.done.contains_key(&index)
     }
 
-    /// Records what a response says about the whole object. The first response decides, and the others must
-    /// agree. Returns whether the part map must be updated.
+    /// Records the object's length and version from a response. The first response sets them, and later ones must
+    /// agree.
+    /// Returns whether the part map must be updated.
     ///
     /// # Errors
     /// Returns the difference if the object has another length or version than before.
@@ -135,6 +138,7 @@ impl FilePlan {
         {
             return Err("the object has changed since its download began".to_string());
         }
+
         let is_new_version = self.validator.is_none() && validator.is_some();
         self.total = self.total.or(total);
         self.validator = self.validator.take().or_else(|| validator.cloned());

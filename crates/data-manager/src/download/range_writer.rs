@@ -15,12 +15,11 @@ use crate::download::throughput::ThroughputCheck;
 use crate::download_error::{DownloadError, DownloadErrorKind, Result};
 use crate::pool::blocking;
 
-/// Bytes are collected up to this length before they are written. This fills a large memory page, which goes
-/// to the disk in one piece.
+/// The size of the write buffer. It fills one huge page, which goes to the disk in one piece.
 const GATHER_BYTES: u64 = 2 << 20;
 
-/// If bytes arrive slowly, they are written after this time, so that the progress includes them and a killed
-/// process does not lose them.
+/// The buffer is flushed after this time, so that slowly arriving bytes show in the progress, and are not lost if the
+/// process is killed.
 const GATHER_TIME: Duration = Duration::from_secs(1);
 
 /// Writing and hashing fewer bytes than this takes less time than a switch to another thread.
@@ -29,8 +28,9 @@ const INLINE_BYTES_MAX: usize = 256 << 10;
 /// The length of the first request for an object of unknown length.
 const FIRST_ASK_BYTES: u64 = 32 << 20;
 
-/// If the length of a body is unknown, the free space is checked whenever this many bytes have arrived. There
-/// must be space for as many again.
+/// For a body of unknown length, the free disk space is checked at this interval of bytes, and must suffice for the
+/// next
+/// interval.
 const UNSAID_BYTES: u64 = 64 << 20;
 
 const TRANSIENT: DownloadErrorKind = DownloadErrorKind::Source(SourceErrorKind::Transient);
@@ -45,9 +45,9 @@ pub(crate) struct RangeWriter<'a> {
     /// `None` means up to the end of an object of unknown length.
     end: Option<u64>,
     hasher: Option<SegmentHasher>,
-    /// Bytes that are not written yet. It takes no memory before the first byte arrives.
+    /// The write buffer. It is allocated when the first byte arrives.
     gathered: Option<Blocks>,
-    /// When the first of them arrived.
+    /// When the oldest buffered byte arrived.
     gathered_since: Duration,
     /// Whether another response can continue what was written.
     pub(crate) is_resumable: bool,
@@ -61,7 +61,7 @@ enum Ask {
     Part,
     /// The whole object, without a range.
     Whole,
-    /// The whole object, because the source has said that there is no first part.
+    /// The whole object, because the source has rejected the first range, as it does for an empty object.
     WholeIfEmpty,
 }
 
@@ -83,8 +83,9 @@ impl<'a> RangeWriter<'a> {
         }
     }
 
-    /// Prepares a request to `source`. Before the first one, the run is cut to what this request will bring,
-    /// and the rest is free for others.
+    /// Before the run's first request, trims its claim to the request length that suits `source`, and frees the rest
+    /// for
+    /// other runs.
     pub(crate) fn settle(&mut self, source: &str) {
         let rest = self.end.map_or(u64::MAX, |end| end - self.start);
         let bytes = self.job.shared.scheduler.run_bytes(source, rest);
@@ -99,13 +100,14 @@ impl<'a> RangeWriter<'a> {
         self.position + self.gathered.as_ref().map_or(0, |gathered| gathered.len() as u64)
     }
 
-    /// Returns whether it has bytes of an incomplete segment. They are lost if no request continues it.
+    /// Returns whether the run has a partial segment, whose bytes are lost unless another request resumes it.
     pub(crate) fn has_unfinished(&self) -> bool {
         self.reached() > self.start && !self.reached().is_multiple_of(SEGMENT_BYTES)
     }
 
-    /// Handles a source that says that there is no first part: the object may be empty. Its whole content is
-    /// requested next, but only once. Returns whether it will be.
+    /// Handles the rejection of the first range, which may mean that the object is empty: the next request has no
+    /// range. This
+    /// happens at most once. Returns whether the request should be retried that way.
     pub(crate) fn ask_whole(&mut self) -> bool {
         let may_ask = self.file.total().is_none() && self.reached() == 0 && self.ask == Ask::Part;
         if may_ask {
@@ -149,7 +151,7 @@ impl<'a> RangeWriter<'a> {
     fn whole_only(&mut self, why: &str) -> DownloadError {
         self.is_resumable = false;
         self.file.plan(FilePlan::fetch_whole);
-        // If the whole object was requested already, an immediate repetition cannot help.
+        // If the whole object was already requested, an immediate retry cannot help.
         let kind = if self.ask == Ask::Part { DownloadErrorKind::WholeOnly } else { TRANSIENT };
         self.file.error(kind, format!("{why}: downloading it with a single request instead"))
     }
@@ -170,11 +172,13 @@ impl<'a> RangeWriter<'a> {
             );
             return Err(file.error(PERMANENT, why));
         }
+
         let is_whole = response.offset == 0 && response.length.is_none_or(|length| total == Some(length));
         if is_whole && self.may_hide_rest(total) {
             return Err(self.whole_only("the response to a range request lacks the object's size"));
         }
-        // With a digest of the whole file, versions do not matter, and mirrors may name them differently.
+
+        // With a digest of the whole file, the `ETag` is irrelevant, and mirrors may have different ones.
         let validator = response.validator.as_ref().filter(|_| !spec.has_digest());
         let learned = file.plan(|plan| plan.learn(total, validator));
         let is_news = learned.map_err(|mismatch| {
@@ -184,6 +188,7 @@ impl<'a> RangeWriter<'a> {
             };
             file.error(kind, mismatch)
         })?;
+
         let is_joinable = total.is_some() && (validator.is_some() || spec.has_digest());
         if !is_joinable && !is_whole {
             // Two responses could be of different versions without any sign of it.
@@ -196,29 +201,32 @@ impl<'a> RangeWriter<'a> {
             file.plan(FilePlan::fetch_whole);
             self.is_resumable = false;
         }
+
         self.place(response.offset, total)?;
         if is_news && let Some(total) = total {
             job.make_room()?;
             job.staging.record_object(file.number, total, validator)?;
             job.show_progress();
             if job.staging.is_allocated() {
-                // The disk's free space includes this from now on.
+                // The file system's free space reflects the files from now on.
                 job.shared.catalogue.change(|state, _| state.allocated(job.order.task));
             }
         }
         Ok(())
     }
 
-    /// Returns whether a response that looks like the whole object may be only the requested range, and nothing
-    /// would show it later. That is so if it has no total, or one that repeats the length of the range. Some
-    /// servers are wrong by one about that length.
+    /// Returns whether a response that looks like the whole object may be only the requested range, with no later
+    /// check to
+    /// reveal it. This is the case if the response has no total, or a total equal to the length of the range. Some
+    /// servers
+    /// are off by one in that length.
     fn may_hide_rest(&self, total: Option<u64>) -> bool {
         self.ask == Ask::Part
             && self.file.total().is_none()
             && total.is_none_or(|total| total.abs_diff(FIRST_ASK_BYTES) <= 1)
     }
 
-    /// Checks where the bytes of a response belong, and sets the end of the run.
+    /// Checks that a response starts at the expected offset, and sets the end of the run.
     fn place(&mut self, offset: u64, total: Option<u64>) -> Result<()> {
         if offset != self.reached() {
             let why =
@@ -243,10 +251,12 @@ impl<'a> RangeWriter<'a> {
     pub(crate) fn add(&mut self, mut bytes: Bytes) -> Result<()> {
         bytes.truncate(usize::try_from(self.rest_bytes()).unwrap_or(usize::MAX));
         let gathered_bytes_max = self.rest_bytes().min(GATHER_BYTES);
+
         let now = self.job.shared.clock.monotonic();
         if self.gathered.as_ref().is_none_or(Blocks::is_empty) {
             self.gathered_since = now;
         }
+
         let mut rest = bytes.as_ref();
         while !rest.is_empty() {
             let begin =
@@ -263,6 +273,7 @@ impl<'a> RangeWriter<'a> {
         if now.saturating_sub(self.gathered_since) >= GATHER_TIME {
             self.flush()?;
         }
+
         if self.end.is_none() && self.ask == Ask::WholeIfEmpty && self.reached() > FIRST_ASK_BYTES {
             let why = "the source returned contradictory responses about the object's size";
             return Err(self.file.error(TRANSIENT, why));
@@ -276,7 +287,7 @@ impl<'a> RangeWriter<'a> {
         Ok(())
     }
 
-    /// Writes and hashes the collected bytes.
+    /// Writes and hashes the buffered bytes.
     pub(crate) fn flush(&mut self) -> Result<()> {
         let Some(mut gathered) = self.gathered.take().filter(|gathered| !gathered.is_empty()) else {
             return Ok(());
@@ -286,6 +297,7 @@ impl<'a> RangeWriter<'a> {
         let is_direct = self.file.total().is_some_and(is_long) && self.file.spec.sha256.is_none();
         let way = if is_direct { Way::Device } else { Way::Cache };
         let is_quick = !is_direct && gathered.len() < INLINE_BYTES_MAX;
+
         let mut write = || self.write(&gathered, way);
         if is_quick { write() } else { blocking(write) }?;
         gathered.restart(self.position);
@@ -298,24 +310,27 @@ impl<'a> RangeWriter<'a> {
         let file = self.file;
         job.staging.write(file.number, gathered, way)?;
         let Some(total) = file.total() else {
-            // As long as the length is unknown, a segment could be the whole file, which is hashed in another
-            // way. The file is hashed from the disk at the end.
+            // While the length is unknown, the first segment could be the whole file, which is hashed differently.
+            // The file is
+            // therefore hashed from the disk at the end.
             let before = self.position;
             if self.position + gathered.len() as u64 >= SEGMENT_BYTES {
-                // After a kill, the header of the part map says which chunk this file is of.
+                // Writes the part map's header, which identifies the file's chunk after a crash.
                 job.staging.keep()?;
             }
+
             self.position += gathered.len() as u64;
             if self.position / UNSAID_BYTES > before / UNSAID_BYTES
                 && let Err(error) = job.expect_room(UNSAID_BYTES)
             {
-                // No request can continue this file, so its space is given to others.
+                // No request can resume this file, so its disk space is freed for other downloads.
                 job.staging.cut(file.number, 0)?;
                 return Err(error);
             }
             job.order.progress.add(gathered.len() as u64);
             return Ok(());
         };
+
         let mut rest = gathered.bytes();
         while !rest.is_empty() {
             let index = self.position / SEGMENT_BYTES;
@@ -327,6 +342,7 @@ impl<'a> RangeWriter<'a> {
             if now.is_empty() {
                 return Err(file.error(TRANSIENT, "bytes after the end"));
             }
+
             hasher.update(now);
             self.position += now.len() as u64;
             job.order.progress.add(now.len() as u64);

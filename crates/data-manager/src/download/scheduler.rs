@@ -1,7 +1,10 @@
-//! `RequestScheduler`: decides which requests may be open. Urgent ones come first, there are only as many as
-//! are useful, and none goes to a source that is resting.
+//! `RequestScheduler`: admission control for the requests of all downloads. Each open request holds a
+//! [`RequestPermit`].
 //!
-//! Each open request has a [`RequestPermit`].
+//! Permits are granted by priority, up to an adaptive concurrency limit, and never for a source whose circuit breaker
+//! is
+//! open. A request that stalls becomes *overdue*: it no longer counts against the adaptive limit, and it can be
+//! *preempted* if other requests wait for a connection.
 
 pub(crate) mod concurrency_limit;
 pub(crate) mod health;
@@ -31,26 +34,25 @@ use crate::options::Limits;
 use crate::status::SourceStatus;
 use crate::sync::lock;
 
-/// After this time without bytes, a request is overdue and no longer keeps others from starting, until bytes
-/// arrive. The time depends on the source, within these two limits.
+/// The range of the time without bytes after which a request is overdue. The actual time depends on the source's
+/// latency.
 const OVERDUE_MIN: Duration = Duration::from_millis(20);
 const OVERDUE_MAX: Duration = Duration::from_secs(2);
-/// The same if nothing is known about the source. The shorter time applies if another request to the source
-/// is already overdue.
+/// The same time for a source of unknown latency. The shorter one applies if another request to the source is already
+/// overdue.
 const OVERDUE_FIRST: Duration = Duration::from_millis(150);
 const OVERDUE_NEXT: Duration = Duration::from_millis(25);
 
-/// An overdue request that stays silent for this long gives way to others. The time doubles with each
-/// attempt.
+/// An overdue request can be preempted after this time. The time doubles with each attempt.
 const GIVE_WAY: Duration = Duration::from_millis(500);
 
-/// The shortest time after which a request without a first byte is given up. It doubles with each attempt.
+/// The minimum timeout for the first byte. The timeout doubles with each attempt.
 const FIRST_BYTE_MIN: Duration = Duration::from_secs(2);
-/// The same if nothing is known about the source.
+/// The timeout for the first byte from a source of unknown latency.
 const FIRST_BYTE_FIRST: Duration = Duration::from_secs(15);
 const FIRST_BYTE_MAX: Duration = Duration::from_mins(1);
 
-/// Of all requests, at most one part in this many may be silent requests of chunks that have failed before.
+/// A chunk that has failed before gets no permit while overdue requests take this fraction (1/n) of all connections.
 const RETRY_PART: u32 = 4;
 
 /// If more sources than this are known, healthy ones without open requests are forgotten.
@@ -70,18 +72,19 @@ struct Inner {
     limits: Limits,
     /// Open requests that count against the limit. Overdue ones do not.
     counted: u32,
-    /// The sum of their loads, which the limit limits.
+    /// The total load of the counted requests, in units of `FULL_LOAD` per request. The concurrency limit applies to
+    /// this.
     load: u32,
     /// All open requests, including overdue ones.
     open: u32,
-    /// Requests that count and have received a response.
+    /// Counted requests that have received a response.
     moving: u32,
     waiting: BTreeMap<(Turn, u64), Waiter>,
     last_waiter: u64,
     last_request: u64,
-    /// Silent requests that can give way to others, the oldest first, each with its source.
+    /// Overdue requests that can be preempted, the oldest first.
     yielding: BTreeMap<u64, (String, Arc<Notify>)>,
-    /// The request that was told to give way and has not ended yet. There is at most one.
+    /// The request that was preempted and has not ended yet. There is at most one.
     leaving: Option<u64>,
     sources: HashMap<String, SourceState>,
     /// Healthy sources are forgotten when this many sources are known.
@@ -93,7 +96,7 @@ struct Inner {
 #[derive(Debug)]
 struct Waiter {
     source: String,
-    /// The most bytes that the request may bring.
+    /// The maximum length of the response body.
     bytes: u64,
     is_retry: bool,
     reply: oneshot::Sender<Result<RequestPermit>>,
@@ -109,7 +112,7 @@ struct SourceState {
     answered: usize,
     /// When the source last responded.
     answered_at: Option<Duration>,
-    /// When the latest of the answered requests was sent.
+    /// When the most recent request that got a response was sent.
     outrun_before: Duration,
 }
 
@@ -120,27 +123,26 @@ pub(crate) struct RequestPermit {
     pub(crate) source: String,
     number: u64,
     started: Duration,
-    /// The time until its first byte, once that has arrived.
+    /// The time to first byte, once that has arrived.
     first_byte: Duration,
     load: u32,
     is_counted: bool,
     is_answered: bool,
-    /// Its cost, as long as it is only a hedge.
+    /// The request's cost in the hedge budget, until it replaces the stalled request.
     hedge: Option<Hedge>,
     is_reported: bool,
-    /// Notified when this request must give way.
+    /// Notified when this request is preempted.
     asked_to_leave: Arc<Notify>,
 }
 
-/// How long a request may wait for its first byte.
+/// The timeouts of one request.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Patience {
     /// After this time the request is overdue: it continues, but no longer keeps others from starting.
     pub(crate) overdue: Duration,
-    /// An overdue request gives way after this time, if others cannot start because too many requests are
-    /// open.
+    /// An overdue request can be preempted after this further time, if others wait because too many requests are open.
     pub(crate) give_way: Duration,
-    /// After this time the request is given up.
+    /// The request fails if it has no response after this time.
     pub(crate) first_byte: Duration,
 }
 
@@ -172,7 +174,7 @@ impl RequestScheduler {
     /// failed before.
     ///
     /// # Errors
-    /// Returns `Closed` at once, with the time to wait, if the source is resting after repeated failures.
+    /// Returns `Backoff` without waiting, if the source's circuit breaker is open.
     pub(crate) async fn enter(
         &self,
         turn: Turn,
@@ -187,16 +189,18 @@ impl RequestScheduler {
             inner.waiting.insert(key, Waiter { source: source.to_string(), bytes, is_retry, reply });
             LeaveOnDrop { scheduler: self, key }
         };
-        // Other tasks that ask at the same time can join the queue first. Tasks run in no particular order,
-        // but the first permits are for the most urgent requests.
+
+        // Lets concurrent callers join the queue first. Tasks run in no particular order, but the first permits must
+        // go to the
+        // most urgent requests.
         tokio::task::yield_now().await;
         self.grant(self.lock());
         granted.await.unwrap_or_else(|_| Err(DownloadError::cancelled()))
     }
 
-    /// Returns a permit for a second request, next to one that is silent. There must be capacity that no
-    /// other request needs, and enough budget for such requests. The same source gets no second request if it
-    /// is late with most responses, because that would not make it faster.
+    /// Returns a permit for a hedged request, if there is spare capacity and the hedge budget allows it. A hedge to
+    /// the same
+    /// source is denied if most requests to it are overdue, because the hedge would not be faster.
     pub(crate) fn try_enter(&self, source: &str, bytes: u64, is_same: bool) -> Option<RequestPermit> {
         let now = self.clock.monotonic();
         let mut inner = self.lock();
@@ -207,6 +211,7 @@ impl RequestScheduler {
         {
             return None;
         }
+
         let state = inner.source(source, now);
         let is_late = state.open > 1 && state.is_late();
         let hedge = Hedge { bytes, is_same };
@@ -216,6 +221,7 @@ impl RequestScheduler {
         {
             return None;
         }
+
         let mut permit = inner.open_request((source, bytes), now, self);
         permit.hedge = Some(hedge);
         inner.hedges.open(hedge);
@@ -229,29 +235,31 @@ impl RequestScheduler {
         let p95 = state.and_then(|state| state.health.first_byte_p95());
         let is_silent = state.is_some_and(|state| !state.overdue.is_empty());
         drop(inner);
+
         let unknown = if is_silent { OVERDUE_NEXT } else { OVERDUE_FIRST };
         let overdue = usual.map_or(unknown, |usual| usual.saturating_mul(4).clamp(OVERDUE_MIN, OVERDUE_MAX));
         let first_byte = p95.map_or(FIRST_BYTE_FIRST, |p95| p95.saturating_mul(16));
         let doubled = first_byte.max(FIRST_BYTE_MIN).saturating_mul(1 << attempts.min(5));
-        // This doubles too, so that a slow source gets enough time in the end, even if many others wait.
+        // This doubles too, so that a slow source eventually gets enough time, even if many other requests wait.
         let give_way = GIVE_WAY.saturating_mul(1 << attempts.min(8));
         Patience { overdue, give_way, first_byte: doubled.min(FIRST_BYTE_MAX) }
     }
 
-    /// Returns whether other sources should be asked instead, if there are any.
+    /// Returns whether mirrors should be preferred to this source.
     pub(crate) fn is_shunned(&self, source: &str) -> bool {
         let now = self.clock.monotonic();
         self.lock().sources.get(source).is_some_and(|state| state.health.is_shunned(now))
     }
 
-    /// Returns whether more requests to a source are overdue than were answered. The reason may be the source
-    /// or the objects.
+    /// Returns whether more requests to a source are overdue than have a response. The cause may be the source or the
+    /// objects.
     pub(crate) fn is_mostly_silent(&self, source: &str) -> bool {
         self.lock().sources.get(source).is_some_and(|state| state.overdue.len() > state.answered)
     }
 
-    /// Returns how many bytes per second another request to a source would bring: the usual rate, but at most
-    /// an equal share of what the link can do. Returns `None` if the usual rate is unknown.
+    /// Returns the expected rate of another request to a source, in bytes per second: the median rate, but at most an
+    /// equal
+    /// share of the link's capacity. Returns `None` if the median is unknown.
     pub(crate) fn rate_of_others(&self, source: &str) -> Option<u64> {
         let inner = self.lock();
         let usual = inner.sources.get(source)?.health.body_rate()?;
@@ -259,20 +267,19 @@ impl RequestScheduler {
         Some(part.map_or(usual, |part| usual.min(part)))
     }
 
-    /// Returns the usual rate of a source's bodies in bytes per second, or `None` if too few are known.
+    /// Returns the median rate of a source's bodies in bytes per second, or `None` if there are too few samples.
     pub(crate) fn rate_before(&self, source: &str) -> Option<u64> {
         self.lock().sources.get(source)?.health.body_rate()
     }
 
-    /// Returns how many of the next `rest` bytes of a file a request to a source should bring, if no other
-    /// request brings them.
+    /// Returns how many of the next `rest` bytes of a file one request to a source should fetch.
     pub(crate) fn run_bytes(&self, source: &str, rest: u64) -> u64 {
         let inner = self.lock();
         let usual = inner.sources.get(source).map(|state| state.health.usual()).unwrap_or_default();
         inner.run_bytes(usual, rest)
     }
 
-    /// Returns how long a source is still resting, if it is.
+    /// Returns the remaining backoff of a source, if it has one.
     pub(crate) fn rests_for(&self, source: &str) -> Option<Duration> {
         let now = self.clock.monotonic();
         let until = self.lock().sources.get(source).and_then(|state| state.health.rests_until())?;
@@ -338,8 +345,7 @@ impl Drop for LeaveOnDrop<'_> {
 }
 
 impl Inner {
-    /// Removes the most urgent waiting requests that need not wait any more, and returns them with their
-    /// answers.
+    /// Dequeues the most urgent requests that need not wait any more, and returns each with its permit or its error.
     fn grant(&mut self, now: Duration, scheduler: &RequestScheduler) -> Vec<(Waiter, Result<RequestPermit>)> {
         let mut granted = Vec::new();
         let mut skipped = None;
@@ -347,6 +353,7 @@ impl Inner {
             let behind = (skipped.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
             let Some((&key, waiter)) = self.waiting.range(behind).next() else { break };
             let source = waiter.source.clone();
+
             if !self.has_room() {
                 self.ask_to_leave(|_| true);
                 break;
@@ -355,6 +362,7 @@ impl Inner {
                 self.concurrency.is_short();
                 break;
             }
+
             let retries_max = (self.limits.connections_max / RETRY_PART).max(1);
             let is_one_too_many = waiter.is_retry && self.open - self.counted >= retries_max;
             if is_one_too_many || self.is_source_full(&source) {
@@ -362,6 +370,7 @@ impl Inner {
                 skipped = Some(key);
                 continue;
             }
+
             let verdict = self.source(&source, now).health.may_start(now);
             let Some(waiter) = self.waiting.remove(&key) else { break };
             let answer = match verdict {
@@ -379,19 +388,20 @@ impl Inner {
         self.open < self.limits.connections_max
     }
 
-    /// Returns the highest load at which a request may start. The limit is meant for requests that receive
-    /// bytes. As long as none does, the limit is raised by the number of overdue requests.
+    /// Returns the load at which no further request may start. The limit is meant for requests that receive bytes, so
+    /// it is
+    /// raised by the number of overdue requests as long as none does.
     fn load_max(&self) -> u32 {
         let silent = if self.moving == 0 { self.open - self.counted } else { 0 };
         self.concurrency.limit().saturating_add(silent).saturating_mul(FULL_LOAD)
     }
 
-    /// Returns whether a request waits only because of the limit.
+    /// Returns whether a request waits only because of the adaptive concurrency limit.
     fn is_limit_short(&self) -> bool {
         !self.waiting.is_empty() && self.has_room() && self.load >= self.load_max()
     }
 
-    /// Returns how many of the next `rest` bytes of a file a request should bring.
+    /// Returns how many of the next `rest` bytes of a file one request should fetch.
     fn run_bytes(&self, usual: SourceStats, rest: u64) -> u64 {
         let waiting = u32::try_from(self.waiting.len()).unwrap_or(u32::MAX);
         usual.run_bytes(rest, self.concurrency.limit().saturating_sub(waiting))
@@ -399,21 +409,20 @@ impl Inner {
 
     fn is_source_full(&self, source: &str) -> bool {
         self.sources.get(source).is_some_and(|state| {
-            // A source that is late with most responses gets no more requests than the limit allows,
-            // including overdue ones.
+            // For a source that is late with most responses, overdue requests count against the concurrency limit too.
             let is_late = state.is_late() && state.health.first_byte_p95().is_some();
             let most = if is_late { self.concurrency.limit() } else { u32::MAX };
             state.open >= self.limits.connections_per_source_max.min(most)
         })
     }
 
-    /// Returns what is known of a source. Sources with open requests are never forgotten.
+    /// Returns the state of a source, which is created if needed. Sources with open requests are never evicted.
     fn source(&mut self, source: &str, now: Duration) -> &mut SourceState {
         if self.sources.len() >= self.sources_sweep_at && !self.sources.contains_key(source) {
             self.sources.retain(|_, state| {
                 state.open > 0 || state.health.rests_until().is_some_and(|until| until > now)
             });
-            // If many sources are resting, not every new one should cause a look at all of them.
+            // Amortizes the sweep: if many sources are in backoff, not every new one should scan them all.
             self.sources_sweep_at = self.sources.len().saturating_mul(2).max(SOURCES_MAX);
         }
         self.sources.entry_ref(source).or_default()
@@ -429,6 +438,7 @@ impl Inner {
         state.open += 1;
         let usual = state.health.usual();
         let load = usual.load(self.run_bytes(usual, bytes));
+
         self.counted += 1;
         self.load += load;
         self.open += 1;
@@ -448,8 +458,8 @@ impl Inner {
         }
     }
 
-    /// Tells the request that has been silent for longest to give way. The next one is told only after this
-    /// one has ended.
+    /// Preempts the oldest preemptible request whose source matches. Does nothing until the last preempted request
+    /// has ended.
     fn ask_to_leave(&mut self, is_it: impl Fn(&str) -> bool) {
         if self.leaving.is_some() {
             return;
@@ -461,7 +471,7 @@ impl Inner {
         }
     }
 
-    /// Removes a silent request that has received bytes or has ended.
+    /// Makes a request no longer preemptible, because it has received bytes or has ended.
     fn forget_silent(&mut self, number: u64) {
         self.yielding.remove(&number);
         self.leaving.take_if(|leaving| *leaving == number);
@@ -469,8 +479,8 @@ impl Inner {
 }
 
 impl SourceState {
-    /// Returns whether most requests wait unusually long for their first byte. Requests that were sent before
-    /// an answered one are not included: the source works, so the delay must come from the objects.
+    /// Returns whether most requests are overdue for their first byte. Requests sent before one that got a response are
+    /// ignored: the source works, so their delay must come from the objects.
     fn is_late(&self) -> bool {
         let late = self.overdue.range((self.outrun_before, 0)..).count();
         let outrun = self.overdue.len() - late;

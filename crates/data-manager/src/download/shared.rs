@@ -1,4 +1,4 @@
-//! `Shared`: what all downloads share, and the places where they can find a file.
+//! `SharedContext`: the services that all background tasks share, and the resolution of a file's URL to its mirrors.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::options::Mirror;
 use crate::sources::Sources;
 use crate::text::shown;
 
-/// The data that all downloads share.
+/// The services that all background tasks share.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) scheduler: RequestScheduler,
@@ -31,7 +31,7 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// Returns the places of a file: its own URL, then its mirrors.
+    /// Returns the URLs of a file: its own, then those of its mirrors.
     pub(super) fn places(&self, file: &FileSpec) -> Vec<Url> {
         let own = &file.url;
         let mut places = vec![own.clone()];
@@ -65,15 +65,16 @@ impl Shared {
         self.sources.paths() == Paths::Literal && chunk.files.iter().all(|file| file.url.scheme() == "file")
     }
 
-    /// Removes the places whose sources are shunned, unless all of them are.
+    /// Removes the URLs of sources that the scheduler avoids, unless none would be left.
     pub(super) fn sought(&self, places: Vec<Url>) -> Vec<Url> {
         let (sought, shunned): (Vec<Url>, Vec<Url>) =
             places.into_iter().partition(|url| !self.scheduler.is_shunned(&source_of(url)));
         if sought.is_empty() { shunned } else { sought }
     }
 
-    /// Returns how long a chunk must wait because all sources of one of its files are resting. Returns `None`
-    /// if it need not wait.
+    /// Returns how long a chunk must wait because all sources of one of its files are in backoff. Returns `None` if
+    /// it need
+    /// not wait.
     pub(crate) fn rests_for(&self, chunk: &CheckedChunk) -> Option<Duration> {
         let rest_of = |file: &FileSpec| {
             let places = self.sought(self.places(file));
@@ -84,7 +85,7 @@ impl Shared {
     }
 }
 
-/// Returns the rest of a URL after a prefix, if the prefix ends where a part of the URL does.
+/// Strips a prefix from a URL, if the prefix ends at a boundary between components.
 /// `https://data.example` is not a prefix of `https://data.example.evil/`, which is another host.
 fn below<'a>(url: &'a str, prefix: &str) -> Option<&'a str> {
     let rest = url.strip_prefix(prefix)?;

@@ -1,5 +1,5 @@
-//! `Staging`: the directory in which one chunk's files are downloaded. Readers never see it. It records which
-//! segments are complete, and continues after a crash.
+//! `Staging`: the directory into which one chunk's files are downloaded. Readers never see it. Its part map records the
+//! complete segments, so that a download can resume after a crash.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,12 +23,12 @@ use crate::sync::lock;
 /// The longest part map that is read. If it is longer, the download starts over.
 const PARTS_BYTES_MAX: u64 = 256 << 20;
 
-/// Files shorter than this are not allocated in advance, and their lines in the part map are written
-/// together.
+/// Files shorter than this are not preallocated, and their lines in the part map are buffered.
 const SMALL_FILE_BYTES: u64 = 1 << 20;
 
-/// The lines of small files are written once the files have this many bytes together. A crash loses files
-/// without a line, just as it loses an incomplete segment.
+/// The buffered lines are written once they cover this many bytes of files. A crash loses the files whose lines are
+/// still
+/// buffered, just as it loses a partial segment.
 const WAITING_BYTES_MAX: u64 = SEGMENT_BYTES;
 
 /// Bytes read at once when segments are hashed from the disk.
@@ -44,7 +44,7 @@ pub(crate) enum Way {
     Device,
 }
 
-/// Returns whether the space for a file of this length is allocated before its bytes arrive.
+/// Returns whether a file of this length is preallocated.
 pub(crate) fn is_long(total: u64) -> bool {
     total >= SMALL_FILE_BYTES
 }
@@ -65,8 +65,8 @@ struct Open {
     /// The part map. It is `None` until a line must be written, so a chunk of small files often has none.
     parts: Option<File>,
     parts_len: u64,
-    /// Lines that are not written yet: the header, and lines of small files. `waiting_bytes` is the size of
-    /// those files.
+    /// Lines that are not written yet: the header, and lines of small files. `pending_bytes` is the size of those
+    /// files.
     waiting: Vec<u8>,
     waiting_bytes: u64,
 }
@@ -84,7 +84,7 @@ impl Staging {
     ) -> io::Result<(Staging, Vec<FilePlan>)> {
         let path = layout::staging_path(&chunk.id);
         if disk.ensure_dir(&path)? {
-            // Nothing is read from a new directory, which takes less time than a switch to another thread.
+            // A new directory needs no reads, so a switch to another thread would cost more than it saves.
             return Ok(Staging::over(disk, path, chunk, None, cancel));
         }
         blocking(|| {
@@ -117,21 +117,23 @@ impl Staging {
         (staging, plans)
     }
 
-    /// Returns a file's plan with the parts that are on disk. Without a validator or a digest it would be
-    /// unknown whether further parts are of the same version. In that case the parts count only if the file
-    /// is complete.
+    /// Returns a file's plan with the segments that are verified on disk. Without a validator or a digest, further
+    /// segments
+    /// could come from another version, so the staged ones are kept only if the file is complete.
     fn resume(&self, file: usize, spec: &FileSpec, map: &PartMap, cancel: &Cancel) -> FilePlan {
         let mut plan = FilePlan::new(spec.size);
         let is_size = |total: &u64| spec.size.is_none_or(|size| size == *total);
         let Some(total) = map.total(file).filter(is_size) else {
             return plan;
         };
+
         // After a failed sync, the page cache may have data that is not on the disk.
         let is_there = self.disk.stat(&self.path.join(&spec.name)).is_ok_and(|stat| stat.len >= total)
             && self.file(file).and_then(|staged| staged.try_evict()).unwrap_or(false);
         if !is_there {
             return plan;
         }
+
         let mut done = BTreeMap::new();
         let sum_of = |algorithm, index| self.hash_segment(file, algorithm, index, total).ok().flatten();
         for (index, _, noted) in map.segments(file) {
@@ -146,6 +148,7 @@ impl Staging {
             let sum = if is_wanted { Some(*noted) } else { sum_of(spec.algorithm(), index) };
             done.extend(sum.map(|sum| (index, sum)));
         }
+
         let validator = map.validator(file).map(|text| Validator(text.to_string()));
         let is_complete = done.len() as u64 == segment_count(total);
         if is_complete || validator.is_some() || spec.has_digest() {
@@ -165,16 +168,17 @@ impl Staging {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => self.disk.edit_file(&path)?,
             created => created?,
         };
+
         let mut open = lock(&self.open);
         let slot = open.files.get_mut(file).ok_or_else(no_such_file)?;
         Ok(slot.get_or_insert(staged).clone())
     }
 
-    /// Records an object's length and version, and allocates its space. Earlier segments of another length or
-    /// version are then worthless.
+    /// Records an object's length and version, which invalidates segments of another length or version, and
+    /// preallocates the
+    /// file.
     ///
-    /// The space of a small file is allocated as it is written, because an extra call would cost more than
-    /// that.
+    /// A small file is not preallocated, because the extra system call would cost more than it saves.
     pub(crate) fn record_object(
         &self,
         file: usize,
@@ -189,18 +193,19 @@ impl Staging {
                 staged.preallocate(total)?;
             }
         }
+
         let validator = validator.map(|validator| validator.0.as_str());
         let record = PartRecord::Object { file, total, validator };
         self.append(&record, if is_long(total) { WAITING_BYTES_MAX } else { 0 })
     }
 
-    /// Cuts a file to `total` bytes if it is longer.
+    /// Truncates a file to `total` bytes if it is longer.
     pub(crate) fn cut(&self, file: usize, total: u64) -> io::Result<()> {
         let staged = self.file(file)?;
         if staged.len()? > total { staged.set_len(total) } else { Ok(()) }
     }
 
-    /// Writes bytes of a file to their place.
+    /// Writes buffered bytes at their offset in a file.
     pub(crate) fn write(&self, file: usize, gathered: &Blocks, way: Way) -> io::Result<()> {
         let staged = self.file(file)?;
         match way {
@@ -225,7 +230,7 @@ impl Staging {
         if open.waiting_bytes >= WAITING_BYTES_MAX { self.write_waiting(&mut open) } else { Ok(()) }
     }
 
-    /// Writes the waiting lines, so that a later attempt can continue the staged files.
+    /// Writes the buffered lines of the part map, so that a later attempt can resume the staged files.
     pub(crate) fn keep(&self) -> io::Result<()> {
         self.write_waiting(&mut lock(&self.open))
     }
@@ -287,7 +292,7 @@ impl Staging {
         Ok(Some(sums))
     }
 
-    /// Passes a part of a file to `take`, in order and in pieces.
+    /// Reads a range of a file, and passes it to `take` in pieces.
     pub(crate) fn read(&self, file: usize, range: Range<u64>, mut take: impl FnMut(&[u8])) -> io::Result<()> {
         let staged = self.file(file)?;
         let mut buffer = vec![0; READ_BYTES];
@@ -313,8 +318,8 @@ impl Staging {
     }
 }
 
-/// Opens the part map of a staging directory, and cuts it to its valid lines. Returns `None` if it is of
-/// another descriptor.
+/// Opens the part map of a staging directory, and truncates it to its valid lines. Returns `None` if it is missing, or
+/// belongs to another descriptor.
 fn open_parts(disk: &Disk, path: &Path, chunk: &CheckedChunk) -> io::Result<Option<(PartMap, File)>> {
     let Some(parts) = if_there(disk.edit_file(&path.join(layout::PARTS)))? else { return Ok(None) };
     let Some(map) = read_parts(&parts)?.filter(|map| map.is_of(chunk)) else { return Ok(None) };
@@ -330,9 +335,8 @@ fn read_parts(parts: &File) -> io::Result<Option<PartMap>> {
     Ok(Some(PartMap::decode(&parts.read_all(PARTS_BYTES_MAX)?)))
 }
 
-/// Returns how many bytes in a staging directory need not be downloaded again, and what they are of, according to
-/// its part map. The lengths of the files do not show this, because they may be allocated in full from the start.
-/// The map is checked when the download continues.
+/// Returns how many bytes in a staging directory need not be downloaded again, and the chunk's metadata. Both come from
+/// the part map, because the files may be preallocated. The map is verified only when the download resumes.
 pub(crate) fn look(disk: &Disk, path: &Path) -> io::Result<(u64, Option<Begun>)> {
     let map = read_parts(&disk.open_file(&path.join(layout::PARTS))?)?.unwrap_or_default();
     Ok((map.done_bytes(|name| disk.stat(&path.join(name)).map_or(0, |stat| stat.len)), map.begun()))

@@ -1,34 +1,35 @@
-//! `ThroughputCheck`: decides whether a body is so slow that it is requested again. Pure.
+//! `ThroughputCheck`: detects a response body that is so slow that it should be requested again. Pure.
 
 use std::time::Duration;
 
-/// A body is given up if it brings fewer bytes than this in `CRAWL_TIME` of waiting.
+/// A body fails if it delivers fewer bytes than this in `CRAWL_TIME` of waiting.
 pub(crate) const CRAWL_BYTES: u64 = 16 << 10;
 
 pub(crate) const CRAWL_TIME: Duration = Duration::from_secs(15);
 
-/// A body is outpaced if it brings less than one part in this many of what others bring, over `OUTPACED_TIME`
-/// of waiting. The time doubles with each body of a run, because the object itself may be slow.
+/// A body is *outpaced* if its rate over `OUTPACED_TIME` of waiting is below this fraction (1/n) of the rate of other
+/// requests. The time doubles with each outpaced body of a run, because the object itself may be slow.
 const OUTPACED_DIVISOR: u64 = 8;
 
 const OUTPACED_TIME: Duration = Duration::from_secs(1);
 
-/// After this many outpaced bodies of a run, the next one may be slow.
+/// After this many outpaced bodies of a run, the comparison with other requests stops.
 const OUTPACED_MAX: u32 = 4;
 
-/// A body that cannot be continued by another is given up after this time. The time doubles with each attempt
-/// of its chunk, up to `HOPELESS_DOUBLED_MAX` times.
+/// A slow body that cannot be resumed is restarted only after this time. The time doubles with each attempt of its
+/// chunk,
+/// up to `RESTART_DOUBLINGS_MAX` times.
 const HOPELESS_TIME: Duration = Duration::from_secs(15);
 
 const HOPELESS_DOUBLED_MAX: u32 = 8;
 
-/// The speed of the bodies of one run.
+/// Measures the throughput of the response bodies of one run.
 #[derive(Debug, Default)]
 pub(crate) struct ThroughputCheck {
     body: Part,
-    /// What has arrived since the last check whether the body crawls. `since_outpaced` is for the comparison
-    /// with others.
+    /// The bytes since the last check against `CRAWL_BYTES`.
     of_late: Part,
+    /// The bytes since the last comparison with other requests.
     since_outpaced: Part,
     /// How many bodies of the run were outpaced.
     pub(crate) outpaced: u32,
@@ -62,15 +63,17 @@ impl ThroughputCheck {
         (self.body.bytes, self.body.waited)
     }
 
-    /// Adds a piece, and checks the body. `others` is what other bodies bring per second, if known.
+    /// Adds a piece, and checks the body's speed. `others` is the rate of other requests in bytes per second, if known.
     pub(crate) fn on_piece(&mut self, bytes: u64, waited: Duration, others: Option<u64>) -> Pace {
         for part in [&mut self.body, &mut self.of_late, &mut self.since_outpaced] {
             part.bytes += bytes;
             part.waited += waited;
         }
+
         if self.of_late.waited >= CRAWL_TIME && std::mem::take(&mut self.of_late).bytes < CRAWL_BYTES {
             return Pace::Crawling;
         }
+
         let Some(time) = self.outpaced_time().filter(|time| self.since_outpaced.waited >= *time) else {
             return Pace::Sound;
         };
@@ -84,9 +87,9 @@ impl ThroughputCheck {
         Pace::Outpaced
     }
 
-    /// Returns whether a body that cannot be continued by another should start over, because it has brought
-    /// much less than bodies did `before`. It gets more time with each attempt of its chunk, because the
-    /// object or the link may have become slow.
+    /// Returns whether a body that cannot be resumed should restart, because it is much slower than the source's
+    /// `median_rate`. It gets more time with each attempt of its chunk, because the object or the link may have
+    /// become slow.
     pub(crate) fn is_hopeless(&self, tries: u32, before: Option<u64>) -> bool {
         let time = HOPELESS_TIME * (1 << tries.min(HOPELESS_DOUBLED_MAX));
         let waited_ms = u64::try_from(self.body.waited.as_millis()).unwrap_or(u64::MAX);
@@ -94,7 +97,7 @@ impl ThroughputCheck {
         self.body.waited >= time && self.body.bytes.saturating_mul(OUTPACED_DIVISOR) < usual
     }
 
-    /// Returns how long the body may be silent before it is outpaced, or `None` if it no longer can be.
+    /// Returns how long the body may stall before it is outpaced, or `None` if the comparison has stopped.
     pub(crate) fn silence_max(&self) -> Option<Duration> {
         Some(self.outpaced_time()?.saturating_sub(self.since_outpaced.waited))
     }

@@ -1,4 +1,5 @@
-//! Names on disk: the paths of chunks, staged chunks and the hold's own files in a data directory.
+//! The directory layout: the paths of chunks, staged chunks and internal files in a data directory. Also parses the
+//! paths of *foreign* chunks, which other programs wrote in their own layouts.
 
 use std::path::{Path, PathBuf};
 
@@ -8,7 +9,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use crate::data_chunk::{BlockRange, ChunkId, DatasetId, hex_id, parse_hex_id};
 use crate::text::parse_digits;
 
-/// Chunks that are being downloaded, one directory each. Patterns that match chunks do not match these.
+/// Chunks that are being downloaded, one directory each. Glob patterns for published chunks do not match these.
 pub(crate) const STAGING: &str = ".staging";
 /// Hidden chunks whose files are about to be deleted.
 pub(crate) const TRASH: &str = ".trash";
@@ -16,7 +17,7 @@ pub(crate) const TRASH: &str = ".trash";
 pub(crate) const QUARANTINE: &str = ".quarantine";
 /// Leases, one file each.
 pub(crate) const LEASES: &str = ".leases";
-/// An empty file for each chunk that is still in its place but must not be read. The chunk's id is the name.
+/// An empty marker file for each chunk that is still on disk but must not be read, named by the chunk's id.
 pub(crate) const HIDDEN: &str = ".hidden";
 /// The file whose lock marks the owner of the data directory.
 pub(crate) const LOCK: &str = "LOCK";
@@ -24,13 +25,13 @@ pub(crate) const LOCK: &str = "LOCK";
 pub(crate) const CATALOGUE: &str = ".catalogue";
 /// The snapshot of the index.
 pub(crate) const SNAPSHOT: &str = ".catalogue/snapshot";
-/// The changes since the snapshot, in [`CATALOGUE`]. A dot and the snapshot's generation follow the name.
+/// The journal of changes since the snapshot, in [`CATALOGUE`]. Its full name is `journal.<generation>`.
 pub(crate) const JOURNAL: &str = "journal";
 /// The names of datasets.
 pub(crate) const NAMES: &str = ".catalogue/names";
 /// The mount points of the hold's data directories.
 pub(crate) const MOUNTS: &str = ".catalogue/mounts";
-/// The list of the parts that are on disk, in a chunk's staging directory.
+/// The part map in a chunk's staging directory, which lists the downloaded segments.
 pub(crate) const PARTS: &str = "_parts";
 /// The manifest of a chunk, in its directory.
 pub(crate) const MANIFEST: &str = "_chunk.json";
@@ -55,15 +56,15 @@ pub(crate) struct ForeignChunk {
 /// A dataset, as another program names it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ForeignDataset {
-    /// An id like ours.
+    /// A dataset id.
     Id(DatasetId),
-    /// A text such as `s3://ethereum-mainnet-1`.
+    /// A name such as `s3://ethereum-mainnet-1`.
     Name(String),
 }
 
 /// Returns a chunk's path, relative to its data directory. The range must not be empty.
 pub(crate) fn chunk_path(dataset_id: &DatasetId, range: &BlockRange, id: &ChunkId) -> PathBuf {
-    // On disk the last block is part of the range, because people and query engines filter by it.
+    // Paths have the inclusive last block, because people and query engines filter by it.
     let last = range.end.saturating_sub(1);
     PathBuf::from(format!(
         "dataset_id={}/first_block={}/last_block={last}/chunk={}",
@@ -73,8 +74,7 @@ pub(crate) fn chunk_path(dataset_id: &DatasetId, range: &BlockRange, id: &ChunkI
     ))
 }
 
-/// Parses the result of [`chunk_path`]. No other spelling is accepted, so that a chunk cannot be in two
-/// places.
+/// Parses the result of [`chunk_path`]. Only the canonical spelling is accepted, so that a chunk has exactly one path.
 pub(crate) fn parse_chunk_path(path: &Path) -> Option<ChunkKey> {
     let mut parts = path.to_str()?.split('/');
     let dataset_id = parse_id(parts.next()?.strip_prefix("dataset_id=")?)?;
@@ -121,8 +121,8 @@ fn seed_blocks(name: &str) -> Option<BlockRange> {
     half_open(number_exactly(first)?, number_exactly(last)?)
 }
 
-/// Parses `<base64url of the dataset's name>/<top>/<first>-<last>-<hash>`. The numbers have ten digits or
-/// more, the last block is part of the chunk, and the hash is a short text.
+/// Parses SQD's layout, `<base64url of the dataset's name>/<top>/<first>-<last>-<hash>`. The numbers have at least ten
+/// digits, the last block is inclusive, and the hash is a short string.
 pub(crate) fn parse_sqd_path(path: &Path) -> Option<ForeignChunk> {
     let (dataset, label) = path.to_str()?.split_once('/')?;
     let name = String::from_utf8(URL_SAFE_NO_PAD.decode(dataset).ok()?).ok()?;
@@ -158,15 +158,14 @@ pub(crate) fn foreign_path(folder: &str, range: &BlockRange, hash: &str) -> Stri
     }
 }
 
-/// Returns the folder and the hash that [`foreign_path`] makes this path of.
+/// Splits a path into its folder and its hash. This is the inverse of [`foreign_path`].
 pub(crate) fn split_foreign_path<'a>(path: &'a str, range: &BlockRange) -> Option<(&'a str, &'a str)> {
     let (folder, name) = path.rsplit_once('/')?;
     let (found, hash) = seed_blocks(name).map(|found| (found, "")).or_else(|| sqd_blocks_and_hash(name))?;
     (found == *range).then_some((folder, hash))
 }
 
-/// Returns `None` for an empty range, and for the highest possible last block, which a half-open range of
-/// `u64` cannot have.
+/// Converts an inclusive range to a half-open one. Returns `None` if it is empty, or if `last` is `u64::MAX`.
 pub(crate) fn half_open(first: u64, last: u64) -> Option<BlockRange> {
     let end = last.checked_add(1)?;
     (first < end).then_some(first..end)

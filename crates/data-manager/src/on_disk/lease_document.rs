@@ -1,4 +1,4 @@
-//! The contents of a lease's file: a JSON document that ends in its checksum.
+//! The format of a lease file: a JSON document that ends in its checksum.
 
 use serde::{Deserialize, Serialize};
 
@@ -41,6 +41,7 @@ pub(crate) fn decode(name: &str, bytes: &[u8]) -> Result<LeaseRecord, String> {
     if document.format != FORMAT {
         return Err(format!("it has format {}, and this program reads format {FORMAT}", document.format));
     }
+
     check_name(&document.name)?;
     check_owner(&document.owner)?;
     if document.name != name {
@@ -49,6 +50,7 @@ pub(crate) fn decode(name: &str, bytes: &[u8]) -> Result<LeaseRecord, String> {
     if document.lifetime_ms > milliseconds(*LIFETIMES.end()) {
         return Err("its lifetime exceeds the limit".to_string());
     }
+
     if !(1..=LEASE_CHUNKS_MAX).contains(&document.chunks.len()) {
         return Err(format!(
             "it names {} chunks, and a lease has 1 to {LEASE_CHUNKS_MAX}",
@@ -60,6 +62,7 @@ pub(crate) fn decode(name: &str, bytes: &[u8]) -> Result<LeaseRecord, String> {
     if !chunks.is_sorted_by(|left, right| left < right) {
         return Err("its chunks are not sorted and unique".to_string());
     }
+
     Ok(LeaseRecord {
         name: document.name.into(),
         owner: document.owner,

@@ -1,4 +1,4 @@
-//! `Record`: what is remembered of a published chunk, and `Hidden`: why it is not visible.
+//! `Record`: the index entry of a published chunk, and `HideReason`: why a chunk is not visible.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,17 +13,17 @@ pub(crate) struct Record {
     pub(crate) id: ChunkId,
     pub(crate) dataset_id: DatasetId,
     pub(crate) block_range: BlockRange,
-    /// The size of all its files.
+    /// The total size of the chunk's files.
     pub(crate) bytes: u64,
     /// File names, sorted and joined by `/`.
     pub(crate) names: Arc<str>,
-    /// The position of its data directory.
+    /// The position of the chunk's data directory in `Options::data_dirs`.
     pub(crate) dir: u16,
-    /// Its number in the order of publication. If two chunks begin at the same block, the one with the higher
-    /// number is used.
+    /// The publication order. If two chunks begin at the same block, lookups return the one with the higher number.
     pub(crate) sequence: u64,
-    /// Its directory, relative to the data directory. Only for a chunk in another program's layout, where it
-    /// does not follow from the fields above.
+    /// The directory of a chunk in another program's layout, relative to the data directory. The path of any other
+    /// chunk
+    /// is derived from the fields above.
     pub(crate) foreign_path: Option<Arc<str>>,
 }
 
@@ -40,10 +40,10 @@ impl Record {
 /// Why a chunk in the index is not visible.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Hidden {
-    /// It is to be removed.
+    /// The chunk was deleted, and its files are to be removed.
     Unwanted,
-    /// Its bytes were read and differ from what was published. Its directory is to be moved to quarantine.
+    /// The chunk is corrupt: its bytes differ from what was published. Its directory is to be moved to quarantine.
     Damaged,
-    /// It was missing or could not be read. It becomes visible again when it is back.
+    /// The chunk is unavailable: its files were missing or unreadable. It becomes visible again when they are back.
     Away,
 }

@@ -9,8 +9,7 @@ const CHECK_BEFORE: &[u8] = b",\n  \"check\": \"";
 
 const CHECK_AFTER: &[u8] = b"\"\n}\n";
 
-/// Returns the document with its checksum, formatted for people. The same document always gives the same
-/// bytes.
+/// Returns the document as pretty-printed JSON with its checksum. The encoding is deterministic.
 pub(crate) fn encode_with_sum(document: &impl Serialize) -> Vec<u8> {
     let mut bytes = serde_json::to_vec_pretty(document).expect("numbers, strings and lists become JSON");
     bytes.truncate(bytes.len().saturating_sub(b"\n}".len()));

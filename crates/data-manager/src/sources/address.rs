@@ -1,4 +1,4 @@
-//! Decides which IP addresses a URL from an untrusted author may make this machine call. Pure.
+//! SSRF protection: decides which IP addresses an untrusted URL may make this machine connect to. Pure.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -19,7 +19,7 @@ pub(super) fn check_host(url: &Url, network: Network) -> SourceResult<()> {
     check_address(ip, network).map_err(|kind| SourceError::refused(refusal(&ip.to_string(), kind, network)))
 }
 
-/// Checks whether an address may be called. The error says what kind of address it is.
+/// Checks whether a connection to an address is allowed. The error says what kind of address it is.
 pub(super) fn check_address(address: IpAddr, network: Network) -> Result<(), &'static str> {
     let kind = match address {
         IpAddr::V4(address) => kind_of_v4(address),
@@ -45,10 +45,10 @@ pub(super) fn refusal(what: &str, kind: &str, network: Network) -> String {
 
 enum Kind {
     Public,
-    /// Called only if the operator allows private addresses.
+    /// Allowed only if the operator enables private addresses.
     Private(&'static str),
-    /// Never called. There are no files on such addresses, but cloud providers serve credentials on
-    /// link-local ones.
+    /// Never allowed. No files are served from such addresses, but cloud providers serve credentials on link-local
+    /// ones.
     Never(&'static str),
 }
 

@@ -1,4 +1,6 @@
-//! Interprets the status and the headers of an HTTP response to a request for bytes. Pure.
+//! Validates the status and the headers of an HTTP response to a range request, with workarounds for servers and
+//! proxies
+//! that handle ranges incorrectly. Pure.
 
 use std::ops::Range;
 use std::path::Path;
@@ -15,7 +17,7 @@ use crate::data_source::{FetchRequest, FetchResponse, Sent, SourceError, SourceE
 use crate::sources::failure::SourceResult;
 use crate::text::parse_digits;
 
-/// The longest wait that a response can ask for.
+/// The upper limit for `Retry-After`.
 const RETRY_AFTER_MAX: Duration = Duration::from_mins(5);
 /// A longer `ETag` is ignored, because it would be written to disk and sent with every range.
 const ETAG_BYTES_MAX: usize = 512;
@@ -24,8 +26,9 @@ const ETAG_BYTES_MAX: usize = 512;
 /// countless requests.
 const PART_BYTES_MIN: u64 = 64 << 10;
 
-/// A source may begin before the requested range, as caches do that keep whole blocks. Up to this many bytes
-/// are read and dropped. Beyond that, the caller learns where the response begins, and asks for the whole object.
+/// A response may begin before the requested range, as with caches that keep whole blocks. Up to this many leading
+/// bytes
+/// are read and dropped. Beyond that, the caller gets the actual offset, and requests the whole object.
 const LEAD_BYTES_MAX: u64 = 16 << 20;
 
 /// A server that limits the length of its parts mostly does so at a multiple of one of these.
@@ -58,9 +61,11 @@ pub(super) fn judge(
         }
         _ => return Err(failure_of_status(status, headers, now)),
     }
+
     let encoding = encoding(headers);
     let validator = strong_validator(headers);
     let declared = content_length(headers);
+
     let mut offset = 0;
     let mut lead_bytes = 0;
     let (length, total) = match (extent(status, declared, headers)?, &request.range) {
@@ -76,34 +81,37 @@ pub(super) fn judge(
             return Err(SourceError::transient("a partial response (206) to a request for the whole object"));
         }
     };
-    // A server that encodes while it sends gives the range of the bytes before that.
+
+    // A server that compresses on the fly reports the range of the uncompressed bytes.
     let length = length.filter(|_| encoding.is_none() || declared.is_some());
     let response = FetchResponse { offset, total, length, validator, body: Box::pin(stream::empty()) };
     Ok(Accepted { sent: Sent { response, encoding }, lead_bytes })
 }
 
-/// Returns true if a response to a range claims to be the whole object, but has a length that suggests a part:
-/// that of the range, or a round one at which the server may have cut it. Some servers obey a range without saying
-/// so, and only a request without one shows which it is. A short range is mostly that of a whole small file, whose
-/// known size is checked anyway.
+/// Returns whether a response to a range request claims to be the whole object, but may be only a part: its length is
+/// that of the range, or a round number at which the server may have cut it.
+///
+/// Some servers honour a range without saying so, and only a request without a range reveals that. Short responses are
+/// exempt: they are mostly whole small files, whose known size is checked anyway.
 pub(super) fn may_be_part(request: &FetchRequest, status: StatusCode, headers: &HeaderMap) -> bool {
     let asked = asked_bytes(request);
     let declared = content_length(headers);
     let is_bare = status == StatusCode::OK && content_range(content_range_text(headers), declared).is_none();
-    // Some servers are wrong by one about the length of a range.
+    // Some servers are off by one in the length of a range.
     let is_round = |length: u64| ROUND_BYTES.iter().any(|round| length.saturating_add(1) % round <= 2);
     let is_cut = |length| length == asked || (length < asked && is_round(length));
     is_bare && declared.is_some_and(|length| length >= PART_BYTES_MIN && is_cut(length))
 }
 
-/// Returns true if a status may refuse only the range of a request, and not the object. Firewalls and proxies
-/// forbid ranges, or long ones, with these.
+/// Returns whether a status may reject only the range of a request, and not the object. Firewalls and proxies use these
+/// statuses to forbid ranges, or long ranges.
 pub(super) fn may_refuse_range(request: &FetchRequest, status: StatusCode) -> bool {
     request.range.is_some() && refuses(status)
 }
 
-/// Returns the requests to try after a range was refused: for the whole object, and for a short part. In the
-/// middle of an object the part comes first, because it keeps what has arrived.
+/// Returns the fallback requests after a range was rejected: one for the whole object, and one for a short range. In
+/// the
+/// middle of an object the short range comes first, because it keeps the bytes received so far.
 pub(super) fn instead_of_range(request: &FetchRequest) -> Vec<FetchRequest> {
     let mut ranges = vec![None];
     if let Some(range) = request.range.as_ref().filter(|_| asked_bytes(request) > SHORT_RANGE_BYTES) {
@@ -112,8 +120,8 @@ pub(super) fn instead_of_range(request: &FetchRequest) -> Vec<FetchRequest> {
     ranges.into_iter().map(|range| FetchRequest { range, ..request.clone() }).collect()
 }
 
-/// Returns true if the response to one of these requests replaces the refusal. One to a short range must not look
-/// like the whole object, because the caller does not know that less was asked for.
+/// Returns whether the response to a fallback request should be used instead of the rejection. The response to a short
+/// range must not look like the whole object, because the caller does not know that less was requested.
 pub(super) fn replaces_refusal(instead: &FetchRequest, status: StatusCode, headers: &HeaderMap) -> bool {
     if !status.is_success() {
         return !refuses(status);
@@ -164,7 +172,7 @@ enum Extent {
     Part(Range<u64>, Option<u64>),
 }
 
-/// Returns how much of an object a response has. The headers count more than the status: some servers send a
+/// Returns how much of an object a response contains. The headers take precedence over the status: some servers send a
 /// whole object with 206, and some a part with 200.
 fn extent(status: StatusCode, declared: Option<u64>, headers: &HeaderMap) -> SourceResult<Extent> {
     let text = content_range_text(headers);
@@ -177,6 +185,7 @@ fn extent(status: StatusCode, declared: Option<u64>, headers: &HeaderMap) -> Sou
         }
         return Ok(Extent::Whole { length: declared, total: declared });
     };
+
     let is_as_declared = declared.map(|length| length == sent.end - sent.start);
     match (is_partial, is_as_declared) {
         (true, Some(false)) => {
@@ -202,8 +211,9 @@ fn check_part(range: &Range<u64>, sent: &Range<u64>, total: Option<u64>) -> Sour
 /// Parses `bytes FIRST-LAST/TOTAL`. Returns a half-open range that is not empty, and the total, or `None` for
 /// `*`. The range ends within the total.
 ///
-/// Some servers repeat the request: they write `bytes=`, or a last byte after the end of the object. The latter
-/// is accepted if the `declared` length is that of the rest of the object.
+/// Some servers echo the request: they write `bytes=`, or a last byte beyond the end of the object. The latter is
+/// accepted
+/// if the `declared` length is that of the rest of the object.
 fn content_range(text: &str, declared: Option<u64>) -> Option<Part> {
     let (unit, rest) = text.trim().split_once([' ', '='])?;
     let (range, total) = rest.trim().split_once('/')?;
@@ -283,8 +293,9 @@ fn strong_validator(headers: &HeaderMap) -> Option<Validator> {
         .then(|| Validator(text.to_owned()))
 }
 
-/// Returns how long the source asks the caller to wait. The header has seconds or a date. A date is compared
-/// with the server's own clock, if the server sends it.
+/// Parses `Retry-After`, which has seconds or a date. A date is compared with the server's own clock, if the response
+/// has
+/// a `Date` header.
 fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
     let wait = if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {

@@ -27,14 +27,13 @@ const HTTP2_STREAM_WINDOW_BYTES: u32 = 4 << 20;
 const HTTP2_CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 /// If a ping is not answered within this time, the connection is closed and its requests fail.
 const HTTP2_PING: Duration = Duration::from_secs(10);
-/// The most addresses of one name that are tried.
+/// How many addresses of one host name are tried.
 const ADDRESSES_MAX: usize = 64;
 
 /// The protocol versions that a client uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Versions {
-    /// HTTP/1 without TLS. No certificates are read, because that takes longer than to download a small
-    /// chunk.
+    /// HTTP/1 without TLS. No certificates are loaded, because that takes longer than downloading a small chunk.
     Plain,
     /// HTTP/1, with one request at a time on each connection, so that parallel requests are not limited to
     /// the rate of a single connection.
@@ -45,8 +44,8 @@ pub(super) enum Versions {
 
 /// The settings of a client, which is built when it is first needed.
 ///
-/// The system's certificates are read for the first request. That takes many times longer than to open a
-/// hold, and a hold that only reads local files never needs them.
+/// The system's certificates are loaded on the first request. That takes many times longer than opening a data manager,
+/// and one that only reads local files never needs them.
 pub(super) struct Connector {
     /// Limits the addresses that may be called, because URLs may come from untrusted authors.
     network: Network,
@@ -86,6 +85,7 @@ impl Connector {
         } else {
             connections::client_config_without_trust(protocols)
         };
+
         let mut builder = Client::builder()
             .user_agent(concat!("loghold/", env!("CARGO_PKG_VERSION")))
             .redirect(reqwest::redirect::Policy::none())
@@ -100,6 +100,7 @@ impl Connector {
             .http2_keep_alive_interval(HTTP2_PING)
             .http2_keep_alive_timeout(HTTP2_PING)
             .tls_backend_preconfigured(tls.map_err(|error| chain(&error))?);
+
         if self.versions != Versions::Any {
             builder = builder.http1_only();
         }
@@ -119,11 +120,10 @@ pub(super) fn read_authorities(files: &[PathBuf]) -> Result<CertificateAuthoriti
     })
 }
 
-/// The system's resolver, which returns only allowed addresses. The client connects to no others. The
-/// operator's proxies may have any address.
+/// The system's DNS resolver, filtered to the allowed addresses. The operator's proxies may have any address.
 ///
-/// A check before the request would leave time for the name to change to another address. A proxy resolves
-/// the names that it is asked for, so its own policy applies to them.
+/// Filtering here prevents DNS rebinding, which a separate check before the request would allow. A proxy resolves the
+/// target's name itself, so its own policy applies.
 struct Guard {
     network: Network,
     proxy_hosts: Arc<[String]>,
@@ -153,8 +153,8 @@ impl Resolve for Guard {
     }
 }
 
-/// Converts the error of a failed request or body. If one of our own errors caused it, returns that one. The
-/// URL is left out, because it may contain credentials.
+/// Converts the error of a failed request or body. If a `SourceError` caused it, returns that one. The URL is omitted,
+/// because it may contain credentials.
 pub(super) fn failure(error: reqwest::Error) -> SourceError {
     let error = error.without_url();
     if let Some(ours) = cause::<SourceError>(&error) {

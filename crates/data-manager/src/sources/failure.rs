@@ -1,4 +1,4 @@
-//! The result of a request to a source, and the URL in its error.
+//! The result type of the sources, and a helper that adds the redacted URL to their errors.
 
 use url::Url;
 

@@ -56,10 +56,12 @@ fn open(request: &FetchRequest) -> SourceResult<FetchResponse> {
     let path = path_of(&request.url)?;
     let file = open_regular(&path)?;
     let metadata = file.metadata().map_err(|error| failure("reading its metadata", &error))?;
+
     let validator = version(&metadata);
     if request.validator.as_ref().is_some_and(|wanted| *wanted != validator) {
         return Err(SourceError::changed("the file has changed"));
     }
+
     let total = metadata.len();
     let range = request.range.clone().unwrap_or(0..total);
     if request.range.is_some() && (range.is_empty() || range.start >= total) {
@@ -67,6 +69,7 @@ fn open(request: &FetchRequest) -> SourceResult<FetchResponse> {
         return Err(SourceError::changed(what));
     }
     let end = range.end.min(total);
+
     let file = Arc::new(file);
     let version = validator.clone();
     let url = request.url.clone();
@@ -84,6 +87,7 @@ fn open(request: &FetchRequest) -> SourceResult<FetchResponse> {
             Ok(Some((piece, next)))
         }
     });
+
     Ok(FetchResponse {
         offset: range.start,
         total: Some(total),
@@ -93,15 +97,15 @@ fn open(request: &FetchRequest) -> SourceResult<FetchResponse> {
     })
 }
 
-/// Returns the next piece of what is `left` of a file. With the last piece it checks that the file is still the
-/// version that was opened. If the file was written to in the meantime, the result is an error instead of a
-/// mixture.
+/// Reads the next piece of the range `left`. With the last piece, it checks that the file is still the version that was
+/// opened, so that a concurrent write causes an error instead of mixed contents.
 fn read_piece(mut file: &File, opened: &Validator, left: Range<u64>) -> SourceResult<Bytes> {
     let wanted = PIECE_BYTES.min(left.end - left.start);
     let mut piece = Vec::with_capacity(usize::try_from(wanted).unwrap_or_default());
     file.seek(SeekFrom::Start(left.start))
         .and_then(|_| file.take(wanted).read_to_end(&mut piece))
         .map_err(|error| failure("reading", &error))?;
+
     let is_short = (piece.len() as u64) < wanted;
     if is_short || left.start + wanted == left.end {
         let metadata = file.metadata().map_err(|error| failure("reading its metadata", &error))?;
@@ -136,8 +140,9 @@ fn open_regular(path: &Path) -> SourceResult<File> {
 
 fn path_of(url: &Url) -> SourceResult<PathBuf> {
     let refused = || SourceError::refused("the URL is not a valid local file URL");
-    // For a check of the URL, an encoded slash is a part of a name. Here it would be a separator, so `..%2F`
-    // would lead out of the directory.
+    // URL validation treats an encoded slash as part of a name. In a path it would be a separator, so `..%2F` could
+    // escape
+    // the directory.
     if url.path().to_ascii_lowercase().contains("%2f") {
         return Err(refused());
     }
@@ -177,6 +182,7 @@ fn list(root: &Url) -> SourceResult<Vec<Listed>> {
     if !root.path().ends_with('/') {
         return Err(SourceError::refused("only a URL that ends in / can be listed"));
     }
+
     let mut files = Vec::new();
     let mut entries_seen = 0;
     let mut unread = vec![(path_of(root)?, String::new(), 0)];
@@ -189,12 +195,14 @@ fn list(root: &Url) -> SourceResult<Vec<Listed>> {
                     format!("more than {ENTRIES_MAX} entries, or directories more than {DEPTH_MAX} deep");
                 return Err(SourceError::permanent(what));
             }
+
             let mut metadata = entry.metadata().map_err(|error| failure("listing", &error))?;
             if metadata.is_symlink() {
                 // A link to a file counts as a file, as in the cache of Hugging Face. A link to a directory
                 // could lead back here.
                 metadata = entry.path().metadata().ok().filter(Metadata::is_file).unwrap_or(metadata);
             }
+
             // A name that is not UTF-8 does not stop the listing. The URL has its exact bytes.
             let name = entry.file_name();
             let name = name.to_string_lossy();

@@ -66,8 +66,9 @@ impl HttpSource {
         get.await.map_err(|error| about(&url, error))
     }
 
-    /// Sends a request, and checks the response. If that may be an undeclared part, or refuses only the range, the
-    /// object is asked for in other ways. `url` becomes the one that the response comes from.
+    /// Sends a request, and validates the response. If the response may be an undeclared part, or rejects only the
+    /// range,
+    /// fallback requests are sent. `url` is updated to the target of the last redirect.
     async fn ask(&self, request: &FetchRequest, url: &mut Url) -> SourceResult<(Accepted, Response)> {
         let is_long = answer::asked_bytes(request) >= BULK_BYTES_MIN;
         let mut response = self.follow(is_long, url, conditions(request)?).await?;
@@ -84,6 +85,7 @@ impl HttpSource {
                 }
             }
         }
+
         let accepted = answer::judge(request, response.status(), response.headers(), self.clock.wall())?;
         Ok((accepted, response))
     }
@@ -139,13 +141,14 @@ impl HttpSource {
             check_listing(&request.url, &url, response.headers())?;
             read_bounded(response, LISTING_PAGE_BYTES_MAX).await
         };
+
         let stalled = |_| Err(SourceError::transient("the listing timed out after one minute"));
         let page = tokio::time::timeout(LISTING_PAGE_MAX, read).await.unwrap_or_else(stalled);
         page.map_err(|error| about(&url, error))
     }
 }
 
-/// Leaves out the clients, because they contain the passwords of the proxies.
+/// Omits the clients, because they contain the passwords of the proxies.
 impl fmt::Debug for HttpSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("HttpSource").field("network", &self.network).finish_non_exhaustive()
@@ -197,15 +200,18 @@ fn redirect(from: &Url, status: StatusCode, headers: &HeaderMap) -> SourceResult
     if !matches!(status.as_u16(), 301 | 302 | 303 | 307 | 308) {
         return Ok(None);
     }
+
     let location = headers.get(LOCATION).and_then(|value| std::str::from_utf8(value.as_bytes()).ok());
     let location = location.ok_or_else(|| SourceError::transient(format!("{status} without a Location")))?;
     let mut to =
         from.join(location).map_err(|_| SourceError::transient(format!("{status} to an invalid URL")))?;
+
     // A change from HTTP to HTTPS is safe. Any other change of the scheme is not.
     if to.scheme() != from.scheme() && (from.scheme(), to.scheme()) != ("http", "https") {
         let what = format!("redirected from {} to {}: not followed", from.scheme(), to.scheme());
         return Err(SourceError::refused(what));
     }
+
     let (name, password) =
         if to.origin() == from.origin() { (from.username(), from.password()) } else { ("", None) };
     to.set_username(name)
@@ -227,8 +233,8 @@ fn check_listing(asked: &Url, answered: &Url, headers: &HeaderMap) -> SourceResu
     Err(SourceError::permanent(format!("no directory listing (Content-Type {kind:?})")))
 }
 
-/// Returns an accepted response with its body. If it may be a page instead of the file that was asked for, its
-/// beginning is checked first.
+/// Attaches the body to a validated response. If the body may be an HTML page instead of the requested file, its first
+/// piece is checked.
 pub(super) async fn opened(
     asked: &Url,
     url: &Url,
@@ -239,6 +245,7 @@ pub(super) async fn opened(
     let mut pieces = response.bytes_stream().map_err(client::failure);
     let first = if may_be_page { pieces.try_next().await? } else { None };
     first.as_deref().map_or(Ok(()), answer::check_beginning)?;
+
     let url = url.clone();
     let mut lead = usize::try_from(lead_bytes).unwrap_or(usize::MAX);
     let pieces = pieces.try_filter_map(move |mut piece| {

@@ -9,13 +9,12 @@ use url::Url;
 use crate::data_source::{Listed, SourceError};
 use crate::sources::failure::SourceResult;
 
-/// The most files and directories in a listing. More are an error, so that a malicious server cannot fill the
-/// memory.
+/// The maximum number of files and directories in a listing, so that a malicious server cannot exhaust the memory.
 pub(super) const ENTRIES_MAX: usize = 1_000_000;
-/// The most levels of directories below the listed one.
+/// The maximum depth of directories below the listed one.
 pub(super) const DEPTH_MAX: usize = 8;
 
-/// A directory, and what has been found in it so far.
+/// The state of a recursive listing: the files found so far, and the pages still to fetch.
 #[derive(Debug)]
 pub(super) struct Tree {
     root: Url,
@@ -50,6 +49,7 @@ impl Tree {
         if is_bucket(page) {
             return self.add_bucket_page(page);
         }
+
         let is_json = page.trim_ascii_start().starts_with(b"[");
         for entry in if is_json { read_json(page)? } else { read_html(page) } {
             let Some(url) = child(directory, &entry.href) else { continue };
@@ -60,6 +60,7 @@ impl Tree {
             if self.seen.len() > ENTRIES_MAX {
                 return Err(too_many());
             }
+
             match path.strip_suffix('/') {
                 None => self.files.push(Listed { url, path, size: entry.size }),
                 Some(inner) if inner.split('/').count() > DEPTH_MAX => {
@@ -75,6 +76,7 @@ impl Tree {
     fn add_bucket_page(&mut self, page: &[u8]) -> SourceResult<()> {
         let bucket: Bucket = quick_xml::de::from_reader(page)
             .map_err(|error| SourceError::permanent(format!("reading the listing: {error}")))?;
+
         let last = bucket.contents.last().map(|object| object.key.clone());
         let mut is_news = false;
         for Object { key, size } in bucket.contents {
@@ -85,6 +87,7 @@ impl Tree {
             if path.as_ref() != Some(&key) || !self.seen.insert(key.clone()) {
                 continue;
             }
+
             is_news = true;
             if self.seen.len() > ENTRIES_MAX {
                 return Err(too_many());
@@ -93,6 +96,7 @@ impl Tree {
                 self.files.push(Listed { url, path: key, size });
             }
         }
+
         match bucket.next_marker.or(last).filter(|_| bucket.is_truncated) {
             Some(marker) if is_news => {
                 let mut next = self.root.clone();
@@ -216,7 +220,7 @@ fn read_html(page: &[u8]) -> Vec<Entry> {
         let line = after.lines().next().unwrap_or_default();
         let mut words = line.split_ascii_whitespace().rev();
         let last = words.next().and_then(|word| word.parse().ok());
-        // After a time, the last number is the size. After anything else, it may be the end of a description.
+        // The last number is the size only if it follows a timestamp. Otherwise it may be the end of a description.
         let is_of_time = |word: &str| {
             word.starts_with(|first: char| first.is_ascii_digit())
                 && word.ends_with(|last: char| last.is_ascii_digit())

@@ -28,9 +28,9 @@ use crate::sources::failure::{SourceResult, about};
 use crate::sources::{answer, client, http, listing};
 use crate::sync::lock;
 
-/// The most buckets whose stores are kept. Descriptors may name any number of buckets.
+/// The maximum number of cached bucket clients. Descriptors may name any number of buckets.
 const BUCKETS_MAX: usize = 64;
-/// The longest page of a listing, or response of a credential service.
+/// The size limit of a listing page, or of a credential service's response.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
 /// How much of an error's body is read to find its code.
 const ERROR_BYTES_MAX: usize = 16 << 10;
@@ -41,9 +41,9 @@ const LISTING_MAX: Duration = Duration::from_mins(10);
 
 /// Amazon S3 and compatible stores, Google Cloud Storage and Azure Blob Storage as a source.
 ///
-/// The crate `object_store` finds credentials, signs requests and parses listings. The responses are checked
-/// here, by the same rules as those of web servers. `object_store` would not report how long a busy store
-/// asks the caller to wait, or which part of a range has arrived.
+/// The crate `object_store` finds credentials, signs requests and parses listings. This source validates the responses
+/// itself, by the same rules as for web servers, because `object_store` reports neither `Retry-After` nor which part of
+/// a range has arrived.
 #[derive(Clone)]
 pub struct ObjectSource {
     trust: Arc<BucketConnector>,
@@ -96,6 +96,7 @@ impl ObjectSource {
                 GetOptions { range: request.range.clone().map(GetRange::Bounded), ..GetOptions::default() };
             options.if_match = request.validator.as_ref().map(|validator| validator.0.clone());
             options.extensions.insert(Taker { request: Arc::new(request), sender });
+
             // The response arrives through the channel. The result of this call matters only if no request
             // was sent, for instance because there are no credentials.
             let failed = store.get_opts(&path, options).await;
@@ -141,11 +142,13 @@ impl ObjectSource {
                 "not of the form SCHEME://BUCKET/KEY (the endpoint and account are set by the environment)",
             ));
         }
+
         let path = Path::from_url_path(url.path())
             .map_err(|_| SourceError::refused("the key is not a plain path"))?;
         if let Some(store) = lock(&self.stores).get(&name) {
             return Ok((Arc::clone(store), path));
         }
+
         let store = self.open(url.scheme(), bucket)?;
         let mut stores = lock(&self.stores);
         if stores.len() >= BUCKETS_MAX {
@@ -192,21 +195,23 @@ impl DataSource for ObjectSource {
     }
 }
 
-/// Accompanies the request for an object through `object_store`, and takes the response out of it. The body
-/// is then streamed directly, and the whole response can be checked here.
+/// A request extension that passes through `object_store` to `ValidatingClient`, which sends the response back
+/// through the
+/// channel. This bypasses `object_store`'s response handling, so the body is streamed directly and validated here.
 #[derive(Clone)]
 struct Taker {
     request: Arc<FetchRequest>,
     sender: mpsc::Sender<SourceResult<Sent>>,
 }
 
-/// Connects to a bucket with the shared settings, and checks the responses.
+/// Creates a `ValidatingClient` for a bucket.
 #[derive(Debug)]
 struct Judging {
     trust: Arc<BucketConnector>,
     clock: Clock,
 }
 
+/// The HTTP client that `object_store` sends its signed requests through. It validates the responses.
 #[derive(Debug)]
 struct Judge {
     client: HttpClient,
@@ -272,6 +277,7 @@ impl Judge {
             let error = answer::failure_of_status(status, response.headers(), self.clock.wall());
             return Err(with_code(error, response).await);
         }
+
         let headers = response.headers().clone();
         let body = http::read_bounded(response, ANSWER_BYTES_MAX).await?;
         if is_cut_short(&body) {
@@ -315,7 +321,7 @@ fn wrapped(error: SourceError) -> HttpError {
     HttpError::new(HttpErrorKind::Unknown, error)
 }
 
-/// Converts an error of `object_store`. If one of our own errors caused it, returns that one.
+/// Converts an error of `object_store`. If a `SourceError` caused it, returns that one.
 fn failure(error: &object_store::Error) -> SourceError {
     if let Some(ours) = client::cause::<SourceError>(error) {
         return ours.clone();

@@ -1,4 +1,4 @@
-//! `Ending`: says when the hold's work has ended, to any number of threads and tasks.
+//! `ShutdownLatch`: signals to any number of threads and tasks that the data manager's background work has ended.
 
 use std::sync::{Condvar, Mutex};
 use std::time::Duration;
@@ -8,12 +8,12 @@ use tokio::runtime::Runtime;
 use crate::cancel::Cancel;
 use crate::sync::lock;
 
-/// The end of the hold's work.
+/// A latch that is signalled once, when all background work has ended.
 #[derive(Debug, Default)]
 pub(super) struct Ending {
-    /// The hold's own threads, which stop at the end. `None` on the caller's runtime.
+    /// The data manager's own runtime, which is shut down with the signal. `None` on the caller's runtime.
     runtime: Mutex<Option<Runtime>>,
-    /// The same flag twice: for threads, and for tasks.
+    /// The flag for blocking threads. `done` is the same flag for async tasks.
     is_reached: Mutex<bool>,
     changed: Condvar,
     pub(super) reached: Cancel,
@@ -24,8 +24,7 @@ impl Ending {
         Ending { runtime: Mutex::new(Some(runtime)), ..Ending::default() }
     }
 
-    /// Stops the hold's own threads, and wakes everyone who waits. It never blocks, so one of those threads
-    /// may call it.
+    /// Wakes all waiters, and shuts down the runtime. Never blocks, so one of the runtime's own threads may call it.
     pub(super) fn reach(&self) {
         *lock(&self.is_reached) = true;
         self.changed.notify_all();
@@ -36,7 +35,7 @@ impl Ending {
         }
     }
 
-    /// Blocks the thread until the end, for `time` at most.
+    /// Blocks the thread until the signal, for `time` at most.
     pub(super) fn wait(&self, time: Duration) {
         drop(self.changed.wait_timeout_while(lock(&self.is_reached), time, |is_reached| !*is_reached));
     }

@@ -1,4 +1,6 @@
-//! The background tasks for single chunks. Each reports its end to the catalogue once, also after a panic.
+//! The background tasks that download, remove and recheck chunks. Each reports its result to the catalogue exactly
+//! once,
+//! even after a panic.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -44,7 +46,7 @@ pub(crate) async fn download_chunk(shared: Arc<Shared>, target: Target, order: O
     }
 }
 
-/// Moves a hidden chunk out of its place. Then deletes it, or keeps it in quarantine.
+/// Removes a hidden chunk: moves it to the trash and deletes it, or moves it to quarantine.
 pub(crate) async fn remove(shared: Arc<Shared>, targets: Vec<Target>, removal: Removal) {
     let catalogue = &shared.catalogue;
     if has_panicked("removal", run_removal(&shared, &targets, &removal)).await {
@@ -66,7 +68,7 @@ pub(crate) async fn discard(shared: Arc<Shared>, target: Target, task: u64, id: 
     shared.catalogue.removed(id, task);
 }
 
-/// Checks whether chunks that were away are back. Stops early if the hold is closed.
+/// Checks whether unavailable chunks are back. Stops early if the data manager is closed.
 pub(crate) async fn look(shared: Arc<Shared>, targets: Vec<Target>, away: Vec<HiddenCopy>, stop: Cancel) {
     let catalogue = Arc::clone(&shared.catalogue);
     let began = catalogue.now();
@@ -88,6 +90,7 @@ async fn run_download(shared: &Arc<Shared>, target: &Target, order: Order) {
     let task = order.task;
     let progress = Arc::clone(&order.progress);
     let is_local = shared.is_local(&order.wanted.chunk);
+
     let (error, spread) = match stage(shared, target, order) {
         Ok(job) => {
             let Err(error) = fetch_and_publish(&job, target).await else { return };
@@ -98,6 +101,7 @@ async fn run_download(shared: &Arc<Shared>, target: &Target, order: Order) {
         }
         Err(error) => (error, 0),
     };
+
     let mut staged_bytes = Some(progress.done_bytes());
     // If the source refused, or does not have the object, no empty staging directory is left behind.
     let is_barren = error.is_refusal() && staged_bytes == Some(0);
@@ -108,11 +112,12 @@ async fn run_download(shared: &Arc<Shared>, target: &Target, order: Order) {
         }
         staged_bytes = None;
     }
+
     let error = (if is_local { error.of_local_files() } else { error }, spread);
     shared.catalogue.change(|state, effects| state.not_published((id, task), staged_bytes, error, effects));
 }
 
-/// Opens the staging directory. If no source may be asked now, it returns an error without touching the disk.
+/// Opens the staging directory. If all sources of a file are in backoff, returns an error without touching the disk.
 fn stage(shared: &Arc<Shared>, target: &Target, order: Order) -> Result<Arc<Job>> {
     let chunk = &order.wanted.chunk;
     let is_all_staged = order.progress.total_bytes() == Some(order.progress.done_bytes());
@@ -147,9 +152,10 @@ async fn run_removal(shared: &Shared, targets: &[Target], removal: &Removal) {
     let catalogue = &shared.catalogue;
     let Some(home) = targets.get(usize::from(record.dir)) else { return };
     if *why == Hidden::Damaged && read_back(&home.data_dir, record).await.is_ok() {
-        // The right files have been put there in the meantime.
+        // Someone has restored the correct files in the meantime.
         return catalogue.change(|state, effects| state.sound_after_all(*task, record.clone(), effects));
     }
+
     // The next start would treat a copy in another directory as a new chunk. Copies are removed first: while
     // the chunk itself exists, the next start knows that it is to be removed.
     let copies = targets.iter().filter(|target| elsewhere.contains(&target.data_dir.dir));
@@ -159,6 +165,7 @@ async fn run_removal(shared: &Shared, targets: &[Target], removal: &Removal) {
             tracing::warn!(%error, "a copy of a removed chunk remains, and will reappear at the next start");
         }
     }
+
     if let Err(error) = remove_from(shared, home, record, *why, true).await {
         tracing::warn!(%error, "a chunk could not be removed; it stays hidden, and the removal will be retried");
         return catalogue.change(|state, effects| state.not_removed(removal, effects.now));
@@ -177,8 +184,9 @@ async fn in_turn<R>(shared: &Shared, work: impl FnOnce() -> R) -> R {
 
 /// Moves a chunk's directory away, waits until this is durable, and deletes the files unless they are damaged.
 ///
-/// `is_known` says that the catalogue has the chunk in this directory. Its record is then removed even if its
-/// files no longer exist.
+/// `is_indexed` says that the catalogue has the chunk in this directory. Its record is then removed even if its files
+/// no
+/// longer exist.
 async fn remove_from(
     shared: &Shared,
     target: &Target,
@@ -195,11 +203,13 @@ async fn remove_from(
         // the next start would not repeat it.
         blocking(|| target.data_dir.sync_above(record))?;
     }
+
     // This must be in the journal before the id is free again, so that the record of a new publication
     // follows it.
     let (reply, durable) = oneshot::channel();
     drop(target.publisher.send(Work::Gone { record: record.clone(), reply }).await);
     let is_durable = durable.await.unwrap_or(false);
+
     if let Some(aside) = aside
         && is_durable
         && why == Hidden::Unwanted

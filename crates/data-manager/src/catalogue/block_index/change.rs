@@ -9,7 +9,7 @@ use crate::catalogue::block_index::node::{
 };
 use crate::catalogue::chunk_ref::ReadyChunk;
 
-/// A node with fewer slots than this is merged with a neighbour if possible.
+/// A node with fewer slots than this is merged with a sibling if possible.
 const SLOTS_SPARSE: usize = SLOTS_MAX / 4;
 
 /// Two nodes are merged if they have at most this many slots together. The space that is left keeps the new
@@ -30,6 +30,7 @@ pub(super) fn insert(node: &mut Arc<Node>, ready_chunk: Arc<ReadyChunk>) -> Opti
                 chunks.insert(at, slot);
                 return None;
             }
+
             let right = split(chunks, at, slot);
             *longest = longest_of(chunks);
             Some(Orphan::of(Arc::new(Node::Leaf { longest: longest_of(&right), chunks: right })))
@@ -42,6 +43,7 @@ pub(super) fn insert(node: &mut Arc<Node>, ready_chunk: Arc<ReadyChunk>) -> Opti
                 bounds.insert(at, orphan.bounds);
                 return None;
             }
+
             let children = split(children, at, orphan.slot);
             let bounds = Box::new(split(bounds, at, orphan.bounds));
             Some(Orphan::of(Arc::new(Node::Inner { children, bounds })))
@@ -81,6 +83,7 @@ pub(super) fn remove(node: &mut Arc<Node>, first: u64, sequence: u64) -> Option<
             let (slot, its_bounds) = children.get_mut(at).zip(bounds.get_mut(at))?;
             let removed = remove(&mut slot.item, first, sequence)?;
             its_bounds.end = slot.item.end();
+
             let count = slot.item.len();
             if count == 0 {
                 children.remove(at);
@@ -109,7 +112,7 @@ fn merge(children: &mut Slots<Node>, bounds: &mut ArrayVec<Bounds, SLOTS_MAX>, a
     true
 }
 
-/// Appends the slots of the right node, which fit and have the same depth.
+/// Appends the slots of `right` to `left`. They must fit, and both nodes must have the same depth.
 fn absorb(left: &mut Node, right: Node) {
     match (left, right) {
         (Node::Leaf { longest, chunks }, Node::Leaf { longest: right_longest, chunks: right }) => {

@@ -1,4 +1,4 @@
-//! Builds the tree of a block index from many sorted chunks at once.
+//! Bulk-loads the tree of a block index from sorted chunks, bottom-up.
 
 use std::mem;
 use std::sync::Arc;
@@ -30,6 +30,7 @@ pub(super) fn load(
     if !chunks.is_empty() {
         level.push(leaf_of(chunks));
     }
+
     while level.len() > 1 {
         let mut nodes = level.into_iter().peekable();
         level = Vec::new();

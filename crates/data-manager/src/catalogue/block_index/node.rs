@@ -11,7 +11,7 @@ use crate::catalogue::chunk_ref::ReadyChunk;
 /// chunks need only three levels. All levels except the leaves stay in the CPU cache.
 pub(super) const SLOTS_MAX: usize = 64;
 
-/// How often a guessed position is corrected by one before the whole node is searched.
+/// How many linear steps an interpolation search takes from its guess, before the whole node is scanned.
 const STEPS_MAX: usize = 4;
 
 /// A subtree. All leaves of a tree have the same depth.
@@ -19,8 +19,9 @@ const STEPS_MAX: usize = 4;
 pub(super) enum Node {
     /// Chunks, sorted by first block and sequence.
     Leaf {
-        /// The most blocks that a chunk in this leaf has. A backward search for a chunk that contains a block
-        /// stops where no chunk could reach it.
+        /// The length of the longest chunk in this leaf, in blocks. It limits the backward search for a chunk that
+        /// contains a
+        /// block.
         longest: u64,
         chunks: Slots<ReadyChunk>,
     },
@@ -42,10 +43,10 @@ pub(super) struct Slot<T> {
     pub(super) item: Arc<T>,
 }
 
-/// What is known about a child without a visit to it.
+/// The key bounds of a child, which the parent stores so that a search can skip the child.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Bounds {
-    /// With the slot's `first`, a lower bound: no key in the child is smaller, and every key in the previous
+    /// With the slot's `first`, the separator key: no key in the child is smaller, and every key in the previous
     /// child is.
     pub(super) sequence: u64,
     /// The greatest end of all chunks in the child.
@@ -77,9 +78,9 @@ impl Node {
 
     /// Returns the chunk with the highest key of those that contain the block.
     pub(super) fn find(&self, block: u64) -> Option<&Arc<ReadyChunk>> {
-        // The search first goes straight down. If ranges do not overlap, the chunk cannot be anywhere else.
+        // Fast path: descend without backtracking. If ranges do not overlap, the chunk cannot be anywhere else.
         let mut node = self;
-        // It is not known where the root's slots begin.
+        // The block range of the root is unknown.
         let mut span = 0..0;
         loop {
             match node {
@@ -102,7 +103,7 @@ impl Node {
         }
     }
 
-    /// Like [`Node::find`], but uses the highest block of each child.
+    /// The slow path of [`Node::find`] for overlapping ranges. It backtracks, and skips children by their end block.
     fn find_anywhere(&self, block: u64) -> Option<&Arc<ReadyChunk>> {
         match self {
             Node::Leaf { longest, chunks } => find_among(*longest, chunks, count_until(chunks, block), block),
@@ -187,7 +188,7 @@ fn count<T>(items: &[T], test: impl Fn(&T) -> bool) -> usize {
     items.iter().fold(0, |count: usize, item| count.wrapping_add(usize::from(test(item))))
 }
 
-/// Like `count_until`, for slots that probably begin in `span`.
+/// Like `count_until`, but by interpolation search, for slots that probably begin in `span`.
 ///
 /// Neighbouring chunks have similar lengths, so the search begins where the slot would be if all had the same
 /// length. That touches one or two cache lines instead of all. This matters in the leaves, because the leaves
@@ -200,8 +201,7 @@ fn count_near<T>(slots: &[Slot<T>], block: u64, span: &Range<u64>) -> usize {
 #[inline]
 fn guess<T>(slots: &[Slot<T>], block: u64, span: &Range<u64>) -> Option<usize> {
     let width = span.end.checked_sub(span.start)?;
-    // Most nodes are full, so the processor predicts this branch and loads the slot before the real length is
-    // known.
+    // Most nodes are full, so the CPU predicts this branch, and loads the slot before the real length is known.
     let step = match slots.len() {
         SLOTS_MAX => width >> SLOTS_MAX.ilog2(),
         count => width / u64::try_from(count).ok()?.max(1),

@@ -1,4 +1,4 @@
-//! `Overlapping`: walks through the chunks of a block index that overlap a range.
+//! `Overlapping`: an iterator over the chunks of a block index that overlap a range.
 
 use std::ops::Range;
 use std::slice;
@@ -7,12 +7,12 @@ use std::sync::Arc;
 use crate::catalogue::block_index::node::{Node, Slot};
 use crate::catalogue::chunk_ref::ReadyChunk;
 
-/// It borrows the index, so it sees a single state of it.
+/// Iterates in key order. It borrows the index, so it sees a single version of the tree.
 pub(super) struct Overlapping<'a> {
     range: Range<u64>,
-    /// Subtrees to visit, the next one last.
+    /// The stack of subtrees to visit.
     todo: Vec<&'a Node>,
-    /// The chunks of the current leaf that are left, and long enough to reach the range.
+    /// The remaining chunks of the current leaf that may overlap the range.
     leaf: slice::Iter<'a, Slot<ReadyChunk>>,
 }
 

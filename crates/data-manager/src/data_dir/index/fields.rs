@@ -1,10 +1,10 @@
-//! The fields that the snapshot and the journal of the index both have. Pure.
+//! Encodes and decodes the fields that the index's snapshot and journal have in common. Pure.
 
 use crate::data_chunk::BlockRange;
 use crate::file_name::check_file_names;
 use crate::on_disk::record::Record;
 
-/// The longest text. 64 names of 128 bytes and a path of 4,096 bytes fit.
+/// The size limit of an encoded name set. It fits 64 names of 128 bytes and a path of 4,096 bytes.
 pub(crate) const TEXT_BYTES_MAX: usize = 16 << 10;
 pub(super) const PATH_BYTES_MAX: usize = 4096;
 
@@ -18,7 +18,7 @@ pub(crate) struct NameSet<'a> {
 /// Parses the result of [`joined_text`]. Names and path become parts of paths on disk, so the same rules
 /// apply as for a descriptor.
 ///
-/// `valid_names` were checked before. A million chunks may have the same names.
+/// Names equal to `valid_names` skip validation, because a million chunks may have the same names.
 pub(crate) fn read_text<'a>(text: &'a [u8], valid_names: Option<&str>) -> Option<NameSet<'a>> {
     if text.len() > TEXT_BYTES_MAX {
         return None;
@@ -72,7 +72,8 @@ impl Fields<'_> {
     }
 }
 
-/// Returns the names. If the chunk is in another program's layout, a zero byte and its path follow.
+/// Encodes a name set: the file names, followed by a zero byte and the path if the chunk is in another program's
+/// layout.
 pub(crate) fn joined_text(record: &Record) -> String {
     match &record.foreign_path {
         None => record.names.to_string(),

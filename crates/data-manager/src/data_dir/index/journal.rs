@@ -1,6 +1,6 @@
-//! The catalogue's journal: the changes since the snapshot, one record after the other.
+//! The format of the index's journal: the changes since the snapshot, as a sequence of checksummed records.
 //!
-//! A record only says which directory to check. What is in the directory decides.
+//! A record only says which directory to check. The directory is the source of truth.
 
 use crate::data_chunk::ChunkId;
 use crate::data_dir::index::fields::{
@@ -10,7 +10,7 @@ use crate::on_disk::record::{Hidden, Record};
 
 const MAGIC: [u8; 8] = *b"LHJNL\0\0\x01";
 const HEADER_BYTES: usize = 24;
-/// The longest text, plus more than the numbers in front of it take.
+/// The size limit of a record: the longest name set, plus an upper bound for the fixed-width fields.
 const RECORD_BYTES_MAX: usize = TEXT_BYTES_MAX + 128;
 
 const PUBLISHING: u8 = 1;
@@ -26,11 +26,9 @@ const HIDING: [(Hidden, u8); 3] =
 /// One record of the journal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum JournalEntry {
-    /// Written before the rename that publishes the chunk. It is a promise, which is void if the directory
-    /// does not exist.
+    /// Announces a chunk, before the rename that publishes it. The record is void if the directory does not exist.
     Publishing(Record),
-    /// Written when the chunk is hidden, before its directory is moved. After a crash, the next start
-    /// continues from here.
+    /// Written when the chunk is hidden, before its directory is moved. After a crash, startup completes the move.
     Hiding(Hidden, ChunkId),
     /// Written after the chunk's directory was moved away.
     Gone(ChunkId),
@@ -66,6 +64,7 @@ pub(crate) fn journal_record(generation: u64, entry: &JournalEntry) -> Vec<u8> {
             record.extend_from_slice(id);
         }
     }
+
     let len = narrow(record.len() - 4).to_le_bytes();
     record.splice(..4, len);
     let sum = journal_sum(generation, &record);
@@ -80,11 +79,11 @@ pub(crate) fn journal_generation(file: &[u8]) -> Option<u64> {
     (*header == *journal_header(generation)).then_some(generation)
 }
 
-/// Returns the records of a journal up to the first that is incomplete, damaged or of another generation. The
-/// data directory of their chunks is not in the journal, so it is 0.
+/// Returns the records of a journal up to the first that is incomplete, corrupt or of another generation. The journal
+/// does not store the data directory, so `Record::dir` is 0.
 ///
-/// Also returns how many bytes they and the header take. Cut the file to this length before appending. If the
-/// length is 0, the file needs a new header too.
+/// Also returns the length of the valid prefix, including the header. Truncate the file to this length before
+/// appending. If the length is 0, the file needs a new header too.
 pub(crate) fn decode_journal(file: &[u8], generation: u64) -> (Vec<JournalEntry>, usize) {
     let mut entries = Vec::new();
     if journal_generation(file) != Some(generation) {
@@ -98,7 +97,8 @@ pub(crate) fn decode_journal(file: &[u8], generation: u64) -> (Vec<JournalEntry>
     (entries, valid_len)
 }
 
-/// Returns how many records a journal may have begun with. They come in pairs: a chunk, and why it is hidden.
+/// Returns the maximum number of records that can belong to the journal's preamble. A new journal starts with a
+/// `Publishing` and a `Hiding` record for each hidden chunk.
 pub(crate) fn begun_len(entries: &[JournalEntry]) -> usize {
     let is_pair = |pair: &&[JournalEntry]| matches!(pair, [JournalEntry::Publishing(entry), JournalEntry::Hiding(_, id)] if entry.id == *id);
     entries.chunks(2).take_while(is_pair).count() * 2
@@ -113,6 +113,7 @@ fn read_record(bytes: &[u8], generation: u64) -> Option<(JournalEntry, usize)> {
     if rest.first_chunk() != Some(&journal_sum(generation, summed)) {
         return None;
     }
+
     let (kind, payload) = summed.get(4..)?.split_first()?;
     let entry = match *kind {
         PUBLISHING => JournalEntry::Publishing(read_publishing(payload)?),

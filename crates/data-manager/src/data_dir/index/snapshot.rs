@@ -1,5 +1,6 @@
-//! The catalogue's snapshot: all published chunks in one compact file, so that a start need not scan the
-//! directories.
+//! The format of the index's snapshot: all published chunks in one compact file. It has a header, tables (datasets,
+//! name
+//! sets and page checksums), and pages of fixed-width records.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,13 +21,13 @@ const PAGE_RECORDS: usize = 16_384;
 /// The largest number that fits into six bytes.
 const SIX_BYTES_MAX: u64 = (1 << 48) - 1;
 
-/// Takes the pieces of a snapshot, each with its position in the file.
+/// Writes bytes at an offset of the snapshot file.
 type Write<'a> = &'a mut dyn FnMut(&[u8], u64) -> io::Result<()>;
 
 /// Writes a snapshot with the chunks that `push_all` adds.
 ///
-/// For chunks of another program the tables may take more memory than all chunks, so the file is written in
-/// pieces. `push_all` is called twice, because the records begin where the tables end.
+/// The file is streamed, because the paths of foreign chunks can make the tables larger than all chunks in memory.
+/// `push_all` is called twice: the first pass measures the tables, since the records begin where the tables end.
 ///
 /// Each snapshot must have a higher generation than the previous one.
 pub(crate) fn write_snapshot(
@@ -48,6 +49,7 @@ pub(crate) fn write_snapshot(
     push_all(&mut writer)?;
     writer.write_names()?;
     writer.write_page()?;
+
     let mut sums = writer.page_sums;
     sums.resize(usize::try_from(records_at - sums_at).unwrap_or_default(), 0);
     let mut datasets = Vec::new();
@@ -85,12 +87,14 @@ pub(crate) struct SnapshotWriter<'a> {
     /// `None` while the tables are only measured.
     write: Option<Write<'a>>,
     datasets: Vec<(DatasetId, u64)>,
-    /// The sets that several chunks may share, with their numbers. A set with a path belongs to a single
-    /// chunk and is not here.
+    /// The name sets that several chunks may share, with their numbers. A set with a path belongs to a single chunk,
+    /// and is
+    /// not included.
     name_sets: HashMap<Arc<str>, u32>,
     name_set_count: u32,
-    /// The sets in the order of their numbers, each after its length. Those that are written already are only
-    /// in `names_sum`, and the others begin at `names_at`.
+    /// The buffered name sets, each prefixed by its length, to be written at offset `names_at`. `names_sum` is the
+    /// checksum
+    /// of those already written.
     names: Vec<u8>,
     names_at: u64,
     names_sum: crc32fast::Hasher,
@@ -101,15 +105,16 @@ pub(crate) struct SnapshotWriter<'a> {
 }
 
 impl SnapshotWriter<'_> {
-    /// Adds a chunk. Chunks must be sorted by dataset id, first block and sequence. A chunk that is out of
-    /// order is treated as damaged when the snapshot is read. Of its size and its sequence, at most 2^48 - 1
-    /// is stored.
+    /// Adds a chunk. Chunks must be sorted by dataset id, first block and sequence: a reader treats a chunk that is
+    /// out of
+    /// order as corrupt. Size and sequence are capped at 2^48 - 1.
     pub(crate) fn push(&mut self, record: &Record) -> io::Result<()> {
         let name_set = self.name_set(record);
         match self.datasets.last_mut() {
             Some((dataset_id, count)) if *dataset_id == record.dataset_id => *count += 1,
             _ => self.datasets.push((record.dataset_id, 1)),
         }
+
         let blocks = record.block_range.end.saturating_sub(record.block_range.start);
         self.page.extend_from_slice(&record.id);
         self.page.extend_from_slice(&record.block_range.start.to_le_bytes());
@@ -119,6 +124,7 @@ impl SnapshotWriter<'_> {
             self.page.extend_from_slice(&six);
         }
         self.page.extend_from_slice(&name_set.to_le_bytes());
+
         if self.names.len() >= PAGE_RECORDS * RECORD_BYTES {
             self.write_names()?;
         }
@@ -188,6 +194,7 @@ impl<'a> IndexSnapshot<'a> {
         if crc32fast::hash(summed).to_le_bytes() != *sum {
             return Err("its header is corrupt".to_string());
         }
+
         let header = Header::read(&mut fields)
             .ok_or("its header has sizes that exceed this machine's address space")?;
         let too_short = "its tables are truncated";
@@ -196,17 +203,18 @@ impl<'a> IndexSnapshot<'a> {
         if crc32fast::hash(tables) != header.tables_sum {
             return Err("its tables are corrupt".to_string());
         }
+
         if body.len().div_ceil(RECORD_BYTES) > header.count {
             return Err("it continues after its last record".to_string());
         }
         header.read_tables(tables, body).ok_or_else(|| "its tables do not fit its header".to_string())
     }
 
-    /// Passes on the records, sorted by dataset id, first block and sequence. In place of damaged records it
-    /// passes the range of their numbers. Their chunks are not listed, so the directories must be scanned for
-    /// them.
+    /// Calls `visit` with each record, sorted by dataset id, first block and sequence. For corrupt records it passes
+    /// the
+    /// range of their positions instead. The directories must then be scanned for the lost chunks.
     ///
-    /// The data directory `dir` is not in the file.
+    /// `dir` is the position of the data directory, which the file does not store.
     pub(crate) fn for_each(&self, dir: u16, mut take: impl FnMut(Result<&Record, Range<usize>>)) {
         let mut datasets = self.datasets.iter().flat_map(|(id, records)| iter::repeat_n(*id, *records));
         let mut last = None;
@@ -225,7 +233,7 @@ impl<'a> IndexSnapshot<'a> {
         }
     }
 
-    /// Returns a record, or `None` if it is damaged or does not follow the last one.
+    /// Decodes a record. Returns `None` if it is corrupt, or does not sort after `last`.
     fn record(
         &self,
         bytes: &[u8; RECORD_BYTES],

@@ -1,20 +1,19 @@
-//! `ConcurrencyLimit`: how many requests may receive bytes at once. It adjusts the limit to the rate at which
-//! bytes arrive. Pure.
+//! `ConcurrencyLimit`: an adaptive limit on the requests that receive bytes at once. It is tuned by hill climbing on
+//! the
+//! measured throughput. Pure.
 
 use std::time::Duration;
 
-/// The first limit, and the lowest that is tried. It is enough for a fast link, and low enough for a slow
-/// disk.
+/// The initial limit, and the lowest that is tried. It is enough for a fast link, and low enough for a slow disk.
 const FIRST: u32 = 8;
 
 /// The shortest time over which the rate is measured.
 const STEP: Duration = Duration::from_millis(100);
 
-/// The first requests become faster during this time, whatever the limit is.
+/// The first requests speed up during this time whatever the limit is, so no increase is tried yet.
 const WARM: Duration = Duration::from_millis(250);
 
-/// After a longer pause between bytes the measurement starts over, because nothing was requested or nothing
-/// was answered.
+/// A longer gap between bytes restarts the measurement, because there were no requests or no responses.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// A higher limit is kept if it raises the rate by at least this much, in percent.
@@ -23,21 +22,21 @@ const WORTH_PERCENT: u64 = 8;
 /// A lower limit is kept if it has at least this much of the previous rate, in percent.
 const KEPT_PERCENT: u64 = 95;
 
-/// In each step, the best rate decreases by one part in this many.
+/// In each step, the best rate decays by this fraction (1/n).
 const BEST_DECAY_DIVISOR: u64 = 16;
 
-/// After a limit was found high enough, this is the time until a higher one is tried again.
+/// After a limit was found high enough, the time until a higher one is tried again.
 const CALM: Duration = Duration::from_secs(3);
 
-/// After a lower limit was found too low, this is the time until one is tried again. It doubles each time.
+/// After a lower limit was found too low, the time until a decrease is tried again. It doubles each time.
 const DOWN_CALM_MIN: Duration = Duration::from_secs(2);
 const DOWN_CALM_MAX: Duration = Duration::from_secs(32);
 
 /// The number of requests that may receive bytes at once. It is found by trial.
 ///
-/// The limit is first raised by half, and then doubled as long as the rate rises. It is halved if half as
-/// many requests are as fast. Both are tried again from time to time, because links change. The aim is a full
-/// link with as few requests as possible, so that urgent ones need not share it with many others.
+/// The limit is first raised by half, and then doubled as long as the rate rises. It is halved if half as many requests
+/// achieve the same rate. Both are retried periodically, because links change. The aim is to saturate the link with as
+/// few requests as possible, so that urgent ones need not share it with many others.
 #[derive(Debug, Default)]
 pub(crate) struct ConcurrencyLimit {
     limit: u32,
@@ -90,8 +89,9 @@ impl ConcurrencyLimit {
         self.limit
     }
 
-    /// Returns the best recent rate in bytes per second. This is what the link can do, even if there are few
-    /// requests now. Returns `None` if too few bytes have arrived to know.
+    /// Returns the best recent rate in bytes per second, which estimates the link's capacity even if there are few
+    /// requests
+    /// now. Returns `None` before the first measurement.
     pub(crate) fn best_rate(&self) -> Option<u64> {
         (self.best > 0).then_some(self.best)
     }
@@ -101,8 +101,8 @@ impl ConcurrencyLimit {
             return;
         }
         self.limit_max = limit_max.max(1);
-        // If a smaller maximum has cut the limit, it returns to the first limit, because no lower one is
-        // tried.
+        // If a smaller maximum had cut the limit below `INITIAL_LIMIT`, it is restored, because no lower limit is
+        // ever tried.
         self.limit = self.limit.max(FIRST).min(self.limit_max);
         // The trial compares with a limit under the old maximum.
         self.trial = None;
@@ -118,8 +118,7 @@ impl ConcurrencyLimit {
         self.step.ended += 1;
     }
 
-    /// Records bytes that arrived while `moving` requests were receiving. Returns whether the limit has
-    /// changed.
+    /// Records bytes that arrived while `receiving` requests were active. Returns whether the limit has changed.
     pub(crate) fn on_bytes(&mut self, now: Duration, bytes: u64, moving: u32) -> bool {
         let elapsed =
             self.step.since.map(|since| now.saturating_sub(since)).filter(|elapsed| *elapsed < PAUSE);
@@ -131,16 +130,19 @@ impl ConcurrencyLimit {
             self.step = Step { since: Some(now), was_full: self.step.was_full, ..Step::default() };
             return false;
         };
+
         self.step.bytes += bytes;
         if elapsed < STEP {
             return false;
         }
+
         let elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX).max(1);
         let rate = self.step.bytes.saturating_mul(1_000) / elapsed_ms;
         let step = std::mem::replace(&mut self.step, Step { since: Some(now), ..Step::default() });
         self.recent.rotate_right(1);
         self.recent[0] = rate;
         self.best = rate.max(self.best / BEST_DECAY_DIVISOR * (BEST_DECAY_DIVISOR - 1));
+
         let before = self.limit;
         match self.trial {
             Some(trial) => self.judge(now, trial, rate, (&step, moving)),
@@ -149,7 +151,7 @@ impl ConcurrencyLimit {
         self.limit != before
     }
 
-    /// Keeps the new limit, or returns to the previous one.
+    /// Evaluates a trial: keeps the new limit, or reverts to the previous one.
     fn judge(&mut self, now: Duration, trial: Trial, rate: u64, (step, moving): (&Step, u32)) {
         let is_up = trial.from < self.limit;
         if !trial.is_settled {
@@ -164,6 +166,7 @@ impl ConcurrencyLimit {
             }
             return;
         }
+
         self.trial = None;
         if is_up && rate >= percent(trial.rate_before, 100 + WORTH_PERCENT) {
             self.try_another(now, rate, step, self.limit);
@@ -182,15 +185,16 @@ impl ConcurrencyLimit {
         }
     }
 
-    /// Tries another limit if it is time. Nothing can be learned while no request waits.
+    /// Starts a trial of another limit, if one is due. Nothing can be learned while no request waits.
     ///
-    /// A higher limit has `more` requests: as many again if the last increase has helped, otherwise half as
-    /// many. That is enough to see whether it helps. If not, urgent requests have shared the link with only a
-    /// few others.
+    /// An increase adds `increase` requests: the current limit if the last increase helped, otherwise half of it.
+    /// That is
+    /// enough to measure a gain. If there is none, urgent requests have shared the link with only a few more.
     fn try_another(&mut self, now: Duration, rate: u64, step: &Step, more: u32) {
         if !step.was_full {
             return;
         }
+
         let limit = if now >= self.calm_until && self.limit < self.limit_max {
             self.limit.saturating_add(more.max(1)).min(self.limit_max)
         } else if now >= self.down_calm_until {
@@ -198,6 +202,7 @@ impl ConcurrencyLimit {
         } else {
             self.limit
         };
+
         if limit != self.limit {
             let best = self.recent.iter().copied().max().unwrap_or(rate);
             let rate_before = if limit > self.limit { best } else { rate };

@@ -1,5 +1,6 @@
-//! `Health`: how well a source responds. A source rests after repeated failures, and a single request then
-//! checks whether it is back.
+//! `Health`: the circuit breaker and the latency statistics of one source. After repeated failures the breaker opens,
+//! and
+//! the source gets no requests during a backoff. A single probe request then checks whether it has recovered.
 
 use std::time::Duration;
 
@@ -9,14 +10,14 @@ use crate::download::scheduler::source_stats::{LONG_BYTES_MIN, SourceStats};
 use crate::download::scheduler::times::{COUNT_MIN, Times};
 use crate::download_error::{DownloadError, DownloadErrorKind};
 
-/// A source rests after this many failures in a row.
+/// The circuit breaker opens after this many consecutive failures.
 const FAILURES_TO_OPEN: u32 = 8;
-/// The first rest. It doubles with each rest after which the source still fails.
+/// The limit of the first backoff, before jitter. It doubles with each backoff after which the source still fails.
 const REST_MIN: Duration = Duration::from_millis(500);
 const REST_MAX: Duration = Duration::from_mins(1);
 /// If the probe has no result after this time, another one is sent. The first may have been cancelled.
 const PROBE_MAX: Duration = Duration::from_secs(30);
-/// While a probe is open, other requests ask again after this time. Most probes are answered within a second.
+/// While a probe is open, other requests check again after this time. Most probes get a response within a second.
 const PROBE_LOOK: Duration = Duration::from_secs(1);
 /// Shorter bodies say little about the transfer rate.
 const BODY_BYTES_MIN: u64 = 64 << 10;
@@ -26,11 +27,11 @@ const BODIES_MIN: u16 = 8;
 /// Whether a request to a source may start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// It may start.
+    /// The request may start.
     Yes,
-    /// It may start, but no other may. Its result decides about the others.
+    /// The request may start as the only one. Its result closes or reopens the circuit breaker.
     Probe,
-    /// It may not start before this time, on the clock that `now` was read from.
+    /// The request may not start before this time, on the clock that `now` was read from.
     NotBefore(Duration),
 }
 
@@ -61,7 +62,7 @@ enum State {
     Open {
         until: Duration,
     },
-    /// One request is open, to check whether the source is back.
+    /// Half-open: one request checks whether the source has recovered.
     Probing {
         until: Duration,
     },
@@ -84,15 +85,14 @@ impl Health {
         }
     }
 
-    /// Records a response; `first_byte` is the time from the request to its first byte. One response is
-    /// enough to trust the source again.
+    /// Records a response with its time to first byte. One response closes the circuit breaker.
     pub(crate) fn on_success(&mut self, first_byte: Duration) {
         self.success_count += 1;
         self.first_bytes.add(first_byte);
         self.close();
     }
 
-    /// Records a failure. `random` is any number; it spreads the rests of many workers.
+    /// Records a failure. `random` is the jitter, which spreads the backoffs of many workers.
     pub(crate) fn on_failure(&mut self, now: Duration, error: &DownloadError, random: u64) {
         self.failure_count += 1;
         self.last_error = Some(error.message.clone());
@@ -109,18 +109,17 @@ impl Health {
         }
     }
 
-    /// Records a failure that says nothing new about the source, because it answered others in the meantime,
-    /// or because this object has failed before. The failure is counted, but the source does not rest because
-    /// of it.
+    /// Records a failure that does not count towards opening the circuit breaker, because the source responded to other
+    /// requests in the meantime, or because this object has failed before.
     pub(crate) fn on_known_failure(&mut self, now: Duration, error: &DownloadError) {
         self.failure_count += 1;
         self.last_error = Some(error.message.clone());
         self.on_cancelled(now);
     }
 
-    /// Records that a request was not answered in time. The object may be the reason, so the source does not
-    /// rest. But after several such requests in a row, other sources are preferred for as long as a rest
-    /// would take.
+    /// Records a timeout. The object may be the cause, so the circuit breaker stays closed. But after several
+    /// consecutive
+    /// timeouts, mirrors are preferred for as long as a backoff would take.
     pub(crate) fn on_silence(&mut self, now: Duration, error: &DownloadError, random: u64) {
         self.on_known_failure(now, error);
         self.silences_in_row += 1;
@@ -131,7 +130,7 @@ impl Health {
         }
     }
 
-    /// Returns whether other sources should be asked instead, if there are any.
+    /// Returns whether mirrors should be preferred to this source.
     pub(crate) fn is_shunned(&self, now: Duration) -> bool {
         self.shunned_until > now || self.rests_until().is_some_and(|until| until > now)
     }
@@ -143,7 +142,7 @@ impl Health {
         }
     }
 
-    /// Returns the time until which the source rests, if it does.
+    /// Returns when the source's backoff ends, unless the circuit breaker is closed.
     pub(crate) fn rests_until(&self) -> Option<Duration> {
         match self.state {
             State::Closed => None,
@@ -152,18 +151,17 @@ impl Health {
         }
     }
 
-    /// Returns the time within which 95 of 100 requests received their first byte, or `None` if too few are
-    /// known.
+    /// Returns the 95th percentile of the time to first byte, or `None` if there are too few samples.
     pub(crate) fn first_byte_p95(&self) -> Option<Duration> {
         self.first_bytes.percentile(95, COUNT_MIN)
     }
 
-    /// Like `first_byte_p95`, but a single request is enough.
+    /// Like `first_byte_p95`, but a single sample is enough.
     pub(crate) fn first_byte_usual(&self) -> Option<Duration> {
         self.first_bytes.percentile(95, 1)
     }
 
-    /// Returns the median times of its responses. A single response is enough.
+    /// Returns the source's median latencies. A single sample is enough.
     pub(crate) fn usual(&self) -> SourceStats {
         SourceStats {
             wait: self.first_bytes.percentile(50, 1),
@@ -183,7 +181,7 @@ impl Health {
         }
     }
 
-    /// Returns the median transfer rate of its bodies in bytes per second, or `None` if too few are known.
+    /// Returns the median transfer rate in bytes per second, or `None` if there are too few samples.
     pub(crate) fn body_rate(&self) -> Option<u64> {
         let per_mib_ms = self.bodies.percentile(50, BODIES_MIN)?.as_millis().max(1);
         u64::try_from((1_000 << 20) / per_mib_ms).ok()
@@ -200,8 +198,9 @@ impl Health {
     fn rest_if_due(&mut self, now: Duration, asked: Duration, random: u64) {
         match self.state {
             State::Closed if self.failures_in_row < FAILURES_TO_OPEN => {}
-            // Requests that were open when the rest began end one by one. Their failures are nothing new, but
-            // they may ask for a longer wait.
+            // Requests that were in flight when the breaker opened fail one by one. They extend the backoff only by
+            // their
+            // `Retry-After`.
             State::Open { until } => {
                 self.state = State::Open { until: until.max(now.saturating_add(asked)) };
             }

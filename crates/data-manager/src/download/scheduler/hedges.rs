@@ -1,19 +1,19 @@
-//! `Hedges`: the budget of second requests, which are sent next to silent ones. Pure.
+//! `Hedges`: the byte budget for hedged requests, which duplicate a stalled request to cut tail latency. Pure.
 
-/// How much hedges may request, in percent of all bytes that have arrived.
+/// The budget for hedges, in percent of all bytes received.
 const HEDGE_PERCENT: u64 = 3;
 
-/// How much they may request in addition, so that there can be hedges before much has arrived. This is the
-/// length of a long run.
+/// An overdraft on the budget, which allows hedges before much has been received. It is the length of a long run.
 const LENT_BYTES: u64 = 16 << 20;
 
 /// The hedges so far, and what they have cost.
 #[derive(Debug, Default)]
 pub(super) struct Hedges {
-    /// Open hedges to the same source as the silent request.
+    /// Open hedges to the same source as the stalled request.
     open_same: u32,
-    /// The bytes that all hedges have requested. A hedge to another source does not count if it replaced the
-    /// silent request, which has brought nothing.
+    /// The bytes that all hedges have requested. A hedge to another source is refunded if it replaces the stalled
+    /// request,
+    /// because no bytes were then fetched twice.
     asked_bytes: u64,
 }
 
@@ -21,13 +21,14 @@ pub(super) struct Hedges {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Hedge {
     pub(super) bytes: u64,
-    /// Whether it goes to the same source as the silent request.
+    /// Whether the hedge goes to the same source as the stalled request.
     pub(super) is_same: bool,
 }
 
 impl Hedges {
-    /// Returns whether the budget allows one more hedge, given all bytes that have arrived. To the same
-    /// source, only one hedge at a time may use the additional bytes.
+    /// Returns whether the budget allows one more hedge, given all bytes received. Of the hedges to the same source,
+    /// only
+    /// one at a time may use the overdraft.
     pub(super) fn may_open(&self, hedge: Hedge, fetched_bytes: u64) -> bool {
         let paid_bytes = fetched_bytes.saturating_mul(HEDGE_PERCENT) / 100;
         let asked_bytes = self.asked_bytes.saturating_add(hedge.bytes);
@@ -45,7 +46,7 @@ impl Hedges {
         self.asked_bytes = self.asked_bytes.saturating_add(hedge.bytes);
     }
 
-    /// Records that a hedge has replaced the silent request.
+    /// Records that a hedge has replaced the stalled request.
     pub(super) fn took_over(&mut self, hedge: Hedge) {
         self.close(hedge);
         if !hedge.is_same {
@@ -53,7 +54,7 @@ impl Hedges {
         }
     }
 
-    /// Records that a hedge is no longer open as a hedge.
+    /// Records that a hedge has ended, or has become a regular request.
     pub(super) fn close(&mut self, hedge: Hedge) {
         self.open_same -= u32::from(hedge.is_same);
     }

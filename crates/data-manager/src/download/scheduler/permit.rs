@@ -1,4 +1,4 @@
-//! The calls with which a request reports its progress through its `RequestPermit`.
+//! The methods of `RequestPermit`, with which a request reports its progress to the scheduler.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,8 +9,7 @@ use crate::download::scheduler::source_stats::FULL_LOAD;
 use crate::download_error::{DownloadError, DownloadErrorKind};
 
 impl RequestPermit {
-    /// Records that the request waits unusually long for its next byte. Other requests may start in the
-    /// meantime.
+    /// Records that the request has stalled. It no longer counts against the concurrency limit, so others may start.
     pub(crate) fn overdue(&mut self) {
         if std::mem::take(&mut self.is_counted) {
             let now = self.scheduler.clock.monotonic();
@@ -28,9 +27,9 @@ impl RequestPermit {
         }
     }
 
-    /// Waits until the silent request must give way, because too many requests are open and others wait.
+    /// Makes the overdue request preemptible, and waits until it is preempted, because others wait for its connection.
     pub(crate) async fn give_way(&mut self) {
-        // A notification that came too late last time must not count now.
+        // Discards a late notification from an earlier call.
         self.asked_to_leave = Arc::default();
         {
             let mut inner = self.scheduler.lock();
@@ -67,11 +66,11 @@ impl RequestPermit {
             inner.source(&self.source, now).overdue.remove(&(self.started, self.number));
         }
         inner.forget_silent(self.number);
-        // Another request may have to give way instead.
+        // Another request may have to be preempted instead.
         self.scheduler.grant(inner);
     }
 
-    /// Records that this hedge has replaced the silent request.
+    /// Records that this hedge has replaced the stalled request.
     pub(crate) fn takes_over(&mut self) {
         if let Some(hedge) = self.hedge.take() {
             self.scheduler.lock().hedges.took_over(hedge);
@@ -83,13 +82,13 @@ impl RequestPermit {
         let now = self.scheduler.clock.monotonic();
         let mut inner = self.scheduler.lock();
         inner.fetched_bytes += bytes;
-        // Long bodies may fill the limit for minutes without any request for a permit, so waiting requests
-        // are noticed here.
+        // Long bodies may saturate the limit for minutes without any new call for a permit, so saturation is detected
+        // here.
         if inner.is_limit_short() {
             inner.concurrency.is_short();
         }
-        // The load is rounded down to whole requests, because the last one may exceed the limit by a fraction.
-        // If that counted, the limit would never judge a new limit.
+        // The load is rounded down to whole requests, because the last one may exceed the limit by a fraction. If that
+        // counted, the trial of a new limit would never settle.
         let moving = inner.load / FULL_LOAD;
         if inner.concurrency.on_bytes(now, bytes, moving) {
             self.scheduler.grant(inner);
@@ -102,13 +101,16 @@ impl RequestPermit {
         self.scheduler.lock().source(&self.source, now).health.on_body(bytes, self.first_byte, waited);
     }
 
-    /// Counts a failure of the request against the source, if the source is responsible for it. `is_first`
-    /// says whether this is the first failure of its object. A source must not rest because of one object that
-    /// always fails, or because of a failure while it answers other requests.
+    /// Counts a failure against the source, if the source is responsible for it. `is_first` says whether this is the
+    /// first
+    /// failure of the object. The circuit breaker must not open because of one object that always fails, or because
+    /// of a
+    /// failure while the source responds to other requests.
     pub(crate) fn failed(&mut self, error: &DownloadError, is_first: bool, random: u64) {
         if !matches!(error.kind, DownloadErrorKind::Source(_) | DownloadErrorKind::TooSlow) {
             return;
         }
+
         self.is_reported = true;
         let now = self.scheduler.clock.monotonic();
         let mut inner = self.scheduler.lock();
@@ -139,6 +141,7 @@ impl Drop for RequestPermit {
             inner.hedges.close(hedge);
         }
         inner.forget_silent(self.number);
+
         let state = inner.source(&self.source, now);
         state.open -= 1;
         state.answered -= usize::from(self.is_answered);

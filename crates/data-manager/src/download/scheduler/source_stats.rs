@@ -1,40 +1,40 @@
-//! `SourceStats`: the usual times of a source, and how much a request to it should bring. Pure.
+//! `SourceStats`: the median latency and throughput of a source, and the request length derived from them. Pure.
 
 use std::time::Duration;
 
-/// The load of a request that receives bytes all the time. A request that mostly waits for its first byte
-/// counts as a part of this, but at least as an eighth.
+/// The load of a request that receives bytes all the time. A request that mostly waits for its first byte has a
+/// proportionally smaller load, but at least an eighth.
 pub(crate) const FULL_LOAD: u32 = 1_024;
 
 const LOAD_MIN: u32 = FULL_LOAD / 8;
 
-/// A request to a distant source brings as much of a longer file as arrives in this time. More urgent
-/// requests then wait no longer than this for its connection.
+/// The target duration of a request to a distant source. More urgent requests then wait no longer than this for its
+/// connection.
 const RUN_TIME_MS: u64 = 250;
 
 const RUN_BYTES_MIN: u64 = 1 << 20;
 
-/// The longest run without a long wait for the first byte. It is used while nothing is known, and for near
-/// sources. Shorter requests to those would gain nothing, and a kill of the process would interrupt more of
-/// them.
+/// The request length for nearby and unknown sources, and the limit for others unless their time to first byte is long.
+/// Shorter requests to nearby sources would gain nothing, and a crash would interrupt more of them.
 const RUN_BYTES_MAX: u64 = 16 << 20;
 
-/// A source is distant if its long responses take at least this long until the first byte.
+/// A source is distant if the time to first byte of its long responses is at least this.
 const FAR: Duration = Duration::from_millis(10);
 
-/// A request brings this many times as much as would arrive during the wait for its first byte, so that the
-/// wait is a small part of its time. Only the wait that the server causes counts, because some servers read
-/// the whole object before they send a part of it. Up to `WAY_MS` of it may be due to the network, which
-/// costs nothing while other requests receive bytes.
+/// To amortize the time to first byte, a request's transfer should take this many times as long. Only the server's part
+/// of that latency counts: some servers read the whole object before they send a range of it.
 const RUN_WAITS: u64 = 10;
 
+/// The part of the time to first byte that is attributed to the network. It costs nothing while other requests receive
+/// bytes.
 const WAY_MS: u64 = 50;
 
-/// If connections would otherwise be idle, requests are shorter, but bring at least this many times what
-/// arrives during the whole wait.
+/// If connections would otherwise be idle, requests are shorter, but their transfer still takes this many times the
+/// whole
+/// time to first byte.
 const RUN_WAITS_IDLE: u64 = 2;
 
-/// A request for at least this many bytes is a long one. It may wait much longer for its first byte than
+/// A request for at least this many bytes counts as long. Its time to first byte may be much higher than that of
 /// others.
 pub(crate) const LONG_BYTES_MIN: u64 = 1 << 20;
 
@@ -62,8 +62,8 @@ impl SourceStats {
         u64::try_from(wait.min(Duration::from_hours(24)).as_millis()).ok()
     }
 
-    /// Returns how many of the next `rest` bytes of a file a request should bring, if `idle` connections
-    /// could share them.
+    /// Returns how many of the next `rest` bytes of a file one request should fetch, if `idle` connections could
+    /// share them.
     pub(crate) fn run_bytes(&self, rest: u64, idle: u32) -> u64 {
         let wait_ms = self.wait_ms(rest).unwrap_or(0);
         let in_time = |ms: u64| self.bytes_in(ms).unwrap_or(RUN_BYTES_MAX);
@@ -77,11 +77,13 @@ impl SourceStats {
         if rest.saturating_sub(bytes) < least { rest } else { bytes }
     }
 
-    /// Returns the part of its time in which a request for up to `bytes` receives them.
+    /// Returns the load of a request for up to `bytes`: the fraction of its duration in which it receives bytes,
+    /// scaled to
+    /// `FULL_LOAD`.
     ///
-    /// If this is unknown, as for a source that has only sent short bodies, the result is the full load.
-    /// Otherwise too many requests would be open at once, and those that are never answered would wait for
-    /// each other to give way.
+    /// If this is unknown, as for a source that has only sent short bodies, the result is the full load. Otherwise
+    /// too many
+    /// requests would be open at once, and those that never get a response would have to be preempted one by one.
     pub(crate) fn load(&self, bytes: u64) -> u32 {
         let wait_bytes = self.wait_ms(bytes).and_then(|wait_ms| self.bytes_in(wait_ms)).unwrap_or(0);
         let all = u128::from(bytes.max(1)) + u128::from(wait_bytes);

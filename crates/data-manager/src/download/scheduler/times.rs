@@ -1,20 +1,21 @@
-//! `Times`: a histogram of recent times, from which percentiles are read. Pure.
+//! `LatencyHistogram`: a decaying histogram of recent durations, for percentiles. Pure.
 
 use std::time::Duration;
 
-/// A histogram of times from 1 ms to about a minute.
+/// A histogram with logarithmic buckets, from 1 ms to about a minute.
 #[derive(Debug, Default)]
 pub(super) struct Times {
-    /// Each octave has four steps.
+    /// Four buckets for each power of two.
     counts: [[u16; 4]; STEPS / 4],
     total: u16,
 }
 
 const STEPS: usize = 64;
 
-/// When this many times are counted, all counts are halved, so that recent times weigh more.
+/// At this number of samples, all counts are halved, so that recent samples weigh more.
 const COUNT_MAX: u16 = 512;
 
+/// The number of samples needed for a reliable 95th percentile.
 pub(super) const COUNT_MIN: u16 = 20;
 
 impl Times {
@@ -43,7 +44,7 @@ impl Times {
     }
 }
 
-/// From 4 ms on each octave has four steps. Shorter times use only the first step of their octave.
+/// Returns the bucket of a duration. Below 4 ms, only the first bucket of each power of two is used.
 fn step_of(time: Duration) -> usize {
     let ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX).max(1);
     let octave = ms.ilog2();
