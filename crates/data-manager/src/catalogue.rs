@@ -90,10 +90,12 @@ impl DataCatalogue {
     /// Builds the catalogue from what startup found. `locations` must be those of the ready chunks in `found`, and must
     /// notify `wakeup`.
     pub(crate) fn new(
-        (wakeup, places): (Arc<Wakeup>, Places),
+        wakeup: Arc<Wakeup>,
+        places: Places,
         rooms: Vec<Room>,
         found: Found,
-        (free_bytes_min, chunks_in_flight_max): (u64, usize),
+        free_bytes_min: u64,
+        chunks_in_flight_max: usize,
         clock: Clock,
     ) -> DataCatalogue {
         let mut ready_chunks = ReadyChunks::new(places);
@@ -122,7 +124,9 @@ impl DataCatalogue {
                 Hidden::Away => state.found_away(record, Fault::Missing),
             }
         }
-        found.unseen.iter().for_each(|id| state.may_have_gone(id));
+        for id in &found.unseen {
+            state.may_have_gone(id);
+        }
         for (id, staged) in found.staged {
             state.found_staged(id, staged);
         }
@@ -233,7 +237,7 @@ impl DataCatalogue {
             .unwrap_or(false)
     }
 
-    pub(crate) fn apply(&self, (id, drop): (String, Dropping), wanted: Vec<Wanted>) -> Result<()> {
+    pub(crate) fn apply(&self, id: String, drop: Dropping, wanted: Vec<Wanted>) -> Result<()> {
         let members: HashSet<ChunkId> = wanted.iter().map(|wanted| wanted.chunk.id).collect();
         let assignment = AssignmentProgress::new(id, members, drop);
         self.call(|state, effects| state.apply(assignment, wanted, effects))

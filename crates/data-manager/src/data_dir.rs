@@ -168,7 +168,9 @@ impl OpenDir {
                     let is_there = self.is_there(&record)?;
                     // A deletion must not be forgotten. The removal is tried, and the chunk stays hidden as
                     // long as it fails.
-                    found.unseen.extend(is_there.is_none().then_some(record.id));
+                    if is_there.is_none() {
+                        found.unseen.push(record.id);
+                    }
                     if is_there != Some(false) {
                         found.hidden.push((record, why));
                     }
@@ -311,7 +313,9 @@ impl OpenDir {
             let lens = files.map(|file| self.disk.stat(&path.join(file.name)).map_or(0, |stat| stat.len));
             let taken_bytes = lens.fold(0, u64::saturating_add);
             let (done_bytes, begun) = staging::look(&self.disk, &path).unwrap_or_default();
-            self.begun.extend(begun.map(|begun| (id, begun)));
+            if let Some(begun) = begun {
+                self.begun.insert(id, begun);
+            }
             staged.push((id, Staged { dir: self.dir, done_bytes, taken_bytes }));
         }
         staged
@@ -325,7 +329,10 @@ impl OpenDir {
     /// Checks that this data manager still owns the directory. If the directory was moved away, further writes would
     /// be lost.
     pub(crate) fn expect_owned(&self) -> std::result::Result<(), Lost> {
-        lock(&self.lock).as_ref().map_or(Ok(()), |lock| lock.look().map(drop))
+        if let Some(lock) = lock(&self.lock).as_ref() {
+            lock.look()?;
+        }
+        Ok(())
     }
 
     /// Releases the directory, so that another process may open it. Nothing may be written here after that.
@@ -400,7 +407,10 @@ impl OpenDir {
 
     /// Syncs a chunk's parent directory, which makes a move out of it durable.
     pub(crate) fn sync_above(&self, record: &Record) -> io::Result<()> {
-        record.path().parent().map_or(Ok(()), |parent| self.disk.sync_dir(parent))
+        if let Some(parent) = record.path().parent() {
+            self.disk.sync_dir(parent)?;
+        }
+        Ok(())
     }
 
     /// Moves an incomplete or corrupt directory from a chunk's path to quarantine. The move is durable on return.
@@ -410,7 +420,10 @@ impl OpenDir {
             moved => moved?,
         };
         self.disk.sync_dir(Path::new(layout::QUARANTINE))?;
-        path.parent().map_or(Ok(()), |parent| self.disk.sync_dir(parent))
+        if let Some(parent) = path.parent() {
+            self.disk.sync_dir(parent)?;
+        }
+        Ok(())
     }
 
     /// Replaces the directory at `target` with a staged chunk, and moves the old directory to quarantine. If the file
@@ -532,6 +545,7 @@ fn last_aside(disk: &Disk) -> u64 {
 fn lock_error(disk: &Disk, shown: &str, error: LockError) -> Error {
     let lock = layout::LOCK;
     let is_no_file = || disk.stat(Path::new(lock)).is_ok_and(|stat| stat.kind != Kind::File);
+
     let what = match error {
         LockError::Held { pid: Some(pid) } if pid == std::process::id() => {
             format!(

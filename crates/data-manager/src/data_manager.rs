@@ -199,15 +199,19 @@ impl DataManagerImpl {
         let names = DatasetNames::read(first_disk, access == Access::Own);
         let limits = options.limits;
         let catalogue = Arc::new(DataCatalogue::new(
-            (Arc::clone(&wakeup), opened.places),
+            Arc::clone(&wakeup),
+            opened.places,
             opened.rooms,
             opened.found,
-            (limits.free_bytes_min, limits.chunks_in_flight_max as usize),
+            limits.free_bytes_min,
+            limits.chunks_in_flight_max as usize,
             clock.clone(),
         ));
 
-        let mut tasks =
-            parts.runtime.map_or_else(TasksManager::new, |runtime| Ok(TasksManager::on(runtime)))?;
+        let mut tasks = match parts.runtime {
+            Some(runtime) => TasksManager::on(runtime),
+            None => TasksManager::new()?,
+        };
         // Timers belong to the runtime that creates them.
         let runtime = tasks.handle.clone();
         let _inside = runtime.enter();
@@ -225,8 +229,9 @@ impl DataManagerImpl {
         let mut data_dirs = Vec::new();
         for (data_dir, file) in opened.dirs {
             let data_dir = Arc::new(data_dir);
-            let begin = |file| Publisher::new(Arc::clone(&data_dir), file, Arc::clone(&catalogue));
-            publishers.extend(file.map(begin));
+            if let Some(file) = file {
+                publishers.push(Publisher::new(Arc::clone(&data_dir), file, Arc::clone(&catalogue)));
+            }
             data_dirs.push(data_dir);
         }
 
@@ -343,7 +348,7 @@ impl DataManagerImpl {
                 return Err(Error::new(ErrorKind::Conflict, message));
             }
         }
-        self.inner.catalogue.apply((id, drop), wanted.into_values().collect())
+        self.inner.catalogue.apply(id, drop, wanted.into_values().collect())
     }
 
     /// Returns the id of the last assignment if all its chunks are ready.
@@ -373,10 +378,8 @@ impl DataManagerImpl {
     /// closed data manager the whole range is a gap.
     pub fn find_range(&self, dataset_id: DatasetId, range: BlockRange) -> RangeView {
         if self.is_closed() {
-            return RangeView {
-                chunks: Vec::new(),
-                gaps: Vec::from_iter((!range.is_empty()).then_some(range)),
-            };
+            let gaps = if range.is_empty() { Vec::new() } else { vec![range] };
+            return RangeView { chunks: Vec::new(), gaps };
         }
         self.inner.catalogue.visible.find_range(&dataset_id, range)
     }

@@ -43,10 +43,14 @@ pub fn away_dirs(options: &Options) -> Vec<AwayDir> {
 
 /// Records the mount points of all data directories in each of them. Does nothing for a single directory.
 pub(crate) fn note_mounts(disks: &[Disk]) {
+    if disks.len() <= 1 {
+        return;
+    }
+
     let root = Path::new("/");
     let here = disks.iter().filter_map(|disk| Some((disk.root().to_owned(), mount_point(disk.root()).ok()?)));
     let here: Mounts = here.collect();
-    for disk in disks.iter().filter(|_| disks.len() > 1) {
+    for disk in disks {
         let before = read_mounts(disk);
         let mut after = before.clone();
         after.extend(here.clone());

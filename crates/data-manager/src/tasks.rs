@@ -85,8 +85,13 @@ impl TasksManager {
 
     /// Uses the caller's runtime, which must outlive the hold.
     pub(crate) fn on(handle: Handle) -> TasksManager {
-        let (stop, ending, extras) = Default::default();
-        TasksManager { handle, stop, ending, has_loop: false, extras }
+        TasksManager {
+            handle,
+            stop: Cancel::default(),
+            ending: Arc::default(),
+            has_loop: false,
+            extras: Arc::default(),
+        }
     }
 
     /// Starts the loop and the publishers.

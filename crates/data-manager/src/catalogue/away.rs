@@ -58,7 +58,8 @@ impl State {
     pub(crate) fn went_away(
         &mut self,
         id: ChunkId,
-        (reason, fault): (String, Fault),
+        reason: String,
+        fault: Fault,
         again: Option<Wanted>,
         effects: &mut Effects,
     ) -> bool {
@@ -108,10 +109,14 @@ impl State {
     }
 
     /// Returns the ids of corrupt chunks that have not been replaced yet, and of unavailable chunks that are wanted.
-    pub(crate) fn unhealed(&self) -> (Vec<ChunkId>, Vec<HiddenCopy>) {
+    pub(crate) fn unrepaired_ids(&self) -> Vec<ChunkId> {
         let is_fetched = |id: &&ChunkId| self.entries.get(*id).is_some_and(|entry| entry.wanted.is_some());
-        let ids = sorted(self.away.iter().filter(is_fetched).chain(&self.unhealed).copied());
-        (ids, self.to_look_at().filter(|copy| copy.fault == Some(Fault::Damaged)).cloned().collect())
+        sorted(self.away.iter().filter(is_fetched).chain(&self.unhealed).copied())
+    }
+
+    /// Returns the corrupt chunks that are due to be read again.
+    pub(crate) fn corrupt_to_recheck(&self) -> Vec<HiddenCopy> {
+        self.to_look_at().filter(|copy| copy.fault == Some(Fault::Damaged)).cloned().collect()
     }
 
     /// Records that a recheck found a corrupt chunk to be still corrupt.

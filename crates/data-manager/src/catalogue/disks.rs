@@ -53,7 +53,15 @@ pub(crate) struct Room {
     /// The reason why an fsync failed. The directory then accepts no writes until a restart.
     poison: Option<String>,
     /// Set while downloads into the directory are paused for lack of disk space.
-    paused: Option<(String, u64)>,
+    paused: Option<Pause>,
+}
+
+/// Why downloads into a data directory are paused.
+#[derive(Debug, Clone)]
+struct Pause {
+    reason: String,
+    /// The pause ends when this many bytes are available.
+    needed_bytes: u64,
 }
 
 impl Room {
@@ -111,7 +119,7 @@ impl Disks {
     pub(crate) fn set_free(&mut self, dir: u16, free_bytes: u64, effects: &mut Effects) {
         let Some(room) = self.room(dir) else { return };
         room.free_bytes = free_bytes;
-        if room.paused.as_ref().is_some_and(|(_, wanted)| room.available() >= *wanted) {
+        if room.paused.as_ref().is_some_and(|pause| room.available() >= pause.needed_bytes) {
             room.resume(effects);
         }
     }
@@ -160,7 +168,7 @@ impl Disks {
             staged_bytes: room.staged_bytes,
             free_bytes: room.free_bytes,
             kept_free_bytes: room.kept_free_bytes,
-            paused: room.poison.clone().or_else(|| room.paused.as_ref().map(|(reason, _)| reason.clone())),
+            paused: room.poison.clone().or_else(|| room.paused.as_ref().map(|pause| pause.reason.clone())),
             until_restart: room.poison.is_some(),
         };
         self.rooms.iter().map(status).collect()
@@ -192,10 +200,10 @@ impl Disks {
 
     /// Returns whether a partial download should restart elsewhere: its directory lacks space for the `rest_bytes`, and
     /// another directory has space for all `chunk_bytes`.
-    pub(crate) fn is_better_elsewhere(&self, staged_dir: u16, rest: u64, whole: u64) -> bool {
+    pub(crate) fn is_better_elsewhere(&self, staged_dir: u16, rest_bytes: u64, chunk_bytes: u64) -> bool {
         let mut rooms = (0..=u16::MAX).zip(&self.rooms);
-        self.rooms.get(usize::from(staged_dir)).is_some_and(|room| !room.takes(rest))
-            && rooms.any(|(dir, room)| dir != staged_dir && room.takes(whole))
+        self.rooms.get(usize::from(staged_dir)).is_some_and(|room| !room.takes(rest_bytes))
+            && rooms.any(|(dir, room)| dir != staged_dir && room.takes(chunk_bytes))
     }
 
     /// Pauses downloads into `staged_dir`, or into all directories if it is `None`. Returns the error message.
@@ -220,7 +228,7 @@ impl Disks {
                 ),
             };
 
-            if room.paused.replace((reason.clone(), bytes)).is_none() {
+            if room.paused.replace(Pause { reason: reason.clone(), needed_bytes: bytes }).is_none() {
                 let data_dir = room.path.clone();
                 let reason = reason.clone();
                 effects.events.push(Event::Paused { data_dir, reason, until_restart: false });
@@ -257,7 +265,8 @@ impl Disks {
     pub(crate) fn expect_room(
         &mut self,
         task: u64,
-        (free_bytes, bytes): (u64, u64),
+        free_bytes: u64,
+        bytes: u64,
         effects: &mut Effects,
     ) -> Result<(), String> {
         let Some(Reservation { dir, .. }) = self.reserved.get(&task).copied() else { return Ok(()) };

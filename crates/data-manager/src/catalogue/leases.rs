@@ -103,7 +103,9 @@ impl Leases {
     pub(crate) fn load(&mut self, loaded: Vec<Loaded>, wall_ms: u64) {
         for Loaded { record, dir, damage } in loaded {
             self.last_taken_ms = self.last_taken_ms.max(record.taken_ms);
-            self.closed_dirs.extend(damage.is_some().then_some(dir));
+            if damage.is_some() {
+                self.closed_dirs.insert(dir);
+            }
             let ends_at = if damage.is_some() { Duration::MAX } else { record.left(wall_ms) };
             let held = match self.known.remove(&record.name) {
                 None => Held { record, dirs: vec![dir], ends_at, phase: Phase::Standing, damage },
@@ -143,8 +145,10 @@ impl Leases {
     /// Takes a lease. It protects its chunks at once, but survives a restart only after its outcome is `Ok`.
     pub(crate) fn take(
         &mut self,
-        (name, owner): (&str, &str),
-        (chunks, dirs): (Vec<ChunkId>, Vec<u16>),
+        name: &str,
+        owner: &str,
+        chunks: Vec<ChunkId>,
+        dirs: Vec<u16>,
         lifetime: Duration,
         at: Moment,
     ) -> Result<LeaseChange> {
@@ -236,16 +240,20 @@ impl Leases {
             return None;
         }
 
-        let failure = pending.failure.take();
+        let outcome = match pending.failure.take() {
+            Some(failure) => Err(failure),
+            None => Ok(()),
+        };
+        let has_failed = outcome.is_err();
         // This fails only if the hold was closed meanwhile, and the caller knows that.
-        drop(pending.outcome.set(failure.clone().map_or(Ok(()), Err)));
-        match (&held.phase, failure) {
+        drop(pending.outcome.set(outcome));
+        match (&held.phase, has_failed) {
             // The caller gets an error, so the lease must not exist. Files that were written are removed.
-            (Phase::Writing { is_new: true, .. }, Some(_)) => drop(self.end(&work.name)),
+            (Phase::Writing { is_new: true, .. }, true) => drop(self.end(&work.name)),
             // After a failed renewal, the file may have the old or the new expiry. The lease lasts until the later one.
             (Phase::Writing { .. }, _) => held.phase = Phase::Standing,
-            (_, Some(_)) => held.phase = Phase::EndingAgain(now.saturating_add(END_RETRY)),
-            (_, None) => return self.forget(&work.name),
+            (_, true) => held.phase = Phase::EndingAgain(now.saturating_add(END_RETRY)),
+            (_, false) => return self.forget(&work.name),
         }
         None
     }

@@ -54,7 +54,7 @@ impl State {
     /// Returns whether an intent still matches the state of its chunk.
     fn is_current(&self, intent: &Intent) -> bool {
         let Intent { record, hidden } = intent;
-        let now = match self.ready_chunks.get(&record.id) {
+        let current = match self.ready_chunks.get(&record.id) {
             Some(ready_chunk) => Some((ready_chunk.sequence(), None)),
             None => self
                 .entries
@@ -62,7 +62,7 @@ impl State {
                 .and_then(Entry::hidden)
                 .map(|(old, why)| (old.sequence, Some(why))),
         };
-        now == Some((record.sequence, *hidden))
+        current == Some((record.sequence, *hidden))
     }
 
     /// Requeues the intents whose write failed, and whose retry is due by `now`.
@@ -195,14 +195,15 @@ impl State {
             let home = entry.copy.as_ref().filter(|copy| is_held(&self.leases, copy));
             let home = home.map(|copy| copy.record.dir);
             let staged_dir = entry.staged.map(|staged| staged.dir);
-            let (done_bytes, taken_bytes) =
-                entry.staged.map_or((0, 0), |staged| (staged.done_bytes, staged.taken_bytes));
+            let done_bytes = entry.staged.map_or(0, |staged| staged.done_bytes);
+            let taken_bytes = entry.staged.map_or(0, |staged| staged.taken_bytes);
             let more_bytes = bytes.saturating_sub(taken_bytes);
+            let must_move_from = |dir: u16| match home {
+                Some(home) => home != dir,
+                None => self.disks.is_better_elsewhere(dir, more_bytes, bytes),
+            };
             if let Some(dir) = staged_dir
-                && home.map_or_else(
-                    || self.disks.is_better_elsewhere(dir, more_bytes, bytes),
-                    |home| home != dir,
-                )
+                && must_move_from(dir)
             {
                 // The staged parts are discarded. After that, the download starts over in a directory with
                 // enough space.

@@ -18,7 +18,8 @@ impl State {
     /// Takes a lease on pinned chunks. The pins protect the chunks until the lease is durable.
     pub(crate) fn take_lease(
         &mut self,
-        names: (&str, &str),
+        name: &str,
+        owner: &str,
         chunks: &[ChunkRef],
         lifetime: Duration,
         at: Moment,
@@ -29,7 +30,7 @@ impl State {
         }
         let ids = sorted(chunks.iter().map(ChunkRef::id));
         let dirs = sorted(chunks.iter().map(|chunk| chunk.ready_chunk().dir()));
-        self.leases.take(names, (ids, dirs), lifetime, at)
+        self.leases.take(name, owner, ids, dirs, lifetime, at)
     }
 
     /// Returns whether a pinned chunk belongs to this catalogue, as a ready or a hidden chunk.

@@ -83,9 +83,11 @@ impl State {
     /// nothing, not even a directory. `random` is the jitter for the backoff.
     pub(crate) fn not_published(
         &mut self,
-        (id, task): (ChunkId, u64),
+        id: ChunkId,
+        task: u64,
         staged_bytes: Option<u64>,
-        (error, random): (DownloadError, u64),
+        error: DownloadError,
+        random: u64,
         effects: &mut Effects,
     ) {
         self.leave_staging(id, task);
@@ -280,12 +282,7 @@ impl State {
 
     /// Ends the inspection of a directory. A complete chunk becomes ready, unless the id was requested with different
     /// content in the meantime.
-    pub(crate) fn judged(
-        &mut self,
-        (id, task): (ChunkId, u64),
-        found: Option<Record>,
-        effects: &mut Effects,
-    ) {
+    pub(crate) fn judged(&mut self, id: ChunkId, task: u64, found: Option<Record>, effects: &mut Effects) {
         let Some(entry) = entry_of(&mut self.entries, id, task) else { return };
         effects.wakes = true;
         entry.actual = Actual::Nothing;

@@ -121,7 +121,9 @@ impl State {
     pub(crate) fn want(&mut self, wanted: Wanted, effects: &mut Effects) -> Result<()> {
         self.check(&wanted)?;
         let id = wanted.chunk.id;
-        if let Some(error) = self.unwritable().filter(|_| self.needs_source(&id)) {
+        if let Some(error) = self.unwritable()
+            && self.needs_source(&id)
+        {
             return Err(error);
         }
         self.make_present(wanted, effects);
@@ -221,7 +223,9 @@ impl State {
         entry.wanted = Some(wanted);
         if entry.is_waiting() {
             self.queue.push(entry.turn(id), entry.not_before, effects.now);
-            effects.events.extend((!was_waiting).then_some(Event::Queued(id)));
+            if !was_waiting {
+                effects.events.push(Event::Queued(id));
+            }
         }
 
         if matches!(entry.actual, Actual::Away) {
@@ -394,7 +398,9 @@ impl State {
         effects: &mut Effects,
     ) -> Result<()> {
         // If no directory is writable, neither downloads nor deletions could be made durable.
-        self.unwritable().map_or(Ok(()), Err)?;
+        if let Some(error) = self.unwritable() {
+            return Err(error);
+        }
 
         wanted.sort_unstable_by_key(|each| each.chunk.id);
         // Conflicts are found before anything changes, so that the assignment applies completely or not at

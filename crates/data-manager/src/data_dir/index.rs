@@ -250,8 +250,15 @@ impl CatalogueFile {
             // others follow.
             journal.sync()?;
             disk.sync_dir(Path::new(layout::CATALOGUE))?;
-            let lens = (contents.journal_valid_len, contents.journal_records);
-            return Self::over(disk, generation, journal, lens, ready.len() + hidden.len());
+
+            return Self::over(
+                disk,
+                generation,
+                journal,
+                contents.journal_valid_len,
+                contents.journal_records,
+                ready.len() + hidden.len(),
+            );
         }
 
         // A snapshot that cannot be read may have any generation. The new one must be higher than all
@@ -292,7 +299,7 @@ impl CatalogueFile {
 
         remove_other_journals(disk, generation)?;
         let journal_len = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
-        Self::over(disk, generation, disk.edit_file(&path)?, (journal_len, 0), ready.len() + hidden.len())
+        Self::over(disk, generation, disk.edit_file(&path)?, journal_len, 0, ready.len() + hidden.len())
     }
 
     /// Builds the handle for an open journal, and preallocates space in it.
@@ -300,7 +307,8 @@ impl CatalogueFile {
         disk: &Disk,
         generation: u64,
         journal: File,
-        (journal_len, journal_records): (u64, usize),
+        journal_len: u64,
+        journal_records: usize,
         snapshot_records: usize,
     ) -> io::Result<CatalogueFile> {
         let reserved_len = journal.len()?;

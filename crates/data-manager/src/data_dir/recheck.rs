@@ -150,7 +150,7 @@ fn judge(shared: &Shared, data_dir: &OpenDir, candidate: &Candidate) -> io::Resu
             };
             let judged = judge_alone(data_dir, candidate);
             let found = judged.as_ref().ok().and_then(Option::clone);
-            shared.catalogue.change(|state, effects| state.judged((id, task), found, effects));
+            shared.catalogue.change(|state, effects| state.judged(id, task, found, effects));
             judged.map(drop)
         }
         Seen::Other => Ok(()),
@@ -194,9 +194,9 @@ pub(crate) fn report(
     } else {
         // If the lengths are right, only the contents could not be read.
         let is_whole = scan::check(&data_dir.disk, &record).is_ok();
-        let why = (told, if is_whole { Fault::Unreadable } else { Fault::Missing });
+        let fault = if is_whole { Fault::Unreadable } else { Fault::Missing };
         let is_news =
-            shared.catalogue.change(|state, effects| state.went_away(record.id, why, again, effects));
+            shared.catalogue.change(|state, effects| state.went_away(record.id, told, fault, again, effects));
         (is_news, "a chunk is missing on disk, and is hidden until its files return")
     };
     if is_news {

@@ -65,7 +65,7 @@ pub(crate) async fn verify(
     }
 
     // Chunks that were damaged when the last run ended may not have been checked yet.
-    for away in shared.catalogue.read(State::unhealed).1 {
+    for away in shared.catalogue.read(State::corrupt_to_recheck) {
         if let Some(data_dir) = data_dirs.get(usize::from(away.record.dir)) {
             recheck::recheck(&shared, data_dir, &away).await;
         }
@@ -73,7 +73,7 @@ pub(crate) async fn verify(
 
     let noted = data_dirs.iter().flat_map(|data_dir| data_dir.take_damage(|id| is_all || asked.contains(id)));
     let unhealed =
-        shared.catalogue.read(State::unhealed).0.into_iter().filter(|id| is_all || asked.contains(id));
+        shared.catalogue.read(State::unrepaired_ids).into_iter().filter(|id| is_all || asked.contains(id));
     let unhealed = unhealed.map(|id| (id, "found corrupt earlier, and not yet repaired".to_string()));
     let mut told: HashSet<ChunkId> = found.damaged.iter().map(|(id, _)| *id).collect();
     found.damaged.extend(noted.chain(unhealed).filter(|(id, _)| told.insert(*id)));

@@ -20,7 +20,7 @@ impl DataManagerImpl {
     /// `Missing` for a chunk of another data manager, and `Full`, `Io` or `Closed`. No lease exists after these errors.
     /// After `TimedOut`, the lease may or may not exist.
     pub fn lease(&self, name: &str, owner: &str, chunks: &[ChunkRef], lifetime: Duration) -> Result<Lease> {
-        let change = self.take_lease((name, owner), chunks, lifetime)?;
+        let change = self.take_lease(name, owner, chunks, lifetime)?;
         self.inner.catalogue.wait_lease(change)
     }
 
@@ -35,21 +35,22 @@ impl DataManagerImpl {
         chunks: &[ChunkRef],
         lifetime: Duration,
     ) -> Result<Lease> {
-        let change = self.take_lease((name, owner), chunks, lifetime)?;
+        let change = self.take_lease(name, owner, chunks, lifetime)?;
         self.inner.catalogue.lease_noted_in_task(change).await
     }
 
     fn take_lease(
         &self,
-        names: (&str, &str),
+        name: &str,
+        owner: &str,
         chunks: &[ChunkRef],
         lifetime: Duration,
     ) -> Result<LeaseChange> {
         self.check_owned()?;
         let invalid = |reason| Error::new(ErrorKind::Invalid, reason);
-        check_name(names.0).and_then(|()| check_owner(names.1)).map_err(invalid)?;
+        check_name(name).and_then(|()| check_owner(owner)).map_err(invalid)?;
         check_lifetime(lifetime).map_err(invalid)?;
-        self.inner.catalogue.change_lease(|state, at| state.take_lease(names, chunks, lifetime, at))
+        self.inner.catalogue.change_lease(|state, at| state.take_lease(name, owner, chunks, lifetime, at))
     }
 
     /// Sets the remaining lifetime of a lease, which may be shorter than before. Blocks until the change is durable.

@@ -204,7 +204,8 @@ mod tests {
             steps in proptest::collection::vec((0u64..2_000_000_000, 0u64..1 << 30), 1..50),
         ) {
             let mut bucket = Bucket::new(Some(rate));
-            let (mut now, mut bytes) = (Duration::ZERO, 0u128);
+            let mut now = Duration::ZERO;
+            let mut bytes = 0u128;
             for (pause_ns, piece) in steps {
                 now += Duration::from_nanos(pause_ns);
                 let ticket = bucket.take(now, piece);

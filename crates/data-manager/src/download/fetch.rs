@@ -143,7 +143,7 @@ async fn enter(job: &Job, source: &str, bytes: u64) -> Result<RequestPermit> {
             moved.await;
             continue;
         }
-        let permit = job.shared.scheduler.enter(job.turn(), (source, bytes), is_retry).await?;
+        let permit = job.shared.scheduler.enter(job.turn(), source, bytes, is_retry).await?;
         if !job.is_held(source) {
             return Ok(permit);
         }

@@ -129,7 +129,7 @@ impl Job {
         let measured = self.staging.disk.space()?.free;
         let there = catalogue.change(|state, effects| {
             let free_bytes = state.disks.corrected_free(self.order.dir, measured, allocated_before);
-            state.disks.expect_room(self.order.task, (free_bytes, bytes), effects)
+            state.disks.expect_room(self.order.task, free_bytes, bytes, effects)
         });
         there.map_err(|reason| DownloadError::new(DownloadErrorKind::NoRoom, reason))
     }

@@ -298,8 +298,11 @@ impl<'a> RangeWriter<'a> {
         let way = if is_direct { Way::Device } else { Way::Cache };
         let is_quick = !is_direct && gathered.len() < INLINE_BYTES_MAX;
 
-        let mut write = || self.write(&gathered, way);
-        if is_quick { write() } else { blocking(write) }?;
+        if is_quick {
+            self.write(&gathered, way)?;
+        } else {
+            blocking(|| self.write(&gathered, way))?;
+        }
         gathered.restart(self.position);
         self.gathered = Some(gathered);
         Ok(())

@@ -83,7 +83,7 @@ struct Inner {
     last_waiter: u64,
     last_request: u64,
     /// Overdue requests that can be preempted, the oldest first.
-    yielding: BTreeMap<u64, (String, Arc<Notify>)>,
+    yielding: BTreeMap<u64, PreemptibleRequest>,
     /// The request that was preempted and has not ended yet. There is at most one.
     leaving: Option<u64>,
     sources: HashMap<String, SourceState>,
@@ -100,6 +100,13 @@ struct Waiter {
     bytes: u64,
     is_retry: bool,
     reply: oneshot::Sender<Result<RequestPermit>>,
+}
+
+/// An overdue request that waits to be preempted.
+#[derive(Debug)]
+struct PreemptibleRequest {
+    source: String,
+    asked_to_leave: Arc<Notify>,
 }
 
 #[derive(Debug, Default)]
@@ -178,7 +185,8 @@ impl RequestScheduler {
     pub(crate) async fn enter(
         &self,
         turn: Turn,
-        (source, bytes): (&str, u64),
+        source: &str,
+        bytes: u64,
         is_retry: bool,
     ) -> Result<RequestPermit> {
         let (reply, granted) = oneshot::channel();
@@ -222,7 +230,7 @@ impl RequestScheduler {
             return None;
         }
 
-        let mut permit = inner.open_request((source, bytes), now, self);
+        let mut permit = inner.open_request(source, bytes, now, self);
         permit.hedge = Some(hedge);
         inner.hedges.open(hedge);
         Some(permit)
@@ -374,9 +382,7 @@ impl Inner {
             let verdict = self.source(&source, now).health.may_start(now);
             let Some(waiter) = self.waiting.remove(&key) else { break };
             let answer = match verdict {
-                Verdict::Yes | Verdict::Probe => {
-                    Ok(self.open_request((&source, waiter.bytes), now, scheduler))
-                }
+                Verdict::Yes | Verdict::Probe => Ok(self.open_request(&source, waiter.bytes, now, scheduler)),
                 Verdict::NotBefore(until) => Err(DownloadError::closed(&source, until.saturating_sub(now))),
             };
             granted.push((waiter, answer));
@@ -430,7 +436,8 @@ impl Inner {
 
     fn open_request(
         &mut self,
-        (source, bytes): (&str, u64),
+        source: &str,
+        bytes: u64,
         now: Duration,
         scheduler: &RequestScheduler,
     ) -> RequestPermit {
@@ -464,10 +471,10 @@ impl Inner {
         if self.leaving.is_some() {
             return;
         }
-        let mut oldest = self.yielding.extract_if(.., |_, (source, _)| is_it(source));
-        if let Some((number, (_, asked_to_leave))) = oldest.next() {
+        let mut oldest = self.yielding.extract_if(.., |_, request| is_it(&request.source));
+        if let Some((number, request)) = oldest.next() {
             self.leaving = Some(number);
-            asked_to_leave.notify_one();
+            request.asked_to_leave.notify_one();
         }
     }
 

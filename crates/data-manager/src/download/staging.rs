@@ -146,7 +146,9 @@ impl Staging {
             // An older program recorded BLAKE3 sums even if no descriptor had one.
             let is_wanted = noted.algorithm() == spec.algorithm();
             let sum = if is_wanted { Some(*noted) } else { sum_of(spec.algorithm(), index) };
-            done.extend(sum.map(|sum| (index, sum)));
+            if let Some(sum) = sum {
+                done.insert(index, sum);
+            }
         }
 
         let validator = map.validator(file).map(|text| Validator(text.to_string()));

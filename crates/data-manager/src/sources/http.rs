@@ -244,7 +244,9 @@ pub(super) async fn opened(
     let may_be_page = sent.response.offset == 0 && answer::is_odd_page(asked, response.headers());
     let mut pieces = response.bytes_stream().map_err(client::failure);
     let first = if may_be_page { pieces.try_next().await? } else { None };
-    first.as_deref().map_or(Ok(()), answer::check_beginning)?;
+    if let Some(first) = &first {
+        answer::check_beginning(first)?;
+    }
 
     let url = url.clone();
     let mut lead = usize::try_from(lead_bytes).unwrap_or(usize::MAX);

@@ -41,8 +41,8 @@ pub(crate) async fn download_chunk(shared: Arc<Shared>, target: Target, order: O
     let progress = Arc::clone(&order.progress);
     if has_panicked("download", run_download(&shared, &target, order)).await {
         let kept = Some(progress.done_bytes());
-        let error = (DownloadError::panicked(), 0);
-        shared.catalogue.change(|state, effects| state.not_published((id, task), kept, error, effects));
+        let error = DownloadError::panicked();
+        shared.catalogue.change(|state, effects| state.not_published(id, task, kept, error, 0, effects));
     }
 }
 
@@ -113,15 +113,19 @@ async fn run_download(shared: &Arc<Shared>, target: &Target, order: Order) {
         staged_bytes = None;
     }
 
-    let error = (if is_local { error.of_local_files() } else { error }, spread);
-    shared.catalogue.change(|state, effects| state.not_published((id, task), staged_bytes, error, effects));
+    let error = if is_local { error.of_local_files() } else { error };
+    shared
+        .catalogue
+        .change(|state, effects| state.not_published(id, task, staged_bytes, error, spread, effects));
 }
 
 /// Opens the staging directory. If all sources of a file are in backoff, returns an error without touching the disk.
 fn stage(shared: &Arc<Shared>, target: &Target, order: Order) -> Result<Arc<Job>> {
     let chunk = &order.wanted.chunk;
     let is_all_staged = order.progress.total_bytes() == Some(order.progress.done_bytes());
-    if let Some(rest) = shared.rests_for(chunk).filter(|_| !is_all_staged) {
+    if let Some(rest) = shared.rests_for(chunk)
+        && !is_all_staged
+    {
         return Err(DownloadError::closed("its source", rest));
     }
     let opened = Staging::open(&target.data_dir.disk, chunk, &order.cancel);
@@ -158,11 +162,12 @@ async fn run_removal(shared: &Shared, targets: &[Target], removal: &Removal) {
 
     // The next start would treat a copy in another directory as a new chunk. Copies are removed first: while
     // the chunk itself exists, the next start knows that it is to be removed.
-    let copies = targets.iter().filter(|target| elsewhere.contains(&target.data_dir.dir));
-    for target in copies.filter(|_| *why == Hidden::Unwanted) {
-        let copy = Record { dir: target.data_dir.dir, ..record.clone() };
-        if let Err(error) = remove_from(shared, target, &copy, *why, false).await {
-            tracing::warn!(%error, "a copy of a removed chunk remains, and will reappear at the next start");
+    if *why == Hidden::Unwanted {
+        for target in targets.iter().filter(|target| elsewhere.contains(&target.data_dir.dir)) {
+            let copy = Record { dir: target.data_dir.dir, ..record.clone() };
+            if let Err(error) = remove_from(shared, target, &copy, *why, false).await {
+                tracing::warn!(%error, "a copy of a removed chunk remains, and will reappear at the next start");
+            }
         }
     }
 

@@ -14,7 +14,7 @@ fn finds_do_not_wait_for_whoever_has_the_lock() {
     let ready = places.ready_chunk(&record).into_iter().collect();
     let found = Found { ready, ..Found::default() };
     let rooms = vec![Room::new("/data".into(), None, 1 << 40, 1 << 40)];
-    let catalogue = DataCatalogue::new((wakeup, places), rooms, found, (0, 4), Clock::system());
+    let catalogue = DataCatalogue::new(wakeup, places, rooms, found, 0, 4, Clock::system());
     std::thread::scope(|scope| {
         let (reply, answer) = mpsc::sync_channel(1);
         let held = catalogue.lock();

@@ -40,7 +40,8 @@ fn encode(generation: u64, entries: &[Record]) -> Vec<u8> {
 
 /// Returns the good records, and the numbers of the damaged ones.
 fn read(snapshot: &IndexSnapshot<'_>) -> (Vec<Record>, Vec<Range<usize>>) {
-    let (mut good, mut damaged) = (Vec::new(), Vec::new());
+    let mut good = Vec::new();
+    let mut damaged = Vec::new();
     snapshot.for_each(0, |record| match record {
         Ok(record) => good.push(record.clone()),
         Err(numbers) => damaged.push(numbers),

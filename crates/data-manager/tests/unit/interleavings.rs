@@ -82,7 +82,7 @@ impl World {
         let found = Found { ready, ..Found::default() };
         let rooms = vec![Room::new("/data".into(), None, 1 << 40, 1 << 40)];
         let clock = Clock::custom(Arc::new(Still));
-        let catalogue = DataCatalogue::new((Arc::clone(&wakeup), places), rooms, found, (0, 4), clock);
+        let catalogue = DataCatalogue::new(Arc::clone(&wakeup), places, rooms, found, 0, 4, clock);
         let files = Files { there: HashSet::from([1]) };
         World {
             catalogue: Arc::new(catalogue),

@@ -16,7 +16,7 @@ fn s(seconds: u64) -> Duration {
 }
 
 fn take(leases: &mut Leases, name: &str, moment: Moment) -> LeaseChange {
-    leases.take((name, "test"), (vec![ID], vec![0]), TEN, moment).unwrap()
+    leases.take(name, "test", vec![ID], vec![0], TEN, moment).unwrap()
 }
 
 /// Does all pending writes, and returns the leases that have ended.
@@ -35,7 +35,7 @@ fn broken() -> std::result::Result<(), (ErrorKind, String)> {
 #[test]
 fn a_lease_holds_from_the_call_on_and_is_promised_once_all_directories_have_it() {
     let mut leases = Leases::default();
-    let change = leases.take(("a", "test"), (vec![ID], vec![0, 1]), TEN, at(0, 0)).unwrap();
+    let change = leases.take("a", "test", vec![ID], vec![0, 1], TEN, at(0, 0)).unwrap();
     assert!(leases.is_held(&ID, 0) && change.outcome.get().is_none());
     let first = leases.next_work(s(0)).unwrap();
     leases.noted(&first, Ok(()), s(0));
@@ -112,16 +112,16 @@ fn who_held_a_lease_cannot_end_the_next_one_of_its_name() {
 fn a_name_is_taken_once_and_limits_hold() {
     let mut leases = Leases::default();
     take(&mut leases, "a", at(0, 0));
-    let again = leases.take(("a", "test"), (vec![ID], vec![0]), TEN, at(0, 0));
+    let again = leases.take("a", "test", vec![ID], vec![0], TEN, at(0, 0));
     assert_eq!(again.unwrap_err().kind(), ErrorKind::Conflict);
     for chunks in [vec![], vec![ID; LEASE_CHUNKS_MAX + 1]] {
-        let refused = leases.take(("b", "test"), (chunks, vec![0]), TEN, at(0, 0));
+        let refused = leases.take("b", "test", chunks, vec![0], TEN, at(0, 0));
         assert_eq!(refused.unwrap_err().kind(), ErrorKind::Invalid);
     }
     for number in 1..LEASES_MAX {
         take(&mut leases, &format!("n{number}"), at(0, 0));
     }
-    let refused = leases.take(("b", "test"), (vec![ID], vec![0]), TEN, at(0, 0));
+    let refused = leases.take("b", "test", vec![ID], vec![0], TEN, at(0, 0));
     assert!(refused.unwrap_err().to_string().contains("1024 leases"));
 }
 

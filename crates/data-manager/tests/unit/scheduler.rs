@@ -23,7 +23,7 @@ fn turn(number: u8) -> Turn {
 
 /// Returns a permit if there is one at once.
 async fn enter(scheduler: &RequestScheduler, number: u8, is_retry: bool) -> Option<RequestPermit> {
-    let permit = scheduler.enter(turn(number), (SOURCE, u64::MAX), is_retry);
+    let permit = scheduler.enter(turn(number), SOURCE, u64::MAX, is_retry);
     tokio::time::timeout(Duration::from_millis(1), permit).await.ok().map(|permit| permit.unwrap())
 }
 
@@ -195,7 +195,7 @@ async fn a_larger_window_that_brings_no_more_is_left_again_although_its_last_req
     let mut limits = Vec::new();
     for _ in 0..150 {
         loop {
-            let permit = scheduler.enter(turn(1), (SOURCE, MIB), false);
+            let permit = scheduler.enter(turn(1), SOURCE, MIB, false);
             let Ok(permit) = tokio::time::timeout(Duration::from_millis(1), permit).await else { break };
             open.push(permit.unwrap());
         }
@@ -217,7 +217,7 @@ async fn the_first_requests_are_for_the_most_urgent_whoever_runs_first() {
         .map(|place| {
             let scheduler = scheduler.clone();
             tokio::spawn(
-                async move { (place, scheduler.enter(turn(place), (SOURCE, MIB), false).await.unwrap()) },
+                async move { (place, scheduler.enter(turn(place), SOURCE, MIB, false).await.unwrap()) },
             )
         })
         .collect();
@@ -239,7 +239,7 @@ async fn held(bytes: u64) -> usize {
     drop(known);
     let mut open = Vec::new();
     for number in 1..=200 {
-        let permit = scheduler.enter(turn(number), (SOURCE, bytes), false);
+        let permit = scheduler.enter(turn(number), SOURCE, bytes, false);
         let Ok(permit) = tokio::time::timeout(Duration::from_millis(1), permit).await else { break };
         open.push(permit.unwrap());
     }

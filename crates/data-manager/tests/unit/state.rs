@@ -84,7 +84,7 @@ fn nothing_is_published_under_an_id_whose_directory_is_looked_at() {
     assert_eq!(state.begin_judging(ID, NOW), None, "one looks at a time");
     state.want(wanted(10), &mut effects).unwrap();
     assert!(!starts_download(&mut state));
-    state.judged((ID, task), None, &mut effects);
+    state.judged(ID, task, None, &mut effects);
     assert!(starts_download(&mut state), "what was put aside is fetched");
     assert_eq!(state.begin_judging(ID, NOW), None, "and is no stranger from then on");
 }
@@ -95,7 +95,7 @@ fn a_whole_directory_is_ready_and_spares_the_download_of_the_same() {
     let mut effects = Effects::default();
     let task = state.begin_judging(ID, NOW).unwrap();
     state.want(wanted(10), &mut effects).unwrap();
-    state.judged((ID, task), Some(record(10)), &mut effects);
+    state.judged(ID, task, Some(record(10)), &mut effects);
     assert!(state.ready_chunks.get(&ID).is_some() && state.entries.is_empty());
     assert!(!starts_download(&mut state));
 }
@@ -106,7 +106,7 @@ fn a_whole_directory_of_other_content_than_was_asked_for_meanwhile_is_not_shown(
     let mut effects = Effects::default();
     let task = state.begin_judging(ID, NOW).unwrap();
     state.want(wanted(11), &mut effects).unwrap();
-    state.judged((ID, task), Some(record(10)), &mut effects);
+    state.judged(ID, task, Some(record(10)), &mut effects);
     assert!(state.ready_chunks.get(&ID).is_none() && starts_download(&mut state));
 }
 
@@ -115,7 +115,7 @@ fn an_id_that_nobody_asked_for_is_forgotten_after_the_look() {
     let mut state = state();
     let mut effects = Effects::default();
     let task = state.begin_judging(ID, NOW).unwrap();
-    state.judged((ID, task), None, &mut effects);
+    state.judged(ID, task, None, &mut effects);
     assert!(state.entries.is_empty());
     assert_ne!(state.begin_judging(ID, NOW), None);
 }
@@ -156,7 +156,7 @@ fn what_is_staged_counts_as_done_by_its_parts_and_takes_room_by_its_files() {
     };
     assert_eq!((progress.done_bytes(), progress.total_bytes()), (20, Some(90)));
     let error = DownloadError::cancelled();
-    state.not_published((ID, task), Some(30), (error, 0), &mut Effects::default());
+    state.not_published(ID, task, Some(30), error, 0, &mut Effects::default());
     assert_eq!(state.disks.statuses()[0].staged_bytes, 90);
     assert!(starts_download(&mut state), "and have it still");
 }
@@ -171,7 +171,7 @@ fn a_chunk_whose_size_is_learnt_too_late_for_its_directory_starts_over_in_anothe
     state.disks.set_free(0, 2 * MIB, &mut Effects::default());
     let reason = state.grow(ID, task, 5 * MIB, &mut Effects::default()).unwrap_err();
     let error = DownloadError::new(DownloadErrorKind::NoRoom, reason);
-    state.not_published((ID, task), Some(MIB), (error, 0), &mut Effects::default());
+    state.not_published(ID, task, Some(MIB), error, 0, &mut Effects::default());
     state.retry_what_had_no_room(NOW);
     let Some(Action::Discard { task, .. }) = state.next_action(&mut Effects::default()) else {
         panic!("what is staged must go first");
@@ -202,7 +202,7 @@ fn that_a_source_is_left_alone_does_not_replace_the_reason_why_a_chunk_failed() 
     let refused = SourceError::new(SourceErrorKind::Transient, "connection refused");
     for error in [DownloadError::from(refused), DownloadError::new(DownloadErrorKind::Closed, "left alone")] {
         let (task, _) = download_dir(&mut state).unwrap();
-        state.not_published((ID, task), None, (error, 0), &mut effects);
+        state.not_published(ID, task, None, error, 0, &mut effects);
         state.entries.get_mut(&ID).unwrap().not_before = NOW;
         let turn = state.entries[&ID].turn(ID);
         state.queue.push(turn, NOW, NOW);
@@ -219,7 +219,7 @@ fn refreshed() -> Wanted {
 
 fn refuse(state: &mut State, task: u64) {
     let error = DownloadError::from(SourceError::new(SourceErrorKind::Refused, "as the test wants"));
-    state.not_published((ID, task), None, (error, 0), &mut Effects::default());
+    state.not_published(ID, task, None, error, 0, &mut Effects::default());
 }
 
 #[test]
@@ -253,8 +253,12 @@ fn what_was_refused_is_tried_again_when_it_is_asked_for_again() {
 
 #[test]
 fn another_length_or_digest_under_the_same_id_is_refused() {
-    let says_more =
-        || wanted_with(|file| (file.sha256, file.sum) = (Some([1; 32]), Some(Sum::Blake3([1; 32]))));
+    let says_more = || {
+        wanted_with(|file| {
+            file.sha256 = Some([1; 32]);
+            file.sum = Some(Sum::Blake3([1; 32]));
+        })
+    };
     let others = [
         wanted_with(|file| file.size = Some(2)),
         wanted_with(|file| file.sha256 = Some([2; 32])),
@@ -303,8 +307,14 @@ fn wanted_with(change: impl Fn(&mut FileSpec)) -> Wanted {
 #[test]
 fn descriptors_of_which_each_says_what_the_other_does_not_stop_a_download_once() {
     let mut state = state();
-    let one = wanted_with(|file| (file.size, file.sha256) = (Some(1), Some([1; 32])));
-    let other = wanted_with(|file| (file.size, file.sum) = (None, Some(Sum::Blake3([2; 32]))));
+    let one = wanted_with(|file| {
+        file.size = Some(1);
+        file.sha256 = Some([1; 32]);
+    });
+    let other = wanted_with(|file| {
+        file.size = None;
+        file.sum = Some(Sum::Blake3([2; 32]));
+    });
     state.want(one.clone(), &mut Effects::default()).unwrap();
     let mut stops = Vec::new();
     for _ in 0..5 {
@@ -316,7 +326,7 @@ fn descriptors_of_which_each_says_what_the_other_does_not_stop_a_download_once()
         stops.push(effects.cancels.len());
         if !effects.cancels.is_empty() {
             let error = DownloadError::cancelled();
-            state.not_published((ID, task), None, (error, 0), &mut Effects::default());
+            state.not_published(ID, task, None, error, 0, &mut Effects::default());
             continue;
         }
         let file = &state.entries[&ID].wanted.as_ref().unwrap().chunk.files[0];

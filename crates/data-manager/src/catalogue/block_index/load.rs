@@ -12,7 +12,8 @@ use crate::catalogue::chunk_ref::ReadyChunk;
 pub(super) fn load(
     ready: impl IntoIterator<Item = Arc<ReadyChunk>>,
 ) -> (Option<Arc<Node>>, Vec<Arc<ReadyChunk>>) {
-    let (mut level, mut strays) = (Vec::new(), Vec::new());
+    let mut level = Vec::new();
+    let mut strays = Vec::new();
     let mut chunks = Slots::new();
     let mut last = (0, 0);
     for ready_chunk in ready {

@@ -68,7 +68,8 @@ impl<T> Clone for Slot<T> {
 impl Node {
     /// Returns an inner node with the next nodes of a level, as many as fit.
     pub(super) fn over(nodes: impl Iterator<Item = Orphan>) -> Node {
-        let (mut children, mut bounds) = (ArrayVec::new(), Box::new(ArrayVec::new()));
+        let mut children = ArrayVec::new();
+        let mut bounds = Box::new(ArrayVec::new());
         for node in nodes.take(SLOTS_MAX) {
             children.push(node.slot);
             bounds.push(node.bounds);

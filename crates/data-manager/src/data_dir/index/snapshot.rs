@@ -78,7 +78,10 @@ pub(crate) fn write_snapshot(
 }
 
 fn put(write: &mut Option<Write<'_>>, bytes: &[u8], at: u64) -> io::Result<()> {
-    write.as_mut().map_or(Ok(()), |write| write(bytes, at))
+    if let Some(write) = write {
+        write(bytes, at)?;
+    }
+    Ok(())
 }
 
 /// See [`write_snapshot`].

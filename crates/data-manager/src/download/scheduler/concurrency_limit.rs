@@ -145,14 +145,14 @@ impl ConcurrencyLimit {
 
         let before = self.limit;
         match self.trial {
-            Some(trial) => self.judge(now, trial, rate, (&step, moving)),
+            Some(trial) => self.judge(now, trial, rate, &step, moving),
             None => self.try_another(now, rate, &step, self.limit / 2),
         }
         self.limit != before
     }
 
     /// Evaluates a trial: keeps the new limit, or reverts to the previous one.
-    fn judge(&mut self, now: Duration, trial: Trial, rate: u64, (step, moving): (&Step, u32)) {
+    fn judge(&mut self, now: Duration, trial: Trial, rate: u64, step: &Step, moving: u32) {
         let is_up = trial.from < self.limit;
         if !trial.is_settled {
             // Small requests are replaced within one step. If the rate has already risen, it will rise

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::data_source::SourceErrorKind;
-use crate::download::scheduler::RequestPermit;
 use crate::download::scheduler::source_stats::FULL_LOAD;
+use crate::download::scheduler::{PreemptibleRequest, RequestPermit};
 use crate::download_error::{DownloadError, DownloadErrorKind};
 
 impl RequestPermit {
@@ -33,7 +33,11 @@ impl RequestPermit {
         self.asked_to_leave = Arc::default();
         {
             let mut inner = self.scheduler.lock();
-            inner.yielding.insert(self.number, (self.source.clone(), Arc::clone(&self.asked_to_leave)));
+            let request = PreemptibleRequest {
+                source: self.source.clone(),
+                asked_to_leave: Arc::clone(&self.asked_to_leave),
+            };
+            inner.yielding.insert(self.number, request);
             self.scheduler.grant(inner);
         }
         self.asked_to_leave.notified().await;

@@ -33,7 +33,8 @@ pub(crate) fn open(sim: &SimDisk) -> DataManagerImpl {
 /// Finds, pins and reads chunks. A pinned chunk must stay complete until it is released.
 pub(crate) fn read(hold: &DataManagerImpl, sim: &SimDisk, is_over: &AtomicBool, seed: u64) -> u64 {
     let mut random = Random::new(seed);
-    let (mut pins, mut found) = (Vec::new(), 0);
+    let mut pins = Vec::new();
+    let mut found = 0;
     while !is_over.load(Ordering::Acquire) {
         let number = u8::try_from(random.below(CHUNKS.into())).unwrap();
         if let Some(pin) = hold.find_chunk(dataset(number), blocks(number).start + random.below(10)) {
