@@ -1,5 +1,5 @@
-//! A worker: it gets two assignments, fetches their chunks from a source of its own, and reads pinned files. If a
-//! sync fails, the program closes the hold, opens it again, and goes on.
+//! A worker: it gets two assignments, fetches their chunks from a source of its own, and reads pinned files. If an
+//! fsync fails, the program closes the data manager, opens it again, and goes on.
 //!
 //! `cargo run -p data-manager --example worker -- DATA_DIR`
 

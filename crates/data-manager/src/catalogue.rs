@@ -143,7 +143,7 @@ impl DataCatalogue {
         }
     }
 
-    /// Returns the time since the hold was opened.
+    /// Returns the time since the data manager was opened.
     pub(crate) fn now(&self) -> Duration {
         self.visible.clock.monotonic().saturating_sub(self.started)
     }
@@ -180,8 +180,7 @@ impl DataCatalogue {
     }
 
     /// Changes the state under the lock, and publishes a new snapshot if needed. Then releases the lock, and applies
-    /// the
-    /// effects: cancellations, notifications and events.
+    /// the effects: cancellations, notifications and events.
     pub(crate) fn change<R>(&self, work: impl FnOnce(&mut State, &mut Effects) -> R) -> R {
         let mut effects = Effects { now: self.now(), ..Effects::default() };
         let mut state = self.lock();
@@ -195,7 +194,7 @@ impl DataCatalogue {
         let watchers = if effects.events.is_empty() { None } else { lock(&self.events).clone() };
         drop(state);
 
-        // If this drops the last reference to a chunk, it wakes the loop.
+        // If this drops the last reference to a chunk, it wakes the task loop.
         drop(effects.released);
         for cancel in effects.cancels {
             cancel.cancel();
@@ -301,7 +300,7 @@ impl DataCatalogue {
         Moment { now: self.now(), wall_ms: milliseconds_of(self.visible.clock.wall()) }
     }
 
-    /// Takes, renews or ends a lease. The loop then writes or removes its file.
+    /// Takes, renews or ends a lease. The task loop then writes or removes its file.
     pub(crate) fn change_lease(
         &self,
         change: impl FnOnce(&mut State, Moment) -> Result<LeaseChange>,
@@ -420,7 +419,7 @@ impl DataCatalogue {
     }
 }
 
-/// Returns the error of a call to a closed hold.
+/// Returns the error of a call to a closed data manager.
 pub(crate) fn closed() -> Error {
     Error::new(ErrorKind::Closed, "the data manager is closed: open it again")
 }

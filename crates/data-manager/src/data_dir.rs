@@ -63,9 +63,8 @@ pub(crate) struct OpenDir {
     access: Access,
     /// Whether startup has already checked every chunk, because there was no valid index.
     pub(crate) has_looked: bool,
-    /// Whether startup has visited every chunk directory, and each was complete or listed in the index. The
-    /// background scan
-    /// could then find no unknown chunk.
+    /// Whether startup has visited every chunk directory, and each was complete or listed in the index. The background
+    /// scan could then find no unknown chunk.
     pub(crate) has_seen_all: bool,
     /// The metadata of the partial downloads found at startup, from their part maps.
     pub(crate) begun: HashMap<ChunkId, Begun>,
@@ -76,15 +75,14 @@ pub(crate) struct OpenDir {
     /// `None` after the directory was released. Locked for that, and to check that the directory is still
     /// owned.
     lock: Mutex<Option<DirLock>>,
-    /// Damage that was found at or after the start, and that no verification has reported yet. Each chunk is
-    /// reported at most once.
+    /// Corruption that was found at or after startup, and that no verification has reported yet. Each chunk is reported
+    /// at most once.
     damage: Mutex<Vec<(ChunkId, String)>>,
 }
 
 impl OpenDir {
-    /// Opens a data directory, and returns its contents. Read-write access locks the directory, and resumes or
-    /// rebuilds its
-    /// index.
+    /// Opens a data directory, and returns its contents. Read-write access locks the directory, and resumes or rebuilds
+    /// its index.
     ///
     /// # Errors
     /// Returns `Locked` if another process has it open, and `Io` if it cannot be read or written.
@@ -222,8 +220,7 @@ impl OpenDir {
     /// durable.
     ///
     /// If a chunk has no directory but still has staged parts, its rename never happened, and the record is void.
-    /// Without
-    /// staged parts, the chunk was published and is now unavailable.
+    /// Without staged parts, the chunk was published and is now unavailable.
     fn keep_promised(&self, promised: Vec<Record>, found: &mut Found) -> io::Result<Vec<Record>> {
         let staged: HashSet<ChunkId> = found.staged.iter().map(|(id, _)| *id).collect();
         let mut kept = Vec::new();
@@ -326,8 +323,8 @@ impl OpenDir {
         self.access == Access::Own
     }
 
-    /// Checks that this data manager still owns the directory. If the directory was moved away, further writes would
-    /// be lost.
+    /// Checks that this data manager still owns the directory. If the directory was moved away, further writes would be
+    /// lost.
     pub(crate) fn expect_owned(&self) -> std::result::Result<(), Lost> {
         if let Some(lock) = lock(&self.lock).as_ref() {
             lock.look()?;
@@ -369,11 +366,11 @@ impl OpenDir {
         result
     }
 
-    /// Moves a hidden chunk's directory to the trash or, if it is damaged, to quarantine. Returns its new
-    /// path, or `None` if the directory does not exist.
+    /// Moves a hidden chunk's directory to the trash or, if it is corrupt, to quarantine. Returns its new path, or
+    /// `None` if the directory does not exist.
     ///
-    /// The move need not be durable yet. The decision to remove the chunk already is, so the next start would
-    /// repeat the move.
+    /// The move need not be durable yet. The decision to remove the chunk already is, so the next startup would repeat
+    /// the move.
     pub(crate) fn move_away(&self, record: &Record, why: Hidden) -> io::Result<Option<PathBuf>> {
         let path = record.path();
         let moved = if why == Hidden::Damaged {
@@ -427,8 +424,7 @@ impl OpenDir {
     }
 
     /// Replaces the directory at `target` with a staged chunk, and moves the old directory to quarantine. If the file
-    /// system
-    /// can exchange directories atomically, a reader always finds either the old or the new files.
+    /// system can exchange directories atomically, a reader always finds either the old or the new files.
     pub(crate) fn replace(&self, id: &ChunkId, staged: &Path, place: &Path) -> io::Result<()> {
         if self.disk.exchange(staged, place).is_err() {
             self.put_aside(id, place)?;
@@ -518,8 +514,8 @@ fn make_own_dir(disk: &Disk, path: &Path) -> io::Result<()> {
     }
 }
 
-/// Lists a directory. If it cannot be read, this logs a warning and returns nothing, so that the hold can
-/// still start.
+/// Lists a directory. If it cannot be read, this logs a warning and returns nothing, so that the data manager can still
+/// start.
 fn list_or_warn(disk: &Disk, path: &Path) -> Vec<Entry> {
     disk.list(path).unwrap_or_else(|error| {
         if !is_absent(&error) {
@@ -560,9 +556,8 @@ fn lock_error(disk: &Disk, shown: &str, error: LockError) -> Error {
             });
             format!("in use by {owner}: stop it, or choose another directory")
         }
-        // Foreign files at other reserved paths are moved aside, but not this one: if two processes start together,
-        // the second
-        // could move the lock file that the first has just created.
+        // Foreign files at other reserved paths are moved aside, but not this one: if two processes start together, the
+        // second could move the lock file that the first has just created.
         LockError::Io(error) if is_no_file() => {
             let what = format!(
                 "{shown}/{lock} is not a regular file, so the data directory cannot be locked: the data \

@@ -84,8 +84,7 @@ impl DataDirs {
         if opened.dirs.len() > 1 {
             opened.found.ready.sort_by_key(|ready_chunk| ready_chunk.order());
             // If a chunk was copied from one directory to another, only the first copy counts. Copies of chunks that
-            // are to be
-            // removed are ignored. A chunk that is unavailable in one directory may be ready in another.
+            // are to be removed are ignored. A chunk that is unavailable in one directory may be ready in another.
             let is_over = |(_, why): &&(Record, Hidden)| *why != Hidden::Away;
             let hidden = opened.found.hidden.iter().filter(is_over);
             let mut seen: HashSet<ChunkId> = hidden.map(|(record, _)| record.id).collect();
@@ -108,9 +107,9 @@ impl DataDirs {
     /// first block may have the same number. The index would then confuse them, and a deletion could hide the
     /// wrong one.
     ///
-    /// The order in which the two were published is not known, so the chunk in the later directory counts as
-    /// published now. Its new number is stored durably. Otherwise every start would sort it before chunks
-    /// that were published in the meantime.
+    /// The order in which the two were published is not known, so the chunk in the later directory counts as published
+    /// now. Its new number is stored durably. Otherwise every startup would sort it before chunks that were published
+    /// in the meantime.
     fn tell_apart(&mut self) -> io::Result<()> {
         let mut last = self.found.last_sequence();
         let mut anew: BTreeMap<u16, Vec<Record>> = BTreeMap::new();
@@ -138,9 +137,8 @@ impl DataDirs {
         Ok(())
     }
 
-    /// Discards staged parts that exist in more than one directory. This happens when a sync fails in one
-    /// directory and the download moves to another. A ready chunk takes precedence, then the parts that were
-    /// found first.
+    /// Discards staged parts that exist in more than one directory. This happens when an fsync fails in one directory
+    /// and the download moves to another. A ready chunk takes precedence, then the parts that were found first.
     fn drop_repeated_parts(&mut self, mut seen: HashSet<ChunkId>) {
         for (id, staged) in std::mem::take(&mut self.found.staged) {
             if seen.insert(id) {

@@ -303,8 +303,7 @@ impl DataManagerImpl {
     /// Validates a requested descriptor, and checks that a source serves its URLs, unless the chunk is already on disk.
     ///
     /// The repair of a corrupt chunk skips this check. If its source no longer exists, only that download fails, and
-    /// the
-    /// data manager still starts.
+    /// the data manager still starts.
     fn checked(&self, chunk: DataChunk) -> Result<Arc<CheckedChunk>> {
         let chunk = checked_chunk(chunk, self.inner.shared.sources.paths())?;
         match self.inner.shared.check_served(&chunk) {

@@ -33,7 +33,7 @@ impl Algorithm {
 /// The checksum of a file or of a segment. For a file with a single segment the two are equal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Sum {
-    /// 128-bit XXH3 in its canonical form. For a file with several segments it is the XXH3 of their sums.
+    /// 128-bit XXH3 in its canonical form. For a file with several segments it is the XXH3 of their checksums.
     Xxh3([u8; 16]),
     /// The digest of the file, or the chaining value of a segment in the file's hash tree.
     Blake3([u8; 32]),
@@ -159,7 +159,7 @@ impl SegmentHasher {
         }
     }
 
-    /// Returns the segment's sum, or `None` if it received too many or too few bytes.
+    /// Returns the segment's checksum, or `None` if it received too many or too few bytes.
     pub(crate) fn finish(&self) -> Option<Sum> {
         if self.missing_bytes > 0 || self.is_overrun {
             return None;

@@ -2,8 +2,7 @@
 //!
 //! A file is divided into *segments* of 1 MiB, the unit of hashing and resuming. A *run* is a range of consecutive
 //! segments that one task fetches, usually with one range request. The runs of a chunk proceed in parallel. An
-//! *attempt*
-//! is one try at the whole chunk; if it fails, the catalogue schedules the next one.
+//! *attempt* is one try at the whole chunk; if it fails, the catalogue schedules the next one.
 
 pub(crate) mod bandwidth;
 pub(crate) mod fetch;
@@ -30,13 +29,12 @@ use crate::download::plan::FilePlan;
 use crate::download_error::{DownloadError, DownloadErrorKind, Result};
 use crate::pool::blocking;
 
-/// The maximum number of concurrent runs of one chunk, including those that wait for a permit. More would not start
-/// any sooner.
+/// The maximum number of concurrent runs of one chunk, including those that wait for a permit. More would not start any
+/// sooner.
 const RUNS_MAX: usize = 64;
 
 /// An attempt fails after this many restarts of files that were corrupt or changed at the source. The same limit
-/// applies
-/// to interrupted responses that cannot be resumed.
+/// applies to interrupted responses that cannot be resumed.
 const SPOILT_MAX: u32 = 3;
 
 /// The file of a finished run, and the run's result.
@@ -155,8 +153,8 @@ async fn run(job: &Job, file: &StagedFile, claim: Range<u64>) -> Result<()> {
     if file.is_complete() { verify(job, file).await } else { Ok(()) }
 }
 
-/// Verifies the complete files that no run has verified. These are files that were complete before this
-/// attempt or whose run was stopped, and empty files, which need no request. A damaged file starts over.
+/// Verifies the complete files that no run has verified. These are files that were complete before this attempt or
+/// whose run was stopped, and empty files, which need no request. A corrupt file starts over.
 async fn verify_complete(job: &Job) -> Result<()> {
     for file in &job.files {
         if file.is_complete()

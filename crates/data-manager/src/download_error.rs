@@ -124,8 +124,7 @@ impl DownloadError {
     }
 
     /// Returns the delay before the next attempt, after `attempts` consecutive failures. `None`: the chunk is not
-    /// retried
-    /// until it is requested again.
+    /// retried until it is requested again.
     ///
     /// The delay doubles with each attempt. `random` adds jitter, which shortens it by up to half, so that chunks that
     /// failed together are not retried together. The delay is never shorter than the source's `Retry-After`.

@@ -38,8 +38,7 @@ pub(crate) struct FileSpec {
     pub(crate) size: Option<u64>,
     pub(crate) sha256: Option<[u8; 32]>,
     /// The expected checksum, which the download verifies: the BLAKE3 digest in the descriptor, or the checksum
-    /// recorded
-    /// when the file was published earlier.
+    /// recorded when the file was published earlier.
     pub(crate) sum: Option<Sum>,
 }
 
@@ -135,7 +134,7 @@ impl FileSpec {
         self.sha256.is_some() || self.sum.is_some()
     }
 
-    /// Returns the algorithm for the sums of the file's segments.
+    /// Returns the algorithm for the checksums of the file's segments.
     pub(crate) fn algorithm(&self) -> Algorithm {
         self.sum.map_or(Algorithm::Xxh3, |sum| sum.algorithm())
     }

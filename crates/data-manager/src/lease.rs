@@ -87,9 +87,8 @@ impl LeaseRecord {
         }
     }
 
-    /// Returns the remaining lifetime after a restart. It is capped at the full lifetime, because a wall clock that
-    /// was set
-    /// back, or not set yet, would otherwise keep the lease for years.
+    /// Returns the remaining lifetime after a restart. It is capped at the full lifetime, because a wall clock that was
+    /// set back, or not set yet, would otherwise keep the lease for years.
     pub(crate) fn left(&self, wall_ms: u64) -> Duration {
         Duration::from_millis(self.expires_ms.saturating_sub(wall_ms).min(self.lifetime_ms))
     }

@@ -56,7 +56,7 @@ pub(crate) fn note_mounts(disks: &[Disk]) {
         after.extend(here.clone());
         after.retain(|_, mount| mount != root);
         if after != before {
-            // If this fails, the next start tries again.
+            // If this fails, the next startup tries again.
             let _unwritten = disk.publish_file(Path::new(layout::MOUNTS), mounts_text(&after).as_bytes());
         }
     }
@@ -68,8 +68,8 @@ fn read_mounts(disk: &Disk) -> Mounts {
     pairs.map(|(dir, mount)| (dir.into(), mount.into())).collect()
 }
 
-/// Formats the mount points, one line for each directory. A path with a tab or a newline is omitted, so a missing
-/// mount of that directory goes undetected.
+/// Formats the mount points, one line for each directory. A path with a tab or a newline is omitted, so a missing mount
+/// of that directory goes undetected.
 fn mounts_text(mounts: &Mounts) -> String {
     let plain = |path: &Path| path.to_str().filter(|path| !path.contains(['\t', '\n'])).map(str::to_owned);
     let lines =

@@ -146,19 +146,19 @@ pub struct Totals {
     pub removing: u64,
     /// Unavailable chunks, whose files were missing or could not be read when they were last checked.
     pub away: u64,
-    /// Body bytes received since the start.
+    /// Body bytes received since startup.
     pub fetched_bytes: u64,
-    /// Chunks published since the start.
+    /// Chunks published since startup.
     pub published: u64,
-    /// Chunks removed since the start.
+    /// Chunks removed since startup.
     pub removed: u64,
-    /// Failed download attempts since the start.
+    /// Failed download attempts since startup.
     pub failures: u64,
-    /// Chunks found corrupt since the start.
+    /// Chunks found corrupt since startup.
     pub damaged: u64,
     /// Corrupt chunks that have not been replaced yet.
     pub unhealed: u64,
-    /// Tasks that panicked since the start.
+    /// Tasks that panicked since startup.
     pub panics: u64,
     /// Requests in flight.
     pub connections: u64,

@@ -1,6 +1,5 @@
 //! `TasksManager`: owns the data manager's Tokio runtime, and runs the *task loop*, which polls the catalogue for
-//! actions
-//! and spawns a background task for each.
+//! actions and spawns a background task for each.
 
 mod ending;
 pub(crate) mod io_task;
@@ -32,18 +31,17 @@ const ROOM_LOOK: Duration = Duration::from_secs(5);
 const BLOCKING_THREADS_MAX: usize = 32;
 
 /// The size of the block that `keep_freed_memory` allocates and frees. glibc then keeps up to twice as much free
-/// memory.
-/// It ignores blocks above 32 MiB for this purpose.
+/// memory. It ignores blocks above 32 MiB for this purpose.
 const FREED_BLOCK_BYTES: usize = 16 << 20;
 
 /// How long `close` waits for running tasks.
 const CLOSE_TIME: Duration = Duration::from_secs(10);
 
-/// The threads, the loop and the tasks of the hold.
+/// The threads, the task loop and the tasks of the data manager.
 #[derive(Debug)]
 pub(crate) struct TasksManager {
     pub(crate) handle: Handle,
-    /// Set when the hold is closed.
+    /// Set when the data manager is closed.
     stop: Cancel,
     ending: Arc<Ending>,
     /// Whether the task loop was started. If so, it signals `shutdown` when it ends.
@@ -53,7 +51,7 @@ pub(crate) struct TasksManager {
     extras: Arc<Mutex<JoinSet<()>>>,
 }
 
-/// The data that the loop needs.
+/// The data that the task loop needs.
 #[derive(Debug)]
 pub(crate) struct LoopWork {
     pub(crate) shared: Arc<Shared>,
@@ -83,7 +81,7 @@ impl TasksManager {
         Ok(tasks)
     }
 
-    /// Uses the caller's runtime, which must outlive the hold.
+    /// Uses the caller's runtime, which must outlive the data manager.
     pub(crate) fn on(handle: Handle) -> TasksManager {
         TasksManager {
             handle,
@@ -94,7 +92,7 @@ impl TasksManager {
         }
     }
 
-    /// Starts the loop and the publishers.
+    /// Starts the task loop and the publishers.
     pub(crate) fn start(&mut self, work: LoopWork, publishers: Vec<Publisher>) {
         let stop = self.stop.clone();
         let extras = Arc::clone(&self.extras);
@@ -115,11 +113,10 @@ impl TasksManager {
         });
     }
 
-    /// Runs a future until it ends or the hold is closed.
+    /// Runs a future until it ends or the data manager is closed.
     ///
     /// The future is always polled at least once, even if the data manager is closed immediately. Otherwise a
-    /// short-lived
-    /// program would never make progress with it, however often it runs.
+    /// short-lived program would never make progress with it, however often it runs.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let stop = self.stop.clone();
         let task = async move {
@@ -148,7 +145,7 @@ impl TasksManager {
     /// Like `close`, but async. It also works on a single-threaded runtime of the caller.
     pub(crate) async fn close_in_task(&self) {
         self.stop();
-        // The timer runs on the hold's runtime, because the caller's may have none.
+        // The timer runs on the data manager's runtime, because the caller's may have none.
         let mut timer = JoinSet::new();
         timer.spawn_on(async { sleep(CLOSE_TIME).await }, &self.handle);
         tokio::select! {
@@ -223,7 +220,7 @@ async fn run(work: LoopWork, publishers: Vec<Publisher>, stop: Cancel) {
 
         let mut wait = work.shared.catalogue.next_time();
         if work.shared.catalogue.read(|state| state.disks.are_paused()) {
-            // There is no notification when space becomes free, so the loop checks regularly.
+            // There is no notification when space becomes free, so the task loop checks regularly.
             wait = Some(wait.map_or(ROOM_LOOK, |wait| wait.min(ROOM_LOOK)));
         }
 
@@ -234,7 +231,7 @@ async fn run(work: LoopWork, publishers: Vec<Publisher>, stop: Cancel) {
             () = work.wakeup.notified() => {}
             Some(ended) = tasks.join_next() => {
                 if let Err(error) = ended {
-                    // The task has not reported its end, so its chunk stays as it is until the next start.
+                    // The task has not reported its end, so its chunk stays as it is until the next startup.
                     tracing::error!(%error, "an IO task panicked");
                 }
             }
@@ -245,7 +242,7 @@ async fn run(work: LoopWork, publishers: Vec<Publisher>, stop: Cancel) {
     work.shared.catalogue.change(|state, effects| effects.cancels = state.running());
     while tasks.join_next().await.is_some() {}
 
-    // Records deletions that were requested just before the end, so that the next start does not undo them.
+    // Records deletions that were requested just before the end, so that the next startup does not undo them.
     note(&work.targets, work.shared.catalogue.change(|state, _| state.take_intents())).await;
     for action in work.shared.catalogue.change(|state, _| state.last_actions()) {
         start(&work, action, &mut tasks, &stop).await;

@@ -1,6 +1,6 @@
 //! Helpers for untrusted strings: strict integer parsing, and quoting for error messages. Pure.
 
-/// The most characters of an invalid name that are shown in a message.
+/// The maximum number of characters of an invalid name that are shown in a message.
 const SHOWN_CHARACTERS_MAX: usize = 64;
 
 /// Parses digits only. The standard parser accepts a sign too.

@@ -84,7 +84,7 @@ impl Reporter {
     }
 }
 
-/// The running verifications of a hold.
+/// The running verifications of a data manager.
 #[derive(Debug, Default)]
 pub(crate) struct Verifications(Mutex<Vec<Weak<Outlet>>>);
 

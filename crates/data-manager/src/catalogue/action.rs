@@ -9,7 +9,7 @@ use crate::catalogue::progress::StagingProgress;
 use crate::data_chunk::ChunkId;
 use crate::on_disk::record::{Hidden, Record};
 
-/// A task for the loop to start.
+/// A task for the task loop to start.
 #[derive(Debug)]
 pub(crate) enum Action {
     /// Download and publish a chunk.

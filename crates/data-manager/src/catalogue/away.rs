@@ -44,8 +44,7 @@ impl State {
     }
 
     /// Marks a deleted chunk whose directory could not be checked at startup. If the chunk is requested again, its
-    /// files
-    /// must be checked before it becomes visible.
+    /// files must be checked before it becomes visible.
     pub(crate) fn may_have_gone(&mut self, id: &ChunkId) {
         if let Some(Entry { actual: Actual::Retired { .. }, copy: Some(copy), .. }) = self.entries.get_mut(id)
         {
@@ -98,8 +97,7 @@ impl State {
     }
 
     /// Returns the chunks to recheck. Corrupt chunks that are queued for download are omitted, because they have
-    /// already
-    /// been read.
+    /// already been read.
     fn to_look_at(&self) -> impl Iterator<Item = &HiddenCopy> {
         let entries = self.away.iter().filter_map(|id| self.entries.get(id));
         let away = entries.filter(|entry| entry.may_come_back());
@@ -134,7 +132,7 @@ impl State {
         effects.wakes = true;
     }
 
-    /// Marks a damaged chunk to be moved to quarantine once it is no longer pinned or leased.
+    /// Marks a corrupt chunk to be moved to quarantine once it is no longer pinned or leased.
     fn retire_damaged(&mut self, id: ChunkId) {
         let Some(Entry { actual, copy: Some(copy), .. }) = self.entries.get_mut(&id) else { return };
         *actual = Actual::Retired { why: Hidden::Damaged, is_recorded: true };
@@ -144,8 +142,7 @@ impl State {
     }
 
     /// Schedules the quarantine of corrupt chunks that are queued for download and no longer pinned or leased. They
-    /// need
-    /// not stay in place until their source works again.
+    /// need not stay in place until their source works again.
     pub(super) fn give_way(&mut self) {
         let is_free = |id: &ChunkId| {
             let entry = self.entries.get(id).filter(|entry| entry.is_waiting());
@@ -160,13 +157,11 @@ impl State {
         }
     }
 
-    /// Queues the download of a corrupt chunk that is wanted and still pinned or leased. The new copy replaces the
-    /// old one
-    /// in one step.
+    /// Queues the download of a corrupt chunk that is wanted and still pinned or leased. The new copy replaces the old
+    /// one in one step.
     ///
     /// Does nothing for a chunk that is not in use, which is moved to quarantine first. Also does nothing for a chunk
-    /// in
-    /// another program's layout, because the new copy would get a different path.
+    /// in another program's layout, because the new copy would get a different path.
     pub(super) fn heal_beside(&mut self, id: ChunkId, effects: &mut Effects) {
         let Some(entry) = self.entries.get_mut(&id).filter(|entry| entry.wanted.is_some()) else { return };
         let (Actual::Retired { why: Hidden::Damaged, is_recorded: true }, Some(copy)) =
@@ -205,8 +200,7 @@ impl State {
     }
 
     /// Completes a recheck that started at `began`, and queues the downloads of wanted chunks that are still
-    /// unavailable.
-    /// Readers may still use the remaining files, because the new copy gets the same path.
+    /// unavailable. Readers may still use the remaining files, because the new copy gets the same path.
     ///
     /// A chunk in another program's layout would get a different path, so its download waits until it is no longer in
     /// use.

@@ -114,7 +114,7 @@ pub(crate) struct ReadyChunk {
 }
 
 impl ReadyChunk {
-    /// Returns a chunk that was just published, or was found at the start.
+    /// Returns a chunk that was just published, or was found at startup.
     ///
     /// `location` comes from [`Locations::of`] for the same record. Bytes and sequence are stored in 48 bits each, and
     /// larger values are capped. That is enough for 256 TiB, and for 8,900 years with a thousand publications per

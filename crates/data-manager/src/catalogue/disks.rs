@@ -114,8 +114,7 @@ impl Disks {
     }
 
     /// Updates the free space as the file system reports it, without reservations. If a paused directory has enough
-    /// space
-    /// again, emits `Resumed`, even if no download needs the space any more.
+    /// space again, emits `Resumed`, even if no download needs the space any more.
     pub(crate) fn set_free(&mut self, dir: u16, free_bytes: u64, effects: &mut Effects) {
         let Some(room) = self.room(dir) else { return };
         room.free_bytes = free_bytes;
@@ -139,7 +138,7 @@ impl Disks {
         self.rooms.iter().any(|room| room.paused.is_some())
     }
 
-    /// Marks a directory as unusable until the next start, because a sync failed.
+    /// Marks a directory as unusable until the next startup, because an fsync failed.
     pub(crate) fn poison(&mut self, dir: u16, reason: &str, effects: &mut Effects) {
         if let Some(room) = self.room(dir).filter(|room| room.poison.is_none()) {
             room.poison = Some(reason.to_string());
@@ -149,7 +148,7 @@ impl Disks {
         }
     }
 
-    /// Returns whether a directory accepts no more writes until the next start.
+    /// Returns whether a directory accepts no more writes until the next startup.
     pub(crate) fn is_poisoned(&self, dir: u16) -> bool {
         self.rooms.get(usize::from(dir)).is_some_and(|room| room.poison.is_some())
     }

@@ -10,15 +10,15 @@ use crate::event::Event;
 /// Collected while the state changes, and carried out after the lock is released.
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
-    /// The time of the change, since the hold was opened.
+    /// The time of the change, since the data manager was opened.
     pub(crate) now: Duration,
     pub(crate) events: Vec<Event>,
     /// Downloads to stop.
     pub(crate) cancels: Vec<Cancel>,
-    /// The catalogue's own references to chunks that were hidden. They are dropped without the lock, because
-    /// the drop of the last reference wakes the loop.
+    /// The catalogue's own references to chunks that were hidden. They are dropped without the lock, because the drop
+    /// of the last reference wakes the task loop.
     pub(crate) released: Vec<Arc<ReadyChunk>>,
-    /// Whether the loop has new work.
+    /// Whether the task loop has new work.
     pub(crate) wakes: bool,
     /// Whether waiting callers must be notified although there is no event.
     pub(crate) is_news: bool,

@@ -49,7 +49,7 @@ pub(crate) struct Entry {
     /// The desired state: `Some` if the chunk is wanted, `None` if it is to be removed.
     pub(crate) wanted: Option<Wanted>,
     pub(crate) actual: Actual,
-    /// Failed attempts in a row.
+    /// The number of consecutive failed attempts.
     pub(crate) attempts: u32,
     pub(crate) error: Option<DownloadError>,
     /// Whether the chunk was requested with new URLs during a download. If that download fails, the new URLs are tried
@@ -123,10 +123,10 @@ pub(crate) enum Actual {
     Nothing,
     /// A download is running.
     Staging { task: u64, cancel: Cancel, progress: Arc<StagingProgress>, is_idle: bool },
-    /// `Entry::copy` is to be deleted or, if it is damaged, moved to quarantine. This begins when the last pin is
+    /// `Entry::copy` is to be deleted or, if it is corrupt, moved to quarantine. This begins when the last pin is
     /// dropped and the intent is on disk.
     Retired { why: Hidden, is_recorded: bool },
-    /// `Entry::copy` was missing or damaged, and will be checked again.
+    /// `Entry::copy` was missing or corrupt, and will be checked again.
     Away,
     /// Files are being moved away and deleted: those of `Entry::copy`, and `why` it is hidden, or staged parts if
     /// `why` is `None`.
@@ -138,7 +138,7 @@ impl Entry {
         Entry { actual, arrived: now, ..Entry::default() }
     }
 
-    /// Returns an entry for a published chunk that was just hidden, or was hidden at the start.
+    /// Returns an entry for a published chunk that was just hidden, or was hidden at startup.
     pub(crate) fn of(copy: HiddenCopy, actual: Actual, now: Duration) -> Entry {
         Entry { content: Some(Content::of_record(&copy.record)), copy: Some(copy), ..Entry::new(actual, now) }
     }

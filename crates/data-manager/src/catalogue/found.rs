@@ -8,7 +8,7 @@ use crate::catalogue::leases::Loaded;
 use crate::data_chunk::ChunkId;
 use crate::on_disk::record::{Hidden, Record};
 
-/// The contents of the data directories at the start.
+/// The contents of the data directories at startup.
 #[derive(Debug, Default)]
 pub(crate) struct Found {
     /// Ready chunks. They load fastest if most are sorted by dataset, first block and sequence.

@@ -39,11 +39,11 @@ pub(crate) struct Moment {
     /// Monotonic time since the data manager was opened. While it is open, only this clock decides when a lease
     /// expires.
     pub(crate) now: Duration,
-    /// Wall clock time in milliseconds since 1970, to be stored for later runs.
+    /// Wall clock time as Unix time in milliseconds, to be stored for later runs.
     pub(crate) wall_ms: u64,
 }
 
-/// A lease that was found in a data directory at the start.
+/// A lease that was found in a data directory at startup.
 #[derive(Debug)]
 pub(crate) struct Loaded {
     pub(crate) record: LeaseRecord,
@@ -109,8 +109,8 @@ impl Leases {
             let ends_at = if damage.is_some() { Duration::MAX } else { record.left(wall_ms) };
             let held = match self.known.remove(&record.name) {
                 None => Held { record, dirs: vec![dir], ends_at, phase: Phase::Standing, damage },
-                // If a crash interrupted a change, the directories may disagree. The later expiry and the union of
-                // the chunks apply.
+                // If a crash interrupted a change, the directories may disagree. The later expiry and the union of the
+                // chunks apply.
                 Some(mut known) => {
                     self.let_go(&known.record);
                     let both = known.record.chunks.iter().chain(record.chunks.iter());
@@ -202,7 +202,7 @@ impl Leases {
         }
     }
 
-    // ---- the loop ----
+    // ---- the task loop ----
 
     /// Returns the next file to write or remove, for a call or for a lease that has expired.
     pub(crate) fn next_work(&mut self, now: Duration) -> Option<LeaseWork> {
@@ -245,7 +245,7 @@ impl Leases {
             None => Ok(()),
         };
         let has_failed = outcome.is_err();
-        // This fails only if the hold was closed meanwhile, and the caller knows that.
+        // This fails only if the data manager was closed meanwhile, and the caller knows that.
         drop(pending.outcome.set(outcome));
         match (&held.phase, has_failed) {
             // The caller gets an error, so the lease must not exist. Files that were written are removed.

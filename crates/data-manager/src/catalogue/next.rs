@@ -86,8 +86,7 @@ impl State {
     }
 
     /// Returns the actions that must run before closing, because the next startup would not know of them: lease
-    /// changes,
-    /// and the removal of staged parts whose chunks were deleted.
+    /// changes, and the removal of staged parts whose chunks were deleted.
     pub(crate) fn last_actions(&mut self) -> Vec<Action> {
         let mut actions: Vec<Action> = self.leases.take_work().map(Action::Lease).collect();
         for id in sorted(self.removals.iter().copied()) {
@@ -185,8 +184,7 @@ impl State {
                 && self.disks.is_poisoned(dir)
             {
                 // That directory accepts no more writes, so the download restarts in another one. The next startup
-                // removes the
-                // old parts.
+                // removes the old parts.
                 self.disks.adjust_staged(dir, taken_bytes, 0);
                 entry.staged = None;
             }
@@ -245,8 +243,7 @@ impl State {
     /// Returns the next chunk to download.
     ///
     /// If many downloads are idle, the chunks at the front of the queue may all come from one source that hangs. To
-    /// avoid
-    /// head-of-line blocking, every second chunk is then taken from the back of the queue.
+    /// avoid head-of-line blocking, every second chunk is then taken from the back of the queue.
     fn next_in_queue(&mut self, now: Duration) -> Option<ChunkId> {
         let is_mostly_idle = self.idle > self.chunks_in_flight_max / 4 && self.last_task.is_multiple_of(2);
         if is_mostly_idle { self.queue.pop_last(now) } else { self.queue.pop(now) }

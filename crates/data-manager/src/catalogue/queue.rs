@@ -26,8 +26,7 @@ impl Turn {
     /// Returns the key of a chunk that was requested at `arrived` and has `bytes` left to download.
     ///
     /// The key is the arrival time plus the size, converted to a duration, so it never changes. This gives the same
-    /// order
-    /// as if all waiting chunks aged at the same rate.
+    /// order as if all waiting chunks aged at the same rate.
     pub(crate) fn new(priority: Priority, arrived: Duration, bytes: u64, id: ChunkId) -> Turn {
         let size_ms = bytes.saturating_mul(1_000) / AGEING_BYTES_PER_SECOND;
         let due_ms = milliseconds(arrived).saturating_add(size_ms);

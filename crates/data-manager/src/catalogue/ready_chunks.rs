@@ -23,8 +23,8 @@ impl ReadyChunks {
         ReadyChunks { places, is_changed: true, ..ReadyChunks::default() }
     }
 
-    /// Adds the chunks that were found at the start. This is fastest if they are sorted by dataset, first
-    /// block and sequence.
+    /// Adds the chunks that were found at startup. This is fastest if they are sorted by dataset, first block and
+    /// sequence.
     pub(crate) fn load(&mut self, chunks: Vec<Arc<ReadyChunk>>) {
         self.by_id.reserve(chunks.len());
         for ready_chunk in &chunks {

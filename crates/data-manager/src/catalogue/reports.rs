@@ -79,8 +79,7 @@ impl State {
     }
 
     /// Records a failed or cancelled download. `staged_bytes` is the size of the parts that it left, or `None` if it
-    /// left
-    /// nothing, not even a directory. `random` is the jitter for the backoff.
+    /// left nothing, not even a directory. `random` is the jitter for the backoff.
     pub(crate) fn not_published(
         &mut self,
         id: ChunkId,
@@ -97,8 +96,7 @@ impl State {
         if let Some(before) = entry.staged {
             entry.staged = staged_bytes.map(|done_bytes| {
                 // If the download resumed earlier parts, its files keep the space that they had. If fewer bytes are
-                // done than
-                // before, it restarted from zero.
+                // done than before, it restarted from zero.
                 let kept = if done_bytes >= before.done_bytes { before.taken_bytes } else { 0 };
                 Staged { done_bytes, taken_bytes: done_bytes.max(kept), ..before }
             });
@@ -159,8 +157,7 @@ impl State {
     }
 
     /// Records whether a download is idle: it waits for its source and transfers no bytes. Another download may then
-    /// use
-    /// its slot.
+    /// use its slot.
     pub(crate) fn set_idle(&mut self, id: ChunkId, task: u64, idle: bool, effects: &mut Effects) {
         if let Some(Entry { actual: Actual::Staging { is_idle, .. }, .. }) =
             entry_of(&mut self.entries, id, task)

@@ -1,4 +1,4 @@
-//! `State`: the desired and the actual state of every chunk. Pure: no IO, no clock, no lock.
+//! `State`: the desired and the actual state of every chunk. Pure: no I/O, no clock, no lock.
 //!
 //! API calls and task results change the state, and collect their side effects in `Effects`. The task loop polls it for
 //! the next `Action`, which moves the actual state towards the desired one.
@@ -38,7 +38,7 @@ pub(crate) struct State {
     pub(crate) disks: Disks,
     pub(crate) assignment: Option<AssignmentProgress>,
     pub(crate) leases: Leases,
-    /// Staged parts that were found at the start and have not been requested yet.
+    /// Staged parts that were found at startup and have not been requested yet.
     pub(super) leftovers: BTreeMap<ChunkId, Staged>,
     /// Hidden chunks that may still be pinned or leased, or whose intent is not on disk yet.
     pub(super) retired: HashSet<ChunkId>,
@@ -71,12 +71,12 @@ pub(crate) struct State {
     pub(crate) chunks_in_flight_max: usize,
     pub(super) last_task: u64,
     pub(super) last_sequence: u64,
-    /// Counters since the start.
+    /// Counters since startup.
     pub(crate) counters: Totals,
-    /// Failures since the start after which a chunk is not retried automatically.
+    /// Failures since startup after which a chunk is not retried automatically.
     pub(crate) given_up: u64,
-    /// Chunks that were found damaged since the start and have not been replaced yet. Chunks that are no
-    /// longer wanted are left out.
+    /// Chunks that were found corrupt since startup and have not been replaced yet. Chunks that are no longer wanted
+    /// are left out.
     pub(crate) unhealed: HashSet<ChunkId>,
     /// Increases with every change that a caller may wait for.
     pub(crate) changes: u64,
@@ -95,8 +95,8 @@ impl State {
     /// Adds a chunk that was to be deleted, or moved to quarantine, when the last run ended.
     pub(crate) fn found_retired(&mut self, record: Record, why: Hidden) {
         let id = record.id;
-        // It is not known whether the chunk was damaged when it was deleted. If a lease keeps it, it is read
-        // before it becomes visible again.
+        // It is not known whether the chunk was corrupt when it was deleted. If a lease keeps it, it is read before it
+        // becomes visible again.
         let is_doubtful = why == Hidden::Unwanted && self.leases.is_held(&id, record.dir);
         let copy = HiddenCopy { record, held: Weak::new(), fault: is_doubtful.then_some(Fault::Damaged) };
         let actual = Actual::Retired { why, is_recorded: true };
@@ -104,7 +104,7 @@ impl State {
         self.removals.push_back(id);
     }
 
-    /// Adds staged parts that were found at the start.
+    /// Adds staged parts that were found at startup.
     pub(crate) fn found_staged(&mut self, id: ChunkId, staged: Staged) {
         match self.entries.get_mut(&id) {
             // These parts belong to the download that replaces the chunk.
@@ -204,9 +204,8 @@ impl State {
         if was_waiting {
             self.queue.remove(entry.turn(id), entry.not_before);
             if is_refreshed || entry.not_before == Duration::MAX {
-                // New URLs may work, so the backoff is reset. With the same URLs an early retry would only fail
-                // again, unless the
-                // chunk is one that is retried only on request.
+                // New URLs may work, so the backoff is reset. With the same URLs an early retry would only fail again,
+                // unless the chunk is one that is retried only on request.
                 entry.attempts = 0;
                 entry.not_before = Duration::ZERO;
             }
@@ -236,7 +235,7 @@ impl State {
         effects.wakes = true;
     }
 
-    /// Makes a deleted chunk visible again, without a download, if it is wanted again and undamaged.
+    /// Makes a deleted chunk visible again, without a download, if it is wanted again and intact.
     ///
     /// The chunk is reported as ready only once this is durable, because until then a crash could still complete the
     /// deletion. A chunk that may be missing or corrupt is rechecked first.
@@ -258,8 +257,7 @@ impl State {
     }
 
     /// Makes a chunk ready that is already on disk: it was hidden, or unknown to the catalogue. `pinned` is the chunk
-    /// in
-    /// memory, if it is still pinned.
+    /// in memory, if it is still pinned.
     pub(super) fn show_again(
         &mut self,
         record: Record,
@@ -332,7 +330,7 @@ impl State {
         true
     }
 
-    /// Hides a ready chunk. After the last pin is dropped, its files are deleted or, if it is damaged, moved to
+    /// Hides a ready chunk. After the last pin is dropped, its files are deleted or, if it is corrupt, moved to
     /// quarantine.
     pub(super) fn retire(&mut self, id: ChunkId, why: Hidden, effects: &mut Effects) {
         // The intent is written for a corrupt chunk too. It may be in quarantine by the next startup, which must not
@@ -460,7 +458,7 @@ impl State {
         }
     }
 
-    /// Removes staged parts that were found at the start and are not wanted.
+    /// Removes staged parts that were found at startup and are not wanted.
     pub(super) fn discard_found(&mut self, id: ChunkId, staged: Staged, now: Duration) {
         let entry = self.entries.entry(id).or_insert_with(|| Entry::new(Actual::Nothing, now));
         entry.staged.get_or_insert(staged);

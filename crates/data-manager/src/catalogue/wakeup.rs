@@ -1,10 +1,10 @@
-//! `Wakeup`: tells the loop that there may be work.
+//! `Wakeup`: tells the task loop that there may be work.
 
 use tokio::sync::Notify;
 
 use crate::sync::atomic::{AtomicBool, Ordering};
 
-/// Wakes the loop. Dropped pins use it, on any thread.
+/// Wakes the task loop. Dropped pins use it, on any thread.
 #[derive(Debug, Default)]
 pub(crate) struct Wakeup {
     notified: Notify,
@@ -24,7 +24,7 @@ impl Wakeup {
         self.is_unpinned.swap(false, Ordering::AcqRel)
     }
 
-    /// Wakes the loop.
+    /// Wakes the task loop.
     pub(crate) fn ring(&self) {
         self.notified.notify_one();
     }

@@ -13,7 +13,7 @@ use crate::dataset::Dataset;
 use crate::on_disk::layout;
 use crate::sync::lock;
 
-/// The most names that are stored.
+/// The maximum number of names that are stored.
 const NAMES_MAX: usize = 10_000;
 const FILE_BYTES_MAX: u64 = 4 << 20;
 

@@ -1,6 +1,5 @@
 //! `HiddenMarkers`: the files in `.hidden/`, which mark chunks that were deleted or replaced while their files are
-//! still
-//! in use. Query engines that list a data directory skip the marked chunks.
+//! still in use. Query engines that list a data directory skip the marked chunks.
 
 use std::collections::BTreeSet;
 use std::io;

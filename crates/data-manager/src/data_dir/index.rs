@@ -62,7 +62,7 @@ pub(crate) struct CatalogueFile {
     rewrite_from: usize,
 }
 
-/// The contents of the index at the start.
+/// The contents of the index at startup.
 #[derive(Debug, Default)]
 pub(crate) struct Contents {
     generation: u64,
@@ -97,8 +97,7 @@ fn journal_path(generation: u64) -> PathBuf {
 
 /// Reads a file of the index. The inner result is the contents, `None` if the file does not exist, or the reason why it
 /// is unusable, in which case the directories are scanned instead. The outer error is unrelated to the file, such as
-/// too
-/// many open files.
+/// too many open files.
 ///
 /// A failed read is retried once. A transient failure must not lose the deletions, which only the journal records.
 fn read_or_doubt(disk: &Disk, path: &Path) -> io::Result<Result<Option<Vec<u8>>, String>> {

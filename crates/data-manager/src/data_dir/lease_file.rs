@@ -1,6 +1,6 @@
 //! Reads, writes and removes lease files. A lease has a file in each data directory that contains one of its chunks.
 //!
-//! A damaged file is reported and never ignored, because it is unknown which chunks the lease protects.
+//! A corrupt file is reported and never ignored, because it is unknown which chunks the lease protects.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -28,12 +28,12 @@ const UNPUBLISHED: &str = ".unpublished-0";
 pub(crate) enum LeaseFault {
     /// Nothing was changed.
     Refused(io::Error),
-    /// A sync failed, so it is unknown what is on the disk.
+    /// An fsync failed, so it is unknown what is on the disk.
     Sync(io::Error),
 }
 
-/// Reads all leases in a data directory, sorted by name. Once the limits of the whole hold are reached, the
-/// remaining files are not read and count as damaged.
+/// Reads all leases in a data directory, sorted by name. Once the limits of the whole data manager are reached, the
+/// remaining files are not read and count as corrupt.
 pub(crate) fn read_all(disk: &Disk, dir: u16) -> io::Result<Vec<Loaded>> {
     let mut names = Vec::new();
     // The directory of another program has no leases.
@@ -90,7 +90,7 @@ pub(crate) fn write(disk: &Disk, name: &str, bytes: &[u8]) -> Result<(), LeaseFa
     file.sync().map_err(LeaseFault::Sync)?;
     drop(file);
 
-    // COMMIT POINT of a lease, once the directory is synced: every later start knows the lease.
+    // COMMIT POINT of a lease, once the directory is synced: every later startup knows the lease.
     disk.replace(&unpublished, &path_of(name)).map_err(LeaseFault::Refused)?;
     disk.sync_dir(Path::new(layout::LEASES)).map_err(LeaseFault::Sync)
 }

@@ -37,7 +37,7 @@ pub(crate) struct Manifest {
     pub(crate) block_range: BlockRange,
     /// 1 to 64, sorted by name.
     pub(crate) files: Vec<ManifestFile>,
-    /// Seconds since 1970, in UTC.
+    /// Unix time in seconds.
     pub(crate) published_unix: u64,
 }
 

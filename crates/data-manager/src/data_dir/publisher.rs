@@ -169,7 +169,7 @@ impl Publisher {
 
     /// Writes intents and syncs them, so that they survive a crash.
     ///
-    /// After a failed sync nothing is written. A caller that waits for a deletion gets an error from
+    /// After a failed fsync nothing is written. A caller that waits for a deletion gets an error from
     /// [`wait_gone`](crate::data_manager::DataManagerImpl::wait_gone), which checks for this.
     fn note(&mut self, intents: &[Intent]) {
         let is_mine = |intent: &&Intent| intent.record.dir == self.data_dir.dir;
@@ -191,7 +191,7 @@ impl Publisher {
             None => self.file.append([JournalEntry::Publishing(record.clone())]),
         });
         match written.map(|()| self.file.journal.sync()) {
-            // COMMIT POINT of a deletion: after a crash, the next start completes it.
+            // COMMIT POINT of a deletion: after a crash, the next startup completes it.
             Ok(Ok(())) => self.catalogue.change(|state, effects| state.noted(&mine, effects)),
             Ok(Err(error)) => drop(self.poisoned("syncing the catalog journal", &error)),
             // The journal has no space for a record. The chunks stay hidden, and the write is retried later.
@@ -223,8 +223,7 @@ impl Publisher {
     /// Makes the moves of directories to the trash or to quarantine durable, and then records them in the journal.
     ///
     /// The order matters. If a crash undid a move that is already recorded, the deleted chunk would reappear. If its
-    /// files
-    /// were already being deleted, a partial chunk would be left.
+    /// files were already being deleted, a partial chunk would be left.
     fn forget(&mut self, gone: Vec<(Record, oneshot::Sender<bool>)>) {
         if self.poison.is_none() {
             let disk = &self.data_dir.disk;
@@ -260,7 +259,7 @@ impl Publisher {
         ready.sort_by_key(|ready_chunk| ready_chunk.order());
         let hidden = self.catalogue.read(|state| state.hidden(dir));
         if let Err(error) = self.file.rewrite(&ready, &hidden) {
-            // The next start finds out which snapshot is valid.
+            // The next startup finds out which snapshot is valid.
             drop(self.poisoned("writing a new catalog snapshot", &error));
         }
     }
@@ -279,11 +278,9 @@ impl Publisher {
             }
         }
 
-        // An announced chunk counts as soon as its directory exists. A replacement is therefore not announced,
-        // because the old
-        // directory exists already. The index lists the old chunk as corrupt or unavailable until the new one is in
-        // place, and
-        // a startup in between checks the files that it finds.
+        // An announced chunk counts as soon as its directory exists. A replacement is therefore not announced, because
+        // the old directory exists already. The index lists the old chunk as corrupt or unavailable until the new one
+        // is in place, and a startup in between checks the files that it finds.
         let promised = items.iter().filter(|(item, _)| !item.is_replacing);
         let promised = promised.map(|(item, _)| JournalEntry::Publishing(item.record.clone()));
         if let Err(error) = self.file.append(promised) {
@@ -292,8 +289,7 @@ impl Publisher {
         }
 
         // The files are complete, so their part maps are no longer needed. Removing them any earlier would lose the
-        // download
-        // if one of the steps above failed.
+        // download if one of the steps above failed.
         for (item, _) in &items {
             item.job.staging.drop_parts();
         }

@@ -27,7 +27,7 @@ use crate::sorted::sorted;
 /// The number of directories that are checked before the task yields.
 const STEP_DIRECTORIES: usize = 64;
 
-/// Empties the trash after a start, and compares the catalogue with the directories.
+/// Empties the trash after startup, and compares the catalogue with the directories.
 pub(crate) async fn settle(shared: Arc<Shared>, data_dir: Arc<OpenDir>) {
     if data_dir.is_owned()
         && let Err(error) = blocking(|| data_dir.empty_trash())
@@ -35,7 +35,7 @@ pub(crate) async fn settle(shared: Arc<Shared>, data_dir: Arc<OpenDir>) {
         tracing::warn!(%error, "the trash could not be emptied; retrying at the next start");
     }
 
-    // If the hold is closed right after its start, it waits only for the work up to here.
+    // If the data manager is closed right after its start, it waits only for the work up to here.
     tokio::task::yield_now().await;
     find_missing(&shared, &data_dir).await;
     if !data_dir.has_seen_all
@@ -69,8 +69,7 @@ async fn find_missing(shared: &Shared, data_dir: &OpenDir) {
                 let Some(pin) = shared.catalogue.get(id) else { continue };
                 let Err(error) = scan::check(&data_dir.disk, &pin.ready_chunk().record()) else { continue };
                 // The next verification will not see the hidden chunk, so its corruption is recorded for that report.
-                // This comes
-                // first, so that the chunk is always either visible or about to be reported.
+                // This comes first, so that the chunk is always either visible or about to be reported.
                 if faults::is_damage(&error) {
                     data_dir.note_damage(*id, error.to_string());
                 }
@@ -97,8 +96,7 @@ pub(crate) async fn recheck_away(shared: Arc<Shared>, targets: Vec<Target>, away
     shared.catalogue.change(|state, effects| state.looked(began, effects));
 }
 
-/// Checks whether a hidden chunk is complete and undamaged. A damaged chunk is downloaded again if its source
-/// is known.
+/// Checks whether a hidden chunk is complete and intact. A corrupt chunk is downloaded again if its source is known.
 pub(crate) async fn recheck(shared: &Shared, data_dir: &OpenDir, away: &HiddenCopy) {
     let record = &away.record;
     let seen = match away.fault {
@@ -157,8 +155,7 @@ fn judge(shared: &Shared, data_dir: &OpenDir, candidate: &Candidate) -> io::Resu
     }
 }
 
-/// Moves a damaged directory to quarantine, or returns the record of a complete chunk. The caller has
-/// reserved the id.
+/// Moves a corrupt directory to quarantine, or returns the record of a complete chunk. The caller has reserved the id.
 fn judge_alone(data_dir: &OpenDir, candidate: &Candidate) -> io::Result<Option<Record>> {
     match scan::look(&data_dir.disk, data_dir.dir, candidate) {
         Seen::Chunk(record) => Ok(Some(record)),

@@ -80,7 +80,7 @@ impl Iterator for Walk {
             }
             match self.disk.list(&path) {
                 Ok(entries) => self.open.push((path, entries.into_iter())),
-                // The directory has disappeared in the meantime, or may not be read. The hold can do nothing
+                // The directory has disappeared in the meantime, or may not be read. The data manager can do nothing
                 // about either.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => {

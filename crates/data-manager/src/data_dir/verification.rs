@@ -1,5 +1,5 @@
-//! Verification: compares ready chunks with what was published. Damaged and missing chunks are reported to
-//! the catalogue, which hides them and downloads them again.
+//! Verification: compares ready chunks with what was published. Corrupt and missing chunks are reported to the
+//! catalogue, which hides them and downloads them again.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -51,20 +51,20 @@ pub(crate) async fn verify(
             && let Err(error) = verify_chunk(data_dir, &pin.ready_chunk().record(), reading, &mut found).await
         {
             recheck::report(&shared, data_dir, pin.ready_chunk(), &error);
-            // This is also reported if the scan after the start has found the damage first.
+            // This is also reported if the startup scan has found the corruption first.
             if faults::is_damage(&error) {
                 found.damaged.push((id, error.to_string()));
             }
         }
         ended = ended.saturating_add(bytes);
-        // A damaged or missing chunk was not read to its end, so its full size is counted here.
+        // A corrupt or missing chunk was not read to its end, so its full size is counted here.
         progress.send_modify(|progress| {
             progress.chunks_done += 1;
             progress.bytes_done = ended;
         });
     }
 
-    // Chunks that were damaged when the last run ended may not have been checked yet.
+    // Chunks that were corrupt when the last run ended may not have been checked yet.
     for away in shared.catalogue.read(State::corrupt_to_recheck) {
         if let Some(data_dir) = data_dirs.get(usize::from(away.record.dir)) {
             recheck::recheck(&shared, data_dir, &away).await;

@@ -1,4 +1,4 @@
-//! Calls that close the hold, and the checks whether it is still open.
+//! Calls that close the data manager, and the checks whether it is still open.
 
 use crate::catalogue::closed;
 use crate::data_dir::Access;
@@ -6,7 +6,7 @@ use crate::data_manager::{DataManagerImpl, Inner};
 use crate::error::{Error, ErrorKind, Result};
 
 impl DataManagerImpl {
-    /// Closes the data manager for all its clones. Stops downloads so that the next start can resume them, finishes
+    /// Closes the data manager for all its clones. Stops downloads so that the next startup can resume them, finishes
     /// chunks that are being published, and releases the data directories, which can then be reopened.
     ///
     /// Blocks until this is done, for ten seconds at most. If a disk takes longer, the work ends in the background, and
@@ -73,9 +73,8 @@ impl DataManagerImpl {
 }
 
 impl Inner {
-    /// Rejects further calls, and ends all waits. This precedes stopping the task loop, so that the loop still
-    /// records every
-    /// change that a call has acknowledged.
+    /// Rejects further calls, and ends all waits. This precedes stopping the task loop, so that the task loop still
+    /// records every change that a call has acknowledged.
     fn refuse_calls(&self) {
         self.catalogue.close();
         self.verifications.end_all();

@@ -140,7 +140,7 @@ impl DataManagerImpl {
         Error::new(ErrorKind::TimedOut, message)
     }
 
-    /// Waits until the background scan of the data directories is complete. The scan runs at every start, and finds
+    /// Waits until the background scan of the data directories is complete. The scan runs at every startup, and finds
     /// chunks that were added since the last run and are not in the index. Blocks the thread.
     ///
     /// Returns whether the scan is complete, and `false` if the data manager is closed. Short-lived programs call this

@@ -32,9 +32,8 @@ impl Bandwidth {
         }
     }
 
-    /// Waits until the limit allows `bytes`. They are charged even if this future is dropped, because they have
-    /// already been
-    /// received.
+    /// Waits until the limit allows `bytes`. They are charged even if this future is dropped, because they have already
+    /// been received.
     pub(crate) async fn pass(&self, bytes: u64) {
         let mark = lock(&self.bucket).take(self.started.elapsed(), bytes);
         loop {

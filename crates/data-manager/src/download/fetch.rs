@@ -1,6 +1,5 @@
 //! Downloads one run of a file's segments from a source to the disk. If a request fails, a retry resumes it. If a
-//! request
-//! stalls, a *hedged request* is sent for the same bytes, and the faster one is used.
+//! request stalls, a *hedged request* is sent for the same bytes, and the faster one is used.
 
 use std::ops::Range;
 use std::pin::pin;
@@ -90,8 +89,8 @@ pub(crate) async fn fetch_run(job: &Job, file: &StagedFile, claim: Range<u64>) -
 fn can_try_again(writer: &RangeWriter<'_>, error: &DownloadError) -> bool {
     let is_passing = match error.kind {
         DownloadErrorKind::Source(SourceErrorKind::Transient | SourceErrorKind::Internal) => true,
-        // A stalled source is retried immediately only if a partial segment would be lost. Otherwise other requests
-        // go first.
+        // A stalled source is retried immediately only if a partial segment would be lost. Otherwise other requests go
+        // first.
         DownloadErrorKind::TooSlow => writer.has_unfinished(),
         _ => false,
     };
@@ -187,8 +186,7 @@ struct Asked<'a> {
 
 impl Asked<'_> {
     /// Sends a request and waits for the response. If the response is overdue, sends a hedged request, and uses
-    /// whichever
-    /// responds first.
+    /// whichever responds first.
     async fn answer(&mut self, file: &StagedFile, request: FetchRequest) -> Result<FetchResponse> {
         let job = self.job;
         let patience = self.patience;
@@ -411,8 +409,7 @@ async fn send_hedge(job: &Job, file: &StagedFile, silent: &FetchRequest) -> Opti
 }
 
 /// Sends a hedge for the rest of a stalled body, and returns its first piece. Returns `None` if no response with the
-/// same
-/// offset, length and version arrives.
+/// same offset, length and version arrives.
 async fn fresh_body(writer: &RangeWriter<'_>, stalled: Url) -> Option<(Bytes, HedgeAnswer)> {
     let rest = writer.rest().filter(|_| writer.is_resumable)?;
     let file = writer.file;

@@ -41,12 +41,10 @@ pub(crate) struct Job {
     /// In the order of the descriptor.
     pub(crate) files: Vec<Arc<StagedFile>>,
     /// URLs that lack the object, or deny access to it. This attempt uses other URLs as long as there are any. Locked
-    /// for
-    /// work in memory only.
+    /// for work in memory only.
     pub(crate) lost: Mutex<HashSet<Url>>,
     /// The number of requests in each phase. Locked to update the counts, and to report to the catalogue whether the
-    /// chunk
-    /// is idle.
+    /// chunk is idle.
     activity: Mutex<Activity>,
     /// Notified when the chunk's requests are no longer all stalled.
     pub(crate) moved: Notify,
@@ -155,8 +153,7 @@ impl Job {
     }
 
     /// Returns the URLs to use for a file, the best first. URLs that were ruled out are returned only if there are no
-    /// others,
-    /// and likewise the URLs of sources that the scheduler avoids.
+    /// others, and likewise the URLs of sources that the scheduler avoids.
     fn urls(&self, file: &FileSpec) -> Vec<Url> {
         let left = self.places_left(file);
         self.shared.sought(if left.is_empty() { self.shared.places(file) } else { left })
@@ -173,9 +170,8 @@ impl Job {
         self.count(|activity| activity.is_answered = true);
     }
 
-    /// Returns whether the chunk must hold back further requests until an open one gets a response or ends. This is
-    /// the case
-    /// if all its requests are stalled, or if most requests to the source are stalled and the chunk has had no
+    /// Returns whether the chunk must hold back further requests until an open one gets a response or ends. This is the
+    /// case if all its requests are stalled, or if most requests to the source are stalled and the chunk has had no
     /// response yet.
     pub(crate) fn is_held(&self, source: &str) -> bool {
         let activity = lock(&self.activity);
@@ -273,8 +269,7 @@ impl StagedFile {
     }
 
     /// Returns a request for a range of the file. It carries the validator (`ETag`) of the staged parts, if there is
-    /// one, so
-    /// that versions are not mixed. A file with a digest needs none, and its mirrors may have different ones.
+    /// one, so that versions are not mixed. A file with a digest needs none, and its mirrors may have different ones.
     pub(crate) fn request(&self, url: Url, range: Option<Range<u64>>) -> FetchRequest {
         FetchRequest { url, range, validator: self.plan(|plan| plan.validator.clone()) }
     }

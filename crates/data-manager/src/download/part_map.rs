@@ -43,8 +43,7 @@ pub(crate) struct Begun {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PartRecord<'a> {
     /// The object's length and version. Written before its first segment, and whenever they change, which invalidates
-    /// the
-    /// earlier segments.
+    /// the earlier segments.
     Object { file: usize, total: u64, validator: Option<&'a str> },
     /// A segment that was completely written.
     Segment { file: usize, segment: u64, len: u64, sum: Sum },
@@ -54,8 +53,8 @@ pub(crate) enum PartRecord<'a> {
 struct FileParts {
     total: Option<u64>,
     validator: Option<String>,
-    /// Sparse, so that a damaged or malicious length cannot use up the memory. Each number is lower than the
-    /// number of segments in `total`.
+    /// Sparse, so that a corrupt or malicious length cannot use up the memory. Each number is lower than the number of
+    /// segments in `total`.
     segments: BTreeMap<u64, Sum>,
 }
 
@@ -124,8 +123,7 @@ impl PartMap {
         })
     }
 
-    /// Parses a file up to its first incomplete or damaged line. If the header is damaged, the result is
-    /// empty.
+    /// Parses a file up to its first incomplete or corrupt line. If the header is corrupt, the result is empty.
     pub(crate) fn decode(bytes: &[u8]) -> PartMap {
         let mut lines = bytes.split_inclusive(|byte| *byte == b'\n').take(LINES_MAX);
         let header = lines.next().and_then(|whole| {
@@ -156,9 +154,8 @@ impl PartMap {
         self.valid_len
     }
 
-    /// Returns whether the staged files can be resumed for this descriptor. The content must be the same, and each
-    /// file must
-    /// come from the same URL unless its digest is known.
+    /// Returns whether the staged files can be resumed for this descriptor. The content must be the same, and each file
+    /// must come from the same URL unless its digest is known.
     pub(crate) fn is_of(&self, chunk: &CheckedChunk) -> bool {
         let Some(found) = &self.header else { return false };
         let mut wanted = Header::of(chunk);
@@ -187,9 +184,8 @@ impl PartMap {
         parts.into_iter().flat_map(FileParts::segments)
     }
 
-    /// Returns how many bytes a resumed download would keep, assuming that no segment is corrupt. `len_of` returns
-    /// the length
-    /// of a file on disk.
+    /// Returns how many bytes a resumed download would keep, assuming that no segment is corrupt. `len_of` returns the
+    /// length of a file on disk.
     pub(crate) fn done_bytes(&self, len_of: impl Fn(&str) -> u64) -> u64 {
         let files = self.header.iter().flat_map(|header| &header.files).zip(&self.files);
         let done = files.filter_map(|(file, parts)| {
@@ -301,7 +297,7 @@ fn line(value: &impl Serialize) -> Vec<u8> {
     line
 }
 
-/// Returns the JSON of a line, if the line is complete and undamaged.
+/// Returns the JSON of a line, if the line is complete and intact.
 fn checked_text(whole: &[u8]) -> Option<&[u8]> {
     if whole.len() > LINE_BYTES_MAX {
         return None;

@@ -1,8 +1,7 @@
 //! `FilePlan`: which ranges of a file are complete, which are being downloaded, and which come next. Pure.
 //!
 //! A run first *claims* the whole next gap of the file. Just before its first request, it *trims* the claim to the
-//! length
-//! that suits the source. The rest is then free for other runs.
+//! length that suits the source. The rest is then free for other runs.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -26,8 +25,7 @@ pub(crate) struct FilePlan {
     /// The start of the claim that has not been trimmed yet. There is at most one, and no other can be made meanwhile.
     unsettled: Option<u64>,
     /// Whether a single request must download the whole file, because the source's ranges cannot be combined. Such a
-    /// request
-    /// cannot be resumed.
+    /// request cannot be resumed.
     pub(crate) is_whole_only: bool,
     /// Whether the part map has the current length and validator.
     is_noted: bool,
@@ -97,9 +95,8 @@ impl FilePlan {
         self.unsettled = Some(start);
     }
 
-    /// Trims the claim at `start` to `bytes`, rounded up to whole segments, and frees the rest for other runs.
-    /// Returns the new
-    /// end, or `None` if the claim was already trimmed or the file's length is unknown.
+    /// Trims the claim at `start` to `bytes`, rounded up to whole segments, and frees the rest for other runs. Returns
+    /// the new end, or `None` if the claim was already trimmed or the file's length is unknown.
     pub(crate) fn settle(&mut self, start: u64, bytes: u64) -> Option<u64> {
         self.unsettled.take_if(|unsettled| *unsettled == start)?;
         self.total?;
@@ -118,8 +115,7 @@ impl FilePlan {
     }
 
     /// Records the object's length and version from a response. The first response sets them, and later ones must
-    /// agree.
-    /// Returns whether the part map must be updated.
+    /// agree. Returns whether the part map must be updated.
     ///
     /// # Errors
     /// Returns the difference if the object has another length or version than before.

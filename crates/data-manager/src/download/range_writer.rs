@@ -29,8 +29,7 @@ const INLINE_BYTES_MAX: usize = 256 << 10;
 const FIRST_ASK_BYTES: u64 = 32 << 20;
 
 /// For a body of unknown length, the free disk space is checked at this interval of bytes, and must suffice for the
-/// next
-/// interval.
+/// next interval.
 const UNSAID_BYTES: u64 = 64 << 20;
 
 const TRANSIENT: DownloadErrorKind = DownloadErrorKind::Source(SourceErrorKind::Transient);
@@ -84,8 +83,7 @@ impl<'a> RangeWriter<'a> {
     }
 
     /// Before the run's first request, trims its claim to the request length that suits `source`, and frees the rest
-    /// for
-    /// other runs.
+    /// for other runs.
     pub(crate) fn settle(&mut self, source: &str) {
         let rest = self.end.map_or(u64::MAX, |end| end - self.start);
         let bytes = self.job.shared.scheduler.run_bytes(source, rest);
@@ -106,8 +104,7 @@ impl<'a> RangeWriter<'a> {
     }
 
     /// Handles the rejection of the first range, which may mean that the object is empty: the next request has no
-    /// range. This
-    /// happens at most once. Returns whether the request should be retried that way.
+    /// range. This happens at most once. Returns whether the request should be retried that way.
     pub(crate) fn ask_whole(&mut self) -> bool {
         let may_ask = self.file.total().is_none() && self.reached() == 0 && self.ask == Ask::Part;
         if may_ask {
@@ -137,7 +134,7 @@ impl<'a> RangeWriter<'a> {
         self.end.map(|end| self.reached()..end)
     }
 
-    /// Returns the most bytes that the next request may bring, or `u64::MAX` if this is unknown.
+    /// Returns the maximum length of the next response, or `u64::MAX` if this is unknown.
     pub(crate) fn rest_bytes(&self) -> u64 {
         self.end.map_or(u64::MAX, |end| end.saturating_sub(self.reached()))
     }
@@ -215,11 +212,9 @@ impl<'a> RangeWriter<'a> {
         Ok(())
     }
 
-    /// Returns whether a response that looks like the whole object may be only the requested range, with no later
-    /// check to
-    /// reveal it. This is the case if the response has no total, or a total equal to the length of the range. Some
-    /// servers
-    /// are off by one in that length.
+    /// Returns whether a response that looks like the whole object may be only the requested range, with no later check
+    /// to reveal it. This is the case if the response has no total, or a total equal to the length of the range. Some
+    /// servers are off by one in that length.
     fn may_hide_rest(&self, total: Option<u64>) -> bool {
         self.ask == Ask::Part
             && self.file.total().is_none()
@@ -313,9 +308,8 @@ impl<'a> RangeWriter<'a> {
         let file = self.file;
         job.staging.write(file.number, gathered, way)?;
         let Some(total) = file.total() else {
-            // While the length is unknown, the first segment could be the whole file, which is hashed differently.
-            // The file is
-            // therefore hashed from the disk at the end.
+            // While the length is unknown, the first segment could be the whole file, which is hashed differently. The
+            // file is therefore hashed from the disk at the end.
             let before = self.position;
             if self.position + gathered.len() as u64 >= SEGMENT_BYTES {
                 // Writes the part map's header, which identifies the file's chunk after a crash.

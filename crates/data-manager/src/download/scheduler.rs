@@ -2,8 +2,7 @@
 //! [`RequestPermit`].
 //!
 //! Permits are granted by priority, up to an adaptive concurrency limit, and never for a source whose circuit breaker
-//! is
-//! open. A request that stalls becomes *overdue*: it no longer counts against the adaptive limit, and it can be
+//! is open. A request that stalls becomes *overdue*: it no longer counts against the adaptive limit, and it can be
 //! *preempted* if other requests wait for a connection.
 
 pub(crate) mod concurrency_limit;
@@ -198,17 +197,15 @@ impl RequestScheduler {
             LeaveOnDrop { scheduler: self, key }
         };
 
-        // Lets concurrent callers join the queue first. Tasks run in no particular order, but the first permits must
-        // go to the
-        // most urgent requests.
+        // Lets concurrent callers join the queue first. Tasks run in no particular order, but the first permits must go
+        // to the most urgent requests.
         tokio::task::yield_now().await;
         self.grant(self.lock());
         granted.await.unwrap_or_else(|_| Err(DownloadError::cancelled()))
     }
 
-    /// Returns a permit for a hedged request, if there is spare capacity and the hedge budget allows it. A hedge to
-    /// the same
-    /// source is denied if most requests to it are overdue, because the hedge would not be faster.
+    /// Returns a permit for a hedged request, if there is spare capacity and the hedge budget allows it. A hedge to the
+    /// same source is denied if most requests to it are overdue, because the hedge would not be faster.
     pub(crate) fn try_enter(&self, source: &str, bytes: u64, is_same: bool) -> Option<RequestPermit> {
         let now = self.clock.monotonic();
         let mut inner = self.lock();
@@ -266,8 +263,7 @@ impl RequestScheduler {
     }
 
     /// Returns the expected rate of another request to a source, in bytes per second: the median rate, but at most an
-    /// equal
-    /// share of the link's capacity. Returns `None` if the median is unknown.
+    /// equal share of the link's capacity. Returns `None` if the median is unknown.
     pub(crate) fn rate_of_others(&self, source: &str) -> Option<u64> {
         let inner = self.lock();
         let usual = inner.sources.get(source)?.health.body_rate()?;
@@ -395,8 +391,7 @@ impl Inner {
     }
 
     /// Returns the load at which no further request may start. The limit is meant for requests that receive bytes, so
-    /// it is
-    /// raised by the number of overdue requests as long as none does.
+    /// it is raised by the number of overdue requests as long as none does.
     fn load_max(&self) -> u32 {
         let silent = if self.moving == 0 { self.open - self.counted } else { 0 };
         self.concurrency.limit().saturating_add(silent).saturating_mul(FULL_LOAD)
@@ -465,8 +460,8 @@ impl Inner {
         }
     }
 
-    /// Preempts the oldest preemptible request whose source matches. Does nothing until the last preempted request
-    /// has ended.
+    /// Preempts the oldest preemptible request whose source matches. Does nothing until the last preempted request has
+    /// ended.
     fn ask_to_leave(&mut self, is_it: impl Fn(&str) -> bool) {
         if self.leaving.is_some() {
             return;

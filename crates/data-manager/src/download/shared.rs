@@ -72,9 +72,8 @@ impl Shared {
         if sought.is_empty() { shunned } else { sought }
     }
 
-    /// Returns how long a chunk must wait because all sources of one of its files are in backoff. Returns `None` if
-    /// it need
-    /// not wait.
+    /// Returns how long a chunk must wait because all sources of one of its files are in backoff. Returns `None` if it
+    /// need not wait.
     pub(crate) fn rests_for(&self, chunk: &CheckedChunk) -> Option<Duration> {
         let rest_of = |file: &FileSpec| {
             let places = self.sought(self.places(file));
@@ -85,8 +84,8 @@ impl Shared {
     }
 }
 
-/// Strips a prefix from a URL, if the prefix ends at a boundary between components.
-/// `https://data.example` is not a prefix of `https://data.example.evil/`, which is another host.
+/// Strips a prefix from a URL, if the prefix ends at a boundary between components. `https://data.example` is not a
+/// prefix of `https://data.example.evil/`, which is another host.
 fn below<'a>(url: &'a str, prefix: &str) -> Option<&'a str> {
     let rest = url.strip_prefix(prefix)?;
     let is_boundary =

@@ -27,8 +27,7 @@ const PARTS_BYTES_MAX: u64 = 256 << 20;
 const SMALL_FILE_BYTES: u64 = 1 << 20;
 
 /// The buffered lines are written once they cover this many bytes of files. A crash loses the files whose lines are
-/// still
-/// buffered, just as it loses a partial segment.
+/// still buffered, just as it loses a partial segment.
 const WAITING_BYTES_MAX: u64 = SEGMENT_BYTES;
 
 /// Bytes read at once when segments are hashed from the disk.
@@ -118,8 +117,7 @@ impl Staging {
     }
 
     /// Returns a file's plan with the segments that are verified on disk. Without a validator or a digest, further
-    /// segments
-    /// could come from another version, so the staged ones are kept only if the file is complete.
+    /// segments could come from another version, so the staged ones are kept only if the file is complete.
     fn resume(&self, file: usize, spec: &FileSpec, map: &PartMap, cancel: &Cancel) -> FilePlan {
         let mut plan = FilePlan::new(spec.size);
         let is_size = |total: &u64| spec.size.is_none_or(|size| size == *total);
@@ -127,7 +125,7 @@ impl Staging {
             return plan;
         };
 
-        // After a failed sync, the page cache may have data that is not on the disk.
+        // After a failed fsync, the page cache may have data that is not on the disk.
         let is_there = self.disk.stat(&self.path.join(&spec.name)).is_ok_and(|stat| stat.len >= total)
             && self.file(file).and_then(|staged| staged.try_evict()).unwrap_or(false);
         if !is_there {
@@ -143,7 +141,7 @@ impl Staging {
             if sum_of(noted.algorithm(), index) != Some(*noted) {
                 continue;
             }
-            // An older program recorded BLAKE3 sums even if no descriptor had one.
+            // An older program recorded BLAKE3 checksums even if no descriptor had one.
             let is_wanted = noted.algorithm() == spec.algorithm();
             let sum = if is_wanted { Some(*noted) } else { sum_of(spec.algorithm(), index) };
             if let Some(sum) = sum {
@@ -177,8 +175,7 @@ impl Staging {
     }
 
     /// Records an object's length and version, which invalidates segments of another length or version, and
-    /// preallocates the
-    /// file.
+    /// preallocates the file.
     ///
     /// A small file is not preallocated, because the extra system call would cost more than it saves.
     pub(crate) fn record_object(
@@ -329,7 +326,7 @@ fn open_parts(disk: &Disk, path: &Path, chunk: &CheckedChunk) -> io::Result<Opti
     Ok(Some((map, parts)))
 }
 
-/// Reads a part map. Returns `None` if it is longer than any that the hold writes.
+/// Reads a part map. Returns `None` if it is longer than any that the data manager writes.
 fn read_parts(parts: &File) -> io::Result<Option<PartMap>> {
     if parts.len()? > PARTS_BYTES_MAX {
         return Ok(None);

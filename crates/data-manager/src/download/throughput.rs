@@ -17,8 +17,7 @@ const OUTPACED_TIME: Duration = Duration::from_secs(1);
 const OUTPACED_MAX: u32 = 4;
 
 /// A slow body that cannot be resumed is restarted only after this time. The time doubles with each attempt of its
-/// chunk,
-/// up to `RESTART_DOUBLINGS_MAX` times.
+/// chunk, up to `RESTART_DOUBLINGS_MAX` times.
 const HOPELESS_TIME: Duration = Duration::from_secs(15);
 
 const HOPELESS_DOUBLED_MAX: u32 = 8;
@@ -88,8 +87,8 @@ impl ThroughputCheck {
     }
 
     /// Returns whether a body that cannot be resumed should restart, because it is much slower than the source's
-    /// `median_rate`. It gets more time with each attempt of its chunk, because the object or the link may have
-    /// become slow.
+    /// `median_rate`. It gets more time with each attempt of its chunk, because the object or the link may have become
+    /// slow.
     pub(crate) fn is_hopeless(&self, tries: u32, before: Option<u64>) -> bool {
         let time = HOPELESS_TIME * (1 << tries.min(HOPELESS_DOUBLED_MAX));
         let waited_ms = u64::try_from(self.body.waited.as_millis()).unwrap_or(u64::MAX);

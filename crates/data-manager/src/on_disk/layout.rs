@@ -13,7 +13,7 @@ use crate::text::parse_digits;
 pub(crate) const STAGING: &str = ".staging";
 /// Hidden chunks whose files are about to be deleted.
 pub(crate) const TRASH: &str = ".trash";
-/// Damaged chunks, kept for inspection.
+/// Corrupt chunks, kept for inspection.
 pub(crate) const QUARANTINE: &str = ".quarantine";
 /// Leases, one file each.
 pub(crate) const LEASES: &str = ".leases";
@@ -29,7 +29,7 @@ pub(crate) const SNAPSHOT: &str = ".catalogue/snapshot";
 pub(crate) const JOURNAL: &str = "journal";
 /// The names of datasets.
 pub(crate) const NAMES: &str = ".catalogue/names";
-/// The mount points of the hold's data directories.
+/// The mount points of the data manager's data directories.
 pub(crate) const MOUNTS: &str = ".catalogue/mounts";
 /// The part map in a chunk's staging directory, which lists the downloaded segments.
 pub(crate) const PARTS: &str = "_parts";

@@ -22,8 +22,7 @@ pub(crate) struct Record {
     /// The publication order. If two chunks begin at the same block, lookups return the one with the higher number.
     pub(crate) sequence: u64,
     /// The directory of a chunk in another program's layout, relative to the data directory. The path of any other
-    /// chunk
-    /// is derived from the fields above.
+    /// chunk is derived from the fields above.
     pub(crate) foreign_path: Option<Arc<str>>,
 }
 

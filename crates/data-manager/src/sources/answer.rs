@@ -1,6 +1,5 @@
 //! Validates the status and the headers of an HTTP response to a range request, with workarounds for servers and
-//! proxies
-//! that handle ranges incorrectly. Pure.
+//! proxies that handle ranges incorrectly. Pure.
 
 use std::ops::Range;
 use std::path::Path;
@@ -27,14 +26,13 @@ const ETAG_BYTES_MAX: usize = 512;
 const PART_BYTES_MIN: u64 = 64 << 10;
 
 /// A response may begin before the requested range, as with caches that keep whole blocks. Up to this many leading
-/// bytes
-/// are read and dropped. Beyond that, the caller gets the actual offset, and requests the whole object.
+/// bytes are read and dropped. Beyond that, the caller gets the actual offset, and requests the whole object.
 const LEAD_BYTES_MAX: u64 = 16 << 20;
 
 /// A server that limits the length of its parts mostly does so at a multiple of one of these.
 const ROUND_BYTES: [u64; 2] = [1 << 20, 1_000_000];
 
-/// The length of the range that is tried after a longer one was refused.
+/// The length of the range that is tried after a longer one was rejected.
 const SHORT_RANGE_BYTES: u64 = 1 << 20;
 
 /// A response that has passed the checks.
@@ -110,8 +108,7 @@ pub(super) fn may_refuse_range(request: &FetchRequest, status: StatusCode) -> bo
 }
 
 /// Returns the fallback requests after a range was rejected: one for the whole object, and one for a short range. In
-/// the
-/// middle of an object the short range comes first, because it keeps the bytes received so far.
+/// the middle of an object the short range comes first, because it keeps the bytes received so far.
 pub(super) fn instead_of_range(request: &FetchRequest) -> Vec<FetchRequest> {
     let mut ranges = vec![None];
     if let Some(range) = request.range.as_ref().filter(|_| asked_bytes(request) > SHORT_RANGE_BYTES) {
@@ -212,8 +209,7 @@ fn check_part(range: &Range<u64>, sent: &Range<u64>, total: Option<u64>) -> Sour
 /// `*`. The range ends within the total.
 ///
 /// Some servers echo the request: they write `bytes=`, or a last byte beyond the end of the object. The latter is
-/// accepted
-/// if the `declared` length is that of the rest of the object.
+/// accepted if the `declared` length is that of the rest of the object.
 fn content_range(text: &str, declared: Option<u64>) -> Option<Part> {
     let (unit, rest) = text.trim().split_once([' ', '='])?;
     let (range, total) = rest.trim().split_once('/')?;
@@ -294,8 +290,7 @@ fn strong_validator(headers: &HeaderMap) -> Option<Validator> {
 }
 
 /// Parses `Retry-After`, which has seconds or a date. A date is compared with the server's own clock, if the response
-/// has
-/// a `Date` header.
+/// has a `Date` header.
 fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
     let wait = if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {

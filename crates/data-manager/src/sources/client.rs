@@ -18,14 +18,15 @@ use crate::sources::failure::SourceResult;
 const CONNECT_MAX: Duration = Duration::from_secs(10);
 const IDLE_CONNECTIONS_MAX: usize = 256;
 const IDLE_MAX: Duration = Duration::from_mins(1);
-/// The most header lines of an HTTP/1 response. The connection's read buffer of 408 KiB limits their length.
+/// The maximum number of header lines of an HTTP/1 response. The connection's read buffer of 408 KiB limits their
+/// length.
 const HEADERS_MAX: usize = 100;
 const HTTP2_HEADER_BYTES_MAX: u32 = 64 << 10;
 /// How much a server may send in advance, on one stream and on one connection. This is enough for 50 ms at
 /// 640 Mbit/s, and for four such streams.
 const HTTP2_STREAM_WINDOW_BYTES: u32 = 4 << 20;
 const HTTP2_CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
-/// If a ping is not answered within this time, the connection is closed and its requests fail.
+/// If a ping gets no response within this time, the connection is closed and its requests fail.
 const HTTP2_PING: Duration = Duration::from_secs(10);
 /// How many addresses of one host name are tried.
 const ADDRESSES_MAX: usize = 64;

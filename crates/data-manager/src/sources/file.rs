@@ -1,7 +1,7 @@
 //! Local files as a source, by `file://` URLs, such as a mounted share or a copied archive. It is used
 //! only with `Options::local_files`, or if a program registers it.
 //!
-//! It reads only regular files, and refuses URLs with the name of another host.
+//! It reads only regular files, and rejects URLs with the name of another host.
 
 use std::fs::{File, Metadata};
 use std::io::{self, Read, Seek, SeekFrom};
@@ -20,7 +20,7 @@ use crate::data_source::{
 use crate::sources::failure::{SourceResult, about};
 use crate::sources::listing::{DEPTH_MAX, ENTRIES_MAX};
 
-/// The most bytes that are read at once.
+/// The maximum number of bytes that are read at once.
 const PIECE_BYTES: u64 = 1 << 20;
 
 /// Local files as a source.
@@ -141,8 +141,7 @@ fn open_regular(path: &Path) -> SourceResult<File> {
 fn path_of(url: &Url) -> SourceResult<PathBuf> {
     let refused = || SourceError::refused("the URL is not a valid local file URL");
     // URL validation treats an encoded slash as part of a name. In a path it would be a separator, so `..%2F` could
-    // escape
-    // the directory.
+    // escape the directory.
     if url.path().to_ascii_lowercase().contains("%2f") {
         return Err(refused());
     }

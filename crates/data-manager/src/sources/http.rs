@@ -67,8 +67,7 @@ impl HttpSource {
     }
 
     /// Sends a request, and validates the response. If the response may be an undeclared part, or rejects only the
-    /// range,
-    /// fallback requests are sent. `url` is updated to the target of the last redirect.
+    /// range, fallback requests are sent. `url` is updated to the target of the last redirect.
     async fn ask(&self, request: &FetchRequest, url: &mut Url) -> SourceResult<(Accepted, Response)> {
         let is_long = answer::asked_bytes(request) >= BULK_BYTES_MIN;
         let mut response = self.follow(is_long, url, conditions(request)?).await?;

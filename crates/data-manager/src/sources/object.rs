@@ -134,8 +134,8 @@ impl ObjectSource {
         let bucket = url.host_str().unwrap_or_default();
         let is_name = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
         let is_bucket = (1..=255).contains(&bucket.len()) && bucket.bytes().all(is_name);
-        // Nothing else may be in the URL. A user name would be the account in Azure's `container@account`, which
-        // would then receive our credentials.
+        // Nothing else may be in the URL. A user name would be the account in Azure's `container@account`, which would
+        // then receive the credentials.
         let name = format!("{}://{bucket}", url.scheme());
         if !is_bucket || url.as_str() != format!("{name}{}", url.path()) {
             return Err(SourceError::refused(
@@ -195,9 +195,8 @@ impl DataSource for ObjectSource {
     }
 }
 
-/// A request extension that passes through `object_store` to `ValidatingClient`, which sends the response back
-/// through the
-/// channel. This bypasses `object_store`'s response handling, so the body is streamed directly and validated here.
+/// A request extension that passes through `object_store` to `ValidatingClient`, which sends the response back through
+/// the channel. This bypasses `object_store`'s response handling, so the body is streamed directly and validated here.
 #[derive(Clone)]
 struct Taker {
     request: Arc<FetchRequest>,

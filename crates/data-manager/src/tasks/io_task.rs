@@ -1,6 +1,5 @@
 //! The background tasks that download, remove and recheck chunks. Each reports its result to the catalogue exactly
-//! once,
-//! even after a panic.
+//! once, even after a panic.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -103,10 +102,10 @@ async fn run_download(shared: &Arc<Shared>, target: &Target, order: Order) {
     };
 
     let mut staged_bytes = Some(progress.done_bytes());
-    // If the source refused, or does not have the object, no empty staging directory is left behind.
+    // If the object is missing or forbidden, no empty staging directory is left behind.
     let is_barren = error.is_refusal() && staged_bytes == Some(0);
     if is_barren || !error.keeps_staged() {
-        // After a failed sync the page cache may show data that is not on the disk.
+        // After a failed fsync the page cache may show data that is not on the disk.
         if let Err(error) = blocking(|| staging::discard(&target.data_dir.disk, &id)) {
             tracing::warn!(%error, "staged parts could not be removed");
         }
@@ -160,8 +159,8 @@ async fn run_removal(shared: &Shared, targets: &[Target], removal: &Removal) {
         return catalogue.change(|state, effects| state.sound_after_all(*task, record.clone(), effects));
     }
 
-    // The next start would treat a copy in another directory as a new chunk. Copies are removed first: while
-    // the chunk itself exists, the next start knows that it is to be removed.
+    // The next startup would treat a copy in another directory as a new chunk. Copies are removed first: while the
+    // chunk itself exists, the next startup knows that it is to be removed.
     if *why == Hidden::Unwanted {
         for target in targets.iter().filter(|target| elsewhere.contains(&target.data_dir.dir)) {
             let copy = Record { dir: target.data_dir.dir, ..record.clone() };
@@ -187,11 +186,10 @@ async fn in_turn<R>(shared: &Shared, work: impl FnOnce() -> R) -> R {
     done
 }
 
-/// Moves a chunk's directory away, waits until this is durable, and deletes the files unless they are damaged.
+/// Moves a chunk's directory away, waits until this is durable, and deletes the files unless they are corrupt.
 ///
 /// `is_indexed` says that the catalogue has the chunk in this directory. Its record is then removed even if its files
-/// no
-/// longer exist.
+/// no longer exist.
 async fn remove_from(
     shared: &Shared,
     target: &Target,
@@ -204,8 +202,8 @@ async fn remove_from(
         if aside.is_none() {
             return Ok(());
         }
-        // No record says that this copy is to be removed. Without the sync, a crash could undo the move, and
-        // the next start would not repeat it.
+        // No record says that this copy is to be removed. Without the sync, a crash could undo the move, and the next
+        // startup would not repeat it.
         blocking(|| target.data_dir.sync_above(record))?;
     }
 

@@ -1,4 +1,4 @@
-//! Tests the hold from outside: as a worker uses it, and with disks, links and servers that misbehave.
+//! Tests the data manager from outside: as a worker uses it, and with disks, links and servers that misbehave.
 #![expect(clippy::disallowed_methods, reason = "tests look at files as an outsider would")]
 
 mod calls;

@@ -1,4 +1,4 @@
-//! Tests the hold by its public API. They are one program, because each further one takes seconds to build.
+//! Tests the data manager by its public API. They are one program, because each further one takes seconds to build.
 #![cfg(test)]
 
 mod hold;

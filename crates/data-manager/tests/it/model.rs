@@ -1,6 +1,6 @@
-//! Compares the hold with a plain map, on a simulated disk and a scripted source: random calls, faults,
-//! crashes and restarts. Every seed is printed. `LOGHOLD_SEED` runs one seed, and `LOGHOLD_STEPS` sets the
-//! total number of steps.
+//! Compares the data manager with a plain map, on a simulated disk and a scripted source: random calls, faults, crashes
+//! and restarts. Every seed is printed. `LOGHOLD_SEED` runs one seed, and `LOGHOLD_STEPS` sets the total number of
+//! steps.
 
 mod absence;
 mod crowd;

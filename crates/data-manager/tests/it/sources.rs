@@ -1,4 +1,4 @@
-//! Tests each Data Source with a server or files of the test.
+//! Tests each data source with a server or files of the test.
 #![expect(clippy::disallowed_methods, reason = "the tests make the files that the source reads")]
 
 mod file;

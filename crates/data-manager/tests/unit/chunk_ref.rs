@@ -1,5 +1,5 @@
-//! Tests ready chunks, pins and places. A failure means that a pin does not hold, or is never released. The
-//! paths do not exist.
+//! Tests ready chunks, pins and locations. A failure means that a pin does not hold, or is never released. The paths do
+//! not exist.
 
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, SystemTime};

@@ -1,4 +1,4 @@
-//! Tests which descriptors are accepted and refused, and the text of the errors.
+//! Tests which descriptors are accepted and rejected, and the text of the errors.
 
 use proptest::prelude::*;
 

@@ -1,5 +1,5 @@
-//! Tests the names of a chunk's files, alone and together. Names that leave the directory, are hidden or are
-//! ambiguous must be refused, and plain names accepted.
+//! Tests the names of a chunk's files, alone and together. Names that leave the directory, are hidden or are ambiguous
+//! must be rejected, and plain names accepted.
 
 use super::*;
 

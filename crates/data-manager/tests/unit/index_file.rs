@@ -1,5 +1,5 @@
-//! Tests the snapshot of the catalogue: written, read back, damaged. No record may be lost or invented.
-//! Damage must be noticed, and must cost no more than its page.
+//! Tests the snapshot of the catalogue: written, read back, corrupted. No record may be lost or invented. Corruption
+//! must be noticed, and must cost no more than its page.
 
 use std::collections::BTreeMap;
 

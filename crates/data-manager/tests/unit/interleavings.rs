@@ -1,7 +1,7 @@
-//! Tests of pins, deletions and publications under a scheduler that tries many thread orders. The catalogue,
-//! its state, its snapshots and its pins are the real ones; the test plays the loop, the publisher and the
-//! disk. There are no real threads and no real time. The schedule of a failure is printed, and can be
-//! replayed with `shuttle::replay` within `test_locks::scheduled`.
+//! Tests of pins, deletions and publications under a scheduler that tries many thread orders. The catalogue, its state,
+//! its snapshots and its pins are the real ones; the test plays the task loop, the publisher and the disk. There are no
+//! real threads and no real time. The schedule of a failure is printed, and can be replayed with `shuttle::replay`
+//! within `test_locks::scheduled`.
 
 use std::collections::HashSet;
 use std::path::Path;

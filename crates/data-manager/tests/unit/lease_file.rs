@@ -1,5 +1,5 @@
-//! Tests of the file of a lease: every byte of it is damaged in turn, and the file is cut at every length. A
-//! failure here means a lease that is forgotten, or one that keeps chunks that it must not keep.
+//! Tests of the file of a lease: every byte of it is corrupted in turn, and the file is cut at every length. A failure
+//! here means a lease that is forgotten, or one that keeps chunks that it must not keep.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Tests `_chunk.json`: written, read back, damaged. A manifest must be read as it was written, must show no
-//! secret, and must not be believed if it is damaged.
+//! Tests `_chunk.json`: written, read back, corrupted. A manifest must be read as it was written, must show no secret,
+//! and must not be believed if it is corrupt.
 
 use proptest::prelude::*;
 

@@ -1,6 +1,5 @@
-//! Tests `RequestScheduler` on a manual clock. Hedged requests must stay within their budget. Chunks that
-//! failed before must not take the places of new ones, and a source with many late answers must not get more
-//! requests.
+//! Tests `RequestScheduler` on a manual clock. Hedged requests must stay within their budget. Chunks that failed before
+//! must not take the connections of new ones, and a source with many late responses must not get more requests.
 use std::time::SystemTime;
 
 use host::sim::ManualClock;

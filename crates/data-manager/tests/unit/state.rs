@@ -1,6 +1,6 @@
-//! Tests of the state of one chunk while its directory is checked, and while its data directory has no room.
-//! The tests report the results of disks and tasks themselves. A failure here means that a good chunk is put
-//! aside because it was published between the check and the move, or that a chunk never arrives.
+//! Tests of the state of one chunk while its directory is checked, and while its data directory has no disk space. The
+//! tests report the results of disks and tasks themselves. A failure here means that a good chunk is quarantined
+//! because it was published between the check and the move, or that a chunk never arrives.
 
 use host::Clock;
 use url::Url;

@@ -20,8 +20,7 @@ pub(super) enum Node {
     /// Chunks, sorted by first block and sequence.
     Leaf {
         /// The length of the longest chunk in this leaf, in blocks. It limits the backward search for a chunk that
-        /// contains a
-        /// block.
+        /// contains a block.
         longest: u64,
         chunks: Slots<ReadyChunk>,
     },
@@ -46,8 +45,8 @@ pub(super) struct Slot<T> {
 /// The key bounds of a child, which the parent stores so that a search can skip the child.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Bounds {
-    /// With the slot's `first`, the separator key: no key in the child is smaller, and every key in the previous
-    /// child is.
+    /// With the slot's `first`, the separator key: no key in the child is smaller, and every key in the previous child
+    /// is.
     pub(super) sequence: u64,
     /// The greatest end of all chunks in the child.
     pub(super) end: u64,

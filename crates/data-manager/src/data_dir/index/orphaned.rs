@@ -30,9 +30,8 @@ fn follow_deletions(entries: &[JournalEntry], deleted: &mut HashSet<ChunkId>) {
     for entry in entries {
         match entry {
             JournalEntry::Hiding(Hidden::Unwanted, id) => deleted.insert(*id),
-            // Only deletions need the journal, because the directories show every other state. A directory that
-            // exists after a
-            // `Gone` record was put there later, and is wanted.
+            // Only deletions need the journal, because the directories show every other state. A directory that exists
+            // after a `Gone` record was put there later, and is wanted.
             JournalEntry::Publishing(Record { id, .. })
             | JournalEntry::Hiding(_, id)
             | JournalEntry::Gone(id) => deleted.remove(id),

@@ -1,6 +1,5 @@
 //! The format of the index's snapshot: all published chunks in one compact file. It has a header, tables (datasets,
-//! name
-//! sets and page checksums), and pages of fixed-width records.
+//! name sets and page checksums), and pages of fixed-width records.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -16,7 +15,7 @@ const SNAPSHOT_MAGIC: [u8; 8] = *b"LHCAT\0\0\x01";
 const HEADER_BYTES: usize = 64;
 const DATASET_BYTES: usize = 40;
 const RECORD_BYTES: usize = 64;
-/// The number of records in a page of 1 MiB. Damage to the file costs one page, not all records.
+/// The number of records in a page of 1 MiB. Corruption to the file costs one page, not all records.
 const PAGE_RECORDS: usize = 16_384;
 /// The largest number that fits into six bytes.
 const SIX_BYTES_MAX: u64 = (1 << 48) - 1;
@@ -91,13 +90,11 @@ pub(crate) struct SnapshotWriter<'a> {
     write: Option<Write<'a>>,
     datasets: Vec<(DatasetId, u64)>,
     /// The name sets that several chunks may share, with their numbers. A set with a path belongs to a single chunk,
-    /// and is
-    /// not included.
+    /// and is not included.
     name_sets: HashMap<Arc<str>, u32>,
     name_set_count: u32,
     /// The buffered name sets, each prefixed by its length, to be written at offset `names_at`. `names_sum` is the
-    /// checksum
-    /// of those already written.
+    /// checksum of those already written.
     names: Vec<u8>,
     names_at: u64,
     names_sum: crc32fast::Hasher,
@@ -108,9 +105,8 @@ pub(crate) struct SnapshotWriter<'a> {
 }
 
 impl SnapshotWriter<'_> {
-    /// Adds a chunk. Chunks must be sorted by dataset id, first block and sequence: a reader treats a chunk that is
-    /// out of
-    /// order as corrupt. Size and sequence are capped at 2^48 - 1.
+    /// Adds a chunk. Chunks must be sorted by dataset id, first block and sequence: a reader treats a chunk that is out
+    /// of order as corrupt. Size and sequence are capped at 2^48 - 1.
     pub(crate) fn push(&mut self, record: &Record) -> io::Result<()> {
         let name_set = self.name_set(record);
         match self.datasets.last_mut() {
@@ -175,7 +171,7 @@ impl SnapshotWriter<'_> {
 pub(crate) struct IndexSnapshot<'a> {
     /// Higher than that of every earlier snapshot.
     pub(crate) generation: u64,
-    /// The number of records, including damaged ones.
+    /// The number of records, including corrupt ones.
     pub(crate) count: usize,
     /// The number of records of each dataset, in order. None is 0, and their sum is `count`.
     datasets: Vec<(DatasetId, usize)>,
@@ -185,7 +181,7 @@ pub(crate) struct IndexSnapshot<'a> {
 }
 
 impl<'a> IndexSnapshot<'a> {
-    /// Reads the header and the tables. The error describes the damage in them. Damage in the records is
+    /// Reads the header and the tables. The error describes the corruption in them. Corruption in the records is
     /// reported by [`IndexSnapshot::for_each`].
     pub(crate) fn decode(file: &'a [u8]) -> Result<IndexSnapshot<'a>, String> {
         let (header, rest) = file.split_first_chunk::<HEADER_BYTES>().ok_or("its header is truncated")?;
@@ -214,8 +210,7 @@ impl<'a> IndexSnapshot<'a> {
     }
 
     /// Calls `visit` with each record, sorted by dataset id, first block and sequence. For corrupt records it passes
-    /// the
-    /// range of their positions instead. The directories must then be scanned for the lost chunks.
+    /// the range of their positions instead. The directories must then be scanned for the lost chunks.
     ///
     /// `dir` is the position of the data directory, which the file does not store.
     pub(crate) fn for_each(&self, dir: u16, mut take: impl FnMut(Result<&Record, Range<usize>>)) {
@@ -263,7 +258,7 @@ impl<'a> IndexSnapshot<'a> {
         Some(Record { id, dataset_id, block_range, bytes, names, dir, sequence, foreign_path })
     }
 
-    /// Returns the records of a page, or `None` if the page is damaged or cut off.
+    /// Returns the records of a page, or `None` if the page is corrupt or cut off.
     fn page(&self, first: usize) -> Option<&'a [[u8; RECORD_BYTES]]> {
         let sum = self.page_sums.get(first / PAGE_RECORDS)?;
         let end = self.count.min(first + PAGE_RECORDS);

@@ -1,6 +1,5 @@
 //! `ConcurrencyLimit`: an adaptive limit on the requests that receive bytes at once. It is tuned by hill climbing on
-//! the
-//! measured throughput. Pure.
+//! the measured throughput. Pure.
 
 use std::time::Duration;
 
@@ -90,8 +89,7 @@ impl ConcurrencyLimit {
     }
 
     /// Returns the best recent rate in bytes per second, which estimates the link's capacity even if there are few
-    /// requests
-    /// now. Returns `None` before the first measurement.
+    /// requests now. Returns `None` before the first measurement.
     pub(crate) fn best_rate(&self) -> Option<u64> {
         (self.best > 0).then_some(self.best)
     }
@@ -101,8 +99,8 @@ impl ConcurrencyLimit {
             return;
         }
         self.limit_max = limit_max.max(1);
-        // If a smaller maximum had cut the limit below `INITIAL_LIMIT`, it is restored, because no lower limit is
-        // ever tried.
+        // If a smaller maximum had cut the limit below `INITIAL_LIMIT`, it is restored, because no lower limit is ever
+        // tried.
         self.limit = self.limit.max(FIRST).min(self.limit_max);
         // The trial compares with a limit under the old maximum.
         self.trial = None;
@@ -187,9 +185,8 @@ impl ConcurrencyLimit {
 
     /// Starts a trial of another limit, if one is due. Nothing can be learned while no request waits.
     ///
-    /// An increase adds `increase` requests: the current limit if the last increase helped, otherwise half of it.
-    /// That is
-    /// enough to measure a gain. If there is none, urgent requests have shared the link with only a few more.
+    /// An increase adds `increase` requests: the current limit if the last increase helped, otherwise half of it. That
+    /// is enough to measure a gain. If there is none, urgent requests have shared the link with only a few more.
     fn try_another(&mut self, now: Duration, rate: u64, step: &Step, more: u32) {
         if !step.was_full {
             return;

@@ -1,6 +1,5 @@
 //! `Health`: the circuit breaker and the latency statistics of one source. After repeated failures the breaker opens,
-//! and
-//! the source gets no requests during a backoff. A single probe request then checks whether it has recovered.
+//! and the source gets no requests during a backoff. A single probe request then checks whether it has recovered.
 
 use std::time::Duration;
 
@@ -118,8 +117,7 @@ impl Health {
     }
 
     /// Records a timeout. The object may be the cause, so the circuit breaker stays closed. But after several
-    /// consecutive
-    /// timeouts, mirrors are preferred for as long as a backoff would take.
+    /// consecutive timeouts, mirrors are preferred for as long as a backoff would take.
     pub(crate) fn on_silence(&mut self, now: Duration, error: &DownloadError, random: u64) {
         self.on_known_failure(now, error);
         self.silences_in_row += 1;
@@ -199,8 +197,7 @@ impl Health {
         match self.state {
             State::Closed if self.failures_in_row < FAILURES_TO_OPEN => {}
             // Requests that were in flight when the breaker opened fail one by one. They extend the backoff only by
-            // their
-            // `Retry-After`.
+            // their `Retry-After`.
             State::Open { until } => {
                 self.state = State::Open { until: until.max(now.saturating_add(asked)) };
             }

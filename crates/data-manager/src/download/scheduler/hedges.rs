@@ -12,8 +12,7 @@ pub(super) struct Hedges {
     /// Open hedges to the same source as the stalled request.
     open_same: u32,
     /// The bytes that all hedges have requested. A hedge to another source is refunded if it replaces the stalled
-    /// request,
-    /// because no bytes were then fetched twice.
+    /// request, because no bytes were then fetched twice.
     asked_bytes: u64,
 }
 
@@ -27,8 +26,7 @@ pub(super) struct Hedge {
 
 impl Hedges {
     /// Returns whether the budget allows one more hedge, given all bytes received. Of the hedges to the same source,
-    /// only
-    /// one at a time may use the overdraft.
+    /// only one at a time may use the overdraft.
     pub(super) fn may_open(&self, hedge: Hedge, fetched_bytes: u64) -> bool {
         let paid_bytes = fetched_bytes.saturating_mul(HEDGE_PERCENT) / 100;
         let asked_bytes = self.asked_bytes.saturating_add(hedge.bytes);

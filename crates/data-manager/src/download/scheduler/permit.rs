@@ -106,10 +106,8 @@ impl RequestPermit {
     }
 
     /// Counts a failure against the source, if the source is responsible for it. `is_first` says whether this is the
-    /// first
-    /// failure of the object. The circuit breaker must not open because of one object that always fails, or because
-    /// of a
-    /// failure while the source responds to other requests.
+    /// first failure of the object. The circuit breaker must not open because of one object that always fails, or
+    /// because of a failure while the source responds to other requests.
     pub(crate) fn failed(&mut self, error: &DownloadError, is_first: bool, random: u64) {
         if !matches!(error.kind, DownloadErrorKind::Source(_) | DownloadErrorKind::TooSlow) {
             return;

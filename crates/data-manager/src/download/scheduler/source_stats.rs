@@ -30,8 +30,7 @@ const RUN_WAITS: u64 = 10;
 const WAY_MS: u64 = 50;
 
 /// If connections would otherwise be idle, requests are shorter, but their transfer still takes this many times the
-/// whole
-/// time to first byte.
+/// whole time to first byte.
 const RUN_WAITS_IDLE: u64 = 2;
 
 /// A request for at least this many bytes counts as long. Its time to first byte may be much higher than that of
@@ -62,8 +61,8 @@ impl SourceStats {
         u64::try_from(wait.min(Duration::from_hours(24)).as_millis()).ok()
     }
 
-    /// Returns how many of the next `rest` bytes of a file one request should fetch, if `idle` connections could
-    /// share them.
+    /// Returns how many of the next `rest` bytes of a file one request should fetch, if `idle` connections could share
+    /// them.
     pub(crate) fn run_bytes(&self, rest: u64, idle: u32) -> u64 {
         let wait_ms = self.wait_ms(rest).unwrap_or(0);
         let in_time = |ms: u64| self.bytes_in(ms).unwrap_or(RUN_BYTES_MAX);
@@ -77,13 +76,11 @@ impl SourceStats {
         if rest.saturating_sub(bytes) < least { rest } else { bytes }
     }
 
-    /// Returns the load of a request for up to `bytes`: the fraction of its duration in which it receives bytes,
-    /// scaled to
-    /// `FULL_LOAD`.
+    /// Returns the load of a request for up to `bytes`: the fraction of its duration in which it receives bytes, scaled
+    /// to `FULL_LOAD`.
     ///
-    /// If this is unknown, as for a source that has only sent short bodies, the result is the full load. Otherwise
-    /// too many
-    /// requests would be open at once, and those that never get a response would have to be preempted one by one.
+    /// If this is unknown, as for a source that has only sent short bodies, the result is the full load. Otherwise too
+    /// many requests would be open at once, and those that never get a response would have to be preempted one by one.
     pub(crate) fn load(&self, bytes: u64) -> u32 {
         let wait_bytes = self.wait_ms(bytes).and_then(|wait_ms| self.bytes_in(wait_ms)).unwrap_or(0);
         let all = u128::from(bytes.max(1)) + u128::from(wait_bytes);

@@ -1,4 +1,4 @@
-//! Tests the hold as a worker uses it: downloads, finds, pins, deletions, restarts.
+//! Tests the data manager as a worker uses it: downloads, finds, pins, deletions, restarts.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

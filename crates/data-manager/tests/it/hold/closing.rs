@@ -1,4 +1,4 @@
-//! Tests the hold as a guest in a long-running program: closing ends everything, in any runtime, and a slow or
+//! Tests the data manager as a guest in a long-running program: closing ends everything, in any runtime, and a slow or
 //! failing disk neither stalls the executor nor needs a new process.
 
 use std::collections::HashMap;

@@ -1,5 +1,5 @@
-//! Tests chunks in the layouts of other programs: how they are found, returned, verified and removed. A
-//! damaged chunk must never be reported as sound.
+//! Tests chunks in the layouts of other programs: how they are found, returned, verified and removed. A corrupt chunk
+//! must never be reported as intact.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! Tests what the hold does if the disk, the link or the data directory cause trouble: limits, space, order,
+//! Tests what the data manager does if the disk, the link or the data directory cause trouble: limits, space, order,
 //! stray files. No limit may be exceeded, every pause must end, and stray files must not prevent a start.
 
 use std::sync::Arc;

@@ -1,6 +1,5 @@
-//! Tests three kinds of faults at once, chosen by a seed, in about three of ten answers of one origin. Within
-//! a limit of events and requests, each chunk must be complete or have failed with a reason. Wrong bytes must
-//! never be visible.
+//! Tests three kinds of faults at once, chosen by a seed, in about three of ten responses of one origin. Within a limit
+//! of events and requests, each chunk must be complete or have failed with a reason. Wrong bytes must never be visible.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Mutex;

@@ -1,5 +1,5 @@
-//! Tests a Data Source of the user that panics. A panic must affect only its own attempt. It must be counted,
-//! must not end another download, and must free everything that its task held.
+//! Tests a data source of the user that panics. A panic must affect only its own attempt. It must be counted, must not
+//! end another download, and must free everything that its task held.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

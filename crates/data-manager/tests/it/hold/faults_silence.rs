@@ -1,5 +1,5 @@
-//! Tests silent, slow and dead sources on a paused clock. They must not delay chunks that other sources can
-//! deliver. No chunk may wait for ever, and a dead source must get pauses between requests.
+//! Tests stalled, slow and dead sources on a paused clock. They must not delay chunks that other sources can deliver.
+//! No chunk may wait for ever, and a dead source must get pauses between requests.
 
 use std::collections::HashMap;
 use std::sync::Arc;

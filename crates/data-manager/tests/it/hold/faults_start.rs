@@ -1,4 +1,4 @@
-//! Tests starts with unreadable files, or with other things in the place of the hold's own files and
+//! Tests starts with unreadable files, or with other things in the place of the data manager's own files and
 //! directories. None of them may prevent the start or lose a chunk.
 
 use std::path::Path;

@@ -1,5 +1,5 @@
-//! Tests limits that change while downloads run. The source answers on command, and counts open requests. A
-//! lower limit must be respected without cutting off open requests, and a higher one must start new ones.
+//! Tests limits that change while downloads run. The source responds on command, and counts open requests. A lower
+//! limit must be respected without cutting off open requests, and a higher one must start new ones.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,4 @@
-//! Tests servers whose answers are odd, but have the right bytes. Their chunks arrive at the first attempt.
+//! Tests servers whose responses are odd, but have the right bytes. Their chunks arrive at the first attempt.
 
 use data_manager::event::Event;
 use origin::{Fault, Plan};

@@ -1,4 +1,4 @@
-//! Moves parts of the hold's tree away and back, as happens with mounts, moves and backups.
+//! Moves parts of the data manager's tree away and back, as happens with mounts, moves and backups.
 
 use std::io;
 use std::path::{Path, PathBuf};

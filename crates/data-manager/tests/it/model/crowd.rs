@@ -1,4 +1,4 @@
-//! Threads that use one hold at the same time: readers pin and look, writers delete and download. Each writer
+//! Threads that use one data manager at the same time: readers pin and look, writers delete and download. Each writer
 //! has chunks of its own.
 
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Tests races in the hold with real threads: pins against deletions, downloads, snapshots and removals. The
+//! Tests races in the data manager with real threads: pins against deletions, downloads, snapshots and removals. The
 //! disk is simulated, so that each look at a file is cheap.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

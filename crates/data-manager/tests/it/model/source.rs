@@ -1,5 +1,5 @@
-//! A scripted source for `sim://` URLs: the objects of every chunk, and how the source answers requests for
-//! them. The test sets each answer, and the pieces of an object arrive in virtual time.
+//! A scripted source for `sim://` URLs: the objects of every chunk, and how the source responds to requests for them.
+//! The test sets each response, and the pieces of an object arrive in virtual time.
 
 use std::collections::HashMap;
 use std::ops::Range;

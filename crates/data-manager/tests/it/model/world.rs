@@ -1,4 +1,4 @@
-//! A hold on a simulated machine, which the tests can close, kill, or cut the power of. They can also look at
+//! A data manager on a simulated machine, which the tests can close, kill, or cut the power of. They can also look at
 //! its disk from outside. Everything runs on one paused runtime, without threads or real time, so that a seed
 //! determines the whole run.
 

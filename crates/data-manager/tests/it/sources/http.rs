@@ -1,5 +1,5 @@
-//! Tests the HTTP source with a server whose answers the test chooses. Wrong answers must not be taken for
-//! the object, forbidden calls must not be made, and secrets must not be shown.
+//! Tests the HTTP source with a server whose responses the test chooses. Wrong responses must not be taken for the
+//! object, forbidden calls must not be made, and secrets must not be shown.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -1,5 +1,5 @@
-//! Tests the object store source with a server that implements the necessary parts of S3 and Azure. Each
-//! request must be signed, each answer understood, and no secret shown.
+//! Tests the object store source with a server that implements the necessary parts of S3 and Azure. Each request must
+//! be signed, each response understood, and no secret shown.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A small web server for the tests of sources. A function makes each answer from the request.
+//! A small web server for the tests of sources. A function builds each response from the request.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -1,5 +1,5 @@
-//! Tests which certificates the HTTP source trusts. It must refuse unknown and expired ones and those of
-//! another host, and accept those of a configured authority.
+//! Tests which certificates the HTTP source trusts. It must reject unknown and expired ones and those of another host,
+//! and accept those of a configured authority.
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
