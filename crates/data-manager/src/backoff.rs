@@ -8,7 +8,7 @@ pub(crate) fn doubled(first: Duration, times: u32, last: Duration) -> Duration {
 }
 
 /// Returns the fraction `random` / 2^64 of `duration`.
-pub(crate) fn share(whole: Duration, random: u64) -> Duration {
-    let part_ns = (whole.as_nanos() * u128::from(random)) >> 64;
-    u64::try_from(part_ns).map_or(whole, Duration::from_nanos)
+pub(crate) fn jitter(duration: Duration, random: u64) -> Duration {
+    let part_ns = (duration.as_nanos() * u128::from(random)) >> 64;
+    u64::try_from(part_ns).map_or(duration, Duration::from_nanos)
 }

@@ -6,9 +6,9 @@ use tokio::sync::SetOnce;
 
 /// A flag that tells a running task to stop. Each of its clones can set it, and none can reset it.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Cancel(Arc<SetOnce<()>>);
+pub(crate) struct CancelToken(Arc<SetOnce<()>>);
 
-impl Cancel {
+impl CancelToken {
     pub(crate) fn cancel(&self) {
         // An error means that the flag was set before.
         drop(self.0.set(()));

@@ -8,24 +8,24 @@ pub(crate) mod chunk_ref;
 pub(crate) mod snapshot;
 
 mod action;
-mod agreement;
 mod assignment_progress;
-mod away;
 mod block_index;
 mod by_id;
+mod conflicts;
 mod disks;
 mod effects;
 mod entry;
-mod found;
 mod leases;
-mod next;
+mod next_action;
 mod progress;
 mod queue;
 mod ready_chunks;
 mod report_leases;
 mod report_status;
 mod reports;
+mod startup;
 mod state;
+mod unavailable;
 mod wakeup;
 
 use std::collections::HashSet;
@@ -37,26 +37,26 @@ use tokio::sync::{Notify, broadcast};
 
 use crate::assignment::Dropping;
 use crate::catalogue::assignment_progress::AssignmentProgress;
-use crate::catalogue::chunk_ref::{ChunkRef, Places};
-use crate::catalogue::entry::{Actual, Entry};
+use crate::catalogue::chunk_ref::{ChunkRef, Locations};
+use crate::catalogue::entry::{ActualState, Entry};
 use crate::catalogue::ready_chunks::ReadyChunks;
-use crate::catalogue::snapshot::Published;
+use crate::catalogue::snapshot::SnapshotCell;
 use crate::data_chunk::{BlockRange, ChunkId, DatasetId};
 use crate::error::{Error, ErrorKind, Result};
 use crate::event::{EVENTS_BEHIND_MAX, Event, Watch};
 use crate::lease::{Lease, LeaseStatus, milliseconds_of};
-use crate::on_disk::record::{Hidden, Record};
+use crate::on_disk::record::{HideReason, Record};
 use crate::status::ChunkStatus;
 use crate::sync::atomic::{AtomicBool, Ordering};
 use crate::sync::{Condvar, Mutex, MutexGuard, PlainMutex, lock};
 
-pub(crate) use self::action::{Action, Intent, Order, Removal};
-pub(crate) use self::disks::{Disks, Room};
+pub(crate) use self::action::{Action, DownloadOrder, Intent, Removal};
+pub(crate) use self::disks::{DirSpace, Disks};
 pub(crate) use self::effects::Effects;
-pub(crate) use self::entry::{Fault, HiddenCopy, Staged, Wanted};
-pub(crate) use self::found::Found;
-pub(crate) use self::leases::{LeaseChange, LeaseWork, Loaded, Moment};
-pub(crate) use self::queue::{Turn, UNKNOWN_BYTES};
+pub(crate) use self::entry::{Defect, HiddenCopy, StagedParts, WantedChunk};
+pub(crate) use self::leases::{LeaseChange, LeaseWork, LoadedLease, Moment};
+pub(crate) use self::queue::{QueueKey, UNKNOWN_BYTES};
+pub(crate) use self::startup::StartupContents;
 pub(crate) use self::state::State;
 pub(crate) use self::wakeup::Wakeup;
 
@@ -65,7 +65,7 @@ const LEASE_TIME_MAX: Duration = Duration::from_mins(1);
 
 /// How many chunks have their leases looked up under one acquisition of the lock, so that other callers are not
 /// starved.
-const STATUSES_AT_ONCE: usize = 1024;
+const STATUSES_PER_LOCK: usize = 1024;
 
 /// The registry of all chunks.
 #[derive(Debug)]
@@ -77,7 +77,7 @@ pub(crate) struct DataCatalogue {
     /// Notifies waiting tasks after a change.
     changed_in_tasks: Notify,
     /// The snapshot that readers use without a lock.
-    pub(crate) visible: Published,
+    pub(crate) visible: SnapshotCell,
     /// The event channel. `None` after closing, which ends the watchers. Locked only to clone or take the sender.
     events: PlainMutex<Option<broadcast::Sender<Event>>>,
     /// Set under the state's lock, so a call is either rejected, or makes its change before the task loop ends.
@@ -91,15 +91,15 @@ impl DataCatalogue {
     /// notify `wakeup`.
     pub(crate) fn new(
         wakeup: Arc<Wakeup>,
-        places: Places,
-        rooms: Vec<Room>,
-        found: Found,
+        locations: Locations,
+        spaces: Vec<DirSpace>,
+        found: StartupContents,
         free_bytes_min: u64,
         chunks_in_flight_max: usize,
         clock: Clock,
     ) -> DataCatalogue {
-        let mut ready_chunks = ReadyChunks::new(places);
-        let mut disks = Disks::new(rooms, free_bytes_min);
+        let mut ready_chunks = ReadyChunks::new(locations);
+        let mut disks = Disks::new(spaces, free_bytes_min);
         let last_sequence = found.last_sequence();
         for ready_chunk in &found.ready {
             disks.adjust(ready_chunk.dir(), ready_chunk.bytes(), 0);
@@ -116,16 +116,16 @@ impl DataCatalogue {
         }
         for (record, why) in found.hidden {
             match why {
-                Hidden::Damaged if state.leases.is_held(&record.id, record.dir) => {
-                    state.unhealed.insert(record.id);
-                    state.found_away(record, Fault::Damaged);
+                HideReason::Damaged if state.leases.is_held(&record.id, record.dir) => {
+                    state.unrepaired.insert(record.id);
+                    state.found_away(record, Defect::Damaged);
                 }
-                Hidden::Unwanted | Hidden::Damaged => state.found_retired(record, why),
-                Hidden::Away => state.found_away(record, Fault::Missing),
+                HideReason::Unwanted | HideReason::Damaged => state.found_retired(record, why),
+                HideReason::Away => state.found_away(record, Defect::Missing),
             }
         }
-        for id in &found.unseen {
-            state.may_have_gone(id);
+        for id in &found.unverified {
+            state.mark_unverified(id);
         }
         for (id, staged) in found.staged {
             state.found_staged(id, staged);
@@ -135,7 +135,7 @@ impl DataCatalogue {
             state: Mutex::new(state),
             changed: Condvar::new(),
             changed_in_tasks: Notify::new(),
-            visible: Published::new(snapshot, clock),
+            visible: SnapshotCell::new(snapshot, clock),
             events: Some(broadcast::Sender::new(EVENTS_BEHIND_MAX)).into(),
             is_closed: AtomicBool::new(false),
             wakeup,
@@ -158,7 +158,7 @@ impl DataCatalogue {
         self.change(|state, effects| {
             if !self.is_closed.swap(true, Ordering::AcqRel) {
                 state.leases.close();
-                effects.is_news = true;
+                effects.notifies_waiters = true;
             }
         });
         let events = lock(&self.events).take();
@@ -175,8 +175,8 @@ impl DataCatalogue {
     }
 
     /// Reads the state under the lock.
-    pub(crate) fn read<R>(&self, look: impl FnOnce(&State) -> R) -> R {
-        look(&self.lock())
+    pub(crate) fn read<R>(&self, reader: impl FnOnce(&State) -> R) -> R {
+        reader(&self.lock())
     }
 
     /// Changes the state under the lock, and publishes a new snapshot if needed. Then releases the lock, and applies
@@ -189,8 +189,8 @@ impl DataCatalogue {
             self.visible.publish(snapshot);
         }
 
-        let is_news = effects.is_news || !effects.events.is_empty();
-        state.changes += u64::from(is_news);
+        let notifies_waiters = effects.notifies_waiters || !effects.events.is_empty();
+        state.changes += u64::from(notifies_waiters);
         let watchers = if effects.events.is_empty() { None } else { lock(&self.events).clone() };
         drop(state);
 
@@ -199,7 +199,7 @@ impl DataCatalogue {
         for cancel in effects.cancels {
             cancel.cancel();
         }
-        if is_news {
+        if notifies_waiters {
             self.changed.notify_all();
             self.changed_in_tasks.notify_waiters();
         }
@@ -210,7 +210,7 @@ impl DataCatalogue {
             }
         }
         if effects.wakes {
-            self.wakeup.ring();
+            self.wakeup.notify();
         }
         result
     }
@@ -226,17 +226,19 @@ impl DataCatalogue {
         self.lock().ready_chunks.get(id).map(|ready_chunk| ChunkRef::pin(ready_chunk, &self.visible.clock))
     }
 
-    pub(crate) fn want(&self, wanted: Wanted) -> Result<()> {
+    pub(crate) fn want(&self, wanted: WantedChunk) -> Result<()> {
         self.call(|state, effects| state.want(wanted, effects))
     }
 
     /// Deletes a chunk. Returns whether the chunk was known, and its deletion can be made durable.
     pub(crate) fn unwant(&self, id: ChunkId) -> bool {
-        self.call(|state, effects| Ok(state.unwant(id, effects) && state.stuck_in(&id).is_none()))
-            .unwrap_or(false)
+        self.call(
+            |state, effects| Ok(state.unwant(id, effects) && state.dir_blocking_deletion(&id).is_none()),
+        )
+        .unwrap_or(false)
     }
 
-    pub(crate) fn apply(&self, id: String, drop: Dropping, wanted: Vec<Wanted>) -> Result<()> {
+    pub(crate) fn apply(&self, id: String, drop: Dropping, wanted: Vec<WantedChunk>) -> Result<()> {
         let members: HashSet<ChunkId> = wanted.iter().map(|wanted| wanted.chunk.id).collect();
         let assignment = AssignmentProgress::new(id, members, drop);
         self.call(|state, effects| state.apply(assignment, wanted, effects))
@@ -250,7 +252,7 @@ impl DataCatalogue {
         self.call(|state, effects| {
             state.disks.set_free_bytes_min(free_bytes_min);
             state.chunks_in_flight_max = chunks_in_flight_max;
-            state.retry_what_had_no_room(effects.now);
+            state.retry_waiting_for_space(effects.now);
             effects.wakes = true;
             Ok(())
         })
@@ -260,12 +262,12 @@ impl DataCatalogue {
     pub(crate) fn wait_for<R>(
         &self,
         time: Duration,
-        mut look: impl FnMut(&DataCatalogue) -> Option<R>,
+        mut poll: impl FnMut(&DataCatalogue) -> Option<R>,
     ) -> Option<R> {
         let deadline = self.now().saturating_add(time);
         loop {
             let seen = self.lock().changes;
-            if let Some(found) = look(self) {
+            if let Some(found) = poll(self) {
                 return Some(found);
             }
             let left = deadline.saturating_sub(self.now());
@@ -281,12 +283,12 @@ impl DataCatalogue {
     }
 
     /// Like `wait_for`, but async and without a time limit. To stop waiting, drop the future.
-    pub(crate) async fn found_in_task<R>(&self, mut look: impl FnMut(&DataCatalogue) -> Option<R>) -> R {
+    pub(crate) async fn wait_for_in_task<R>(&self, mut poll: impl FnMut(&DataCatalogue) -> Option<R>) -> R {
         loop {
             let mut changed_in_tasks = std::pin::pin!(self.changed_in_tasks.notified());
             // Registers the waiter before polling, so that no change is missed.
             changed_in_tasks.as_mut().enable();
-            if let Some(found) = look(self) {
+            if let Some(found) = poll(self) {
                 return found;
             }
             changed_in_tasks.await;
@@ -315,13 +317,13 @@ impl DataCatalogue {
     /// Waits until a lease is written or removed in all its data directories. Blocks the thread.
     pub(crate) fn wait_lease(&self, change: LeaseChange) -> Result<Lease> {
         let outcome = self.wait_for(LEASE_TIME_MAX, |_| change.outcome.get().cloned());
-        told_lease(change.lease, outcome)
+        lease_result(change.lease, outcome)
     }
 
     /// Like `wait_lease`, but async and without a time limit.
-    pub(crate) async fn lease_noted_in_task(&self, change: LeaseChange) -> Result<Lease> {
-        let outcome = self.found_in_task(|_| change.outcome.get().cloned()).await;
-        told_lease(change.lease, Some(outcome))
+    pub(crate) async fn wait_lease_in_task(&self, change: LeaseChange) -> Result<Lease> {
+        let outcome = self.wait_for_in_task(|_| change.outcome.get().cloned()).await;
+        lease_result(change.lease, Some(outcome))
     }
 
     pub(crate) fn leases(&self) -> Vec<LeaseStatus> {
@@ -336,12 +338,12 @@ impl DataCatalogue {
         let clock = &self.visible.clock;
         let (mut statuses, ready) = {
             let state = self.lock();
-            (state.statuses_on_their_way(now, clock, &which), self.visible.load())
+            (state.unready_statuses(now, clock, &which), self.visible.load())
         };
         // There may be a million ready chunks, so they are listed without the lock.
         let ready = ready.iter().filter(|chunk| which(chunk.dataset_id(), &chunk.block_range()));
         statuses.extend(ready.map(|chunk| report_status::ready_status(chunk, clock)));
-        self.name_leases(&mut statuses);
+        self.add_lease_names(&mut statuses);
         statuses
     }
 
@@ -349,13 +351,13 @@ impl DataCatalogue {
     pub(crate) fn statuses_unready(&self) -> Vec<ChunkStatus> {
         let now = self.now();
         let clock = &self.visible.clock;
-        let mut statuses = self.lock().statuses_on_their_way(now, clock, &|_, _| true);
-        self.name_leases(&mut statuses);
+        let mut statuses = self.lock().unready_statuses(now, clock, &|_, _| true);
+        self.add_lease_names(&mut statuses);
         statuses
     }
 
-    fn name_leases(&self, statuses: &mut [ChunkStatus]) {
-        for some in statuses.chunks_mut(STATUSES_AT_ONCE) {
+    fn add_lease_names(&self, statuses: &mut [ChunkStatus]) {
+        for some in statuses.chunks_mut(STATUSES_PER_LOCK) {
             let state = self.lock();
             for status in some {
                 status.leases = state.leases.holding(&status.id);
@@ -375,9 +377,9 @@ impl DataCatalogue {
 
     /// Returns whether a chunk is ready, wanted or being removed. An unavailable chunk that is not wanted does not
     /// count.
-    pub(crate) fn is_left(&self, id: &ChunkId) -> bool {
+    pub(crate) fn is_present_or_pending(&self, id: &ChunkId) -> bool {
         let state = self.lock();
-        let is_busy = |entry: &Entry| entry.wanted.is_some() || !matches!(entry.actual, Actual::Away);
+        let is_busy = |entry: &Entry| entry.wanted.is_some() || !matches!(entry.actual, ActualState::Away);
         state.ready_chunks.get(id).is_some() || state.entries.get(id).is_some_and(is_busy)
     }
 
@@ -425,7 +427,10 @@ pub(crate) fn closed() -> Error {
 }
 
 /// Converts the outcome of a lease change to a result. `None` means that the wait timed out.
-fn told_lease(lease: Lease, outcome: Option<std::result::Result<(), (ErrorKind, String)>>) -> Result<Lease> {
+fn lease_result(
+    lease: Lease,
+    outcome: Option<std::result::Result<(), (ErrorKind, String)>>,
+) -> Result<Lease> {
     let failed = |kind, reason: &str| Err(Error::new(kind, format!("the lease {}: {reason}", lease.name)));
     match outcome {
         Some(Ok(())) => Ok(lease),

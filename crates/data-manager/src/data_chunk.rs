@@ -100,7 +100,7 @@ pub(crate) mod id_text {
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serializer};
 
-    use crate::text::shown;
+    use crate::text::quoted;
 
     pub(crate) fn serialize<S: Serializer>(id: &[u8; 32], serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(&super::hex_id(id))
@@ -108,7 +108,7 @@ pub(crate) mod id_text {
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<[u8; 32], D::Error> {
         let text = String::deserialize(deserializer)?;
-        let problem = || format!("{} is not an id: 0x and 64 hex digits are needed", shown(&text));
+        let problem = || format!("{} is not an id: 0x and 64 hex digits are needed", quoted(&text));
         super::parse_hex_id(&text).ok_or_else(|| D::Error::custom(problem()))
     }
 }

@@ -3,7 +3,7 @@
 
 pub(crate) mod aside;
 pub(crate) mod dataset_names;
-pub(crate) mod hidden_names;
+pub(crate) mod hidden_markers;
 pub(crate) mod index;
 pub(crate) mod lease_file;
 pub(crate) mod manifest;
@@ -23,16 +23,16 @@ use std::{io, mem};
 
 use host::{DirLock, Disk, Entry, Kind, LockError, Lost, OwnNames};
 
-use crate::catalogue::chunk_ref::{Places, ReadyChunk};
-use crate::catalogue::{Found, Staged};
+use crate::catalogue::chunk_ref::{Locations, ReadyChunk};
+use crate::catalogue::{StagedParts, StartupContents};
 use crate::data_chunk::{ChunkId, DatasetId, hex_id};
 use crate::data_dir::index::{CatalogueFile, Contents};
-use crate::download::part_map::Begun;
+use crate::download::part_map::PartialChunk;
 use crate::download::staging;
 use crate::error::{Error, ErrorKind, Result};
-use crate::faults::{self, is_absent};
+use crate::io_errors::{self, is_absent};
 use crate::on_disk::layout;
-use crate::on_disk::record::{Hidden, Record};
+use crate::on_disk::record::{HideReason, Record};
 use crate::sync::lock;
 
 /// Up to this many directories are synced one by one. For more, one sync of the whole file system is cheaper.
@@ -42,13 +42,13 @@ pub(crate) const SINGLE_SYNCS_MAX: usize = 24;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
     /// With the directory's exclusive lock. The contents may be changed.
-    Own,
+    ReadWrite,
     /// For reading only: while another process owns it, or on a disk that cannot be written.
-    Look,
+    ReadOnly,
 }
 
 /// The directories that every data directory has in addition to its chunks.
-const OWN_DIRS: [&str; 6] =
+const INTERNAL_DIRS: [&str; 6] =
     [layout::STAGING, layout::TRASH, layout::QUARANTINE, layout::CATALOGUE, layout::LEASES, layout::HIDDEN];
 
 /// How often a read-only open reads the index, which the owner may replace during a read.
@@ -62,12 +62,12 @@ pub(crate) struct OpenDir {
     pub(crate) dir: u16,
     access: Access,
     /// Whether startup has already checked every chunk, because there was no valid index.
-    pub(crate) has_looked: bool,
+    pub(crate) has_checked_chunks: bool,
     /// Whether startup has visited every chunk directory, and each was complete or listed in the index. The background
     /// scan could then find no unknown chunk.
-    pub(crate) has_seen_all: bool,
+    pub(crate) has_scanned_all: bool,
     /// The metadata of the partial downloads found at startup, from their part maps.
-    pub(crate) begun: HashMap<ChunkId, Begun>,
+    pub(crate) partial: HashMap<ChunkId, PartialChunk>,
     /// The highest suffix that an earlier run gave to a directory in the trash or in quarantine.
     found_aside: u64,
     /// The last suffix given to a directory in the trash or in quarantine. No suffix is used twice.
@@ -90,13 +90,13 @@ impl OpenDir {
         disk: Disk,
         dir: u16,
         access: Access,
-        places: &mut Places,
-    ) -> Result<(OpenDir, Option<CatalogueFile>, Found)> {
+        locations: &mut Locations,
+    ) -> Result<(OpenDir, Option<CatalogueFile>, StartupContents)> {
         let shown = disk.root().display().to_string();
         let failed = |error| Error::io(format!("opening the data directory {shown}"), error);
         let lock = match access {
-            Access::Own => Some(take(&disk, &shown)?),
-            Access::Look => None,
+            Access::ReadWrite => Some(lock_and_prepare(&disk, &shown)?),
+            Access::ReadOnly => None,
         };
 
         let found_aside = last_aside(&disk);
@@ -104,83 +104,84 @@ impl OpenDir {
             disk,
             dir,
             access,
-            has_looked: false,
-            has_seen_all: false,
-            begun: HashMap::new(),
+            has_checked_chunks: false,
+            has_scanned_all: false,
+            partial: HashMap::new(),
             found_aside,
             last_aside: AtomicU64::new(found_aside),
             lock: Mutex::new(lock),
             damage: Mutex::default(),
         };
 
-        let (contents, mut found) = data_dir.find(places).map_err(failed)?;
+        let (contents, mut found) = data_dir.recover(locations).map_err(failed)?;
         let file = match access {
-            Access::Own => Some(data_dir.resume_index(&contents, &mut found).map_err(failed)?),
-            Access::Look => None,
+            Access::ReadWrite => Some(data_dir.resume_index(&contents, &mut found).map_err(failed)?),
+            Access::ReadOnly => None,
         };
         Ok((data_dir, file, found))
     }
 
     /// Opens the index for appending, or rebuilds it.
-    fn resume_index(&self, contents: &Contents, found: &mut Found) -> io::Result<CatalogueFile> {
+    fn resume_index(&self, contents: &Contents, found: &mut StartupContents) -> io::Result<CatalogueFile> {
         // If the journal is short, its few chunks are inserted one by one later. That is cheaper than sorting
         // all chunks here.
         if contents.needs_snapshot() {
             found.ready.sort_by_key(|ready_chunk| ready_chunk.order());
         }
-        let absent = found.absent.iter().map(|record| (record.clone(), Hidden::Away));
-        let hidden: Vec<(Record, Hidden)> = found.hidden.iter().cloned().chain(absent).collect();
+        let absent = found.absent.iter().map(|record| (record.clone(), HideReason::Away));
+        let hidden: Vec<(Record, HideReason)> = found.hidden.iter().cloned().chain(absent).collect();
         CatalogueFile::resume(&self.disk, contents, &found.ready, &hidden)
     }
 
-    fn read_index(&self, places: &mut Places) -> io::Result<Contents> {
-        let mut contents = index::read(&self.disk, self.dir, places)?;
+    fn read_index(&self, locations: &mut Locations) -> io::Result<Contents> {
+        let mut contents = index::read(&self.disk, self.dir, locations)?;
         for _ in 1..READS_MAX {
-            if contents.doubt.is_none() || self.access == Access::Own {
+            if contents.rebuild_reason.is_none() || self.access == Access::ReadWrite {
                 break;
             }
-            contents = index::read(&self.disk, self.dir, places)?;
+            contents = index::read(&self.disk, self.dir, locations)?;
         }
         Ok(contents)
     }
 
     /// Recovers the directory's contents from the index. If the index is missing or corrupt, also scans the
     /// directories.
-    fn find(&mut self, places: &mut Places) -> io::Result<(Contents, Found)> {
-        let mut contents = self.read_index(places)?;
+    fn recover(&mut self, locations: &mut Locations) -> io::Result<(Contents, StartupContents)> {
+        let mut contents = self.read_index(locations)?;
         let leases = lease_file::read_all(&self.disk, self.dir)?;
         let ready = mem::take(&mut contents.ready);
-        let mut found = Found { ready, leases, staged: self.staged(), ..Found::default() };
+        let mut found =
+            StartupContents { ready, leases, staged: self.staged(), ..StartupContents::default() };
 
         self.hide_absent(&mut found);
-        let kept = self.keep_promised(mem::take(&mut contents.promised), &mut found)?;
-        found.ready.extend(kept.iter().filter_map(|record| places.ready_chunk(record)));
+        let kept = self.resolve_announced(mem::take(&mut contents.announced), &mut found)?;
+        found.ready.extend(kept.iter().filter_map(|record| locations.ready_chunk(record)));
 
         for (record, why) in mem::take(&mut contents.hidden) {
             match why {
-                Hidden::Away if scan::check(&self.disk, &record).is_ok() => {
-                    found.ready.extend(places.ready_chunk(&record));
+                HideReason::Away if scan::check(&self.disk, &record).is_ok() => {
+                    found.ready.extend(locations.ready_chunk(&record));
                 }
-                Hidden::Away => found.hidden.push((record, why)),
-                Hidden::Unwanted | Hidden::Damaged => {
-                    let is_there = self.is_there(&record)?;
+                HideReason::Away => found.hidden.push((record, why)),
+                HideReason::Unwanted | HideReason::Damaged => {
+                    let dir_exists = self.dir_exists(&record)?;
                     // A deletion must not be forgotten. The removal is tried, and the chunk stays hidden as
                     // long as it fails.
-                    if is_there.is_none() {
-                        found.unseen.push(record.id);
+                    if dir_exists.is_none() {
+                        found.unverified.push(record.id);
                     }
-                    if is_there != Some(false) {
+                    if dir_exists != Some(false) {
                         found.hidden.push((record, why));
                     }
                 }
             }
         }
 
-        if let Some(doubt) = &contents.doubt {
-            self.has_looked = found.ready.is_empty();
-            self.scan_into(&mut found, &contents.deleted, places)?;
+        if let Some(doubt) = &contents.rebuild_reason {
+            self.has_checked_chunks = found.ready.is_empty();
+            self.scan_into(&mut found, &contents.deleted, locations)?;
             // A new data directory has no catalogue either, which is no reason for a warning.
-            if !found.ready.is_empty() && self.access == Access::Own {
+            if !found.ready.is_empty() && self.access == Access::ReadWrite {
                 tracing::warn!(data_dir = %self.disk.root().display(), %doubt, "the chunk catalog was rebuilt from the directories");
             }
         }
@@ -192,9 +193,9 @@ impl OpenDir {
     ///
     /// Only the first chunk of each dataset is checked. If it is missing, all chunks of the dataset are
     /// checked.
-    fn hide_absent(&self, found: &mut Found) {
+    fn hide_absent(&self, found: &mut StartupContents) {
         let is_absent =
-            |ready_chunk: &Arc<ReadyChunk>| matches!(self.is_there(&ready_chunk.record()), Ok(Some(false)));
+            |ready_chunk: &Arc<ReadyChunk>| matches!(self.dir_exists(&ready_chunk.record()), Ok(Some(false)));
         let first = found.ready.chunk_by(|one, other| one.dataset_id() == other.dataset_id());
         let lacking: HashSet<DatasetId> = first
             .filter_map(|dataset| dataset.first())
@@ -212,7 +213,7 @@ impl OpenDir {
         let count = found.absent.len();
         tracing::warn!(data_dir = %self.disk.root().display(), count, "chunks are missing on disk, and are hidden until their files return");
         for record in &found.absent {
-            self.note_damage(record.id, "its directory does not exist".to_string());
+            self.record_damage(record.id, "its directory does not exist".to_string());
         }
     }
 
@@ -221,43 +222,47 @@ impl OpenDir {
     ///
     /// If a chunk has no directory but still has staged parts, its rename never happened, and the record is void.
     /// Without staged parts, the chunk was published and is now unavailable.
-    fn keep_promised(&self, promised: Vec<Record>, found: &mut Found) -> io::Result<Vec<Record>> {
+    fn resolve_announced(
+        &self,
+        announced: Vec<Record>,
+        found: &mut StartupContents,
+    ) -> io::Result<Vec<Record>> {
         let staged: HashSet<ChunkId> = found.staged.iter().map(|(id, _)| *id).collect();
         let mut kept = Vec::new();
-        for record in promised {
-            if self.is_there(&record)? == Some(true) {
+        for record in announced {
+            if self.dir_exists(&record)? == Some(true) {
                 kept.push(record);
             } else if !staged.contains(&record.id) {
-                found.hidden.push((record, Hidden::Away));
+                found.hidden.push((record, HideReason::Away));
             }
         }
-        if self.access == Access::Look { Ok(kept) } else { self.make_durable(kept) }
+        if self.access == Access::ReadOnly { Ok(kept) } else { self.make_durable(kept) }
     }
 
     /// Adds the chunks that are in the directories but not in the index.
     fn scan_into(
         &mut self,
-        found: &mut Found,
+        found: &mut StartupContents,
         deleted: &HashSet<ChunkId>,
-        places: &mut Places,
+        locations: &mut Locations,
     ) -> io::Result<()> {
         let ready = found.ready.iter().map(|ready_chunk| ready_chunk.id);
         let hidden = found.hidden.iter().map(|(record, _)| record).chain(&found.absent);
         let known: HashSet<ChunkId> = ready.chain(hidden.map(|record| record.id)).collect();
         let mut sequence = found.last_sequence();
-        self.has_seen_all = true;
+        self.has_scanned_all = true;
 
         for candidate in scan::Walk::begin(&self.disk)?.filter(|candidate| !known.contains(&candidate.id)) {
-            let scan::Seen::Chunk(mut record) = scan::look(&self.disk, self.dir, &candidate) else {
-                self.has_seen_all = false;
+            let scan::Inspection::Chunk(mut record) = scan::inspect(&self.disk, self.dir, &candidate) else {
+                self.has_scanned_all = false;
                 continue;
             };
             sequence += 1;
             record.sequence = sequence;
             if deleted.contains(&record.id) {
-                found.hidden.push((record, Hidden::Unwanted));
+                found.hidden.push((record, HideReason::Unwanted));
             } else {
-                found.ready.extend(places.ready_chunk(&record));
+                found.ready.extend(locations.ready_chunk(&record));
             }
         }
         Ok(())
@@ -267,8 +272,8 @@ impl OpenDir {
     /// that are durable now. Chunks in a directory that cannot be opened are left out, because it cannot be
     /// synced either.
     fn make_durable(&self, mut kept: Vec<Record>) -> io::Result<Vec<Record>> {
-        let places: Vec<PathBuf> = kept.iter().map(Record::path).collect();
-        let parents: BTreeSet<&Path> = places.iter().filter_map(|path| path.parent()).collect();
+        let paths: Vec<PathBuf> = kept.iter().map(Record::path).collect();
+        let parents: BTreeSet<&Path> = paths.iter().filter_map(|path| path.parent()).collect();
         if parents.len() > SINGLE_SYNCS_MAX && self.disk.try_sync_all()? {
             return Ok(kept);
         }
@@ -285,13 +290,15 @@ impl OpenDir {
     }
 
     /// Returns whether a chunk's directory exists, or `None` if its path cannot be accessed.
-    fn is_there(&self, record: &Record) -> io::Result<Option<bool>> {
+    fn dir_exists(&self, record: &Record) -> io::Result<Option<bool>> {
         let path = record.path();
         // Retries once, because a transient error would have permanent consequences.
         match self.disk.stat(&path).or_else(|_| self.disk.stat(&path)) {
             Ok(stat) => Ok(Some(stat.kind == Kind::Dir)),
             Err(error) if is_absent(&error) => Ok(Some(false)),
-            Err(error) if faults::is_damage(&error) || error.kind() == io::ErrorKind::PermissionDenied => {
+            Err(error)
+                if io_errors::is_path_error(&error) || error.kind() == io::ErrorKind::PermissionDenied =>
+            {
                 tracing::warn!(chunk = hex_id(&record.id), %error, "cannot read a chunk's directory");
                 Ok(None)
             }
@@ -301,7 +308,7 @@ impl OpenDir {
 
     /// Returns the staged parts. Files that cannot be read are left out of the sizes; a download that needs
     /// them reports the error.
-    fn staged(&mut self) -> Vec<(ChunkId, Staged)> {
+    fn staged(&mut self) -> Vec<(ChunkId, StagedParts)> {
         let mut staged = Vec::new();
         for entry in list_or_warn(&self.disk, Path::new(layout::STAGING)) {
             let Some(id) = entry.name.to_str().and_then(layout::parse_id) else { continue };
@@ -309,23 +316,23 @@ impl OpenDir {
             let files = list_or_warn(&self.disk, &path).into_iter();
             let lens = files.map(|file| self.disk.stat(&path.join(file.name)).map_or(0, |stat| stat.len));
             let taken_bytes = lens.fold(0, u64::saturating_add);
-            let (done_bytes, begun) = staging::look(&self.disk, &path).unwrap_or_default();
-            if let Some(begun) = begun {
-                self.begun.insert(id, begun);
+            let (done_bytes, partial) = staging::inspect(&self.disk, &path).unwrap_or_default();
+            if let Some(partial) = partial {
+                self.partial.insert(id, partial);
             }
-            staged.push((id, Staged { dir: self.dir, done_bytes, taken_bytes }));
+            staged.push((id, StagedParts { dir: self.dir, done_bytes, taken_bytes }));
         }
         staged
     }
 
     /// Returns whether the directory may be changed.
     pub(crate) fn is_owned(&self) -> bool {
-        self.access == Access::Own
+        self.access == Access::ReadWrite
     }
 
     /// Checks that this data manager still owns the directory. If the directory was moved away, further writes would be
     /// lost.
-    pub(crate) fn expect_owned(&self) -> std::result::Result<(), Lost> {
+    pub(crate) fn ensure_owned(&self) -> std::result::Result<(), Lost> {
         if let Some(lock) = lock(&self.lock).as_ref() {
             lock.look()?;
         }
@@ -338,13 +345,13 @@ impl OpenDir {
     }
 
     /// Records the corruption of a chunk, for the next verification to report.
-    pub(crate) fn note_damage(&self, id: ChunkId, reason: String) {
+    pub(crate) fn record_damage(&self, id: ChunkId, reason: String) {
         lock(&self.damage).push((id, reason));
     }
 
     /// Removes and returns the recorded corruption of the selected chunks.
-    pub(crate) fn take_damage(&self, is_asked: impl Fn(&ChunkId) -> bool) -> Vec<(ChunkId, String)> {
-        lock(&self.damage).extract_if(.., |(id, _)| is_asked(id)).collect()
+    pub(crate) fn take_damage(&self, is_selected: impl Fn(&ChunkId) -> bool) -> Vec<(ChunkId, String)> {
+        lock(&self.damage).extract_if(.., |(id, _)| is_selected(id)).collect()
     }
 
     fn next_aside(&self) -> u64 {
@@ -371,10 +378,10 @@ impl OpenDir {
     ///
     /// The move need not be durable yet. The decision to remove the chunk already is, so the next startup would repeat
     /// the move.
-    pub(crate) fn move_away(&self, record: &Record, why: Hidden) -> io::Result<Option<PathBuf>> {
+    pub(crate) fn move_away(&self, record: &Record, why: HideReason) -> io::Result<Option<PathBuf>> {
         let path = record.path();
-        let moved = if why == Hidden::Damaged {
-            self.set_aside(&record.id, &path)
+        let moved = if why == HideReason::Damaged {
+            self.move_to_quarantine(&record.id, &path)
         } else {
             let aside = layout::aside_path(layout::TRASH, &record.id, self.next_aside());
             self.disk.take_away(&path, &aside).map(|()| aside)
@@ -386,7 +393,7 @@ impl OpenDir {
     }
 
     /// Moves a directory to quarantine without changing it.
-    fn set_aside(&self, id: &ChunkId, path: &Path) -> io::Result<PathBuf> {
+    fn move_to_quarantine(&self, id: &ChunkId, path: &Path) -> io::Result<PathBuf> {
         let aside = layout::aside_path(layout::QUARANTINE, id, self.next_aside());
         match self.disk.move_dir(path, &aside) {
             // The directory is on another mount and cannot leave it. It is renamed in place, to a name that
@@ -403,7 +410,7 @@ impl OpenDir {
     }
 
     /// Syncs a chunk's parent directory, which makes a move out of it durable.
-    pub(crate) fn sync_above(&self, record: &Record) -> io::Result<()> {
+    pub(crate) fn sync_parent(&self, record: &Record) -> io::Result<()> {
         if let Some(parent) = record.path().parent() {
             self.disk.sync_dir(parent)?;
         }
@@ -411,8 +418,8 @@ impl OpenDir {
     }
 
     /// Moves an incomplete or corrupt directory from a chunk's path to quarantine. The move is durable on return.
-    pub(crate) fn put_aside(&self, id: &ChunkId, path: &Path) -> io::Result<()> {
-        match self.set_aside(id, path) {
+    pub(crate) fn quarantine_durably(&self, id: &ChunkId, path: &Path) -> io::Result<()> {
+        match self.move_to_quarantine(id, path) {
             Err(error) if is_absent(&error) => return Ok(()),
             moved => moved?,
         };
@@ -425,12 +432,12 @@ impl OpenDir {
 
     /// Replaces the directory at `target` with a staged chunk, and moves the old directory to quarantine. If the file
     /// system can exchange directories atomically, a reader always finds either the old or the new files.
-    pub(crate) fn replace(&self, id: &ChunkId, staged: &Path, place: &Path) -> io::Result<()> {
-        if self.disk.exchange(staged, place).is_err() {
-            self.put_aside(id, place)?;
-            return self.disk.rename(staged, place);
+    pub(crate) fn replace(&self, id: &ChunkId, staged: &Path, target: &Path) -> io::Result<()> {
+        if self.disk.exchange(staged, target).is_err() {
+            self.quarantine_durably(id, target)?;
+            return self.disk.rename(staged, target);
         }
-        if let Err(error) = self.set_aside(id, staged) {
+        if let Err(error) = self.move_to_quarantine(id, staged) {
             tracing::warn!(chunk = hex_id(id), %error, "a replaced copy of a chunk is deleted instead of quarantined");
         }
         Ok(())
@@ -438,7 +445,7 @@ impl OpenDir {
 
     /// Removes a chunk's parent directories if they are empty. Only the publisher may call this, so that no directory
     /// disappears while a chunk is being moved into it.
-    pub(crate) fn tidy_parents(&self, record: &Record) {
+    pub(crate) fn remove_empty_parents(&self, record: &Record) {
         if record.foreign_path.is_some() {
             return;
         }
@@ -453,12 +460,12 @@ impl OpenDir {
 }
 
 /// Locks a data directory, and creates the internal directories in it.
-fn take(disk: &Disk, shown: &str) -> Result<DirLock> {
+fn lock_and_prepare(disk: &Disk, shown: &str) -> Result<DirLock> {
     let failed = |error| Error::io(format!("opening the data directory {shown}"), error);
     ensure_no_foreign_entries(disk).map_err(failed)?;
     let lock = disk.lock_tree(Path::new(layout::LOCK)).map_err(|error| lock_error(disk, shown, error))?;
-    for name in OWN_DIRS {
-        make_own_dir(disk, Path::new(name)).map_err(failed)?;
+    for name in INTERNAL_DIRS {
+        create_internal_dir(disk, Path::new(name)).map_err(failed)?;
     }
 
     if !disk.keeps_names().map_err(failed)? {
@@ -501,7 +508,7 @@ fn ensure_no_foreign_entries(disk: &Disk) -> io::Result<()> {
 }
 
 /// Creates an internal directory. Any other kind of file at its path is moved aside.
-fn make_own_dir(disk: &Disk, path: &Path) -> io::Result<()> {
+fn create_internal_dir(disk: &Disk, path: &Path) -> io::Result<()> {
     match disk.create_dir_all(path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
             aside::move_aside(disk, path).and_then(|()| disk.create_dir_all(path)).map_err(|failure| {
@@ -510,7 +517,7 @@ fn make_own_dir(disk: &Disk, path: &Path) -> io::Result<()> {
                 io::Error::new(failure.kind(), reason)
             })
         }
-        made => made,
+        created => created,
     }
 }
 
@@ -529,8 +536,8 @@ fn list_or_warn(disk: &Disk, path: &Path) -> Vec<Entry> {
 /// that name fails, and the retry takes the next number.
 fn last_aside(disk: &Disk) -> u64 {
     let mut last = 0;
-    for place in [layout::TRASH, layout::QUARANTINE] {
-        for entry in list_or_warn(disk, Path::new(place)) {
+    for parent in [layout::TRASH, layout::QUARANTINE] {
+        for entry in list_or_warn(disk, Path::new(parent)) {
             let number = entry.name.to_str().and_then(layout::parse_set_aside_name).map(|(_, number)| number);
             last = last.max(number.unwrap_or_default());
         }

@@ -7,34 +7,34 @@ use std::sync::Arc;
 
 use host::Disk;
 
-use crate::catalogue::chunk_ref::Places;
-use crate::catalogue::{Found, Room, Wakeup};
+use crate::catalogue::chunk_ref::Locations;
+use crate::catalogue::{DirSpace, StartupContents, Wakeup};
 use crate::data_chunk::ChunkId;
 use crate::data_dir::index::CatalogueFile;
 use crate::data_dir::index::journal::JournalEntry;
 use crate::data_dir::{Access, OpenDir};
 use crate::download::staging;
 use crate::error::{Error, ErrorKind, Result};
-use crate::mounts::{expect_mounted, note_mounts};
-use crate::on_disk::record::{Hidden, Record};
+use crate::mounts::{ensure_mounted, record_mounts};
+use crate::on_disk::record::{HideReason, Record};
 use crate::options::Options;
 
 /// The opened data directories.
 pub(crate) struct DataDirs {
     /// Each directory with its index. A directory that was opened read-only has none.
     pub(crate) dirs: Vec<(OpenDir, Option<CatalogueFile>)>,
-    pub(crate) rooms: Vec<Room>,
-    pub(crate) found: Found,
-    pub(crate) places: Places,
+    pub(crate) spaces: Vec<DirSpace>,
+    pub(crate) found: StartupContents,
+    pub(crate) locations: Locations,
 }
 
 /// Opens the disks at the paths in the options. Missing directories are created, unless the access is read-only.
 fn open_disks(options: &Options, access: Access) -> Result<Vec<Disk>> {
-    if access == Access::Own {
-        expect_mounted(options)?;
+    if access == Access::ReadWrite {
+        ensure_mounted(options)?;
     }
     let open = |path: &Path| {
-        let disk = if access == Access::Own { Disk::open(path) } else { Disk::open_existing(path) };
+        let disk = if access == Access::ReadWrite { Disk::open(path) } else { Disk::open_existing(path) };
         disk.map_err(|error| Error::io(format!("opening the data directory {}", path.display()), error))
     };
     options.data_dirs.iter().map(|data_dir| open(&data_dir.path)).collect()
@@ -57,25 +57,26 @@ impl DataDirs {
             return Err(Error::new(ErrorKind::Invalid, message));
         }
 
-        let are_named = disks.is_empty();
-        if are_named {
+        let are_from_options = disks.is_empty();
+        if are_from_options {
             disks = open_disks(options, access)?;
         }
 
         let roots = disks.iter().map(|disk| Arc::from(disk.root())).collect();
-        let places = Places::new(roots, wakeup);
-        let mut opened = DataDirs { dirs: Vec::new(), rooms: Vec::new(), found: Found::default(), places };
+        let locations = Locations::new(roots, wakeup);
+        let mut opened =
+            DataDirs { dirs: Vec::new(), spaces: Vec::new(), found: StartupContents::default(), locations };
         for (position, disk) in disks.iter().enumerate() {
             let dir = u16::try_from(position)
                 .map_err(|_| Error::new(ErrorKind::Invalid, "more than 65,536 data directories"))?;
             let bytes_max = options.data_dirs.get(position).and_then(|data_dir| data_dir.bytes_max);
             let space = disk.space().map_err(|error| Error::io("reading the free disk space", error))?;
-            opened.rooms.push(Room::new(disk.root().to_path_buf(), bytes_max, space.free, space.total));
-            let (data_dir, file, found) = OpenDir::open(disk.clone(), dir, access, &mut opened.places)?;
+            opened.spaces.push(DirSpace::new(disk.root().to_path_buf(), bytes_max, space.free, space.total));
+            let (data_dir, file, found) = OpenDir::open(disk.clone(), dir, access, &mut opened.locations)?;
             opened.dirs.push((data_dir, file));
             opened.found.ready.extend(found.ready);
             opened.found.hidden.extend(found.hidden);
-            opened.found.unseen.extend(found.unseen);
+            opened.found.unverified.extend(found.unverified);
             opened.found.absent.extend(found.absent);
             opened.found.staged.extend(found.staged);
             opened.found.leases.extend(found.leases);
@@ -85,18 +86,18 @@ impl DataDirs {
             opened.found.ready.sort_by_key(|ready_chunk| ready_chunk.order());
             // If a chunk was copied from one directory to another, only the first copy counts. Copies of chunks that
             // are to be removed are ignored. A chunk that is unavailable in one directory may be ready in another.
-            let is_over = |(_, why): &&(Record, Hidden)| *why != Hidden::Away;
-            let hidden = opened.found.hidden.iter().filter(is_over);
+            let is_to_be_removed = |(_, why): &&(Record, HideReason)| *why != HideReason::Away;
+            let hidden = opened.found.hidden.iter().filter(is_to_be_removed);
             let mut seen: HashSet<ChunkId> = hidden.map(|(record, _)| record.id).collect();
             opened.found.ready.retain(|ready_chunk| seen.insert(ready_chunk.id));
-            opened.tell_apart().map_err(|error| {
+            opened.renumber_collisions().map_err(|error| {
                 Error::io("renumbering the chunks of data directories that were used separately", error)
             })?;
             opened.drop_repeated_parts(seen);
         }
 
-        if are_named && access == Access::Own {
-            note_mounts(&disks);
+        if are_from_options && access == Access::ReadWrite {
+            record_mounts(&disks);
         }
         Ok(opened)
     }
@@ -110,9 +111,9 @@ impl DataDirs {
     /// The order in which the two were published is not known, so the chunk in the later directory counts as published
     /// now. Its new number is stored durably. Otherwise every startup would sort it before chunks that were published
     /// in the meantime.
-    fn tell_apart(&mut self) -> io::Result<()> {
+    fn renumber_collisions(&mut self) -> io::Result<()> {
         let mut last = self.found.last_sequence();
-        let mut anew: BTreeMap<u16, Vec<Record>> = BTreeMap::new();
+        let mut renumbered: BTreeMap<u16, Vec<Record>> = BTreeMap::new();
         let mut before = None;
         for ready_chunk in &mut self.found.ready {
             let order = ready_chunk.order();
@@ -121,13 +122,13 @@ impl DataDirs {
             }
             last += 1;
             let record = Record { sequence: last, ..ready_chunk.record() };
-            if let Some(numbered) = self.places.ready_chunk(&record) {
+            if let Some(numbered) = self.locations.ready_chunk(&record) {
                 *ready_chunk = numbered;
-                anew.entry(record.dir).or_default().push(record);
+                renumbered.entry(record.dir).or_default().push(record);
             }
         }
 
-        for (dir, records) in anew {
+        for (dir, records) in renumbered {
             if let Some((_, Some(file))) = self.dirs.get_mut(usize::from(dir)) {
                 file.append(records.into_iter().map(JournalEntry::Publishing))?;
                 // This sync is the commit point of the new numbers.

@@ -18,7 +18,7 @@ use tokio::sync::Semaphore;
 use crate::assignment::{Assignment, Priority};
 use crate::catalogue::chunk_ref::ChunkRef;
 use crate::catalogue::snapshot::RangeView;
-use crate::catalogue::{DataCatalogue, Staged, State, Wakeup, Wanted};
+use crate::catalogue::{DataCatalogue, StagedParts, State, Wakeup, WantedChunk};
 use crate::data_chunk::{BlockRange, ChunkId, DataChunk, DataChunkRef, DatasetId, hex_id};
 use crate::data_dir::dataset_names::DatasetNames;
 use crate::data_dir::publisher::Publisher;
@@ -27,7 +27,7 @@ use crate::data_dirs::DataDirs;
 use crate::data_source::DataSource;
 use crate::download::bandwidth::Bandwidth;
 use crate::download::scheduler::RequestScheduler;
-use crate::download::shared::Shared;
+use crate::download::shared::SharedContext;
 use crate::error::{Error, ErrorKind, Result};
 use crate::event::Watch;
 use crate::file_spec::{CheckedChunk, checked_chunk};
@@ -89,7 +89,7 @@ pub struct DataManagerImpl {
 
 struct Inner {
     catalogue: Arc<DataCatalogue>,
-    shared: Arc<Shared>,
+    shared: Arc<SharedContext>,
     data_dirs: Vec<Arc<OpenDir>>,
     tasks: TasksManager,
     names: DatasetNames,
@@ -159,7 +159,7 @@ impl DataManagerImpl {
     /// # Errors
     /// Same as [`DataManagerImpl::open`].
     pub fn open_with(options: Options, parts: Parts) -> Result<DataManagerImpl> {
-        DataManagerImpl::open_as(options, parts, Access::Own)
+        DataManagerImpl::open_as(options, parts, Access::ReadWrite)
     }
 
     /// Opens a read-only snapshot of the given directories. Takes no lock and writes nothing, so it works while another
@@ -182,7 +182,7 @@ impl DataManagerImpl {
     /// Returns `Io` if a directory does not exist or cannot be read.
     #[doc(alias("open_read_only", "read-only"))]
     pub fn look(options: Options) -> Result<DataManagerImpl> {
-        DataManagerImpl::open_as(options, Parts::default(), Access::Look)
+        DataManagerImpl::open_as(options, Parts::default(), Access::ReadOnly)
     }
 
     fn open_as(options: Options, parts: Parts, access: Access) -> Result<DataManagerImpl> {
@@ -196,12 +196,12 @@ impl DataManagerImpl {
         let wakeup = Arc::new(Wakeup::default());
         let opened = DataDirs::open(&options, parts.disks, Arc::clone(&wakeup), access)?;
         let first_disk = opened.dirs.first().map(|(data_dir, _)| &data_dir.disk);
-        let names = DatasetNames::read(first_disk, access == Access::Own);
+        let names = DatasetNames::read(first_disk, access == Access::ReadWrite);
         let limits = options.limits;
         let catalogue = Arc::new(DataCatalogue::new(
             Arc::clone(&wakeup),
-            opened.places,
-            opened.rooms,
+            opened.locations,
+            opened.spaces,
             opened.found,
             limits.free_bytes_min,
             limits.chunks_in_flight_max as usize,
@@ -215,7 +215,7 @@ impl DataManagerImpl {
         // Timers belong to the runtime that creates them.
         let runtime = tasks.handle.clone();
         let _inside = runtime.enter();
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(SharedContext {
             scheduler: RequestScheduler::new(limits, clock.clone()),
             bandwidth: Bandwidth::new(limits.bytes_per_second_max),
             sources,
@@ -235,12 +235,12 @@ impl DataManagerImpl {
             data_dirs.push(data_dir);
         }
 
-        if access == Access::Own {
+        if access == Access::ReadWrite {
             let (publishers, targets) = publishers.into_iter().unzip();
             tasks.start(LoopWork { shared: Arc::clone(&shared), targets, wakeup }, publishers);
         }
         for data_dir in &data_dirs {
-            tasks.spawn(recheck::settle(Arc::clone(&shared), Arc::clone(data_dir)));
+            tasks.spawn(recheck::startup_scan(Arc::clone(&shared), Arc::clone(data_dir)));
         }
 
         let inner = Inner {
@@ -285,9 +285,9 @@ impl DataManagerImpl {
     /// # Errors
     /// Same as [`DataManagerImpl::download_chunk`].
     pub fn download_with(&self, chunk: DataChunk, priority: Priority) -> Result<()> {
-        self.check_owned()?;
+        self.ensure_writable()?;
         let chunk = self.checked(chunk)?;
-        self.inner.catalogue.want(Wanted { chunk, priority })
+        self.inner.catalogue.want(WantedChunk { chunk, priority })
     }
 
     /// Validates a descriptor without requesting the chunk, so that a caller with many chunks can validate all of them
@@ -296,7 +296,7 @@ impl DataManagerImpl {
     /// # Errors
     /// Returns `Invalid` if [`DataManagerImpl::download_chunk`] would, and `Closed` after the data manager was closed.
     pub fn check_chunk(&self, chunk: DataChunk) -> Result<()> {
-        self.check_open()?;
+        self.ensure_open()?;
         self.checked(chunk).map(drop)
     }
 
@@ -306,7 +306,7 @@ impl DataManagerImpl {
     /// the data manager still starts.
     fn checked(&self, chunk: DataChunk) -> Result<Arc<CheckedChunk>> {
         let chunk = checked_chunk(chunk, self.inner.shared.sources.paths())?;
-        match self.inner.shared.check_served(&chunk) {
+        match self.inner.shared.ensure_served(&chunk) {
             Err(error) if self.inner.catalogue.read(|state| state.needs_source(&chunk.id)) => Err(error),
             _ => Ok(Arc::new(chunk)),
         }
@@ -320,7 +320,7 @@ impl DataManagerImpl {
     /// but reappears after a restart.
     #[expect(clippy::must_use_candidate, reason = "it is called for its effect")]
     pub fn delete_chunk(&self, chunk_id: ChunkId) -> bool {
-        self.inner.access == Access::Own && self.inner.catalogue.unwant(chunk_id)
+        self.inner.access == Access::ReadWrite && self.inner.catalogue.unwant(chunk_id)
     }
 
     /// Replaces the set of wanted chunks with the assignment. Missing chunks are downloaded, and omitted chunks are
@@ -331,14 +331,14 @@ impl DataManagerImpl {
     /// `Conflict` if it lists one id with two descriptors. If an fsync has failed in every data directory, every assignment
     /// is rejected with `Io`.
     pub fn apply(&self, assignment: Assignment) -> Result<()> {
-        self.check_owned()?;
+        self.ensure_writable()?;
         check_size(assignment.chunks.iter().map(|(chunk, _)| chunk.files.len()))?;
         let Assignment { id, chunks, drop } = assignment;
-        let mut wanted: BTreeMap<ChunkId, Wanted> = BTreeMap::new();
+        let mut wanted: BTreeMap<ChunkId, WantedChunk> = BTreeMap::new();
         for (chunk, priority) in chunks {
             let chunk = self.checked(chunk)?;
             let chunk_id = chunk.id;
-            let each = Wanted { chunk: Arc::clone(&chunk), priority };
+            let each = WantedChunk { chunk: Arc::clone(&chunk), priority };
             if wanted.insert(chunk_id, each).is_some_and(|other| other.chunk != chunk) {
                 let message = format!(
                     "the assignment names chunk {} twice, with different descriptors",
@@ -433,20 +433,25 @@ impl DataManagerImpl {
     ///
     /// A read-only data manager returns no chunks, because the owner of the directory may be downloading them.
     pub fn partial_chunks(&self) -> Vec<ChunkStatus> {
-        if self.inner.access != Access::Own {
+        if self.inner.access != Access::ReadWrite {
             return Vec::new();
         }
-        let status = |(id, staged): (ChunkId, Staged)| {
+        let status = |(id, staged): (ChunkId, StagedParts)| {
             let data_dir = self.inner.data_dirs.get(usize::from(staged.dir));
-            let begun = data_dir.and_then(|data_dir| data_dir.begun.get(&id)).cloned().unwrap_or_default();
+            let partial =
+                data_dir.and_then(|data_dir| data_dir.partial.get(&id)).cloned().unwrap_or_default();
             ChunkStatus {
                 id,
-                dataset_id: begun.dataset_id,
-                block_range: begun.block_range,
+                dataset_id: partial.dataset_id,
+                block_range: partial.block_range,
                 state: ChunkState::Partial,
                 // A file of unknown length is not preallocated, so its length is the number of bytes received.
-                bytes_done: if begun.total_bytes.is_some() { staged.done_bytes } else { staged.taken_bytes },
-                bytes_total: begun.total_bytes,
+                bytes_done: if partial.total_bytes.is_some() {
+                    staged.done_bytes
+                } else {
+                    staged.taken_bytes
+                },
+                bytes_total: partial.total_bytes,
                 ..ChunkStatus::default()
             }
         };
@@ -474,7 +479,7 @@ impl DataManagerImpl {
     pub fn note_dataset(&self, name: &str) {
         // After closing, another data manager may own the data directory.
         if !self.is_closed() {
-            self.inner.names.note(name);
+            self.inner.names.register(name);
         }
     }
 
@@ -525,7 +530,7 @@ impl DataManagerImpl {
     pub fn verify(&self, what: Verify) -> Result<Verification> {
         // With this order, a concurrent close either ends this verification or rejects it.
         let (reporter, verification) = self.inner.verifications.begin();
-        self.check_open()?;
+        self.ensure_open()?;
         let shared = Arc::clone(&self.inner.shared);
         self.inner.tasks.spawn(verification::verify(shared, self.inner.data_dirs.clone(), what, reporter));
         Ok(verification)

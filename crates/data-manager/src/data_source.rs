@@ -135,8 +135,8 @@ impl FetchResponse {
     /// Returns the response of a source that has the whole object in memory: the part in `range`, or all of
     /// it.
     pub fn part_of(object: &Bytes, range: Option<Range<u64>>) -> FetchResponse {
-        let place = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(object.len());
-        let range = range.map_or(0..object.len(), |range| place(range.start)..place(range.end));
+        let clamp = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(object.len());
+        let range = range.map_or(0..object.len(), |range| clamp(range.start)..clamp(range.end));
         let start = range.start;
         let body = object.slice(start..range.end.max(start));
         FetchResponse {

@@ -91,14 +91,13 @@ fn neighbours(letters: &[char]) -> impl Iterator<Item = String> + '_ {
     let name: String = letters.iter().collect();
     let cases = [name.to_lowercase(), name.to_uppercase(), name.replace('_', "-"), name.replace('-', "_")];
     // Replaces `removed` letters at position `at` with `inserted`.
-    let edited = move |at: usize, left_out: usize, put: &[char]| -> String {
-        letters.iter().take(at).chain(put).chain(letters.iter().skip(at + left_out)).collect()
+    let edited = move |at: usize, removed: usize, inserted: &[char]| -> String {
+        letters.iter().take(at).chain(inserted).chain(letters.iter().skip(at + removed)).collect()
     };
 
     let edits = (0..=letters.len()).flat_map(move |at| {
         let swapped: Vec<char> = letters.iter().skip(at).take(2).rev().copied().collect();
-        let changed =
-            ALPHABET.chars().flat_map(move |new| [0, 1].map(|left_out| edited(at, left_out, &[new])));
+        let changed = ALPHABET.chars().flat_map(move |new| [0, 1].map(|removed| edited(at, removed, &[new])));
         [edited(at, 1, &[]), edited(at, 2, &swapped)].into_iter().chain(changed)
     });
     cases.into_iter().chain(edits)

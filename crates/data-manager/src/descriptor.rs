@@ -26,7 +26,7 @@ use serde_json::Value;
 use crate::data_chunk::{ChunkId, DataChunk, hex_id, id_text};
 use crate::dataset::Dataset;
 use crate::suggestion::nearest;
-use crate::text::shown;
+use crate::text::quoted;
 
 pub use crate::file_name::{FILES_MAX, check_file_name};
 
@@ -106,18 +106,18 @@ pub fn parse_descriptors(text: &[u8]) -> Result<Vec<Descriptor>, String> {
 
     let mut read = Vec::new();
     for value in serde_json::Deserializer::from_str(text).into_iter::<OneOrMany>() {
-        read.extend(value.map_err(|error| located(&error))?.0);
+        read.extend(value.map_err(|error| with_position(&error))?.0);
     }
-    without_repeats(read)
+    without_duplicates(read)
 }
 
 /// Removes duplicate descriptors. Returns an error if one id appears with different content.
-fn without_repeats(read: Vec<Descriptor>) -> Result<Vec<Descriptor>, String> {
-    let mut places: HashMap<ChunkId, usize> = HashMap::with_capacity(read.len());
+fn without_duplicates(read: Vec<Descriptor>) -> Result<Vec<Descriptor>, String> {
+    let mut positions: HashMap<ChunkId, usize> = HashMap::with_capacity(read.len());
     let mut kept: Vec<Descriptor> = Vec::with_capacity(read.len());
     for (number, descriptor) in (1..).zip(read) {
-        let place = *places.entry(descriptor.id).or_insert(kept.len());
-        match kept.get(place) {
+        let position = *positions.entry(descriptor.id).or_insert(kept.len());
+        match kept.get(position) {
             None => kept.push(descriptor),
             Some(earlier) if *earlier == descriptor => {}
             Some(_) => {
@@ -130,7 +130,7 @@ fn without_repeats(read: Vec<Descriptor>) -> Result<Vec<Descriptor>, String> {
 }
 
 /// Returns the error's message with the position first.
-fn located(error: &serde_json::Error) -> String {
+fn with_position(error: &serde_json::Error) -> String {
     let message = error.to_string();
     match message.rsplit_once(" at line ") {
         Some((what, _)) => format!("line {}, column {}: {what}", error.line(), error.column()),
@@ -235,7 +235,7 @@ fn unknown_key<E: de::Error>(key: &str, known: &[&'static str]) -> E {
         Some(meant) => format!("did you mean {meant:?}?"),
         None => format!("known are {}", known.join(", ")),
     };
-    E::custom(format!("unknown key {}: {advice}", shown(key)))
+    E::custom(format!("unknown key {}: {advice}", quoted(key)))
 }
 
 #[derive(Deserialize)]
@@ -320,7 +320,7 @@ impl<'de> Deserialize<'de> for FilesField {
                 let mut files = BTreeMap::new();
                 while let Some(name) = map.next_key::<String>()? {
                     check_file_name(&name).map_err(de::Error::custom)?;
-                    let shown = shown(&name);
+                    let shown = quoted(&name);
                     let url: String = value(&shown, &mut map)?;
                     check_url(&url).map_err(|problem| de::Error::custom(format!("{shown}: {problem}")))?;
                     if files.insert(name, url).is_some() {

@@ -32,30 +32,30 @@ impl Algorithm {
 
 /// The checksum of a file or of a segment. For a file with a single segment the two are equal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Sum {
+pub(crate) enum Checksum {
     /// 128-bit XXH3 in its canonical form. For a file with several segments it is the XXH3 of their checksums.
     Xxh3([u8; 16]),
     /// The digest of the file, or the chaining value of a segment in the file's hash tree.
     Blake3([u8; 32]),
 }
 
-impl Sum {
+impl Checksum {
     pub(crate) fn algorithm(&self) -> Algorithm {
         match self {
-            Sum::Xxh3(_) => Algorithm::Xxh3,
-            Sum::Blake3(_) => Algorithm::Blake3,
+            Checksum::Xxh3(_) => Algorithm::Xxh3,
+            Checksum::Blake3(_) => Algorithm::Blake3,
         }
     }
 
     fn bytes(&self) -> &[u8] {
         match self {
-            Sum::Xxh3(bytes) => bytes,
-            Sum::Blake3(bytes) => bytes,
+            Checksum::Xxh3(bytes) => bytes,
+            Checksum::Blake3(bytes) => bytes,
         }
     }
 }
 
-impl fmt::Display for Sum {
+impl fmt::Display for Checksum {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&hex::encode(self.bytes()))
     }
@@ -85,7 +85,7 @@ pub(crate) fn segment_range(index: u64, file_len: u64) -> Range<u64> {
 
 /// Returns the checksum of a file, given the checksums of all its segments in order. Returns `None` if their number is
 /// wrong, or if one uses another algorithm.
-pub(crate) fn file_sum(algorithm: Algorithm, file_len: u64, segments: &[Sum]) -> Option<Sum> {
+pub(crate) fn file_sum(algorithm: Algorithm, file_len: u64, segments: &[Checksum]) -> Option<Checksum> {
     let is_whole = u64::try_from(segments.len()).ok()? == segment_count(file_len);
     if !is_whole || segments.iter().any(|sum| sum.algorithm() != algorithm) {
         return None;
@@ -93,12 +93,12 @@ pub(crate) fn file_sum(algorithm: Algorithm, file_len: u64, segments: &[Sum]) ->
     match (algorithm, segments) {
         (_, [only]) => Some(*only),
         (Algorithm::Xxh3, _) => {
-            let sums: Vec<u8> = segments.iter().flat_map(Sum::bytes).copied().collect();
-            Some(Sum::Xxh3(xxh3_128(&sums).to_be_bytes()))
+            let sums: Vec<u8> = segments.iter().flat_map(Checksum::bytes).copied().collect();
+            Some(Checksum::Xxh3(xxh3_128(&sums).to_be_bytes()))
         }
         (Algorithm::Blake3, _) => {
             let values = segments.iter().filter_map(|sum| sum.bytes().try_into().ok());
-            Some(Sum::Blake3(root(&values.collect::<Vec<_>>())))
+            Some(Checksum::Blake3(root(&values.collect::<Vec<_>>())))
         }
     }
 }
@@ -160,14 +160,14 @@ impl SegmentHasher {
     }
 
     /// Returns the segment's checksum, or `None` if it received too many or too few bytes.
-    pub(crate) fn finish(&self) -> Option<Sum> {
+    pub(crate) fn finish(&self) -> Option<Checksum> {
         if self.missing_bytes > 0 || self.is_overrun {
             return None;
         }
         Some(match &self.hasher {
-            Hasher::Xxh3(hasher) => Sum::Xxh3(hasher.digest128().to_be_bytes()),
-            Hasher::Blake3(hasher) if self.is_whole => Sum::Blake3(*hasher.finalize().as_bytes()),
-            Hasher::Blake3(hasher) => Sum::Blake3(hasher.finalize_non_root()),
+            Hasher::Xxh3(hasher) => Checksum::Xxh3(hasher.digest128().to_be_bytes()),
+            Hasher::Blake3(hasher) if self.is_whole => Checksum::Blake3(*hasher.finalize().as_bytes()),
+            Hasher::Blake3(hasher) => Checksum::Blake3(hasher.finalize_non_root()),
         })
     }
 }

@@ -35,7 +35,7 @@ const RUNS_MAX: usize = 64;
 
 /// An attempt fails after this many restarts of files that were corrupt or changed at the source. The same limit
 /// applies to interrupted responses that cannot be resumed.
-const SPOILT_MAX: u32 = 3;
+const RESTARTS_MAX: u32 = 3;
 
 /// The file of a finished run, and the run's result.
 type RunEnd = (Arc<StagedFile>, Result<()>);
@@ -50,16 +50,16 @@ pub(crate) async fn download(job: &Arc<Job>) -> Result<()> {
     };
     // Waits until no run writes any more, because the staged files may be continued or removed after this.
     runs.shutdown().await;
-    job.show_progress();
+    job.update_progress();
     result
 }
 
 async fn fetch_all(job: &Arc<Job>, runs: &mut JoinSet<RunEnd>) -> Result<()> {
-    job.show_progress();
+    job.update_progress();
     verify_complete(job).await?;
 
-    let mut spoilt = 0;
-    let mut broken = 0;
+    let mut restarts = 0;
+    let mut interruptions = 0;
     let mut failed: Option<DownloadError> = None;
     loop {
         while failed.is_none()
@@ -76,7 +76,7 @@ async fn fetch_all(job: &Arc<Job>, runs: &mut JoinSet<RunEnd>) -> Result<()> {
         let ended = tokio::select! {
             biased;
             ended = runs.join_next() => ended,
-            () = job.more.notified() => continue,
+            () = job.claim_freed.notified() => continue,
         };
         let Some(ended) = ended else { break };
         // A panic in a source ends only this attempt. The caller then aborts the other runs, which releases their
@@ -92,36 +92,36 @@ async fn fetch_all(job: &Arc<Job>, runs: &mut JoinSet<RunEnd>) -> Result<()> {
                 // restarts.
                 runs.shutdown().await;
                 job.files.iter().for_each(|file| file.plan(FilePlan::release_all));
-                start_over(job, &file);
+                restart(job, &file);
 
-                spoilt += 1;
-                if spoilt >= SPOILT_MAX {
+                restarts += 1;
+                if restarts >= RESTARTS_MAX {
                     return Err(error);
                 }
 
                 // A run that was stopped may have completed a file that nothing has verified yet.
                 verify_complete(job).await?;
-                if spoilt + 1 == SPOILT_MAX && error.kind != DownloadErrorKind::Damaged {
+                if restarts + 1 == RESTARTS_MAX && error.kind != DownloadErrorKind::Damaged {
                     // Each response may have another version of the object, so the file is requested in a
                     // single response.
                     file.plan(FilePlan::fetch_whole);
                 }
             }
             // The file's plan has already been changed.
-            DownloadErrorKind::WholeOnly => job.show_progress(),
+            DownloadErrorKind::WholeOnly => job.update_progress(),
             // An interrupted response that cannot be resumed is requested again from the beginning.
             DownloadErrorKind::Source(SourceErrorKind::Transient)
-                if broken < SPOILT_MAX && file.is_whole_only() =>
+                if interruptions < RESTARTS_MAX && file.is_whole_only() =>
             {
-                broken += 1;
-                job.show_progress();
+                interruptions += 1;
+                job.update_progress();
             }
             DownloadErrorKind::Source(
                 SourceErrorKind::Transient | SourceErrorKind::Internal | SourceErrorKind::Busy,
             )
             | DownloadErrorKind::TooSlow
-            | DownloadErrorKind::Closed => {
-                job.ending.cancel();
+            | DownloadErrorKind::Backoff => {
+                job.failing.cancel();
                 failed = Some(error);
             }
             _ => return Err(error),
@@ -160,7 +160,7 @@ async fn verify_complete(job: &Job) -> Result<()> {
         if file.is_complete()
             && let Err(error) = verify(job, file).await
         {
-            start_over(job, file);
+            restart(job, file);
             if file.is_complete() {
                 // The descriptor says that the file is empty, so there is nothing to download again.
                 return Err(error);
@@ -175,7 +175,7 @@ async fn verify_complete(job: &Job) -> Result<()> {
 async fn verify(job: &Job, file: &StagedFile) -> Result<()> {
     let spec = &file.spec;
     if let Some(total) = file.total() {
-        job.staging.cut(file.number, total)?;
+        job.staging.truncate(file.number, total)?;
     }
 
     let damaged = |what: &str, found: String, wanted: String| {
@@ -206,10 +206,10 @@ async fn verify(job: &Job, file: &StagedFile) -> Result<()> {
 }
 
 /// Discards the download progress of a file.
-fn start_over(job: &Job, file: &StagedFile) {
-    file.plan(|plan| plan.start_over(file.spec.size));
+fn restart(job: &Job, file: &StagedFile) {
+    file.plan(|plan| plan.restart(file.spec.size));
     // Older records in the part map are checked against the bytes before they are used, so they can stay.
-    job.show_progress();
+    job.update_progress();
 }
 
 /// Hashes a complete file in pieces, so that the download can be cancelled in between.

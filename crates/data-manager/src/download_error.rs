@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::backoff::{doubled, share};
+use crate::backoff::{doubled, jitter};
 use crate::data_source::{SourceError, SourceErrorKind};
 use crate::status::FailureKind;
 
@@ -11,7 +11,7 @@ use crate::status::FailureKind;
 pub(crate) type Result<T> = std::result::Result<T, DownloadError>;
 
 /// The shortest delay before a chunk is retried.
-const PAUSE_MIN: Duration = Duration::from_millis(50);
+const DELAY_MIN: Duration = Duration::from_millis(50);
 
 /// The upper limit for a source's `Retry-After`.
 const RETRY_AFTER_MAX: Duration = Duration::from_mins(5);
@@ -36,7 +36,7 @@ pub(crate) enum DownloadErrorKind {
     /// A local file cannot be opened. This is usually a wrong path, so the caller gets the error at once.
     LocalFile,
     /// No request was sent, because the source is in backoff after failures (its circuit breaker is open).
-    Closed,
+    Backoff,
     /// The source sent nothing, or very little, for too long. Other downloads get its slot.
     TooSlow,
     /// The source does not serve ranges that can be combined, so a single request must download the whole object.
@@ -73,7 +73,7 @@ impl DownloadErrorKind {
             }
             DownloadErrorKind::Panicked => FailureKind::Panicked,
             DownloadErrorKind::Source(_)
-            | DownloadErrorKind::Closed
+            | DownloadErrorKind::Backoff
             | DownloadErrorKind::TooSlow
             | DownloadErrorKind::WholeOnly
             | DownloadErrorKind::Cancelled => FailureKind::Source,
@@ -104,9 +104,9 @@ impl DownloadError {
     }
 
     /// Returns the error for a source that stays in backoff for `remaining`.
-    pub(crate) fn closed(source: &str, rest: Duration) -> DownloadError {
+    pub(crate) fn in_backoff(source: &str, remaining: Duration) -> DownloadError {
         let message = format!("{source} is temporarily skipped after repeated failures");
-        DownloadError { kind: DownloadErrorKind::Closed, message, retry_after: Some(rest) }
+        DownloadError { kind: DownloadErrorKind::Backoff, message, retry_after: Some(remaining) }
     }
 
     /// Wraps a disk error. `what` is the operation.
@@ -145,7 +145,7 @@ impl DownloadError {
             }
             DownloadErrorKind::Cancelled => return Some(Duration::ZERO),
             // The next attempt starts when the source's backoff ends, which `retry_after` gives.
-            DownloadErrorKind::Closed => (0, 0),
+            DownloadErrorKind::Backoff => (0, 0),
             DownloadErrorKind::Damaged if attempts > DAMAGED_QUICK_MAX => {
                 attempts -= DAMAGED_QUICK_MAX;
                 (60_000, 600_000)
@@ -157,19 +157,19 @@ impl DownloadError {
 
         let first = Duration::from_millis(first_ms);
         let last = Duration::from_millis(last_ms);
-        let whole = doubled(first, attempts.saturating_sub(1), last);
-        let delay = whole.saturating_sub(share(whole / 2, random));
-        Some(delay.max(self.asked_pause()).max(PAUSE_MIN))
+        let full_delay = doubled(first, attempts.saturating_sub(1), last);
+        let delay = full_delay.saturating_sub(jitter(full_delay / 2, random));
+        Some(delay.max(self.retry_after_capped()).max(DELAY_MIN))
     }
 
     /// Returns the source's `Retry-After`, capped at five minutes.
-    pub(crate) fn asked_pause(&self) -> Duration {
+    pub(crate) fn retry_after_capped(&self) -> Duration {
         self.retry_after.unwrap_or_default().min(RETRY_AFTER_MAX)
     }
 
     /// Returns whether the object does not exist, may not be read, or is blocked by policy. A retry is unlikely to
     /// help.
-    pub(crate) fn is_refusal(&self) -> bool {
+    pub(crate) fn is_permanent(&self) -> bool {
         matches!(self.kind, DownloadErrorKind::Source(SourceErrorKind::Permanent | SourceErrorKind::Refused))
     }
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::faults::is_full;
+use crate::io_errors::is_full;
 
 /// The kind of an [`Error`], which says what the caller can do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

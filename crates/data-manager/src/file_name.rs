@@ -2,7 +2,7 @@
 //! directory. Pure.
 
 use crate::on_disk::layout;
-use crate::text::shown;
+use crate::text::quoted;
 
 /// The maximum number of files in a chunk.
 pub const FILES_MAX: usize = 64;
@@ -11,7 +11,7 @@ pub const FILES_MAX: usize = 64;
 pub(crate) const NAME_BYTES_MAX: usize = 128;
 
 /// Names that are reserved for the data manager's own files in a chunk's directory, with or without an extension.
-const OURS: [&str; 2] = [layout::MANIFEST, layout::PARTS];
+const RESERVED: [&str; 2] = [layout::MANIFEST, layout::PARTS];
 
 /// Checks the names of all files of a chunk. The error has the first invalid name and the rule that it
 /// breaks.
@@ -21,10 +21,10 @@ pub(crate) fn check_file_names<'a>(names: impl Iterator<Item = &'a str>) -> Resu
         check_file_name(name)?;
         if let Some(other) = seen.iter().find(|other| other.eq_ignore_ascii_case(name)) {
             let rule = "is the same file on a case-insensitive file system";
-            return Err(format!("file name {} {rule} as {}", shown(name), shown(other)));
+            return Err(format!("file name {} {rule} as {}", quoted(name), quoted(other)));
         }
         if seen.try_push(name).is_err() {
-            return Err(format!("a chunk has at most {FILES_MAX} files; {} is one more", shown(name)));
+            return Err(format!("a chunk has at most {FILES_MAX} files; {} is one more", quoted(name)));
         }
     }
     if seen.is_empty() {
@@ -47,21 +47,21 @@ pub fn check_file_name(name: &str) -> Result<(), String> {
         (name.starts_with('.'), "begins with a dot"),
         (name.ends_with('.'), "ends with a dot"),
         (
-            OURS.iter().any(|ours| is_or_extends(name, ours)),
+            RESERVED.iter().any(|reserved| is_or_extends(name, reserved)),
             "is reserved for internal files (_chunk.json, _parts)",
         ),
         (is_device(stem), "is a device on Windows"),
     ];
     match rules.into_iter().find(|(is_broken, _)| *is_broken) {
-        Some((_, rule)) => Err(format!("file name {} {rule}", shown(name))),
+        Some((_, rule)) => Err(format!("file name {} {rule}", quoted(name))),
         None => Ok(()),
     }
 }
 
 /// Returns whether `name` is `reserved`, with or without an extension. Case is ignored.
-fn is_or_extends(name: &str, ours: &str) -> bool {
-    name.split_at_checked(ours.len()).is_some_and(|(head, tail)| {
-        head.eq_ignore_ascii_case(ours) && (tail.is_empty() || tail.starts_with('.'))
+fn is_or_extends(name: &str, reserved: &str) -> bool {
+    name.split_at_checked(reserved.len()).is_some_and(|(head, tail)| {
+        head.eq_ignore_ascii_case(reserved) && (tail.is_empty() || tail.starts_with('.'))
     })
 }
 

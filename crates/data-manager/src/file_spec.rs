@@ -6,10 +6,10 @@ use url::Url;
 
 use crate::data_chunk::{BlockRange, ChunkId, DataChunk, DatasetId, hex_id};
 use crate::data_source::redacted;
-use crate::digest::{Algorithm, Sum, parse_hex_digest};
+use crate::digest::{Algorithm, Checksum, parse_hex_digest};
 use crate::error::{Error, ErrorKind, Result};
 use crate::file_name::{check_file_name, check_file_names};
-use crate::text::{parse_digits, shown};
+use crate::text::{parse_digits, quoted};
 
 /// The longest URL, in bytes. Presigned URLs with session tokens reach about 4 KiB.
 pub(crate) const URL_BYTES_MAX: usize = 16 << 10;
@@ -39,7 +39,7 @@ pub(crate) struct FileSpec {
     pub(crate) sha256: Option<[u8; 32]>,
     /// The expected checksum, which the download verifies: the BLAKE3 digest in the descriptor, or the checksum
     /// recorded when the file was published earlier.
-    pub(crate) sum: Option<Sum>,
+    pub(crate) sum: Option<Checksum>,
 }
 
 /// A chunk's descriptor that has passed all checks.
@@ -55,7 +55,7 @@ pub(crate) struct CheckedChunk {
 
 impl CheckedChunk {
     /// Returns whether this descriptor has a size or a digest that the other descriptor of the chunk lacks.
-    pub(crate) fn says_more_than(&self, other: &CheckedChunk) -> bool {
+    pub(crate) fn has_more_checks_than(&self, other: &CheckedChunk) -> bool {
         self.files.iter().zip(&other.files).any(|(own, other)| {
             (own.size.is_some() && other.size.is_none())
                 || (own.sha256.is_some() && other.sha256.is_none())
@@ -101,7 +101,7 @@ impl FileSpec {
     /// A path becomes a file URL, which is only fetched if local files are allowed.
     pub(crate) fn parse(name: &str, url_text: &str, paths: Paths) -> std::result::Result<FileSpec, String> {
         check_file_name(name)?;
-        let of_file = |reason: String| format!("file {}: {reason}", shown(name));
+        let of_file = |reason: String| format!("file {}: {reason}", quoted(name));
         if url_text.len() > URL_BYTES_MAX {
             return Err(of_file(format!("its URL has more than {URL_BYTES_MAX} bytes")));
         }
@@ -109,8 +109,8 @@ impl FileSpec {
         let (url, fragment) = if paths == Paths::Literal && is_path(url_text) {
             (literal_path(url_text).map_err(of_file)?, None)
         } else {
-            let (place, fragment) = url_text.split_once('#').unzip();
-            (parse_place(place.unwrap_or(url_text)).map_err(of_file)?, fragment)
+            let (location, fragment) = url_text.split_once('#').unzip();
+            (parse_location(location.unwrap_or(url_text)).map_err(of_file)?, fragment)
         };
         if url.as_str().len() > URL_BYTES_MAX {
             return Err(of_file(format!("its URL has more than {URL_BYTES_MAX} bytes when it is encoded")));
@@ -148,9 +148,9 @@ impl FileSpec {
             match key {
                 "size" => set_once(&mut self.size, key, parse_digits(value))?,
                 "sha256" => set_once(&mut self.sha256, key, parse_hex_digest(value))?,
-                "blake3" => set_once(&mut self.sum, key, parse_hex_digest(value).map(Sum::Blake3))?,
+                "blake3" => set_once(&mut self.sum, key, parse_hex_digest(value).map(Checksum::Blake3))?,
                 _ => {
-                    let key = shown(key);
+                    let key = quoted(key);
                     return Err(format!("the key {key} after `#` is not one of sha256, blake3, size"));
                 }
             }
@@ -187,7 +187,7 @@ fn literal_path(text: &str) -> std::result::Result<Url, String> {
 }
 
 /// Parses a URL or an absolute path. Errors omit the text, because credentials can only be redacted from a valid URL.
-fn parse_place(text: &str) -> std::result::Result<Url, String> {
+fn parse_location(text: &str) -> std::result::Result<Url, String> {
     if text.is_empty() {
         return Err(format!("its URL is empty: {ADVICE} {PATH_ADVICE}"));
     }
@@ -202,7 +202,7 @@ fn parse_place(text: &str) -> std::result::Result<Url, String> {
 
     // The parser is lenient: it would read `file:a` as the path `/a`, and `https:a` as the host `a`.
     if !text.trim_start().get(url.scheme().len()..).is_some_and(|rest| rest.starts_with("://")) {
-        return Err(format!("its URL has no `://` after {}: {ADVICE}", shown(url.scheme())));
+        return Err(format!("its URL has no `://` after {}: {ADVICE}", quoted(url.scheme())));
     }
     if url.scheme() == "file" && url.host().is_some() {
         return Err("a file URL has three slashes, and no host, before the path".to_string());

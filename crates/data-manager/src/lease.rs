@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::data_chunk::ChunkId;
 use crate::milliseconds::milliseconds;
-use crate::text::shown;
+use crate::text::quoted;
 
 /// The maximum number of concurrent leases: enough for several per query engine.
 pub const LEASES_MAX: usize = 1_024;
@@ -116,7 +116,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), String> {
     Err(format!(
         "lease name {} must be 1 to {LEASE_NAME_BYTES_MAX} characters of a-z 0-9 . _ - and start with a \
          letter or digit",
-        shown(name)
+        quoted(name)
     ))
 }
 
@@ -126,7 +126,7 @@ pub(crate) fn check_owner(owner: &str) -> Result<(), String> {
     }
     Err(format!(
         "the owner {} of a lease has more than {LEASE_OWNER_BYTES_MAX} bytes or a control character",
-        shown(owner)
+        quoted(owner)
     ))
 }
 

@@ -42,7 +42,7 @@ pub fn away_dirs(options: &Options) -> Vec<AwayDir> {
 }
 
 /// Records the mount points of all data directories in each of them. Does nothing for a single directory.
-pub(crate) fn note_mounts(disks: &[Disk]) {
+pub(crate) fn record_mounts(disks: &[Disk]) {
     if disks.len() <= 1 {
         return;
     }
@@ -81,7 +81,7 @@ fn mounts_text(mounts: &Mounts) -> String {
 ///
 /// # Errors
 /// Returns `Missing` with the first directory that is not mounted.
-pub(crate) fn expect_mounted(options: &Options) -> Result<()> {
+pub(crate) fn ensure_mounted(options: &Options) -> Result<()> {
     match away_dirs(options).first() {
         None => Ok(()),
         Some(AwayDir { dir, mount }) => {

@@ -22,10 +22,10 @@ pub fn nearest<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
 /// Returns the URL scheme in `known` that is at most one edit away, or two if `scheme` has five letters or
 /// more.
 pub(crate) fn near_scheme<'a>(scheme: &str, known: &[&'a str]) -> Option<&'a str> {
-    let slips_max = if scheme.len() >= 5 { 2 } else { 1 };
+    let edits_max = if scheme.len() >= 5 { 2 } else { 1 };
     let near = known.iter().map(|&candidate| (levenshtein(scheme, candidate), candidate));
-    near.filter(|&(slips, candidate)| slips <= slips_max && slips < candidate.len())
-        .min_by_key(|&(slips, _)| slips)
+    near.filter(|&(edits, candidate)| edits <= edits_max && edits < candidate.len())
+        .min_by_key(|&(edits, _)| edits)
         .map(|(_, candidate)| candidate)
 }
 

@@ -1,8 +1,8 @@
 //! `TasksManager`: owns the data manager's Tokio runtime, and runs the *task loop*, which polls the catalogue for
 //! actions and spawns a background task for each.
 
-mod ending;
 pub(crate) mod io_task;
+mod shutdown_latch;
 
 use std::num::NonZero;
 use std::sync::{Arc, Mutex};
@@ -12,20 +12,20 @@ use tokio::runtime::{Builder, Handle, RuntimeFlavor};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::cancel::Cancel;
+use crate::cancel::CancelToken;
 use crate::catalogue::{Action, DataCatalogue, Intent, Wakeup};
-use crate::data_dir::publisher::{Publisher, Target, Work};
-use crate::download::shared::Shared;
+use crate::data_dir::publisher::{Publisher, TargetDir, Work};
+use crate::download::shared::SharedContext;
 use crate::error::{Error, Result};
 use crate::pool::{blocking, blocking_anywhere, runs_spawned_tasks};
 use crate::sync::lock;
-use crate::tasks::ending::Ending;
+use crate::tasks::shutdown_latch::ShutdownLatch;
 
 /// The task loop measures the free disk space again if its last measurement is this old.
 const SPACE_AGE: Duration = Duration::from_millis(100);
 
 /// The polling interval for free disk space while downloads are paused.
-const ROOM_LOOK: Duration = Duration::from_secs(5);
+const SPACE_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The maximum number of threads that may block on a disk at once.
 const BLOCKING_THREADS_MAX: usize = 32;
@@ -42,20 +42,20 @@ const CLOSE_TIME: Duration = Duration::from_secs(10);
 pub(crate) struct TasksManager {
     pub(crate) handle: Handle,
     /// Set when the data manager is closed.
-    stop: Cancel,
-    ending: Arc<Ending>,
+    stop: CancelToken,
+    shutdown: Arc<ShutdownLatch>,
     /// Whether the task loop was started. If so, it signals `shutdown` when it ends.
     has_loop: bool,
     /// Tasks that do not report to the catalogue, such as verifications. Locked to add one, and to take all at
     /// shutdown.
-    extras: Arc<Mutex<JoinSet<()>>>,
+    other_tasks: Arc<Mutex<JoinSet<()>>>,
 }
 
 /// The data that the task loop needs.
 #[derive(Debug)]
 pub(crate) struct LoopWork {
-    pub(crate) shared: Arc<Shared>,
-    pub(crate) targets: Vec<Target>,
+    pub(crate) shared: Arc<SharedContext>,
+    pub(crate) targets: Vec<TargetDir>,
     pub(crate) wakeup: Arc<Wakeup>,
 }
 
@@ -77,7 +77,7 @@ impl TasksManager {
             .map_err(failed)?;
 
         let mut tasks = TasksManager::on(runtime.handle().clone());
-        tasks.ending = Arc::new(Ending::of(runtime));
+        tasks.shutdown = Arc::new(ShutdownLatch::of(runtime));
         Ok(tasks)
     }
 
@@ -85,31 +85,31 @@ impl TasksManager {
     pub(crate) fn on(handle: Handle) -> TasksManager {
         TasksManager {
             handle,
-            stop: Cancel::default(),
-            ending: Arc::default(),
+            stop: CancelToken::default(),
+            shutdown: Arc::default(),
             has_loop: false,
-            extras: Arc::default(),
+            other_tasks: Arc::default(),
         }
     }
 
     /// Starts the task loop and the publishers.
     pub(crate) fn start(&mut self, work: LoopWork, publishers: Vec<Publisher>) {
         let stop = self.stop.clone();
-        let extras = Arc::clone(&self.extras);
-        let running =
-            Running { catalogue: Arc::clone(&work.shared.catalogue), ending: Arc::clone(&self.ending) };
+        let other_tasks = Arc::clone(&self.other_tasks);
+        let guard =
+            LoopGuard { catalogue: Arc::clone(&work.shared.catalogue), shutdown: Arc::clone(&self.shutdown) };
         self.has_loop = true;
 
         self.handle.spawn(async move {
             let data_dirs: Vec<_> = work.targets.iter().map(|target| Arc::clone(&target.data_dir)).collect();
             run(work, publishers, stop).await;
-            let mut extras = std::mem::take(&mut *lock(&extras));
-            while extras.join_next().await.is_some() {}
+            let mut other_tasks = std::mem::take(&mut *lock(&other_tasks));
+            while other_tasks.join_next().await.is_some() {}
             // Nothing writes to the directories any more, so other processes may open them.
             for data_dir in &data_dirs {
                 data_dir.release();
             }
-            drop(running);
+            drop(guard);
         });
     }
 
@@ -126,10 +126,10 @@ impl TasksManager {
                 () = stop.cancelled() => {}
             }
         };
-        let mut extras = lock(&self.extras);
+        let mut other_tasks = lock(&self.other_tasks);
         // Removes the tasks that have ended.
-        while extras.try_join_next().is_some() {}
-        extras.spawn_on(task, &self.handle);
+        while other_tasks.try_join_next().is_some() {}
+        other_tasks.spawn_on(task, &self.handle);
     }
 
     /// Stops everything and waits for it, for a limited time. Unfinished downloads can be continued later.
@@ -137,8 +137,8 @@ impl TasksManager {
     /// The wait blocks the calling thread. A multi-threaded runtime continues on its other threads.
     pub(crate) fn close(&self) {
         self.stop();
-        if !self.ending.reached.is_cancelled() && self.can_work_meanwhile() {
-            blocking_anywhere(|| self.ending.wait(CLOSE_TIME));
+        if !self.shutdown.done.is_cancelled() && self.can_work_meanwhile() {
+            blocking_anywhere(|| self.shutdown.wait(CLOSE_TIME));
         }
     }
 
@@ -150,7 +150,7 @@ impl TasksManager {
         timer.spawn_on(async { sleep(CLOSE_TIME).await }, &self.handle);
         tokio::select! {
             biased;
-            () = self.ending.reached.cancelled() => {}
+            () = self.shutdown.done.cancelled() => {}
             _ = timer.join_next() => {}
         }
     }
@@ -158,7 +158,7 @@ impl TasksManager {
     fn stop(&self) {
         self.stop.cancel();
         if !self.has_loop {
-            self.ending.reach();
+            self.shutdown.signal();
         }
     }
 
@@ -181,15 +181,15 @@ impl Drop for TasksManager {
 
 /// Closes the catalogue and signals shutdown when the task loop ends, even after a panic or if its runtime was dropped.
 /// Calls are rejected from then on, because nothing would carry them out.
-struct Running {
+struct LoopGuard {
     catalogue: Arc<DataCatalogue>,
-    ending: Arc<Ending>,
+    shutdown: Arc<ShutdownLatch>,
 }
 
-impl Drop for Running {
+impl Drop for LoopGuard {
     fn drop(&mut self) {
         self.catalogue.close();
-        self.ending.reach();
+        self.shutdown.signal();
     }
 }
 
@@ -203,7 +203,7 @@ fn keep_freed_memory() {
 }
 
 /// The task loop: starts the catalogue's actions until it is stopped, and then shuts down in order.
-async fn run(work: LoopWork, publishers: Vec<Publisher>, stop: Cancel) {
+async fn run(work: LoopWork, publishers: Vec<Publisher>, stop: CancelToken) {
     let mut publishing: JoinSet<()> = publishers.into_iter().map(Publisher::run).collect();
     let mut tasks: JoinSet<()> = JoinSet::new();
     let mut space_read = None;
@@ -221,7 +221,7 @@ async fn run(work: LoopWork, publishers: Vec<Publisher>, stop: Cancel) {
         let mut wait = work.shared.catalogue.next_time();
         if work.shared.catalogue.read(|state| state.disks.are_paused()) {
             // There is no notification when space becomes free, so the task loop checks regularly.
-            wait = Some(wait.map_or(ROOM_LOOK, |wait| wait.min(ROOM_LOOK)));
+            wait = Some(wait.map_or(SPACE_POLL_INTERVAL, |wait| wait.min(SPACE_POLL_INTERVAL)));
         }
 
         // The branches are polled in a fixed order, so that a simulation depends on its seed alone.
@@ -243,13 +243,13 @@ async fn run(work: LoopWork, publishers: Vec<Publisher>, stop: Cancel) {
     while tasks.join_next().await.is_some() {}
 
     // Records deletions that were requested just before the end, so that the next startup does not undo them.
-    note(&work.targets, work.shared.catalogue.change(|state, _| state.take_intents())).await;
+    write_intents(&work.targets, work.shared.catalogue.change(|state, _| state.take_intents())).await;
     for action in work.shared.catalogue.change(|state, _| state.last_actions()) {
         start(&work, action, &mut tasks, &stop).await;
     }
     while tasks.join_next().await.is_some() {}
 
-    rest(&work.targets).await;
+    compact_journals(&work.targets).await;
     drop(work);
     while publishing.join_next().await.is_some() {}
 }
@@ -271,7 +271,7 @@ fn read_space(work: &LoopWork) {
     }
 }
 
-async fn start(work: &LoopWork, action: Action, tasks: &mut JoinSet<()>, stop: &Cancel) {
+async fn start(work: &LoopWork, action: Action, tasks: &mut JoinSet<()>, stop: &CancelToken) {
     let target = |dir: u16| work.targets.get(usize::from(dir)).cloned();
     let shared = Arc::clone(&work.shared);
     match action {
@@ -286,31 +286,31 @@ async fn start(work: &LoopWork, action: Action, tasks: &mut JoinSet<()>, stop: &
             let Some(target) = target(dir) else { return };
             tasks.spawn(io_task::discard(shared, target, task, id));
         }
-        Action::Look(away) => {
-            tasks.spawn(io_task::look(shared, work.targets.clone(), away, stop.clone()));
+        Action::Recheck(away) => {
+            tasks.spawn(io_task::recheck(shared, work.targets.clone(), away, stop.clone()));
         }
         Action::Lease(lease) => {
             let Some(target) = target(lease.dir) else { return };
             // This fails only if the publisher has panicked.
             drop(target.publisher.send(Work::Lease(lease)).await);
         }
-        Action::Note(intents) => note(&work.targets, intents).await,
+        Action::WriteIntents(intents) => write_intents(&work.targets, intents).await,
     }
 }
 
 /// Passes the intents to every data directory. Each publisher records its own.
-async fn note(targets: &[Target], intents: Vec<Intent>) {
+async fn write_intents(targets: &[TargetDir], intents: Vec<Intent>) {
     for target in targets {
-        drop(target.publisher.send(Work::Note(intents.clone())).await);
+        drop(target.publisher.send(Work::WriteIntents(intents.clone())).await);
     }
 }
 
 /// Compacts each journal into a new snapshot, so that the next startup is fast.
-async fn rest(targets: &[Target]) {
+async fn compact_journals(targets: &[TargetDir]) {
     for target in targets {
-        let (reply, rested) = tokio::sync::oneshot::channel();
+        let (reply, compacted) = tokio::sync::oneshot::channel();
         // An error means that the publisher has already ended.
         drop(target.publisher.send(Work::Compact(reply)).await);
-        drop(rested.await);
+        drop(compacted.await);
     }
 }

@@ -1,7 +1,7 @@
 //! Helpers for untrusted strings: strict integer parsing, and quoting for error messages. Pure.
 
 /// The maximum number of characters of an invalid name that are shown in a message.
-const SHOWN_CHARACTERS_MAX: usize = 64;
+const QUOTED_CHARACTERS_MAX: usize = 64;
 
 /// Parses digits only. The standard parser accepts a sign too.
 pub(crate) fn parse_digits(text: &str) -> Option<u64> {
@@ -9,9 +9,9 @@ pub(crate) fn parse_digits(text: &str) -> Option<u64> {
 }
 
 /// Returns an untrusted string escaped, truncated and quoted, for an error message.
-pub(crate) fn shown(text: &str) -> String {
+pub(crate) fn quoted(text: &str) -> String {
     let mut escaped = text.escape_debug();
-    let cut: String = escaped.by_ref().take(SHOWN_CHARACTERS_MAX).collect();
+    let cut: String = escaped.by_ref().take(QUOTED_CHARACTERS_MAX).collect();
     let more = if escaped.next().is_some() { "..." } else { "" };
     format!("\"{cut}{more}\"")
 }

@@ -67,18 +67,18 @@ pub struct Verification {
 }
 
 /// The sender of a report. It is `None` after the report was sent, or the data manager was closed.
-type Outlet = Mutex<Option<oneshot::Sender<VerifyReport>>>;
+type ReportSlot = Mutex<Option<oneshot::Sender<VerifyReport>>>;
 
 /// The sending end of a [`Verification`].
 #[derive(Debug)]
 pub(crate) struct Reporter {
-    outlet: Arc<Outlet>,
+    slot: Arc<ReportSlot>,
     pub(crate) progress: watch::Sender<VerifyProgress>,
 }
 
 impl Reporter {
     pub(crate) fn finish(self, report: VerifyReport) {
-        let sender = lock(&self.outlet).take();
+        let sender = lock(&self.slot).take();
         // The caller may have stopped waiting.
         drop(sender.map(|sender| sender.send(report)));
     }
@@ -86,25 +86,25 @@ impl Reporter {
 
 /// The running verifications of a data manager.
 #[derive(Debug, Default)]
-pub(crate) struct Verifications(Mutex<Vec<Weak<Outlet>>>);
+pub(crate) struct Verifications(Mutex<Vec<Weak<ReportSlot>>>);
 
 impl Verifications {
     /// Returns the two ends of a new verification.
     pub(crate) fn begin(&self) -> (Reporter, Verification) {
         let (report_in, report) = oneshot::channel();
         let (progress_in, progress) = watch::channel(VerifyProgress::default());
-        let outlet = Arc::new(Mutex::new(Some(report_in)));
+        let slot = Arc::new(Mutex::new(Some(report_in)));
         let mut running = lock(&self.0);
-        running.retain(|outlet| outlet.strong_count() > 0);
-        running.push(Arc::downgrade(&outlet));
-        (Reporter { outlet, progress: progress_in }, Verification { report: Some(report), progress })
+        running.retain(|slot| slot.strong_count() > 0);
+        running.push(Arc::downgrade(&slot));
+        (Reporter { slot, progress: progress_in }, Verification { report: Some(report), progress })
     }
 
     /// Wakes all callers that wait for a report, even if their verifications are still blocked on a disk.
     pub(crate) fn end_all(&self) {
         let running = std::mem::take(&mut *lock(&self.0));
-        for outlet in running.iter().filter_map(Weak::upgrade) {
-            let sender = lock(&outlet).take();
+        for slot in running.iter().filter_map(Weak::upgrade) {
+            let sender = lock(&slot).take();
             drop(sender);
         }
     }

@@ -2,40 +2,40 @@
 
 use std::sync::Arc;
 
-use crate::cancel::Cancel;
-use crate::catalogue::entry::{HiddenCopy, Wanted};
+use crate::cancel::CancelToken;
+use crate::catalogue::entry::{HiddenCopy, WantedChunk};
 use crate::catalogue::leases::LeaseWork;
 use crate::catalogue::progress::StagingProgress;
 use crate::data_chunk::ChunkId;
-use crate::on_disk::record::{Hidden, Record};
+use crate::on_disk::record::{HideReason, Record};
 
 /// A task for the task loop to start.
 #[derive(Debug)]
 pub(crate) enum Action {
     /// Download and publish a chunk.
-    Download(Order),
+    Download(DownloadOrder),
     /// Move the directory of a hidden, unpinned chunk to the trash and delete it, or move it to quarantine.
     Remove(Removal),
     /// Delete staged parts that are no longer wanted.
     Discard { task: u64, id: ChunkId, dir: u16 },
     /// Write intents to the journal and fsync it, in this order.
-    Note(Vec<Intent>),
+    WriteIntents(Vec<Intent>),
     /// Write or remove the file of a lease.
     Lease(LeaseWork),
     /// Check whether unavailable chunks are back.
-    Look(Vec<HiddenCopy>),
+    Recheck(Vec<HiddenCopy>),
 }
 
 /// A download to run.
 #[derive(Debug)]
-pub(crate) struct Order {
+pub(crate) struct DownloadOrder {
     pub(crate) task: u64,
-    pub(crate) wanted: Wanted,
+    pub(crate) wanted: WantedChunk,
     /// The data directory that the chunk goes to.
     pub(crate) dir: u16,
     pub(crate) attempts: u32,
     /// Cancels the download. Hashing of files that are already on disk stops at the next segment.
-    pub(crate) cancel: Cancel,
+    pub(crate) cancel: CancelToken,
     pub(crate) progress: Arc<StagingProgress>,
 }
 
@@ -45,7 +45,7 @@ pub(crate) struct Removal {
     pub(crate) task: u64,
     pub(crate) record: Record,
     /// Why the chunk is removed. A corrupt chunk is moved to quarantine instead of being deleted.
-    pub(crate) why: Hidden,
+    pub(crate) why: HideReason,
     /// Other data directories, from which the chunk is deleted too, because somebody may have put a copy there.
     pub(crate) elsewhere: Vec<u16>,
 }
@@ -55,5 +55,5 @@ pub(crate) struct Removal {
 pub(crate) struct Intent {
     pub(crate) record: Record,
     /// Why the chunk is hidden. `None` if a hidden chunk becomes visible again.
-    pub(crate) hidden: Option<Hidden>,
+    pub(crate) hidden: Option<HideReason>,
 }

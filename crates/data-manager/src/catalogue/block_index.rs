@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use crate::catalogue::block_index::change::{insert, remove};
 use crate::catalogue::block_index::load::load;
-use crate::catalogue::block_index::node::{Node, Orphan, Slots};
+use crate::catalogue::block_index::node::{DetachedNode, Node, Slots};
 use crate::catalogue::block_index::overlapping::Overlapping;
 use crate::catalogue::chunk_ref::ReadyChunk;
 
@@ -29,9 +29,9 @@ impl BlockIndex {
     /// Builds an index of many chunks. The order does not affect lookups, but chunks sorted by first block
     /// and sequence load fast and leave full leaves.
     pub(crate) fn from_sorted(chunks: impl IntoIterator<Item = Arc<ReadyChunk>>) -> BlockIndex {
-        let (root, strays) = load(chunks);
+        let (root, out_of_order) = load(chunks);
         let mut index = BlockIndex { root };
-        for ready_chunk in strays {
+        for ready_chunk in out_of_order {
             index.insert(ready_chunk);
         }
         index
@@ -41,7 +41,7 @@ impl BlockIndex {
     pub(crate) fn insert(&mut self, ready_chunk: Arc<ReadyChunk>) {
         let root = self.root.get_or_insert_with(|| Arc::new(Node::Leaf { longest: 0, chunks: Slots::new() }));
         if let Some(right) = insert(root, ready_chunk) {
-            let both = [Orphan::of(Arc::clone(root)), right];
+            let both = [DetachedNode::of(Arc::clone(root)), right];
             *root = Arc::new(Node::over(both.into_iter()));
         }
     }

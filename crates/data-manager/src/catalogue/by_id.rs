@@ -21,15 +21,15 @@ const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
 #[derive(Debug)]
 pub(crate) struct ById {
     /// Grows only when `overflow` is merged into it.
-    full: HashTable<Arc<ReadyChunk>>,
+    main: HashTable<Arc<ReadyChunk>>,
     /// Chunks that do not fit into `main`.
-    rest: HashTable<Arc<ReadyChunk>>,
+    overflow: HashTable<Arc<ReadyChunk>>,
     seed: u64,
 }
 
 impl Default for ById {
     fn default() -> ById {
-        ById { full: HashTable::new(), rest: HashTable::new(), seed: RandomState::new().hash_one(0) }
+        ById { main: HashTable::new(), overflow: HashTable::new(), seed: RandomState::new().hash_one(0) }
     }
 }
 
@@ -37,11 +37,11 @@ impl ById {
     /// Reserves space for this many chunks, so that the tables need not grow step by step. They must be
     /// empty.
     pub(crate) fn reserve(&mut self, count: usize) {
-        self.full = HashTable::with_capacity(count);
-        if self.full.capacity() / 8 * 7 > count {
-            self.full = HashTable::with_capacity(self.full.capacity() / 2);
+        self.main = HashTable::with_capacity(count);
+        if self.main.capacity() / 8 * 7 > count {
+            self.main = HashTable::with_capacity(self.main.capacity() / 2);
         }
-        self.rest = HashTable::with_capacity(count.saturating_sub(self.full.capacity()));
+        self.overflow = HashTable::with_capacity(count.saturating_sub(self.main.capacity()));
     }
 
     /// Adds a chunk. Its id must not be in the tables yet.
@@ -50,40 +50,41 @@ impl ById {
         let hashed = hash(seed, &ready_chunk.id);
         let rehash = |ready_chunk: &Arc<ReadyChunk>| hash(seed, &ready_chunk.id);
         let is_full = |table: &HashTable<_>| table.len() == table.capacity();
-        if is_full(&self.full) && is_full(&self.rest) && self.rest.capacity() >= self.full.capacity() {
+        if is_full(&self.main) && is_full(&self.overflow) && self.overflow.capacity() >= self.main.capacity()
+        {
             // This reserves exactly enough: with space for one more, the table would be half empty.
-            self.full.reserve(self.rest.len(), rehash);
-            for ready_chunk in mem::take(&mut self.rest) {
-                self.full.insert_unique(rehash(&ready_chunk), ready_chunk, rehash);
+            self.main.reserve(self.overflow.len(), rehash);
+            for ready_chunk in mem::take(&mut self.overflow) {
+                self.main.insert_unique(rehash(&ready_chunk), ready_chunk, rehash);
             }
         }
-        let table = if is_full(&self.full) { &mut self.rest } else { &mut self.full };
+        let table = if is_full(&self.main) { &mut self.overflow } else { &mut self.main };
         table.insert_unique(hashed, ready_chunk, rehash);
     }
 
     pub(crate) fn remove(&mut self, id: &ChunkId) -> Option<Arc<ReadyChunk>> {
         let hashed = hash(self.seed, id);
-        let is_it = |ready_chunk: &Arc<ReadyChunk>| ready_chunk.id == *id;
-        let entry = match self.full.find_entry(hashed, is_it) {
+        let has_id = |ready_chunk: &Arc<ReadyChunk>| ready_chunk.id == *id;
+        let entry = match self.main.find_entry(hashed, has_id) {
             Ok(entry) => entry,
-            Err(_) => self.rest.find_entry(hashed, is_it).ok()?,
+            Err(_) => self.overflow.find_entry(hashed, has_id).ok()?,
         };
         Some(entry.remove().0)
     }
 
     pub(crate) fn get(&self, id: &ChunkId) -> Option<&Arc<ReadyChunk>> {
         let hashed = hash(self.seed, id);
-        let is_it = |ready_chunk: &Arc<ReadyChunk>| ready_chunk.id == *id;
-        self.full.find(hashed, is_it).or_else(|| self.rest.find(hashed, is_it))
+        let has_id = |ready_chunk: &Arc<ReadyChunk>| ready_chunk.id == *id;
+        self.main.find(hashed, has_id).or_else(|| self.overflow.find(hashed, has_id))
     }
 
     /// Returns all chunks, in no particular order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<ReadyChunk>> {
-        self.full.iter().chain(&self.rest)
+        self.main.iter().chain(&self.overflow)
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.full.len() + self.rest.len()
+        self.main.len() + self.overflow.len()
     }
 }
 

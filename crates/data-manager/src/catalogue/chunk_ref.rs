@@ -65,7 +65,7 @@ impl ChunkRef {
 
     /// Returns the names of the chunk's files, sorted.
     pub fn file_names(&self) -> impl Iterator<Item = &str> {
-        self.ready_chunk.place.shared.names.split('/')
+        self.ready_chunk.location.shared.names.split('/')
     }
 
     pub(crate) fn ready_chunk(&self) -> &Arc<ReadyChunk> {
@@ -109,7 +109,7 @@ pub(crate) struct ReadyChunk {
     sequence: U48,
     pub(crate) end: u64,
     pub(crate) first: u64,
-    place: Arc<Place>,
+    location: Arc<Location>,
     pub(crate) id: ChunkId,
 }
 
@@ -119,20 +119,20 @@ impl ReadyChunk {
     /// `location` comes from [`Locations::of`] for the same record. Bytes and sequence are stored in 48 bits each, and
     /// larger values are capped. That is enough for 256 TiB, and for 8,900 years with a thousand publications per
     /// second.
-    pub(crate) fn new(record: &Record, place: Arc<Place>) -> Arc<ReadyChunk> {
+    pub(crate) fn new(record: &Record, location: Arc<Location>) -> Arc<ReadyChunk> {
         Arc::new(ReadyChunk {
             pinned_at_s: AtomicU32::new(0),
             bytes: U48::saturating(record.bytes),
             sequence: U48::saturating(record.sequence),
             end: record.block_range.end,
             first: record.block_range.start,
-            place,
+            location,
             id: record.id,
         })
     }
 
     pub(crate) fn dataset_id(&self) -> &DatasetId {
-        &self.place.shared.dataset_id
+        &self.location.shared.dataset_id
     }
 
     pub(crate) fn block_range(&self) -> BlockRange {
@@ -149,7 +149,7 @@ impl ReadyChunk {
 
     /// Returns the position of the chunk's data directory.
     pub(crate) fn dir(&self) -> u16 {
-        self.place.shared.dir
+        self.location.shared.dir
     }
 
     /// Returns the sort key for a list of all chunks: dataset, first block and sequence.
@@ -159,24 +159,26 @@ impl ReadyChunk {
 
     /// Returns the directory with the chunk's files.
     pub(crate) fn path(&self) -> PathBuf {
-        self.place.shared.root.join(self.record().path())
+        self.location.shared.root.join(self.record().path())
     }
 
     /// Returns the chunk's record for the catalogue's files.
     pub(crate) fn record(&self) -> Record {
-        let foreign_path = |foreign: &Foreign| match foreign {
-            Foreign::In(folder) => layout::foreign_path(folder, &self.block_range(), &self.place.hash).into(),
-            Foreign::At(path) => Arc::clone(path),
+        let foreign_path = |foreign: &ForeignPath| match foreign {
+            ForeignPath::Parent(folder) => {
+                layout::foreign_path(folder, &self.block_range(), &self.location.hash).into()
+            }
+            ForeignPath::Full(path) => Arc::clone(path),
         };
         Record {
             id: self.id,
             dataset_id: *self.dataset_id(),
             block_range: self.block_range(),
             bytes: self.bytes(),
-            names: Arc::clone(&self.place.shared.names),
+            names: Arc::clone(&self.location.shared.names),
             dir: self.dir(),
             sequence: self.sequence(),
-            foreign_path: self.place.shared.foreign.as_ref().map(foreign_path),
+            foreign_path: self.location.shared.foreign.as_ref().map(foreign_path),
         }
     }
 
@@ -194,7 +196,7 @@ impl ReadyChunk {
 
 impl Drop for ReadyChunk {
     fn drop(&mut self) {
-        self.place.shared.wakeup.unpinned();
+        self.location.shared.wakeup.unpinned();
     }
 }
 
@@ -204,43 +206,43 @@ const HASH_BYTES_MAX: usize = 12;
 
 /// The parts of a chunk's path that cannot be derived from its block range and id. Most chunks share one value.
 #[derive(Debug)]
-pub(crate) struct Place {
-    shared: Arc<SharedPlace>,
+pub(crate) struct Location {
+    shared: Arc<SharedLocation>,
     /// The suffix of the chunk's path in SQD's layout, which differs for each chunk. Empty in other layouts.
     hash: ArrayString<HASH_BYTES_MAX>,
 }
 
 /// Data that is shared by all chunks with the same dataset, data directory and file names.
 #[derive(Debug)]
-struct SharedPlace {
+struct SharedLocation {
     dataset_id: DatasetId,
     dir: u16,
     root: Arc<Path>,
     /// File names, sorted and joined by `/`.
     names: Arc<str>,
-    foreign: Option<Foreign>,
+    foreign: Option<ForeignPath>,
     wakeup: Arc<Wakeup>,
 }
 
 /// The path of a chunk in another program's layout, relative to the data directory.
 #[derive(Debug)]
-enum Foreign {
+enum ForeignPath {
     /// The parent directory. The chunk's own name is derived from its block range and its hash.
-    In(Box<str>),
+    Parent(Box<str>),
     /// The full path of the chunk's directory.
-    At(Arc<str>),
+    Full(Arc<str>),
 }
 
 /// Interns the locations of chunks, so that each is stored once. Protected by the catalogue's lock.
 #[derive(Debug, Default)]
-pub(crate) struct Places {
+pub(crate) struct Locations {
     roots: Vec<Arc<Path>>,
     wakeup: Arc<Wakeup>,
     /// The locations of chunks in the native layout.
-    known: HashMap<(DatasetId, u16, Arc<str>), Weak<Place>>,
+    interned: HashMap<(DatasetId, u16, Arc<str>), Weak<Location>>,
     /// The location of the last chunk, as a cache. The next chunk usually has the same one, or differs only in its
     /// hash.
-    last: Option<Arc<Place>>,
+    last: Option<Arc<Location>>,
     /// Unused locations are swept when `interned` has this many entries, but at least [`SWEEP_MIN`].
     sweep_at: usize,
 }
@@ -248,64 +250,64 @@ pub(crate) struct Places {
 /// No sweep runs while fewer locations than this are interned.
 const SWEEP_MIN: usize = 1_024;
 
-impl Places {
+impl Locations {
     /// `roots` are the data directories. A record's `dir` is a position in this list.
-    pub(crate) fn new(roots: Vec<Arc<Path>>, wakeup: Arc<Wakeup>) -> Places {
-        Places { roots, wakeup, ..Places::default() }
+    pub(crate) fn new(roots: Vec<Arc<Path>>, wakeup: Arc<Wakeup>) -> Locations {
+        Locations { roots, wakeup, ..Locations::default() }
     }
 
     /// Returns a chunk in memory, not yet visible. Returns `None` if the record's data directory does not
     /// exist.
     pub(crate) fn ready_chunk(&mut self, record: &Record) -> Option<Arc<ReadyChunk>> {
-        self.of(record).map(|place| ReadyChunk::new(record, place))
+        self.of(record).map(|location| ReadyChunk::new(record, location))
     }
 
     /// Returns the location of a chunk. Returns `None` if the record's data directory does not exist.
-    pub(crate) fn of(&mut self, record: &Record) -> Option<Arc<Place>> {
+    pub(crate) fn of(&mut self, record: &Record) -> Option<Arc<Location>> {
         let parts = record.foreign_path.as_deref().and_then(|path| {
             let (folder, hash) = layout::split_foreign_path(path, &record.block_range)?;
             Some((folder, ArrayString::from(hash).ok()?))
         });
         let hash = parts.map(|(_, hash)| hash).unwrap_or_default();
 
-        let is_next_to = |last: &&Arc<Place>| {
-            let SharedPlace { dataset_id, dir, names, foreign, .. } = &*last.shared;
+        let is_next_to = |last: &&Arc<Location>| {
+            let SharedLocation { dataset_id, dir, names, foreign, .. } = &*last.shared;
             let is_beside = match foreign {
                 None => record.foreign_path.is_none(),
-                Some(Foreign::In(folder)) => parts.is_some_and(|(other, _)| *other == **folder),
-                Some(Foreign::At(path)) => record.foreign_path.as_ref() == Some(path),
+                Some(ForeignPath::Parent(folder)) => parts.is_some_and(|(other, _)| *other == **folder),
+                Some(ForeignPath::Full(path)) => record.foreign_path.as_ref() == Some(path),
             };
             is_beside && (dataset_id, *dir, names) == (&record.dataset_id, record.dir, &record.names)
         };
 
-        let place = match self.last.as_ref().filter(is_next_to) {
+        let location = match self.last.as_ref().filter(is_next_to) {
             Some(last) if last.hash == hash => return Some(Arc::clone(last)),
-            Some(last) => Arc::new(Place { shared: Arc::clone(&last.shared), hash }),
+            Some(last) => Arc::new(Location { shared: Arc::clone(&last.shared), hash }),
             None => {
                 let foreign = record.foreign_path.as_ref().map(|path| match parts {
-                    Some((folder, _)) => Foreign::In(folder.into()),
-                    None => Foreign::At(Arc::clone(path)),
+                    Some((folder, _)) => ForeignPath::Parent(folder.into()),
+                    None => ForeignPath::Full(Arc::clone(path)),
                 });
-                self.known_or_new(record, foreign, hash)?
+                self.intern(record, foreign, hash)?
             }
         };
-        self.last = Some(Arc::clone(&place));
-        Some(place)
+        self.last = Some(Arc::clone(&location));
+        Some(location)
     }
 
-    fn known_or_new(
+    fn intern(
         &mut self,
         record: &Record,
-        foreign: Option<Foreign>,
+        foreign: Option<ForeignPath>,
         hash: ArrayString<HASH_BYTES_MAX>,
-    ) -> Option<Arc<Place>> {
+    ) -> Option<Arc<Location>> {
         let key = (record.dataset_id, record.dir, Arc::clone(&record.names));
-        let is_ours = foreign.is_none();
-        if let Some(place) = self.known.get(&key).filter(|_| is_ours).and_then(Weak::upgrade) {
-            return Some(place);
+        let is_native = foreign.is_none();
+        if let Some(location) = self.interned.get(&key).filter(|_| is_native).and_then(Weak::upgrade) {
+            return Some(location);
         }
 
-        let shared = SharedPlace {
+        let shared = SharedLocation {
             dataset_id: record.dataset_id,
             dir: record.dir,
             root: Arc::clone(self.roots.get(usize::from(record.dir))?),
@@ -313,16 +315,16 @@ impl Places {
             foreign,
             wakeup: Arc::clone(&self.wakeup),
         };
-        let place = Arc::new(Place { shared: Arc::new(shared), hash });
+        let location = Arc::new(Location { shared: Arc::new(shared), hash });
 
-        if is_ours {
-            if self.known.len() >= self.sweep_at.max(SWEEP_MIN) {
-                self.known.retain(|_, place| place.strong_count() > 0);
-                self.sweep_at = self.known.len().saturating_mul(2);
+        if is_native {
+            if self.interned.len() >= self.sweep_at.max(SWEEP_MIN) {
+                self.interned.retain(|_, location| location.strong_count() > 0);
+                self.sweep_at = self.interned.len().saturating_mul(2);
             }
-            self.known.insert(key, Arc::downgrade(&place));
+            self.interned.insert(key, Arc::downgrade(&location));
         }
-        Some(place)
+        Some(location)
     }
 }
 

@@ -14,7 +14,7 @@ const SMALL_DISK_DIVISOR: u64 = 10;
 /// The space in all data directories.
 #[derive(Debug, Default)]
 pub(crate) struct Disks {
-    rooms: Vec<Room>,
+    spaces: Vec<DirSpace>,
     /// Space reserved for running downloads, by task.
     reserved: HashMap<u64, Reservation>,
 }
@@ -30,7 +30,7 @@ struct Reservation {
 
 /// The space in one data directory.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Room {
+pub(crate) struct DirSpace {
     path: PathBuf,
     bytes_max: Option<u64>,
     /// Bytes of published chunks.
@@ -49,7 +49,7 @@ pub(crate) struct Room {
     reserved_bytes: u64,
     /// Bytes reserved for running downloads, allocated or not. They count against `bytes_max` until the
     /// downloads end.
-    promised_bytes: u64,
+    quota_reserved_bytes: u64,
     /// The reason why an fsync failed. The directory then accepts no writes until a restart.
     poison: Option<String>,
     /// Set while downloads into the directory are paused for lack of disk space.
@@ -64,9 +64,9 @@ struct Pause {
     needed_bytes: u64,
 }
 
-impl Room {
-    pub(crate) fn new(path: PathBuf, bytes_max: Option<u64>, free_bytes: u64, total_bytes: u64) -> Room {
-        Room { path, bytes_max, free_bytes, total_bytes, ..Room::default() }
+impl DirSpace {
+    pub(crate) fn new(path: PathBuf, bytes_max: Option<u64>, free_bytes: u64, total_bytes: u64) -> DirSpace {
+        DirSpace { path, bytes_max, free_bytes, total_bytes, ..DirSpace::default() }
     }
 
     /// Returns the bytes that a new download may use.
@@ -75,13 +75,13 @@ impl Room {
         let in_quota = self.bytes_max.map_or(u64::MAX, |max| {
             max.saturating_sub(self.ready_bytes)
                 .saturating_sub(self.staged_bytes)
-                .saturating_sub(self.promised_bytes)
+                .saturating_sub(self.quota_reserved_bytes)
         });
         u64::min(on_disk.saturating_sub(self.kept_free_bytes), in_quota)
     }
 
     /// Returns whether a new download may write this many bytes.
-    fn takes(&self, bytes: u64) -> bool {
+    fn can_fit(&self, bytes: u64) -> bool {
         self.poison.is_none() && self.available() >= bytes
     }
 
@@ -94,8 +94,8 @@ impl Room {
 }
 
 impl Disks {
-    pub(crate) fn new(rooms: Vec<Room>, free_bytes_min: u64) -> Disks {
-        let mut disks = Disks { rooms, ..Disks::default() };
+    pub(crate) fn new(spaces: Vec<DirSpace>, free_bytes_min: u64) -> Disks {
+        let mut disks = Disks { spaces, ..Disks::default() };
         disks.set_free_bytes_min(free_bytes_min);
         disks
     }
@@ -103,46 +103,47 @@ impl Disks {
     /// Sets the bytes that must stay free. On a small disk the default would leave no space for chunks, so
     /// only a part of the disk is kept free.
     pub(crate) fn set_free_bytes_min(&mut self, bytes: u64) {
-        for room in &mut self.rooms {
-            let most = if bytes == FREE_BYTES_MIN { room.total_bytes / SMALL_DISK_DIVISOR } else { u64::MAX };
-            room.kept_free_bytes = bytes.min(most);
+        for space in &mut self.spaces {
+            let most =
+                if bytes == FREE_BYTES_MIN { space.total_bytes / SMALL_DISK_DIVISOR } else { u64::MAX };
+            space.kept_free_bytes = bytes.min(most);
         }
     }
 
-    fn room(&mut self, dir: u16) -> Option<&mut Room> {
-        self.rooms.get_mut(usize::from(dir))
+    fn space(&mut self, dir: u16) -> Option<&mut DirSpace> {
+        self.spaces.get_mut(usize::from(dir))
     }
 
     /// Updates the free space as the file system reports it, without reservations. If a paused directory has enough
     /// space again, emits `Resumed`, even if no download needs the space any more.
     pub(crate) fn set_free(&mut self, dir: u16, free_bytes: u64, effects: &mut Effects) {
-        let Some(room) = self.room(dir) else { return };
-        room.free_bytes = free_bytes;
-        if room.paused.as_ref().is_some_and(|pause| room.available() >= pause.needed_bytes) {
-            room.resume(effects);
+        let Some(space) = self.space(dir) else { return };
+        space.free_bytes = free_bytes;
+        if space.paused.as_ref().is_some_and(|pause| space.available() >= pause.needed_bytes) {
+            space.resume(effects);
         }
     }
 
     /// Returns a count of the allocated bytes, to be read before the free space is measured.
     pub(crate) fn allocated_total(&self, dir: u16) -> u64 {
-        self.rooms.get(usize::from(dir)).map_or(0, |room| room.allocated_total)
+        self.spaces.get(usize::from(dir)).map_or(0, |space| space.allocated_total)
     }
 
     /// Subtracts from a measurement the allocations that it may have missed, because they raced with it.
     pub(crate) fn corrected_free(&self, dir: u16, free_bytes: u64, allocated_before: u64) -> u64 {
-        without(free_bytes, self.allocated_total(dir).wrapping_sub(allocated_before))
+        subtract_if_known(free_bytes, self.allocated_total(dir).wrapping_sub(allocated_before))
     }
 
     /// Returns whether downloads wait for space in any directory.
     pub(crate) fn are_paused(&self) -> bool {
-        self.rooms.iter().any(|room| room.paused.is_some())
+        self.spaces.iter().any(|space| space.paused.is_some())
     }
 
     /// Marks a directory as unusable until the next startup, because an fsync failed.
     pub(crate) fn poison(&mut self, dir: u16, reason: &str, effects: &mut Effects) {
-        if let Some(room) = self.room(dir).filter(|room| room.poison.is_none()) {
-            room.poison = Some(reason.to_string());
-            let data_dir = room.path.clone();
+        if let Some(space) = self.space(dir).filter(|space| space.poison.is_none()) {
+            space.poison = Some(reason.to_string());
+            let data_dir = space.path.clone();
             let reason = reason.to_string();
             effects.events.push(Event::Paused { data_dir, reason, until_restart: true });
         }
@@ -150,27 +151,27 @@ impl Disks {
 
     /// Returns whether a directory accepts no more writes until the next startup.
     pub(crate) fn is_poisoned(&self, dir: u16) -> bool {
-        self.rooms.get(usize::from(dir)).is_some_and(|room| room.poison.is_some())
+        self.spaces.get(usize::from(dir)).is_some_and(|space| space.poison.is_some())
     }
 
     /// Returns the directories that accept writes.
     pub(crate) fn writable(&self) -> impl Iterator<Item = u16> {
-        let dirs = self.rooms.iter().zip(0..=u16::MAX);
-        dirs.filter(|(room, _)| room.poison.is_none()).map(|(_, dir)| dir)
+        let dirs = self.spaces.iter().zip(0..=u16::MAX);
+        dirs.filter(|(space, _)| space.poison.is_none()).map(|(_, dir)| dir)
     }
 
     /// Returns the state of each directory.
     pub(crate) fn statuses(&self) -> Vec<DataDirStatus> {
-        let status = |room: &Room| DataDirStatus {
-            path: room.path.clone(),
-            ready_bytes: room.ready_bytes,
-            staged_bytes: room.staged_bytes,
-            free_bytes: room.free_bytes,
-            kept_free_bytes: room.kept_free_bytes,
-            paused: room.poison.clone().or_else(|| room.paused.as_ref().map(|pause| pause.reason.clone())),
-            until_restart: room.poison.is_some(),
+        let status = |space: &DirSpace| DataDirStatus {
+            path: space.path.clone(),
+            ready_bytes: space.ready_bytes,
+            staged_bytes: space.staged_bytes,
+            free_bytes: space.free_bytes,
+            kept_free_bytes: space.kept_free_bytes,
+            paused: space.poison.clone().or_else(|| space.paused.as_ref().map(|pause| pause.reason.clone())),
+            until_restart: space.poison.is_some(),
         };
-        self.rooms.iter().map(status).collect()
+        self.spaces.iter().map(status).collect()
     }
 
     /// Returns the directory for a download that needs `bytes` more, or the reason why there is none.
@@ -182,17 +183,17 @@ impl Disks {
         bytes: u64,
         effects: &mut Effects,
     ) -> Result<u16, String> {
-        let mut usable = (0..=u16::MAX).zip(&self.rooms).filter(|(_, room)| room.takes(bytes));
+        let mut usable = (0..=u16::MAX).zip(&self.spaces).filter(|(_, space)| space.can_fit(bytes));
         let chosen = match staged_dir {
             Some(staged) => usable.find(|(dir, _)| *dir == staged),
             // If a file system does not report its free space, the directory comes last, and is used until it
             // is full.
-            None => usable.max_by_key(|(_, room)| (room.free_bytes != u64::MAX, room.available())),
+            None => usable.max_by_key(|(_, space)| (space.free_bytes != u64::MAX, space.available())),
         };
         let chosen = chosen.map(|(dir, _)| dir);
-        let Some(dir) = chosen else { return Err(self.refuse(staged_dir, bytes, effects)) };
-        if let Some(room) = self.room(dir) {
-            room.resume(effects);
+        let Some(dir) = chosen else { return Err(self.pause_downloads(staged_dir, bytes, effects)) };
+        if let Some(space) = self.space(dir) {
+            space.resume(effects);
         }
         Ok(dir)
     }
@@ -200,48 +201,48 @@ impl Disks {
     /// Returns whether a partial download should restart elsewhere: its directory lacks space for the `rest_bytes`, and
     /// another directory has space for all `chunk_bytes`.
     pub(crate) fn is_better_elsewhere(&self, staged_dir: u16, rest_bytes: u64, chunk_bytes: u64) -> bool {
-        let mut rooms = (0..=u16::MAX).zip(&self.rooms);
-        self.rooms.get(usize::from(staged_dir)).is_some_and(|room| !room.takes(rest_bytes))
-            && rooms.any(|(dir, room)| dir != staged_dir && room.takes(chunk_bytes))
+        let mut spaces = (0..=u16::MAX).zip(&self.spaces);
+        self.spaces.get(usize::from(staged_dir)).is_some_and(|space| !space.can_fit(rest_bytes))
+            && spaces.any(|(dir, space)| dir != staged_dir && space.can_fit(chunk_bytes))
     }
 
     /// Pauses downloads into `staged_dir`, or into all directories if it is `None`. Returns the error message.
-    fn refuse(&mut self, staged_dir: Option<u16>, bytes: u64, effects: &mut Effects) -> String {
+    fn pause_downloads(&mut self, staged_dir: Option<u16>, bytes: u64, effects: &mut Effects) -> String {
         let mut reasons = Vec::new();
-        let rooms = (0..=u16::MAX).zip(&mut self.rooms);
-        for (_, room) in rooms.filter(|(dir, _)| staged_dir.is_none_or(|staged| staged == *dir)) {
-            let reason = match &room.poison {
+        let spaces = (0..=u16::MAX).zip(&mut self.spaces);
+        for (_, space) in spaces.filter(|(dir, _)| staged_dir.is_none_or(|staged| staged == *dir)) {
+            let reason = match &space.poison {
                 Some(reason) => {
-                    format!("{} accepts no more writes until restarted: {reason}", room.path.display())
+                    format!("{} accepts no more writes until restarted: {reason}", space.path.display())
                 }
                 None => format!(
                     "{} has {} free, of which {} are reserved for running downloads and {} are kept free{}",
-                    room.path.display(),
-                    shown(room.free_bytes),
-                    shown(room.reserved_bytes),
-                    shown(room.kept_free_bytes),
-                    room.bytes_max.map_or(String::new(), |max| format!(
+                    space.path.display(),
+                    format_bytes(space.free_bytes),
+                    format_bytes(space.reserved_bytes),
+                    format_bytes(space.kept_free_bytes),
+                    space.bytes_max.map_or(String::new(), |max| format!(
                         ", and has a limit of {} for chunks",
-                        shown(max)
+                        format_bytes(max)
                     )),
                 ),
             };
 
-            if room.paused.replace(Pause { reason: reason.clone(), needed_bytes: bytes }).is_none() {
-                let data_dir = room.path.clone();
+            if space.paused.replace(Pause { reason: reason.clone(), needed_bytes: bytes }).is_none() {
+                let data_dir = space.path.clone();
                 let reason = reason.clone();
                 effects.events.push(Event::Paused { data_dir, reason, until_restart: false });
             }
             reasons.push(reason);
         }
-        format!("not enough disk space for {}: {}", shown(bytes), reasons.join("; "))
+        format!("not enough disk space for {}: {}", format_bytes(bytes), reasons.join("; "))
     }
 
     /// Reserves space for a download until it is released.
     pub(crate) fn reserve(&mut self, dir: u16, task: u64, bytes: u64) {
-        if let Some(room) = self.room(dir) {
-            room.reserved_bytes = room.reserved_bytes.saturating_add(bytes);
-            room.promised_bytes = room.promised_bytes.saturating_add(bytes);
+        if let Some(space) = self.space(dir) {
+            space.reserved_bytes = space.reserved_bytes.saturating_add(bytes);
+            space.quota_reserved_bytes = space.quota_reserved_bytes.saturating_add(bytes);
             self.reserved.insert(task, Reservation { dir, bytes, is_allocated: false });
         }
     }
@@ -253,7 +254,7 @@ impl Disks {
         };
         let more = bytes.saturating_sub(reserved);
         if more > 0 {
-            self.expect_available(dir, more, effects)?;
+            self.ensure_available(dir, more, effects)?;
             self.release(task);
             self.reserve(dir, task, bytes);
         }
@@ -261,7 +262,7 @@ impl Disks {
     }
 
     /// Checks whether a download may use `bytes` more than it has reserved, given the free bytes on its disk.
-    pub(crate) fn expect_room(
+    pub(crate) fn ensure_space(
         &mut self,
         task: u64,
         free_bytes: u64,
@@ -270,62 +271,62 @@ impl Disks {
     ) -> Result<(), String> {
         let Some(Reservation { dir, .. }) = self.reserved.get(&task).copied() else { return Ok(()) };
         self.set_free(dir, free_bytes, effects);
-        self.expect_available(dir, bytes, effects)
+        self.ensure_available(dir, bytes, effects)
     }
 
-    fn expect_available(&mut self, dir: u16, bytes: u64, effects: &mut Effects) -> Result<(), String> {
-        if self.room(dir).is_some_and(|room| room.available() >= bytes) {
+    fn ensure_available(&mut self, dir: u16, bytes: u64, effects: &mut Effects) -> Result<(), String> {
+        if self.space(dir).is_some_and(|space| space.available() >= bytes) {
             return Ok(());
         }
-        Err(self.refuse(Some(dir), bytes, effects))
+        Err(self.pause_downloads(Some(dir), bytes, effects))
     }
 
     /// Records that a download's files are allocated, so that the file system counts them from now on.
     pub(crate) fn allocated(&mut self, task: u64) {
         if let Some(reservation) = self.reserved.get_mut(&task)
             && !std::mem::replace(&mut reservation.is_allocated, true)
-            && let Some(room) = self.rooms.get_mut(usize::from(reservation.dir))
+            && let Some(space) = self.spaces.get_mut(usize::from(reservation.dir))
         {
-            room.reserved_bytes = room.reserved_bytes.saturating_sub(reservation.bytes);
+            space.reserved_bytes = space.reserved_bytes.saturating_sub(reservation.bytes);
             // The last measurement may predate the allocation, and another download must not get the same bytes.
-            room.free_bytes = without(room.free_bytes, reservation.bytes);
-            room.allocated_total = room.allocated_total.wrapping_add(reservation.bytes);
+            space.free_bytes = subtract_if_known(space.free_bytes, reservation.bytes);
+            space.allocated_total = space.allocated_total.wrapping_add(reservation.bytes);
         }
     }
 
     pub(crate) fn release(&mut self, task: u64) {
         if let Some(reservation) = self.reserved.remove(&task)
-            && let Some(room) = self.rooms.get_mut(usize::from(reservation.dir))
+            && let Some(space) = self.spaces.get_mut(usize::from(reservation.dir))
         {
-            room.promised_bytes = room.promised_bytes.saturating_sub(reservation.bytes);
+            space.quota_reserved_bytes = space.quota_reserved_bytes.saturating_sub(reservation.bytes);
             if !reservation.is_allocated {
-                room.reserved_bytes = room.reserved_bytes.saturating_sub(reservation.bytes);
+                space.reserved_bytes = space.reserved_bytes.saturating_sub(reservation.bytes);
             }
         }
     }
 
     /// Adds and subtracts bytes of published chunks.
     pub(crate) fn adjust(&mut self, dir: u16, more: u64, less: u64) {
-        if let Some(room) = self.room(dir) {
-            room.ready_bytes = room.ready_bytes.saturating_add(more).saturating_sub(less);
+        if let Some(space) = self.space(dir) {
+            space.ready_bytes = space.ready_bytes.saturating_add(more).saturating_sub(less);
         }
     }
 
     /// Changes the staged bytes of a chunk from `before` to `after`.
     pub(crate) fn adjust_staged(&mut self, dir: u16, before: u64, after: u64) {
-        if let Some(room) = self.room(dir) {
-            room.staged_bytes = room.staged_bytes.saturating_add(after).saturating_sub(before);
+        if let Some(space) = self.space(dir) {
+            space.staged_bytes = space.staged_bytes.saturating_add(after).saturating_sub(before);
         }
     }
 }
 
 /// Subtracts from free bytes, unless they are unknown.
-fn without(free_bytes: u64, bytes: u64) -> u64 {
+fn subtract_if_known(free_bytes: u64, bytes: u64) -> u64 {
     if free_bytes == u64::MAX { free_bytes } else { free_bytes.saturating_sub(bytes) }
 }
 
 /// Formats bytes for people, such as `1.5 GiB`.
-fn shown(bytes: u64) -> String {
+fn format_bytes(bytes: u64) -> String {
     const UNITS: [(&str, u32); 4] = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
     if bytes == u64::MAX {
         return "an unknown number of bytes".to_string();
@@ -345,8 +346,8 @@ mod tests {
     use super::*;
 
     fn chosen(free_and_total_bytes: &[(u64, u64)], free_bytes_min: u64) -> Option<u16> {
-        let room = |&(free, total): &(u64, u64)| Room::new("/data".into(), None, free, total);
-        let mut disks = Disks::new(free_and_total_bytes.iter().map(room).collect(), free_bytes_min);
+        let space = |&(free, total): &(u64, u64)| DirSpace::new("/data".into(), None, free, total);
+        let mut disks = Disks::new(free_and_total_bytes.iter().map(space).collect(), free_bytes_min);
         disks.choose(None, 1 << 20, &mut Effects::default()).ok()
     }
 
@@ -369,7 +370,7 @@ mod tests {
     #[test]
     fn allocated_space_is_not_given_to_another_download_before_it_is_measured() {
         let effects = &mut Effects::default();
-        let mut disks = Disks::new(vec![Room::new("/data".into(), None, 300, 1000)], 0);
+        let mut disks = Disks::new(vec![DirSpace::new("/data".into(), None, 300, 1000)], 0);
         let allocated_before = disks.allocated_total(0);
         disks.reserve(0, 1, 200);
         disks.allocated(1);
@@ -382,7 +383,7 @@ mod tests {
 
     #[test]
     fn bytes_are_shown_in_the_unit_that_people_read() {
-        let texts = [0, 1_023, 1_024, 62_771_200, 3 << 29, u64::MAX - 1].map(shown);
+        let texts = [0, 1_023, 1_024, 62_771_200, 3 << 29, u64::MAX - 1].map(format_bytes);
         assert_eq!(
             texts,
             ["0 bytes", "1023 bytes", "1.0 KiB", "59.8 MiB", "1.5 GiB", "16777215.9 TiB"].map(String::from)

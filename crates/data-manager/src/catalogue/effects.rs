@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cancel::Cancel;
+use crate::cancel::CancelToken;
 use crate::catalogue::chunk_ref::ReadyChunk;
 use crate::event::Event;
 
@@ -14,12 +14,12 @@ pub(crate) struct Effects {
     pub(crate) now: Duration,
     pub(crate) events: Vec<Event>,
     /// Downloads to stop.
-    pub(crate) cancels: Vec<Cancel>,
+    pub(crate) cancels: Vec<CancelToken>,
     /// The catalogue's own references to chunks that were hidden. They are dropped without the lock, because the drop
     /// of the last reference wakes the task loop.
     pub(crate) released: Vec<Arc<ReadyChunk>>,
     /// Whether the task loop has new work.
     pub(crate) wakes: bool,
     /// Whether waiting callers must be notified although there is no event.
-    pub(crate) is_news: bool,
+    pub(crate) notifies_waiters: bool,
 }

@@ -5,31 +5,31 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use crate::assignment::Priority;
-use crate::cancel::Cancel;
+use crate::cancel::CancelToken;
 use crate::catalogue::chunk_ref::ReadyChunk;
 use crate::catalogue::progress::StagingProgress;
-use crate::catalogue::queue::{Turn, UNKNOWN_BYTES};
+use crate::catalogue::queue::{QueueKey, UNKNOWN_BYTES};
 use crate::data_chunk::{BlockRange, ChunkId, DatasetId, hex_id};
 use crate::download_error::DownloadError;
 use crate::file_spec::CheckedChunk;
-use crate::on_disk::record::{Hidden, Record};
+use crate::on_disk::record::{HideReason, Record};
 
 /// A chunk that is wanted, with its priority.
 #[derive(Debug, Clone)]
-pub(crate) struct Wanted {
+pub(crate) struct WantedChunk {
     pub(crate) chunk: Arc<CheckedChunk>,
     pub(crate) priority: Priority,
 }
 
-impl Wanted {
+impl WantedChunk {
     /// Returns the size of the chunk, if the descriptor has the size of every file.
     pub(crate) fn bytes(&self) -> Option<u64> {
         self.chunk.files.iter().map(|file| file.size).sum()
     }
 
     /// Adds the sizes and digests that an earlier descriptor of the chunk has and this one lacks.
-    pub(crate) fn held_to(mut self, before: &CheckedChunk) -> Wanted {
-        if before.says_more_than(&self.chunk) {
+    pub(crate) fn with_checks_of(mut self, before: &CheckedChunk) -> WantedChunk {
+        if before.has_more_checks_than(&self.chunk) {
             let files = &mut Arc::make_mut(&mut self.chunk).files;
             for (file, before) in files.iter_mut().zip(&before.files) {
                 file.size = file.size.or(before.size);
@@ -47,8 +47,8 @@ pub(crate) struct Entry {
     /// `None` for staged parts of a chunk whose descriptor is not known.
     pub(crate) content: Option<Content>,
     /// The desired state: `Some` if the chunk is wanted, `None` if it is to be removed.
-    pub(crate) wanted: Option<Wanted>,
-    pub(crate) actual: Actual,
+    pub(crate) wanted: Option<WantedChunk>,
+    pub(crate) actual: ActualState,
     /// The number of consecutive failed attempts.
     pub(crate) attempts: u32,
     pub(crate) error: Option<DownloadError>,
@@ -60,7 +60,7 @@ pub(crate) struct Entry {
     /// The earliest time for the next attempt.
     pub(crate) not_before: Duration,
     /// The chunk's staged parts, if there are any.
-    pub(crate) staged: Option<Staged>,
+    pub(crate) staged: Option<StagedParts>,
     /// The published copy, if there is one. It is removed, comes back, or is replaced by a download.
     pub(crate) copy: Option<HiddenCopy>,
     /// The size for which the last attempt lacked disk space. Used if the descriptor has no size.
@@ -69,7 +69,7 @@ pub(crate) struct Entry {
 
 /// Staged parts of a chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Staged {
+pub(crate) struct StagedParts {
     /// The data directory with the parts.
     pub(crate) dir: u16,
     /// Bytes that need not be downloaded again.
@@ -83,14 +83,14 @@ pub(crate) struct Staged {
 pub(crate) struct HiddenCopy {
     pub(crate) record: Record,
     /// The chunk in memory, which exists only while it is pinned.
-    pub(crate) held: Weak<ReadyChunk>,
+    pub(crate) pinned: Weak<ReadyChunk>,
     /// Set if the files must be checked before the chunk becomes visible again.
-    pub(crate) fault: Option<Fault>,
+    pub(crate) defect: Option<Defect>,
 }
 
 /// What is, or may be, wrong with a published chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fault {
+pub(crate) enum Defect {
     /// Files were missing.
     Missing,
     /// The files had the right lengths, but reading them failed. A recheck must read them in full.
@@ -99,10 +99,10 @@ pub(crate) enum Fault {
     Damaged,
 }
 
-impl Fault {
+impl Defect {
     /// Returns the reason that the index records for this defect.
-    pub(crate) fn hidden(self) -> Hidden {
-        if self == Fault::Damaged { Hidden::Damaged } else { Hidden::Away }
+    pub(crate) fn hidden(self) -> HideReason {
+        if self == Defect::Damaged { HideReason::Damaged } else { HideReason::Away }
     }
 }
 
@@ -117,67 +117,67 @@ pub(crate) struct Content {
 
 /// The actual state of a chunk that is not ready.
 #[derive(Debug, Default)]
-pub(crate) enum Actual {
+pub(crate) enum ActualState {
     /// Nothing is here, or only staged parts. A wanted chunk waits in the queue.
     #[default]
     Nothing,
     /// A download is running.
-    Staging { task: u64, cancel: Cancel, progress: Arc<StagingProgress>, is_idle: bool },
+    Staging { task: u64, cancel: CancelToken, progress: Arc<StagingProgress>, is_idle: bool },
     /// `Entry::copy` is to be deleted or, if it is corrupt, moved to quarantine. This begins when the last pin is
     /// dropped and the intent is on disk.
-    Retired { why: Hidden, is_recorded: bool },
+    Retired { why: HideReason, is_recorded: bool },
     /// `Entry::copy` was missing or corrupt, and will be checked again.
     Away,
     /// Files are being moved away and deleted: those of `Entry::copy`, and `why` it is hidden, or staged parts if
     /// `why` is `None`.
-    Removing { task: u64, why: Option<Hidden> },
+    Removing { task: u64, why: Option<HideReason> },
 }
 
 impl Entry {
-    pub(crate) fn new(actual: Actual, now: Duration) -> Entry {
+    pub(crate) fn new(actual: ActualState, now: Duration) -> Entry {
         Entry { actual, arrived: now, ..Entry::default() }
     }
 
     /// Returns an entry for a published chunk that was just hidden, or was hidden at startup.
-    pub(crate) fn of(copy: HiddenCopy, actual: Actual, now: Duration) -> Entry {
+    pub(crate) fn of(copy: HiddenCopy, actual: ActualState, now: Duration) -> Entry {
         Entry { content: Some(Content::of_record(&copy.record)), copy: Some(copy), ..Entry::new(actual, now) }
     }
 
     /// Returns the chunk's key in the download queue, which is valid until the entry changes.
-    pub(crate) fn turn(&self, id: ChunkId) -> Turn {
+    pub(crate) fn queue_key(&self, id: ChunkId) -> QueueKey {
         let wanted = self.wanted.as_ref();
-        let bytes = wanted.and_then(Wanted::bytes).unwrap_or(UNKNOWN_BYTES);
+        let bytes = wanted.and_then(WantedChunk::bytes).unwrap_or(UNKNOWN_BYTES);
         let staged = self.staged.map_or(0, |staged| staged.done_bytes);
         let priority = wanted.map(|wanted| wanted.priority).unwrap_or_default();
-        Turn::new(priority, self.arrived, bytes.saturating_sub(staged), id)
+        QueueKey::new(priority, self.arrived, bytes.saturating_sub(staged), id)
     }
 
     /// Returns whether the chunk becomes ready as soon as its files are back.
     pub(crate) fn may_come_back(&self) -> bool {
-        self.copy.is_some() && (matches!(self.actual, Actual::Away) || self.is_waiting())
+        self.copy.is_some() && (matches!(self.actual, ActualState::Away) || self.is_waiting())
     }
 
     /// Returns the id of the task that is running for the chunk.
     pub(crate) fn task(&self) -> Option<u64> {
         match self.actual {
-            Actual::Staging { task, .. } | Actual::Removing { task, .. } => Some(task),
-            Actual::Nothing | Actual::Retired { .. } | Actual::Away => None,
+            ActualState::Staging { task, .. } | ActualState::Removing { task, .. } => Some(task),
+            ActualState::Nothing | ActualState::Retired { .. } | ActualState::Away => None,
         }
     }
 
     /// Returns the record of the hidden published chunk, and the reason why it is hidden.
-    pub(crate) fn hidden(&self) -> Option<(&Record, Hidden)> {
+    pub(crate) fn hidden(&self) -> Option<(&Record, HideReason)> {
         let copy = self.copy.as_ref()?;
         let why = match self.actual {
-            Actual::Retired { why, .. } | Actual::Removing { why: Some(why), .. } => why,
-            _ => copy.fault?.hidden(),
+            ActualState::Retired { why, .. } | ActualState::Removing { why: Some(why), .. } => why,
+            _ => copy.defect?.hidden(),
         };
         Some((&copy.record, why))
     }
 
     /// Returns whether the chunk is in the download queue: it is wanted, and no task is running for it.
     pub(crate) fn is_waiting(&self) -> bool {
-        self.wanted.is_some() && matches!(self.actual, Actual::Nothing)
+        self.wanted.is_some() && matches!(self.actual, ActualState::Nothing)
     }
 }
 

@@ -45,7 +45,7 @@ pub(crate) struct Moment {
 
 /// A lease that was found in a data directory at startup.
 #[derive(Debug)]
-pub(crate) struct Loaded {
+pub(crate) struct LoadedLease {
     pub(crate) record: LeaseRecord,
     pub(crate) dir: u16,
     /// Why the lease file is unreadable, if it is. `record` then has only the name.
@@ -55,17 +55,17 @@ pub(crate) struct Loaded {
 /// All leases.
 #[derive(Debug, Default)]
 pub(crate) struct Leases {
-    pub(super) known: BTreeMap<Arc<str>, Held>,
+    pub(super) known: BTreeMap<Arc<str>, LeaseEntry>,
     /// The names of the leases that hold each chunk. Unreadable leases are not included.
     by_chunk: HashMap<ChunkId, Vec<Arc<str>>>,
     /// The data directories with unreadable leases. Nothing is removed from them.
-    closed_dirs: HashSet<u16>,
+    blocked_dirs: HashSet<u16>,
     work: VecDeque<LeaseWork>,
     last_taken_ms: u64,
 }
 
 #[derive(Debug)]
-pub(super) struct Held {
+pub(super) struct LeaseEntry {
     pub(super) record: LeaseRecord,
     pub(super) dirs: Vec<u16>,
     pub(super) ends_at: Duration,
@@ -75,7 +75,7 @@ pub(super) struct Held {
 
 #[derive(Debug)]
 enum Phase {
-    Standing,
+    Active,
     /// Its file is being written, for the first time if `is_new`.
     Writing {
         pending: Pending,
@@ -83,7 +83,7 @@ enum Phase {
     },
     Ending(Pending),
     /// Removing the lease file failed, and is retried at this time.
-    EndingAgain(Duration),
+    EndRetry(Duration),
 }
 
 /// A change of a lease's files. No other change of the lease begins before all data directories have
@@ -100,19 +100,19 @@ impl Leases {
     // ---- startup ----
 
     /// Adds the leases in the data directories. A lease may be in several of them.
-    pub(crate) fn load(&mut self, loaded: Vec<Loaded>, wall_ms: u64) {
-        for Loaded { record, dir, damage } in loaded {
+    pub(crate) fn load(&mut self, loaded: Vec<LoadedLease>, wall_ms: u64) {
+        for LoadedLease { record, dir, damage } in loaded {
             self.last_taken_ms = self.last_taken_ms.max(record.taken_ms);
             if damage.is_some() {
-                self.closed_dirs.insert(dir);
+                self.blocked_dirs.insert(dir);
             }
             let ends_at = if damage.is_some() { Duration::MAX } else { record.left(wall_ms) };
             let held = match self.known.remove(&record.name) {
-                None => Held { record, dirs: vec![dir], ends_at, phase: Phase::Standing, damage },
+                None => LeaseEntry { record, dirs: vec![dir], ends_at, phase: Phase::Active, damage },
                 // If a crash interrupted a change, the directories may disagree. The later expiry and the union of the
                 // chunks apply.
                 Some(mut known) => {
-                    self.let_go(&known.record);
+                    self.unindex_chunks(&known.record);
                     let both = known.record.chunks.iter().chain(record.chunks.iter());
                     known.record.chunks = sorted(both.copied()).into();
                     known.record.expires_ms = known.record.expires_ms.max(record.expires_ms);
@@ -123,7 +123,7 @@ impl Leases {
                 }
             };
 
-            self.hold(&held.record);
+            self.index_chunks(&held.record);
             self.known.insert(Arc::clone(&held.record.name), held);
         }
     }
@@ -132,7 +132,7 @@ impl Leases {
 
     /// Returns whether a lease protects the files of a chunk in a data directory.
     pub(crate) fn is_held(&self, id: &ChunkId, dir: u16) -> bool {
-        self.by_chunk.contains_key(id) || self.closed_dirs.contains(&dir)
+        self.by_chunk.contains_key(id) || self.blocked_dirs.contains(&dir)
     }
 
     /// Returns the names of the leases that hold a chunk.
@@ -157,7 +157,7 @@ impl Leases {
                 format!("a lease named {name} already exists: renew or break it, or use another name");
             return Err(Error::new(ErrorKind::Conflict, message));
         }
-        self.check_room(chunks.len())?;
+        self.ensure_within_limits(chunks.len())?;
 
         // Two leases with the same name never get the same timestamp, even if the clock stands still.
         self.last_taken_ms = at.wall_ms.max(self.last_taken_ms.saturating_add(1));
@@ -170,16 +170,16 @@ impl Leases {
             chunks: chunks.into(),
         };
 
-        self.hold(&record);
+        self.index_chunks(&record);
         let ends_at = at.now.saturating_add(lifetime);
-        let held = Held { record, dirs, ends_at, phase: Phase::Standing, damage: None };
+        let held = LeaseEntry { record, dirs, ends_at, phase: Phase::Active, damage: None };
         self.known.insert(name.into(), held);
         self.write(name, true)
     }
 
     /// Sets the remaining lifetime of a lease.
     pub(crate) fn renew(&mut self, lease: &Lease, lifetime: Duration, at: Moment) -> Result<LeaseChange> {
-        let held = self.standing(lease)?;
+        let held = self.active_entry(lease)?;
         held.record.expires_ms = at.wall_ms.saturating_add(milliseconds(lifetime));
         held.record.lifetime_ms = milliseconds(lifetime);
         // Until the file is written, the old expiry may still be in force, so the later of the two applies.
@@ -189,7 +189,7 @@ impl Leases {
 
     /// Releases a lease on behalf of its owner.
     pub(crate) fn release(&mut self, lease: &Lease) -> Result<LeaseChange> {
-        self.standing(lease)?;
+        self.active_entry(lease)?;
         self.end(&lease.name)
     }
 
@@ -198,7 +198,7 @@ impl Leases {
         match self.known.get(name).map(|held| &held.phase) {
             None | Some(Phase::Ending(_)) => Err(missing(name)),
             Some(Phase::Writing { .. }) => Err(busy(name)),
-            Some(Phase::Standing | Phase::EndingAgain(_)) => self.end(name),
+            Some(Phase::Active | Phase::EndRetry(_)) => self.end(name),
         }
     }
 
@@ -206,7 +206,7 @@ impl Leases {
 
     /// Returns the next file to write or remove, for a call or for a lease that has expired.
     pub(crate) fn next_work(&mut self, now: Duration) -> Option<LeaseWork> {
-        let is_over = |held: &Held| held.due_at().is_some_and(|at| at <= now);
+        let is_over = |held: &LeaseEntry| held.due_at().is_some_and(|at| at <= now);
         let over = self.known.iter().filter(|(_, held)| is_over(held));
         for name in over.map(|(name, _)| Arc::clone(name)).collect::<Vec<_>>() {
             // No caller waits for the outcome of an expiry.
@@ -217,14 +217,14 @@ impl Leases {
 
     /// Returns the time when [`Leases::next_work`] may have more work without a new call.
     pub(crate) fn next_time(&self) -> Option<Duration> {
-        self.known.values().filter_map(Held::due_at).min()
+        self.known.values().filter_map(LeaseEntry::due_at).min()
     }
 
     // ---- task results ----
 
     /// Records the result of one data directory's write or removal. Returns the lease's name if the lease has now
     /// ended.
-    pub(crate) fn noted(
+    pub(crate) fn record_result(
         &mut self,
         work: &LeaseWork,
         result: std::result::Result<(), (ErrorKind, String)>,
@@ -251,8 +251,8 @@ impl Leases {
             // The caller gets an error, so the lease must not exist. Files that were written are removed.
             (Phase::Writing { is_new: true, .. }, true) => drop(self.end(&work.name)),
             // After a failed renewal, the file may have the old or the new expiry. The lease lasts until the later one.
-            (Phase::Writing { .. }, _) => held.phase = Phase::Standing,
-            (_, true) => held.phase = Phase::EndingAgain(now.saturating_add(END_RETRY)),
+            (Phase::Writing { .. }, _) => held.phase = Phase::Active,
+            (_, true) => held.phase = Phase::EndRetry(now.saturating_add(END_RETRY)),
             (_, false) => return self.forget(&work.name),
         }
         None
@@ -282,19 +282,19 @@ impl Leases {
     // ---- helpers ----
 
     /// Returns the entry of exactly this lease, or an error if it has ended or is being changed.
-    fn standing(&mut self, lease: &Lease) -> Result<&mut Held> {
+    fn active_entry(&mut self, lease: &Lease) -> Result<&mut LeaseEntry> {
         let name = &lease.name;
         let held = self.known.get_mut(name.as_str()).filter(|held| held.damage.is_none());
         let held = held.filter(|held| held.record.lease().taken == lease.taken);
         let held = held.ok_or_else(|| missing(name))?;
         match held.phase {
-            Phase::Standing => Ok(held),
+            Phase::Active => Ok(held),
             Phase::Writing { .. } => Err(busy(name)),
-            Phase::Ending(_) | Phase::EndingAgain(_) => Err(missing(name)),
+            Phase::Ending(_) | Phase::EndRetry(_) => Err(missing(name)),
         }
     }
 
-    fn check_room(&self, more: usize) -> Result<()> {
+    fn ensure_within_limits(&self, more: usize) -> Result<()> {
         let refused = |what: String| Err(Error::new(ErrorKind::Invalid, what));
         if !(1..=LEASE_CHUNKS_MAX).contains(&more) {
             return refused(format!("a lease must have 1 to {LEASE_CHUNKS_MAX} chunks, not {more}"));
@@ -339,21 +339,21 @@ impl Leases {
 
     fn forget(&mut self, name: &str) -> Option<Arc<str>> {
         let (name, held) = self.known.remove_entry(name)?;
-        self.let_go(&held.record);
+        self.unindex_chunks(&held.record);
         if held.damage.is_some() {
             let damaged = self.known.values().filter(|held| held.damage.is_some());
-            self.closed_dirs = damaged.flat_map(|held| &held.dirs).copied().collect();
+            self.blocked_dirs = damaged.flat_map(|held| &held.dirs).copied().collect();
         }
         Some(name)
     }
 
-    fn hold(&mut self, record: &LeaseRecord) {
+    fn index_chunks(&mut self, record: &LeaseRecord) {
         for id in record.chunks.iter() {
             self.by_chunk.entry(*id).or_default().push(Arc::clone(&record.name));
         }
     }
 
-    fn let_go(&mut self, record: &LeaseRecord) {
+    fn unindex_chunks(&mut self, record: &LeaseRecord) {
         for id in record.chunks.iter() {
             if let Some(holders) = self.by_chunk.get_mut(id) {
                 holders.retain(|holder| *holder != record.name);
@@ -365,12 +365,12 @@ impl Leases {
     }
 }
 
-impl Held {
+impl LeaseEntry {
     /// Returns when the lease expires, or when the removal of its file is retried.
     fn due_at(&self) -> Option<Duration> {
         match self.phase {
-            Phase::Standing => Some(self.ends_at).filter(|at| *at < Duration::MAX),
-            Phase::EndingAgain(at) => Some(at),
+            Phase::Active => Some(self.ends_at).filter(|at| *at < Duration::MAX),
+            Phase::EndRetry(at) => Some(at),
             Phase::Writing { .. } | Phase::Ending(_) => None,
         }
     }

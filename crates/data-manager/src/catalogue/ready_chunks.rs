@@ -4,7 +4,7 @@ use std::mem;
 use std::sync::Arc;
 
 use crate::catalogue::by_id::ById;
-use crate::catalogue::chunk_ref::{Places, ReadyChunk};
+use crate::catalogue::chunk_ref::{Locations, ReadyChunk};
 use crate::catalogue::snapshot::Snapshot;
 use crate::data_chunk::ChunkId;
 
@@ -13,14 +13,14 @@ use crate::data_chunk::ChunkId;
 pub(crate) struct ReadyChunks {
     pub(crate) by_id: ById,
     by_block: Snapshot,
-    pub(crate) places: Places,
+    pub(crate) locations: Locations,
     /// Whether the chunks have changed since the last snapshot.
     is_changed: bool,
 }
 
 impl ReadyChunks {
-    pub(crate) fn new(places: Places) -> ReadyChunks {
-        ReadyChunks { places, is_changed: true, ..ReadyChunks::default() }
+    pub(crate) fn new(locations: Locations) -> ReadyChunks {
+        ReadyChunks { locations, is_changed: true, ..ReadyChunks::default() }
     }
 
     /// Adds the chunks that were found at startup. This is fastest if they are sorted by dataset, first block and

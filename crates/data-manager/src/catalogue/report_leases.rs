@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use crate::catalogue::chunk_ref::ChunkRef;
 use crate::catalogue::effects::Effects;
-use crate::catalogue::entry::{Actual, Entry};
-use crate::catalogue::leases::{Held, LeaseChange, LeaseWork, Moment};
+use crate::catalogue::entry::{ActualState, Entry};
+use crate::catalogue::leases::{LeaseChange, LeaseEntry, LeaseWork, Moment};
 use crate::catalogue::state::State;
 use crate::data_chunk::{ChunkId, hex_id};
 use crate::error::{Error, ErrorKind, Result};
@@ -24,8 +24,8 @@ impl State {
         lifetime: Duration,
         at: Moment,
     ) -> Result<LeaseChange> {
-        if let Some(stranger) = chunks.iter().find(|chunk| !self.is_ours(chunk)) {
-            let message = format!("chunk {} is not in the local chunk store", hex_id(&stranger.id()));
+        if let Some(foreign) = chunks.iter().find(|chunk| !self.is_ours(chunk)) {
+            let message = format!("chunk {} is not in the local chunk store", hex_id(&foreign.id()));
             return Err(Error::new(ErrorKind::Missing, message));
         }
         let ids = sorted(chunks.iter().map(ChunkRef::id));
@@ -37,36 +37,36 @@ impl State {
     fn is_ours(&self, chunk: &ChunkRef) -> bool {
         let ready_chunk = chunk.ready_chunk();
         match self.entries.get(&ready_chunk.id).and_then(|entry| entry.copy.as_ref()) {
-            Some(copy) => std::ptr::eq(copy.held.as_ptr(), Arc::as_ptr(ready_chunk)),
+            Some(copy) => std::ptr::eq(copy.pinned.as_ptr(), Arc::as_ptr(ready_chunk)),
             None => self.ready_chunks.get(&ready_chunk.id).is_some_and(|held| Arc::ptr_eq(held, ready_chunk)),
         }
     }
 
     /// Records that a data directory has written or removed a lease's file, or failed to.
-    pub(crate) fn lease_noted(
+    pub(crate) fn lease_file_done(
         &mut self,
         work: &LeaseWork,
         result: std::result::Result<(), (ErrorKind, String)>,
         effects: &mut Effects,
     ) {
-        if let Some(ended) = self.leases.noted(work, result, effects.now) {
+        if let Some(ended) = self.leases.record_result(work, result, effects.now) {
             effects.events.push(Event::LeaseEnded(ended.to_string()));
             self.collect_unpinned();
         }
-        effects.is_news = true;
+        effects.notifies_waiters = true;
         effects.wakes = true;
     }
 
     /// Returns all leases, with the chunks that each keeps from removal.
     pub(crate) fn lease_statuses(&self, at: Moment) -> Vec<LeaseStatus> {
         let hidden_bytes = |id: &ChunkId| match self.entries.get(id) {
-            Some(Entry { actual: Actual::Retired { .. }, copy: Some(copy), .. }) => {
+            Some(Entry { actual: ActualState::Retired { .. }, copy: Some(copy), .. }) => {
                 Some((copy.record.dir, copy.record.bytes))
             }
             _ => None,
         };
 
-        let status = |held: &Held| {
+        let status = |held: &LeaseEntry| {
             let held_back: Vec<u64> = if held.damage.is_some() {
                 let all = self.entries.keys().filter_map(hidden_bytes);
                 all.filter(|(dir, _)| held.dirs.contains(dir)).map(|(_, bytes)| bytes).collect()

@@ -6,30 +6,30 @@ use std::time::Duration;
 
 use host::Clock;
 
-use crate::cancel::Cancel;
+use crate::cancel::CancelToken;
 use crate::catalogue::chunk_ref::ReadyChunk;
-use crate::catalogue::entry::{Actual, Entry, Staged, Wanted};
+use crate::catalogue::entry::{ActualState, Entry, StagedParts, WantedChunk};
 use crate::catalogue::state::State;
 use crate::data_chunk::{BlockRange, ChunkId, DatasetId};
 use crate::data_source::redacted;
-use crate::on_disk::record::{Hidden, Record};
+use crate::on_disk::record::{HideReason, Record};
 use crate::status::{ChunkProgress, ChunkState, ChunkStatus, DataDirStatus, PinStatus, Totals};
 
 impl State {
     /// Returns the status of the chunks that are not ready and match `which`, without their leases.
-    pub(crate) fn statuses_on_their_way(
+    pub(crate) fn unready_statuses(
         &self,
         now: Duration,
         clock: &Clock,
         which: &impl Fn(&DatasetId, &BlockRange) -> bool,
     ) -> Vec<ChunkStatus> {
-        let on_their_way = self.entries.iter().filter_map(|(id, entry)| {
+        let unready = self.entries.iter().filter_map(|(id, entry)| {
             let content = entry.content.as_ref()?;
             which(&content.dataset_id, &content.block_range)
                 .then(|| entry_status(id, entry, now, clock))
                 .flatten()
         });
-        on_their_way.collect()
+        unready.collect()
     }
 
     pub(crate) fn status(&self, now: Duration, clock: &Clock, id: &ChunkId) -> Option<ChunkStatus> {
@@ -41,14 +41,14 @@ impl State {
     }
 
     /// Returns the staged parts from earlier runs whose chunks are not known otherwise, sorted by id.
-    pub(crate) fn partial(&self) -> Vec<(ChunkId, Staged)> {
+    pub(crate) fn partial(&self) -> Vec<(ChunkId, StagedParts)> {
         let is_unknown = |id: &ChunkId| self.ready_chunks.get(id).is_none() && !self.entries.contains_key(id);
         self.leftovers.iter().filter(|(id, _)| is_unknown(id)).map(|(id, staged)| (*id, *staged)).collect()
     }
 
     pub(crate) fn progress(&self) -> Vec<ChunkProgress> {
         let staging = self.entries.iter().filter_map(|(id, entry)| {
-            let Actual::Staging { progress, .. } = &entry.actual else { return None };
+            let ActualState::Staging { progress, .. } = &entry.actual else { return None };
             let content = entry.content.as_ref()?;
             Some(ChunkProgress {
                 id: *id,
@@ -62,12 +62,12 @@ impl State {
     }
 
     /// Returns the cancel flags of all running downloads, the oldest first.
-    pub(crate) fn running(&self) -> Vec<Cancel> {
+    pub(crate) fn running(&self) -> Vec<CancelToken> {
         let staging = self.entries.values().filter_map(|entry| match &entry.actual {
-            Actual::Staging { task, cancel, .. } => Some((*task, cancel.clone())),
+            ActualState::Staging { task, cancel, .. } => Some((*task, cancel.clone())),
             _ => None,
         });
-        staging.collect::<BTreeMap<u64, Cancel>>().into_values().collect()
+        staging.collect::<BTreeMap<u64, CancelToken>>().into_values().collect()
     }
 
     pub(crate) fn totals(&self) -> Totals {
@@ -83,7 +83,7 @@ impl State {
             retired: count(self.retired.len()),
             away: count(self.away.len()),
             removing: count(self.removing + self.removals.len()),
-            unhealed: count(self.unhealed.len()),
+            unhealed: count(self.unrepaired.len()),
             ..self.counters
         }
     }
@@ -101,27 +101,28 @@ impl State {
             (pins > 0).then(|| pin(&ready_chunk.id, pins, ready_chunk.pinned_for_s(clock), false))
         });
         let hidden = self.retired.iter().chain(&self.away).filter_map(|id| {
-            let held = &self.entries.get(id)?.copy.as_ref()?.held;
-            let pins = held.strong_count();
-            Some(pin(id, pins, held.upgrade()?.pinned_for_s(clock), true))
+            let pinned = &self.entries.get(id)?.copy.as_ref()?.pinned;
+            let pins = pinned.strong_count();
+            Some(pin(id, pins, pinned.upgrade()?.pinned_for_s(clock), true))
         });
         hidden.chain(visible).collect()
     }
 
     /// Returns the status of the chunk's data directory, if a failed fsync there blocks the chunk's deletion until a
     /// restart.
-    pub(crate) fn stuck_in(&self, id: &ChunkId) -> Option<DataDirStatus> {
+    pub(crate) fn dir_blocking_deletion(&self, id: &ChunkId) -> Option<DataDirStatus> {
         // A removal that has begun completes by itself.
-        let Entry { actual: Actual::Retired { .. }, copy: Some(copy), .. } = self.entries.get(id)? else {
+        let Entry { actual: ActualState::Retired { .. }, copy: Some(copy), .. } = self.entries.get(id)?
+        else {
             return None;
         };
         self.disks.statuses().into_iter().nth(copy.record.dir.into()).filter(|dir| dir.until_restart)
     }
 
     /// Returns the hidden chunks in a data directory's index, and the reason why each is hidden.
-    pub(crate) fn hidden(&self, dir: u16) -> Vec<(Record, Hidden)> {
+    pub(crate) fn hidden(&self, dir: u16) -> Vec<(Record, HideReason)> {
         let hidden = self.entries.values().filter_map(Entry::hidden);
-        let mut hidden: Vec<(Record, Hidden)> = hidden
+        let mut hidden: Vec<(Record, HideReason)> = hidden
             .filter(|(record, _)| record.dir == dir)
             .map(|(record, why)| (record.clone(), why))
             .collect();
@@ -137,22 +138,22 @@ fn entry_status(id: &ChunkId, entry: &Entry, now: Duration, clock: &Clock) -> Op
     let copy_bytes = copy.map(|copy| copy.record.bytes);
 
     let (staged_bytes, total_bytes) = match &entry.actual {
-        Actual::Staging { progress, .. } => (progress.done_bytes(), progress.total_bytes()),
-        Actual::Retired { .. } => (copy_bytes.unwrap_or_default(), copy_bytes),
-        Actual::Away => (0, copy_bytes),
-        _ => (entry.staged.map_or(0, |staged| staged.done_bytes), wanted.and_then(Wanted::bytes)),
+        ActualState::Staging { progress, .. } => (progress.done_bytes(), progress.total_bytes()),
+        ActualState::Retired { .. } => (copy_bytes.unwrap_or_default(), copy_bytes),
+        ActualState::Away => (0, copy_bytes),
+        _ => (entry.staged.map_or(0, |staged| staged.done_bytes), wanted.and_then(WantedChunk::bytes)),
     };
     let state = match &entry.actual {
-        Actual::Nothing if entry.error.is_some() => ChunkState::Failed,
-        Actual::Nothing => ChunkState::Queued,
-        Actual::Staging { .. } => ChunkState::Staging,
-        Actual::Retired { .. } => ChunkState::Retired,
-        Actual::Away => ChunkState::Away,
-        Actual::Removing { .. } => ChunkState::Removing,
+        ActualState::Nothing if entry.error.is_some() => ChunkState::Failed,
+        ActualState::Nothing => ChunkState::Queued,
+        ActualState::Staging { .. } => ChunkState::Staging,
+        ActualState::Retired { .. } => ChunkState::Retired,
+        ActualState::Away => ChunkState::Away,
+        ActualState::Removing { .. } => ChunkState::Removing,
     };
 
-    let pins = copy.map_or(0, |copy| copy.held.strong_count());
-    let pinned_for = copy.and_then(|copy| copy.held.upgrade()).map(|held| held.pinned_for_s(clock));
+    let pins = copy.map_or(0, |copy| copy.pinned.strong_count());
+    let pinned_for = copy.and_then(|copy| copy.pinned.upgrade()).map(|pinned| pinned.pinned_for_s(clock));
     let waits = entry.is_waiting() && entry.not_before != Duration::MAX;
     Some(ChunkStatus {
         id: *id,

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use crate::catalogue::action::{Intent, Removal};
 use crate::catalogue::effects::Effects;
-use crate::catalogue::entry::{Actual, Content, Entry, Staged};
+use crate::catalogue::entry::{ActualState, Content, Entry, StagedParts};
 use crate::catalogue::state::State;
 use crate::data_chunk::ChunkId;
 use crate::download_error::{DownloadError, DownloadErrorKind};
 use crate::event::Event;
-use crate::on_disk::record::{Hidden, Record};
+use crate::on_disk::record::{HideReason, Record};
 
 /// The time between two attempts to remove a chunk.
 const REMOVAL_RETRY: Duration = Duration::from_secs(30);
@@ -38,23 +38,23 @@ impl State {
 
         if let Some(copy) = entry.copy.filter(|copy| copy.record.dir == record.dir) {
             // Pins of the old copy become pins of the new one, because their paths lead to it.
-            self.show_again(record.clone(), copy.held.upgrade(), effects);
+            self.make_visible(record.clone(), copy.pinned.upgrade(), effects);
         } else {
             self.away.remove(&id);
-            self.unhealed.remove(&id);
+            self.unrepaired.remove(&id);
             self.disks.adjust(record.dir, record.bytes, 0);
-            let Some(ready_chunk) = self.ready_chunks.places.ready_chunk(record) else { return };
+            let Some(ready_chunk) = self.ready_chunks.locations.ready_chunk(record) else { return };
             self.ready_chunks.insert(ready_chunk);
             if entry.wanted.is_some() {
                 effects.events.push(Event::Ready(id));
-                self.reached(id, effects);
+                self.assignment_chunk_ready(id, effects);
             }
         }
 
         if entry.wanted.is_none() {
             // The chunk was deleted after the commit point. It was never visible, because readers get a new
             // snapshot only after this.
-            self.retire(id, Hidden::Unwanted, effects);
+            self.retire(id, HideReason::Unwanted, effects);
         }
     }
 
@@ -91,14 +91,14 @@ impl State {
     ) {
         self.leave_staging(id, task);
         let Some(entry) = entry_of(&mut self.entries, id, task) else { return };
-        entry.actual = Actual::Nothing;
+        entry.actual = ActualState::Nothing;
 
         if let Some(before) = entry.staged {
             entry.staged = staged_bytes.map(|done_bytes| {
                 // If the download resumed earlier parts, its files keep the space that they had. If fewer bytes are
                 // done than before, it restarted from zero.
                 let kept = if done_bytes >= before.done_bytes { before.taken_bytes } else { 0 };
-                Staged { done_bytes, taken_bytes: done_bytes.max(kept), ..before }
+                StagedParts { done_bytes, taken_bytes: done_bytes.max(kept), ..before }
             });
             let after = entry.staged.map_or(0, |staged| staged.taken_bytes);
             self.disks.adjust_staged(before.dir, before.taken_bytes, after);
@@ -117,9 +117,9 @@ impl State {
         }
 
         if error.kind == DownloadErrorKind::NoRoom {
-            self.no_room.insert(id);
+            self.waiting_for_space.insert(id);
         }
-        let is_failure = !matches!(error.kind, DownloadErrorKind::Cancelled | DownloadErrorKind::Closed);
+        let is_failure = !matches!(error.kind, DownloadErrorKind::Cancelled | DownloadErrorKind::Backoff);
         if is_failure {
             entry.attempts += 1;
             self.counters.failures += 1;
@@ -134,21 +134,21 @@ impl State {
         };
         self.given_up += u64::from(delay.is_none());
         entry.not_before = delay.map_or(Duration::MAX, |delay| effects.now.saturating_add(delay));
-        self.queue.push(entry.turn(id), entry.not_before, effects.now);
+        self.queue.push(entry.queue_key(id), entry.not_before, effects.now);
 
         if is_failure {
             effects.events.push(Event::Failed { id, reason: error.message.clone(), next_try: delay });
         }
         // `Backoff` does not explain why the source is skipped. The earlier error does, so it is kept.
-        let is_told = error.kind == DownloadErrorKind::Closed && entry.error.is_some();
-        if error.kind != DownloadErrorKind::Cancelled && !is_told {
+        let is_explained = error.kind == DownloadErrorKind::Backoff && entry.error.is_some();
+        if error.kind != DownloadErrorKind::Cancelled && !is_explained {
             entry.error = Some(error);
         }
     }
 
     fn leave_staging(&mut self, id: ChunkId, task: u64) {
         self.disks.release(task);
-        if let Some(Entry { actual: Actual::Staging { is_idle, .. }, .. }) =
+        if let Some(Entry { actual: ActualState::Staging { is_idle, .. }, .. }) =
             entry_of(&mut self.entries, id, task)
         {
             self.idle -= usize::from(*is_idle);
@@ -159,7 +159,7 @@ impl State {
     /// Records whether a download is idle: it waits for its source and transfers no bytes. Another download may then
     /// use its slot.
     pub(crate) fn set_idle(&mut self, id: ChunkId, task: u64, idle: bool, effects: &mut Effects) {
-        if let Some(Entry { actual: Actual::Staging { is_idle, .. }, .. }) =
+        if let Some(Entry { actual: ActualState::Staging { is_idle, .. }, .. }) =
             entry_of(&mut self.entries, id, task)
         {
             let was_idle = std::mem::replace(is_idle, idle);
@@ -176,26 +176,28 @@ impl State {
     }
 
     /// Records that intents are durable.
-    pub(crate) fn noted(&mut self, intents: &[Intent], effects: &mut Effects) {
+    pub(crate) fn intents_written(&mut self, intents: &[Intent], effects: &mut Effects) {
         for Intent { record, hidden } in intents {
             match hidden {
                 // Nothing waits for this intent.
-                Some(Hidden::Away) => {}
+                Some(HideReason::Away) => {}
                 None => {
                     let ready_chunk = self.ready_chunks.get(&record.id);
                     if ready_chunk.is_some_and(|ready_chunk| ready_chunk.sequence() == record.sequence) {
                         effects.events.push(Event::Ready(record.id));
                     }
                 }
-                Some(Hidden::Unwanted | Hidden::Damaged) => {
+                Some(HideReason::Unwanted | HideReason::Damaged) => {
                     if let Some(Entry {
-                        actual: Actual::Retired { is_recorded, .. }, copy: Some(copy), ..
+                        actual: ActualState::Retired { is_recorded, .. },
+                        copy: Some(copy),
+                        ..
                     }) = self.entries.get_mut(&record.id)
                         && copy.record.sequence == record.sequence
                     {
                         *is_recorded = true;
                         effects.wakes = true;
-                        self.heal_beside(record.id, effects);
+                        self.queue_replacement(record.id, effects);
                     }
                 }
             }
@@ -204,7 +206,7 @@ impl State {
     }
 
     /// Schedules another attempt for intents that could not be written for lack of space.
-    pub(crate) fn not_noted(&mut self, intents: Vec<Intent>, now: Duration) {
+    pub(crate) fn intents_not_written(&mut self, intents: Vec<Intent>, now: Duration) {
         self.intents_later.push_back((now.saturating_add(INTENT_RETRY), intents));
     }
 
@@ -214,7 +216,7 @@ impl State {
         let Some(entry) = entry_of(&mut self.entries, id, task) else { return };
         self.counters.removed += 1;
         let ended = std::mem::take(&mut entry.actual);
-        let was_published = matches!(ended, Actual::Removing { why: Some(_), .. });
+        let was_published = matches!(ended, ActualState::Removing { why: Some(_), .. });
         // Parts that are staged to replace a published chunk are still there.
         if !was_published && let Some(staged) = entry.staged.take() {
             self.disks.adjust_staged(staged.dir, staged.taken_bytes, 0);
@@ -231,14 +233,14 @@ impl State {
         effects.events.push(Event::Removed(id));
         if entry.wanted.is_some() {
             entry.not_before = Duration::ZERO;
-            self.queue.push(entry.turn(id), Duration::ZERO, effects.now);
+            self.queue.push(entry.queue_key(id), Duration::ZERO, effects.now);
             effects.events.push(Event::Queued(id));
         } else if entry.staged.is_some() {
             self.removals.push_back(id);
         } else {
             self.entries.remove(&id);
         }
-        self.retry_what_had_no_room(effects.now);
+        self.retry_waiting_for_space(effects.now);
     }
 
     /// Schedules another attempt for a failed removal. The chunk stays hidden, and its files may still be in
@@ -246,32 +248,32 @@ impl State {
     pub(crate) fn not_removed(&mut self, Removal { task, record, why, .. }: &Removal, now: Duration) {
         self.removing -= 1;
         if let Some(entry) = entry_of(&mut self.entries, record.id, *task) {
-            entry.actual = Actual::Retired { why: *why, is_recorded: true };
+            entry.actual = ActualState::Retired { why: *why, is_recorded: true };
             self.removals_later.insert((now.saturating_add(REMOVAL_RETRY), record.id));
         }
     }
 
     /// Cancels the quarantine of a chunk whose files turned out to be intact, and makes it ready again.
-    pub(crate) fn sound_after_all(&mut self, task: u64, record: Record, effects: &mut Effects) {
+    pub(crate) fn cancel_quarantine(&mut self, task: u64, record: Record, effects: &mut Effects) {
         self.removing -= 1;
         let id = record.id;
         let Some(entry) = entry_of(&mut self.entries, id, task) else { return };
-        if matches!(entry.actual, Actual::Removing { why: Some(Hidden::Damaged), .. }) {
-            return self.show_again(record, None, effects);
+        if matches!(entry.actual, ActualState::Removing { why: Some(HideReason::Damaged), .. }) {
+            return self.make_visible(record, None, effects);
         }
         // The chunk was deleted in the meantime.
-        entry.actual = Actual::Retired { why: Hidden::Unwanted, is_recorded: true };
+        entry.actual = ActualState::Retired { why: HideReason::Unwanted, is_recorded: true };
         self.removals.push_back(id);
     }
 
     /// Reserves an unknown id while a directory with this id is inspected. No task starts for the id until
     /// [`State::end_inspection`] is called. Returns `None` if the id is known.
-    pub(crate) fn begin_judging(&mut self, id: ChunkId, now: Duration) -> Option<u64> {
+    pub(crate) fn begin_inspection(&mut self, id: ChunkId, now: Duration) -> Option<u64> {
         if self.ready_chunks.get(&id).is_some() || self.entries.contains_key(&id) {
             return None;
         }
         let task = self.next_task();
-        let mut entry = Entry::new(Actual::Removing { task, why: None }, now);
+        let mut entry = Entry::new(ActualState::Removing { task, why: None }, now);
         entry.staged = self.leftovers.remove(&id);
         self.entries.insert(id, entry);
         Some(task)
@@ -279,21 +281,28 @@ impl State {
 
     /// Ends the inspection of a directory. A complete chunk becomes ready, unless the id was requested with different
     /// content in the meantime.
-    pub(crate) fn judged(&mut self, id: ChunkId, task: u64, found: Option<Record>, effects: &mut Effects) {
+    pub(crate) fn end_inspection(
+        &mut self,
+        id: ChunkId,
+        task: u64,
+        found: Option<Record>,
+        effects: &mut Effects,
+    ) {
         let Some(entry) = entry_of(&mut self.entries, id, task) else { return };
         effects.wakes = true;
-        entry.actual = Actual::Nothing;
+        entry.actual = ActualState::Nothing;
 
         let content = entry.content.as_ref();
-        let is_asked_for = |record: &Record| content.is_none_or(|asked| *asked == Content::of_record(record));
-        if let Some(record) = found.filter(is_asked_for) {
+        let matches_request =
+            |record: &Record| content.is_none_or(|requested| *requested == Content::of_record(record));
+        if let Some(record) = found.filter(matches_request) {
             if let Some(staged) = self.entries.remove(&id).and_then(|entry| entry.staged) {
                 self.leftovers.insert(id, staged);
             }
             let sequence = self.next_sequence();
-            self.show_again(Record { sequence, ..record }, None, effects);
+            self.make_visible(Record { sequence, ..record }, None, effects);
         } else if entry.wanted.is_some() {
-            self.queue.push(entry.turn(id), entry.not_before, effects.now);
+            self.queue.push(entry.queue_key(id), entry.not_before, effects.now);
         } else if entry.staged.is_some() {
             self.removals.push_back(id);
         } else {
@@ -302,13 +311,13 @@ impl State {
     }
 
     /// Ends the backoff of downloads that lacked disk space, because some may have been freed.
-    pub(crate) fn retry_what_had_no_room(&mut self, now: Duration) {
-        for id in std::mem::take(&mut self.no_room) {
+    pub(crate) fn retry_waiting_for_space(&mut self, now: Duration) {
+        for id in std::mem::take(&mut self.waiting_for_space) {
             let Some(entry) = self.entries.get_mut(&id) else { continue };
             if entry.is_waiting() && entry.not_before > now {
-                self.queue.remove(entry.turn(id), entry.not_before);
+                self.queue.remove(entry.queue_key(id), entry.not_before);
                 entry.not_before = Duration::ZERO;
-                self.queue.push(entry.turn(id), Duration::ZERO, now);
+                self.queue.push(entry.queue_key(id), Duration::ZERO, now);
             }
         }
     }

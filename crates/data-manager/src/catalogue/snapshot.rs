@@ -150,15 +150,15 @@ impl Snapshot {
 
 /// The current snapshot for readers, and the clock for pins.
 #[derive(Debug)]
-pub(crate) struct Published {
+pub(crate) struct SnapshotCell {
     current: ArcSwap<Snapshot>,
     /// Measures how long chunks are pinned.
     pub(crate) clock: Clock,
 }
 
-impl Published {
-    pub(crate) fn new(snapshot: Snapshot, clock: Clock) -> Published {
-        Published { current: ArcSwap::from_pointee(snapshot), clock }
+impl SnapshotCell {
+    pub(crate) fn new(snapshot: Snapshot, clock: Clock) -> SnapshotCell {
+        SnapshotCell { current: ArcSwap::from_pointee(snapshot), clock }
     }
 
     /// Returns the chunk for a block, and pins it.

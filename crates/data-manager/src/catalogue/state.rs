@@ -9,19 +9,19 @@ use std::time::Duration;
 
 use crate::assignment::Dropping;
 use crate::catalogue::action::Intent;
-use crate::catalogue::agreement::{same_bytes, same_content, same_files};
 use crate::catalogue::assignment_progress::AssignmentProgress;
 use crate::catalogue::chunk_ref::ReadyChunk;
+use crate::catalogue::conflicts::{same_bytes, same_content, same_files};
 use crate::catalogue::disks::Disks;
 use crate::catalogue::effects::Effects;
-use crate::catalogue::entry::{Actual, Content, Entry, Fault, HiddenCopy, Staged, Wanted};
+use crate::catalogue::entry::{ActualState, Content, Defect, Entry, HiddenCopy, StagedParts, WantedChunk};
 use crate::catalogue::leases::Leases;
 use crate::catalogue::queue::Queue;
 use crate::catalogue::ready_chunks::ReadyChunks;
 use crate::data_chunk::ChunkId;
 use crate::error::{Error, ErrorKind, Result};
 use crate::event::Event;
-use crate::on_disk::record::{Hidden, Record};
+use crate::on_disk::record::{HideReason, Record};
 use crate::sorted::sorted;
 use crate::status::Totals;
 
@@ -39,7 +39,7 @@ pub(crate) struct State {
     pub(crate) assignment: Option<AssignmentProgress>,
     pub(crate) leases: Leases,
     /// Staged parts that were found at startup and have not been requested yet.
-    pub(super) leftovers: BTreeMap<ChunkId, Staged>,
+    pub(super) leftovers: BTreeMap<ChunkId, StagedParts>,
     /// Hidden chunks that may still be pinned or leased, or whose intent is not on disk yet.
     pub(super) retired: HashSet<ChunkId>,
     /// Hidden chunks that may be removed now, and staged parts that are not wanted. They are checked again
@@ -51,13 +51,13 @@ pub(crate) struct State {
     pub(super) away: BTreeSet<ChunkId>,
     /// When the next recheck of the unavailable chunks is due. `is_rechecking` is true during a recheck, and
     /// `is_recheck_due` if another one must follow immediately.
-    pub(super) next_look: Duration,
-    pub(super) is_looking: bool,
-    pub(super) is_look_due: bool,
+    pub(super) next_recheck: Duration,
+    pub(super) is_rechecking: bool,
+    pub(super) is_recheck_due: bool,
     /// The number of data directories whose startup scan is complete.
-    pub(crate) settled_dirs: usize,
+    pub(crate) scanned_dirs: usize,
     /// Queued chunks whose last attempt lacked disk space.
-    pub(super) no_room: HashSet<ChunkId>,
+    pub(super) waiting_for_space: HashSet<ChunkId>,
     /// Intents that are still to be written to the journal.
     pub(super) intents: VecDeque<Intent>,
     /// Intents that could not be written, with the time of the next attempt.
@@ -77,7 +77,7 @@ pub(crate) struct State {
     pub(crate) given_up: u64,
     /// Chunks that were found corrupt since startup and have not been replaced yet. Chunks that are no longer wanted
     /// are left out.
-    pub(crate) unhealed: HashSet<ChunkId>,
+    pub(crate) unrepaired: HashSet<ChunkId>,
     /// Increases with every change that a caller may wait for.
     pub(crate) changes: u64,
 }
@@ -93,22 +93,22 @@ impl State {
     }
 
     /// Adds a chunk that was to be deleted, or moved to quarantine, when the last run ended.
-    pub(crate) fn found_retired(&mut self, record: Record, why: Hidden) {
+    pub(crate) fn found_retired(&mut self, record: Record, why: HideReason) {
         let id = record.id;
         // It is not known whether the chunk was corrupt when it was deleted. If a lease keeps it, it is read before it
         // becomes visible again.
-        let is_doubtful = why == Hidden::Unwanted && self.leases.is_held(&id, record.dir);
-        let copy = HiddenCopy { record, held: Weak::new(), fault: is_doubtful.then_some(Fault::Damaged) };
-        let actual = Actual::Retired { why, is_recorded: true };
+        let is_doubtful = why == HideReason::Unwanted && self.leases.is_held(&id, record.dir);
+        let copy = HiddenCopy { record, pinned: Weak::new(), defect: is_doubtful.then_some(Defect::Damaged) };
+        let actual = ActualState::Retired { why, is_recorded: true };
         self.entries.insert(id, Entry::of(copy, actual, Duration::ZERO));
         self.removals.push_back(id);
     }
 
     /// Adds staged parts that were found at startup.
-    pub(crate) fn found_staged(&mut self, id: ChunkId, staged: Staged) {
+    pub(crate) fn found_staged(&mut self, id: ChunkId, staged: StagedParts) {
         match self.entries.get_mut(&id) {
             // These parts belong to the download that replaces the chunk.
-            Some(Entry { copy: Some(HiddenCopy { fault: Some(_), .. }), staged: parts, .. }) => {
+            Some(Entry { copy: Some(HiddenCopy { defect: Some(_), .. }), staged: parts, .. }) => {
                 *parts = Some(staged);
             }
             _ => drop(self.leftovers.insert(id, staged)),
@@ -118,7 +118,7 @@ impl State {
 
     /// Marks a chunk as wanted. The request overrides the current assignment, which therefore no longer drops the
     /// chunk.
-    pub(crate) fn want(&mut self, wanted: Wanted, effects: &mut Effects) -> Result<()> {
+    pub(crate) fn want(&mut self, wanted: WantedChunk, effects: &mut Effects) -> Result<()> {
         self.check(&wanted)?;
         let id = wanted.chunk.id;
         if let Some(error) = self.unwritable()
@@ -126,7 +126,7 @@ impl State {
         {
             return Err(error);
         }
-        self.make_present(wanted, effects);
+        self.add_wanted(wanted, effects);
         if let Some(assignment) = &mut self.assignment {
             assignment.keep(&id);
         }
@@ -151,17 +151,18 @@ impl State {
     /// Returns whether a chunk would have to be downloaded if it were requested now. A chunk that is ready,
     /// or hidden but not removed yet, needs no download.
     pub(crate) fn needs_source(&self, id: &ChunkId) -> bool {
-        let is_hidden = |entry: &Entry| matches!(entry.actual, Actual::Retired { why: Hidden::Unwanted, .. });
+        let is_hidden =
+            |entry: &Entry| matches!(entry.actual, ActualState::Retired { why: HideReason::Unwanted, .. });
         self.ready_chunks.get(id).is_none() && !self.entries.get(id).is_some_and(is_hidden)
     }
 
     /// Returns an error if a request contradicts what is known about the chunk.
-    fn check(&self, asked: &Wanted) -> Result<()> {
-        let id = asked.chunk.id;
-        let content = Content::of(&asked.chunk);
+    fn check(&self, requested: &WantedChunk) -> Result<()> {
+        let id = requested.chunk.id;
+        let content = Content::of(&requested.chunk);
         if let Some(ready_chunk) = self.ready_chunks.get(&id) {
             same_content(&id, &Content::of_record(&ready_chunk.record()), &content)?;
-            return same_bytes(&id, ready_chunk.bytes(), asked);
+            return same_bytes(&id, ready_chunk.bytes(), requested);
         }
 
         let Some(entry) = self.entries.get(&id) else { return Ok(()) };
@@ -169,18 +170,18 @@ impl State {
             same_content(&id, known, &content)?;
         }
         if let Some(before) = &entry.wanted {
-            same_files(&id, &before.chunk, &asked.chunk)?;
+            same_files(&id, &before.chunk, &requested.chunk)?;
         }
         match (&entry.actual, &entry.copy) {
-            (Actual::Retired { why: Hidden::Unwanted, .. }, Some(copy)) => {
-                same_bytes(&id, copy.record.bytes, asked)
+            (ActualState::Retired { why: HideReason::Unwanted, .. }, Some(copy)) => {
+                same_bytes(&id, copy.record.bytes, requested)
             }
             _ => Ok(()),
         }
     }
 
     /// Makes a chunk wanted. The caller has already checked the request.
-    fn make_present(&mut self, wanted: Wanted, effects: &mut Effects) {
+    fn add_wanted(&mut self, wanted: WantedChunk, effects: &mut Effects) {
         let id = wanted.chunk.id;
         if self.ready_chunks.get(&id).is_some() {
             return;
@@ -188,32 +189,32 @@ impl State {
 
         let entry = self.entries.entry(id).or_insert_with(|| {
             let staged = self.leftovers.remove(&id);
-            Entry { staged, ..Entry::new(Actual::Nothing, effects.now) }
+            Entry { staged, ..Entry::new(ActualState::Nothing, effects.now) }
         });
         entry.content.get_or_insert_with(|| Content::of(&wanted.chunk));
 
         let before = entry.wanted.as_ref().map(|before| Arc::clone(&before.chunk));
         // Sizes and digests from an earlier request still apply if this one lacks them.
         let wanted = match &before {
-            Some(before) => wanted.held_to(before),
+            Some(before) => wanted.with_checks_of(before),
             None => wanted,
         };
         let is_refreshed = before.as_ref().is_some_and(|before| before.files != wanted.chunk.files);
 
         let was_waiting = entry.is_waiting();
         if was_waiting {
-            self.queue.remove(entry.turn(id), entry.not_before);
+            self.queue.remove(entry.queue_key(id), entry.not_before);
             if is_refreshed || entry.not_before == Duration::MAX {
                 // New URLs may work, so the backoff is reset. With the same URLs an early retry would only fail again,
                 // unless the chunk is one that is retried only on request.
                 entry.attempts = 0;
                 entry.not_before = Duration::ZERO;
             }
-        } else if let Actual::Staging { cancel, .. } = &entry.actual
+        } else if let ActualState::Staging { cancel, .. } = &entry.actual
             && is_refreshed
         {
             entry.is_refreshed = true;
-            if before.is_some_and(|before| wanted.chunk.says_more_than(&before)) {
+            if before.is_some_and(|before| wanted.chunk.has_more_checks_than(&before)) {
                 // The running download would not check the new sizes and digests.
                 effects.cancels.push(cancel.clone());
             }
@@ -221,17 +222,17 @@ impl State {
 
         entry.wanted = Some(wanted);
         if entry.is_waiting() {
-            self.queue.push(entry.turn(id), entry.not_before, effects.now);
+            self.queue.push(entry.queue_key(id), entry.not_before, effects.now);
             if !was_waiting {
                 effects.events.push(Event::Queued(id));
             }
         }
 
-        if matches!(entry.actual, Actual::Away) {
-            self.look_soon();
+        if matches!(entry.actual, ActualState::Away) {
+            self.recheck_soon();
         }
         self.revive(id, effects);
-        self.heal_beside(id, effects);
+        self.queue_replacement(id, effects);
         effects.wakes = true;
     }
 
@@ -241,53 +242,53 @@ impl State {
     /// deletion. A chunk that may be missing or corrupt is rechecked first.
     fn revive(&mut self, id: ChunkId, effects: &mut Effects) {
         let Some(Entry { actual, copy: Some(copy), .. }) = self.entries.get_mut(&id) else { return };
-        if !matches!(actual, Actual::Retired { why: Hidden::Unwanted, .. }) {
+        if !matches!(actual, ActualState::Retired { why: HideReason::Unwanted, .. }) {
             return;
         }
         let record = copy.record.clone();
-        let Some(fault) = copy.fault else {
-            let held = copy.held.upgrade();
-            return self.show_again(record, held, effects);
+        let Some(defect) = copy.defect else {
+            let pinned = copy.pinned.upgrade();
+            return self.make_visible(record, pinned, effects);
         };
-        *actual = Actual::Away;
-        self.intents.push_back(Intent { record, hidden: Some(fault.hidden()) });
+        *actual = ActualState::Away;
+        self.intents.push_back(Intent { record, hidden: Some(defect.hidden()) });
         self.retired.remove(&id);
         self.away.insert(id);
-        self.look_soon();
+        self.recheck_soon();
     }
 
     /// Makes a chunk ready that is already on disk: it was hidden, or unknown to the catalogue. `pinned` is the chunk
     /// in memory, if it is still pinned.
-    pub(super) fn show_again(
+    pub(super) fn make_visible(
         &mut self,
         record: Record,
-        held: Option<Arc<ReadyChunk>>,
+        pinned: Option<Arc<ReadyChunk>>,
         effects: &mut Effects,
     ) {
-        let Some(ready_chunk) = held.or_else(|| self.ready_chunks.places.ready_chunk(&record)) else {
+        let Some(ready_chunk) = pinned.or_else(|| self.ready_chunks.locations.ready_chunk(&record)) else {
             return;
         };
         let id = record.id;
         self.entries.remove(&id);
         self.retired.remove(&id);
         self.away.remove(&id);
-        self.unhealed.remove(&id);
+        self.unrepaired.remove(&id);
         self.disks.adjust(record.dir, ready_chunk.bytes(), 0);
         self.ready_chunks.insert(ready_chunk);
         self.intents.push_back(Intent { record, hidden: None });
-        effects.is_news = true;
-        self.reached(id, effects);
+        effects.notifies_waiters = true;
+        self.assignment_chunk_ready(id, effects);
     }
 
     /// Makes a chunk unwanted. Returns whether the chunk was known.
     pub(crate) fn unwant(&mut self, id: ChunkId, effects: &mut Effects) -> bool {
-        self.unhealed.remove(&id);
+        self.unrepaired.remove(&id);
         if let Some(assignment) = &mut self.assignment {
             assignment.forget(&id);
         }
 
         if self.ready_chunks.get(&id).is_some() {
-            self.retire(id, Hidden::Unwanted, effects);
+            self.retire(id, HideReason::Unwanted, effects);
             return true;
         }
         if let Some(staged) = self.leftovers.remove(&id) {
@@ -298,14 +299,14 @@ impl State {
 
         let Some(entry) = self.entries.get_mut(&id) else { return false };
         let was_waiting = entry.is_waiting();
-        let turn = entry.turn(id);
+        let queue_key = entry.queue_key(id);
         entry.wanted = None;
         let has_copy = entry.copy.is_some();
 
-        if was_waiting || matches!(entry.actual, Actual::Away) {
-            self.queue.remove(turn, entry.not_before);
+        if was_waiting || matches!(entry.actual, ActualState::Away) {
+            self.queue.remove(queue_key, entry.not_before);
             if entry.staged.is_some() {
-                entry.actual = Actual::Nothing;
+                entry.actual = ActualState::Nothing;
                 self.removals.push_back(id);
             } else if has_copy {
                 self.retire_away(id, effects);
@@ -313,17 +314,19 @@ impl State {
                 self.entries.remove(&id);
                 effects.events.push(Event::Removed(id));
             }
-        } else if let Actual::Staging { cancel, .. } = &entry.actual {
+        } else if let ActualState::Staging { cancel, .. } = &entry.actual {
             effects.cancels.push(cancel.clone());
         } else if let Some(copy) = &mut entry.copy {
             // Startup downloads corrupt chunks again, so the index must record that this one is no longer wanted.
-            if let Actual::Retired { why: Hidden::Damaged, .. } = entry.actual {
-                copy.fault = Some(Fault::Damaged);
+            if let ActualState::Retired { why: HideReason::Damaged, .. } = entry.actual {
+                copy.defect = Some(Defect::Damaged);
                 self.retire_away(id, effects);
-            } else if let Actual::Removing { why: Some(why @ Hidden::Damaged), .. } = &mut entry.actual {
-                *why = Hidden::Unwanted;
+            } else if let ActualState::Removing { why: Some(why @ HideReason::Damaged), .. } =
+                &mut entry.actual
+            {
+                *why = HideReason::Unwanted;
                 let record = copy.record.clone();
-                self.intents.push_back(Intent { record, hidden: Some(Hidden::Unwanted) });
+                self.intents.push_back(Intent { record, hidden: Some(HideReason::Unwanted) });
             }
         }
         effects.wakes = true;
@@ -332,26 +335,26 @@ impl State {
 
     /// Hides a ready chunk. After the last pin is dropped, its files are deleted or, if it is corrupt, moved to
     /// quarantine.
-    pub(super) fn retire(&mut self, id: ChunkId, why: Hidden, effects: &mut Effects) {
+    pub(super) fn retire(&mut self, id: ChunkId, why: HideReason, effects: &mut Effects) {
         // The intent is written for a corrupt chunk too. It may be in quarantine by the next startup, which must not
         // list it.
         let Some(copy) = self.hide(id, why, effects) else { return };
-        let actual = Actual::Retired { why, is_recorded: false };
+        let actual = ActualState::Retired { why, is_recorded: false };
         self.entries.insert(id, Entry::of(copy, actual, effects.now));
         self.retired.insert(id);
     }
 
     /// Makes a ready chunk invisible. The caller adds its new entry.
-    pub(super) fn hide(&mut self, id: ChunkId, why: Hidden, effects: &mut Effects) -> Option<HiddenCopy> {
+    pub(super) fn hide(&mut self, id: ChunkId, why: HideReason, effects: &mut Effects) -> Option<HiddenCopy> {
         let ready_chunk = self.ready_chunks.remove(&id)?;
         let record = ready_chunk.record();
         self.disks.adjust(record.dir, 0, record.bytes);
         self.intents.push_back(Intent { record: record.clone(), hidden: Some(why) });
-        let held = Arc::downgrade(&ready_chunk);
+        let pinned = Arc::downgrade(&ready_chunk);
         effects.events.push(Event::Hidden(id));
         effects.released.push(ready_chunk);
         effects.wakes = true;
-        Some(HiddenCopy { record, held, fault: None })
+        Some(HiddenCopy { record, pinned, defect: None })
     }
 
     /// Hides a ready chunk that was found corrupt. It is moved to quarantine once it is unpinned, and downloaded from
@@ -360,16 +363,16 @@ impl State {
         &mut self,
         id: ChunkId,
         reason: String,
-        again: Option<Wanted>,
+        redownload: Option<WantedChunk>,
         effects: &mut Effects,
     ) -> bool {
         if !self.report_lost(id, reason, effects) {
             return false;
         }
-        self.unhealed.insert(id);
-        self.retire(id, Hidden::Damaged, effects);
+        self.unrepaired.insert(id);
+        self.retire(id, HideReason::Damaged, effects);
         if let Some(entry) = self.entries.get_mut(&id) {
-            entry.wanted = again;
+            entry.wanted = redownload;
         }
         true
     }
@@ -392,7 +395,7 @@ impl State {
     pub(crate) fn apply(
         &mut self,
         mut assignment: AssignmentProgress,
-        mut wanted: Vec<Wanted>,
+        mut wanted: Vec<WantedChunk>,
         effects: &mut Effects,
     ) -> Result<()> {
         // If no directory is writable, neither downloads nor deletions could be made durable.
@@ -415,7 +418,7 @@ impl State {
         let unwanted = sorted(wanted_before.map(|(id, _)| *id).filter(is_unassigned));
 
         for each in wanted {
-            self.make_present(each, effects);
+            self.add_wanted(each, effects);
         }
         for id in unwanted {
             self.unwant(id, effects);
@@ -438,7 +441,7 @@ impl State {
     }
 
     /// Records for the current assignment that a chunk has become ready.
-    pub(super) fn reached(&mut self, id: ChunkId, effects: &mut Effects) {
+    pub(super) fn assignment_chunk_ready(&mut self, id: ChunkId, effects: &mut Effects) {
         if let Some(assignment) = &mut self.assignment {
             assignment.missing.remove(&id);
             effects.wakes = true;
@@ -459,8 +462,8 @@ impl State {
     }
 
     /// Removes staged parts that were found at startup and are not wanted.
-    pub(super) fn discard_found(&mut self, id: ChunkId, staged: Staged, now: Duration) {
-        let entry = self.entries.entry(id).or_insert_with(|| Entry::new(Actual::Nothing, now));
+    pub(super) fn discard_found(&mut self, id: ChunkId, staged: StagedParts, now: Duration) {
+        let entry = self.entries.entry(id).or_insert_with(|| Entry::new(ActualState::Nothing, now));
         entry.staged.get_or_insert(staged);
         self.removals.push_back(id);
     }

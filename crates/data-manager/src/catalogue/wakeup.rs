@@ -16,7 +16,7 @@ impl Wakeup {
     /// Wakes the task loop to collect unpinned chunks. Never blocks or fails, because `drop` calls it, on any thread.
     pub(crate) fn unpinned(&self) {
         self.is_unpinned.store(true, Ordering::Release);
-        self.ring();
+        self.notify();
     }
 
     /// Returns whether `unpinned` was called, and resets the flag.
@@ -25,7 +25,7 @@ impl Wakeup {
     }
 
     /// Wakes the task loop.
-    pub(crate) fn ring(&self) {
+    pub(crate) fn notify(&self) {
         self.notified.notify_one();
     }
 

@@ -41,7 +41,7 @@ impl DatasetNames {
     }
 
     /// Stores a name. Ids and invalid names are ignored.
-    pub(crate) fn note(&self, name: &str) {
+    pub(crate) fn register(&self, name: &str) {
         let id = dataset_id(name);
         let mut names = lock(&self.names);
         // A million chunks may have the same dataset, so this looks for a known name first.
@@ -83,18 +83,18 @@ mod tests {
         let names = DatasetNames::read(Some(&disk), true);
         let id = crate::data_chunk::hex_id(&dataset_id("weather"));
         for name in ["weather", "", "s3://blocks of ü", "two\nlines", id.as_str(), "weather"] {
-            names.note(name);
+            names.register(name);
         }
         let again = DatasetNames::read(Some(&disk), false);
         assert_eq!(again.of(&dataset_id("weather")).as_deref(), Some("weather"));
         assert_eq!(again.of(&dataset_id("s3://blocks of ü")).as_deref(), Some("s3://blocks of ü"));
         assert_eq!(again.names.lock().unwrap().len(), 2);
-        again.note("seen");
+        again.register("seen");
         assert_eq!(again.of(&dataset_id("seen")).as_deref(), Some("seen"));
         assert_eq!(DatasetNames::read(Some(&disk), true).of(&dataset_id("seen")), None, "it only looks");
         let file = disk.edit_file(Path::new(layout::NAMES)).unwrap();
         file.write_all_at(b"tor", file.len().unwrap()).unwrap();
-        DatasetNames::read(Some(&disk), true).note("whole");
+        DatasetNames::read(Some(&disk), true).register("whole");
         assert_eq!(
             read_text(&disk, Path::new(layout::NAMES), FILE_BYTES_MAX),
             "weather\ns3://blocks of ü\ntor\nwhole\n"

@@ -17,17 +17,17 @@ use std::sync::Arc;
 use hashbrown::HashMap;
 use host::{Disk, File, Kind, if_there};
 
-use crate::catalogue::chunk_ref::{Places, ReadyChunk};
+use crate::catalogue::chunk_ref::{Locations, ReadyChunk};
 use crate::data_chunk::ChunkId;
 use crate::data_dir::aside;
 use crate::data_dir::index::journal::{
-    JournalEntry, begun_len, decode_journal, journal_generation, journal_header, journal_record,
+    JournalEntry, decode_journal, journal_generation, journal_header, journal_record, preamble_len,
 };
 use crate::data_dir::index::snapshot::{IndexSnapshot, SnapshotWriter, write_snapshot};
 use crate::data_dir::reading::read_uncached;
-use crate::faults;
+use crate::io_errors;
 use crate::on_disk::layout;
-use crate::on_disk::record::{Hidden, Record};
+use crate::on_disk::record::{HideReason, Record};
 
 /// The size limit of a snapshot, which is read into memory. It allows 64 million chunks.
 const FILE_BYTES_MAX: u64 = 4 << 30;
@@ -69,13 +69,13 @@ pub(crate) struct Contents {
     /// Chunks in the snapshot, sorted by dataset, first block and sequence.
     pub(crate) ready: Vec<Arc<ReadyChunk>>,
     /// Chunks that the journal announced since the snapshot. Each was published only if its directory exists.
-    pub(crate) promised: Vec<Record>,
+    pub(crate) announced: Vec<Record>,
     /// Chunks that must not be visible.
-    pub(crate) hidden: Vec<(Record, Hidden)>,
+    pub(crate) hidden: Vec<(Record, HideReason)>,
     /// Deleted chunks whose records a corrupt index has lost, so that only their ids are known.
     pub(crate) deleted: HashSet<ChunkId>,
     /// Why the index cannot be trusted, if so. The directories must then be scanned.
-    pub(crate) doubt: Option<String>,
+    pub(crate) rebuild_reason: Option<String>,
     journal_valid_len: u64,
     /// Whether anything but zeros follows the last valid record.
     is_journal_torn: bool,
@@ -84,11 +84,11 @@ pub(crate) struct Contents {
 
 /// The last state of a chunk in the journal.
 #[derive(Debug, Clone, Copy, Default)]
-struct Fate {
-    hidden: Option<Hidden>,
+struct JournalState {
+    hidden: Option<HideReason>,
     /// The position of the chunk's latest `Publishing` record, unless a `Gone` record follows it. A journal may have
     /// several `Publishing` records for one chunk.
-    promise: Option<usize>,
+    announcement: Option<usize>,
 }
 
 fn journal_path(generation: u64) -> PathBuf {
@@ -100,11 +100,13 @@ fn journal_path(generation: u64) -> PathBuf {
 /// too many open files.
 ///
 /// A failed read is retried once. A transient failure must not lose the deletions, which only the journal records.
-fn read_or_doubt(disk: &Disk, path: &Path) -> io::Result<Result<Option<Vec<u8>>, String>> {
+fn read_index_file(disk: &Disk, path: &Path) -> io::Result<Result<Option<Vec<u8>>, String>> {
     let read = || if_there(read_uncached(disk, path, FILE_BYTES_MAX));
     match read().or_else(|_| read()) {
         Ok(bytes) => Ok(Ok(bytes)),
-        Err(error) if faults::is_damage(&error) || is_no_file(disk, path) => Ok(Err(error.to_string())),
+        Err(error) if io_errors::is_path_error(&error) || is_no_file(disk, path) => {
+            Ok(Err(error.to_string()))
+        }
         Err(error) => Err(error),
     }
 }
@@ -114,8 +116,8 @@ fn is_no_file(disk: &Disk, path: &Path) -> bool {
 }
 
 /// Reads the index of a data directory. The locations of its chunks are interned in `locations`.
-pub(crate) fn read(disk: &Disk, dir: u16, places: &mut Places) -> io::Result<Contents> {
-    let snapshot = match read_or_doubt(disk, Path::new(layout::SNAPSHOT))? {
+pub(crate) fn read(disk: &Disk, dir: u16, locations: &mut Locations) -> io::Result<Contents> {
+    let snapshot = match read_index_file(disk, Path::new(layout::SNAPSHOT))? {
         Ok(Some(snapshot)) => snapshot,
         Ok(None) => return without_snapshot(disk, "there is no snapshot".to_string()),
         Err(reason) => return without_snapshot(disk, format!("the snapshot cannot be read: {reason}")),
@@ -124,43 +126,47 @@ pub(crate) fn read(disk: &Disk, dir: u16, places: &mut Places) -> io::Result<Con
         Ok(snapshot) if snapshot.generation > GENERATION_MAX => {
             return without_snapshot(disk, "the snapshot has an invalid number".to_string());
         }
-        Ok(snapshot) => read_snapshot(&snapshot, dir, places),
+        Ok(snapshot) => read_snapshot(&snapshot, dir, locations),
         Err(reason) => return without_snapshot(disk, format!("the snapshot: {reason}")),
     };
     drop(snapshot);
 
-    match read_or_doubt(disk, &journal_path(contents.generation))? {
+    match read_index_file(disk, &journal_path(contents.generation))? {
         Ok(Some(journal)) => read_journal(&journal, dir, &mut contents),
-        _ if contents.doubt.is_some() => {}
-        Ok(None) => contents.doubt = Some("there is no journal".to_string()),
-        Err(reason) => contents.doubt = Some(format!("the journal cannot be read: {reason}")),
+        _ if contents.rebuild_reason.is_some() => {}
+        Ok(None) => contents.rebuild_reason = Some("there is no journal".to_string()),
+        Err(reason) => contents.rebuild_reason = Some(format!("the journal cannot be read: {reason}")),
     }
     Ok(contents)
 }
 
 /// Recovers only the deletions from the journals, because without a snapshot it is unknown which journal is current.
-fn without_snapshot(disk: &Disk, doubt: String) -> io::Result<Contents> {
+fn without_snapshot(disk: &Disk, rebuild_reason: String) -> io::Result<Contents> {
     let mut journals = Vec::new();
     // The directory of another program has no catalogue.
     let entries = if_there(disk.list(Path::new(layout::CATALOGUE)))?;
     for entry in entries.unwrap_or_default() {
         let Some(generation) = generation_of(&entry.name) else { continue };
-        if let Ok(Some(journal)) = read_or_doubt(disk, &journal_path(generation))?
+        if let Ok(Some(journal)) = read_index_file(disk, &journal_path(generation))?
             && journal_generation(&journal) == Some(generation)
         {
             journals.push((generation, journal));
         }
     }
-    Ok(Contents { deleted: orphaned::deletions(journals), doubt: Some(doubt), ..Contents::default() })
+    Ok(Contents {
+        deleted: orphaned::deletions(journals),
+        rebuild_reason: Some(rebuild_reason),
+        ..Contents::default()
+    })
 }
 
-fn read_snapshot(snapshot: &IndexSnapshot<'_>, dir: u16, places: &mut Places) -> Contents {
+fn read_snapshot(snapshot: &IndexSnapshot<'_>, dir: u16, locations: &mut Locations) -> Contents {
     let mut contents = Contents { generation: snapshot.generation, ..Contents::default() };
     contents.ready.reserve_exact(snapshot.count);
     snapshot.for_each(dir, |record| match record {
-        Ok(record) => contents.ready.extend(places.ready_chunk(record)),
+        Ok(record) => contents.ready.extend(locations.ready_chunk(record)),
         Err(missing) => {
-            contents.doubt =
+            contents.rebuild_reason =
                 Some(format!("records {} to {} of the snapshot are corrupt", missing.start, missing.end));
         }
     });
@@ -170,7 +176,9 @@ fn read_snapshot(snapshot: &IndexSnapshot<'_>, dir: u16, places: &mut Places) ->
 /// Replays the journal on top of the snapshot's `contents`.
 fn read_journal(journal: &[u8], dir: u16, contents: &mut Contents) {
     if journal_generation(journal) != Some(contents.generation) {
-        contents.doubt.get_or_insert_with(|| "the journal belongs to another generation".to_string());
+        contents
+            .rebuild_reason
+            .get_or_insert_with(|| "the journal belongs to another generation".to_string());
         return;
     }
 
@@ -178,55 +186,56 @@ fn read_journal(journal: &[u8], dir: u16, contents: &mut Contents) {
     contents.journal_valid_len = u64::try_from(valid_len).unwrap_or_default();
     let tail = journal.get(valid_len..).unwrap_or_default();
     contents.is_journal_torn = tail.iter().any(|byte| *byte != 0);
-    let begun = begun_len(&entries);
+    let preamble = preamble_len(&entries);
     let count = entries.len();
 
-    let mut fates: HashMap<ChunkId, Fate> = HashMap::new();
+    let mut states: HashMap<ChunkId, JournalState> = HashMap::new();
     let mut records: Vec<Record> = Vec::new();
     for entry in entries {
         match entry {
             JournalEntry::Publishing(record) => {
-                fates.insert(record.id, Fate { hidden: None, promise: Some(records.len()) });
+                states.insert(record.id, JournalState { hidden: None, announcement: Some(records.len()) });
                 records.push(Record { dir, ..record });
             }
-            JournalEntry::Hiding(why, id) => fates.entry(id).or_default().hidden = Some(why),
-            JournalEntry::Gone(id) => _ = fates.insert(id, Fate::default()),
+            JournalEntry::Hiding(why, id) => states.entry(id).or_default().hidden = Some(why),
+            JournalEntry::Gone(id) => _ = states.insert(id, JournalState::default()),
         }
     }
-    if fates.is_empty() {
+    if states.is_empty() {
         return;
     }
 
-    if contents.doubt.is_some() {
-        let is_deleted = |fate: &Fate| fate.hidden == Some(Hidden::Unwanted) && fate.promise.is_none();
-        let deleted = fates.iter().filter(|(_, fate)| is_deleted(fate));
+    if contents.rebuild_reason.is_some() {
+        let is_deleted =
+            |state: &JournalState| state.hidden == Some(HideReason::Unwanted) && state.announcement.is_none();
+        let deleted = states.iter().filter(|(_, state)| is_deleted(state));
         contents.deleted.extend(deleted.map(|(id, _)| *id));
     }
 
     let hidden = &mut contents.hidden;
     contents.ready.retain(|ready_chunk| {
-        let fate = fates.get(&ready_chunk.id);
-        if let Some(Fate { hidden: Some(why), promise: None }) = fate {
+        let state = states.get(&ready_chunk.id);
+        if let Some(JournalState { hidden: Some(why), announcement: None }) = state {
             hidden.push((ready_chunk.record(), *why));
         }
-        fate.is_none()
+        state.is_none()
     });
 
     for (place, record) in records.into_iter().enumerate() {
-        match fates.get(&record.id).filter(|fate| fate.promise == Some(place)) {
-            Some(Fate { hidden: None, .. }) => contents.promised.push(record),
-            Some(Fate { hidden: Some(why), .. }) => contents.hidden.push((record, *why)),
+        match states.get(&record.id).filter(|state| state.announcement == Some(place)) {
+            Some(JournalState { hidden: None, .. }) => contents.announced.push(record),
+            Some(JournalState { hidden: Some(why), .. }) => contents.hidden.push((record, *why)),
             None => {}
         }
     }
-    contents.journal_records = count - usize::min(begun, contents.hidden.len() * 2);
+    contents.journal_records = count - usize::min(preamble, contents.hidden.len() * 2);
 }
 
 impl Contents {
     /// Returns whether the next run must begin with a new snapshot, because there is no valid one or its
     /// journal is long.
     pub(crate) fn needs_snapshot(&self) -> bool {
-        self.doubt.is_some() || self.journal_records > JOURNAL_RECORDS_MAX
+        self.rebuild_reason.is_some() || self.journal_records > JOURNAL_RECORDS_MAX
     }
 }
 
@@ -237,7 +246,7 @@ impl CatalogueFile {
         disk: &Disk,
         contents: &Contents,
         ready: &[Arc<ReadyChunk>],
-        hidden: &[(Record, Hidden)],
+        hidden: &[(Record, HideReason)],
     ) -> io::Result<CatalogueFile> {
         let generation = contents.generation;
         if !contents.needs_snapshot() {
@@ -250,7 +259,7 @@ impl CatalogueFile {
             journal.sync()?;
             disk.sync_dir(Path::new(layout::CATALOGUE))?;
 
-            return Self::over(
+            return Self::with_journal(
                 disk,
                 generation,
                 journal,
@@ -272,7 +281,7 @@ impl CatalogueFile {
         disk: &Disk,
         generation: u64,
         ready: &[impl Borrow<Arc<ReadyChunk>>],
-        hidden: &[(Record, Hidden)],
+        hidden: &[(Record, HideReason)],
     ) -> io::Result<CatalogueFile> {
         let mut bytes = journal_header(generation);
         for (record, why) in hidden {
@@ -298,11 +307,18 @@ impl CatalogueFile {
 
         remove_other_journals(disk, generation)?;
         let journal_len = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
-        Self::over(disk, generation, disk.edit_file(&path)?, journal_len, 0, ready.len() + hidden.len())
+        Self::with_journal(
+            disk,
+            generation,
+            disk.edit_file(&path)?,
+            journal_len,
+            0,
+            ready.len() + hidden.len(),
+        )
     }
 
     /// Builds the handle for an open journal, and preallocates space in it.
-    fn over(
+    fn with_journal(
         disk: &Disk,
         generation: u64,
         journal: File,
@@ -343,11 +359,11 @@ impl CatalogueFile {
     pub(crate) fn rewrite(
         &mut self,
         ready: &[&Arc<ReadyChunk>],
-        hidden: &[(Record, Hidden)],
+        hidden: &[(Record, HideReason)],
     ) -> io::Result<()> {
         match Self::create(&self.disk, self.generation + 1, ready, hidden) {
             Ok(file) => *self = file,
-            Err(error) if faults::is_full(&error) && self.is_current() => {
+            Err(error) if io_errors::is_full(&error) && self.is_current() => {
                 self.rewrite_from = self.journal_records.saturating_add(JOURNAL_RECORDS_MAX);
                 tracing::warn!(%error, "not enough disk space for a new catalog snapshot; the journal keeps growing");
             }

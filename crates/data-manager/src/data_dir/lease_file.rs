@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 
 use host::{Disk, Kind, if_there};
 
-use crate::catalogue::Loaded;
+use crate::catalogue::LoadedLease;
 use crate::data_dir::reading::read_uncached;
-use crate::faults::is_damage;
+use crate::io_errors::is_path_error;
 use crate::lease::{LEASED_CHUNKS_MAX, LEASES_MAX, LeaseRecord, check_name};
 use crate::on_disk::layout;
 use crate::on_disk::lease_document::decode;
@@ -25,7 +25,7 @@ const UNPUBLISHED: &str = ".unpublished-0";
 
 /// Why a lease's file was not written or removed.
 #[derive(Debug)]
-pub(crate) enum LeaseFault {
+pub(crate) enum LeaseFileError {
     /// Nothing was changed.
     Refused(io::Error),
     /// An fsync failed, so it is unknown what is on the disk.
@@ -34,7 +34,7 @@ pub(crate) enum LeaseFault {
 
 /// Reads all leases in a data directory, sorted by name. Once the limits of the whole data manager are reached, the
 /// remaining files are not read and count as corrupt.
-pub(crate) fn read_all(disk: &Disk, dir: u16) -> io::Result<Vec<Loaded>> {
+pub(crate) fn read_all(disk: &Disk, dir: u16) -> io::Result<Vec<LoadedLease>> {
     let mut names = Vec::new();
     // The directory of another program has no leases.
     let entries = if_there(disk.list(Path::new(layout::LEASES)))?;
@@ -54,7 +54,7 @@ pub(crate) fn read_all(disk: &Disk, dir: u16) -> io::Result<Vec<Loaded>> {
         } else {
             match read_uncached(disk, &path_of(&name), BYTES_MAX) {
                 Ok(bytes) => decode(&name, &bytes),
-                Err(error) if is_damage(&error) => Err(error.to_string()),
+                Err(error) if is_path_error(&error) => Err(error.to_string()),
                 Err(error) => return Err(error),
             }
         };
@@ -62,12 +62,12 @@ pub(crate) fn read_all(disk: &Disk, dir: u16) -> io::Result<Vec<Loaded>> {
         found.push(match read {
             Ok(record) => {
                 chunk_count += record.chunks.len();
-                Loaded { record, dir, damage: None }
+                LoadedLease { record, dir, damage: None }
             }
             Err(reason) => {
                 tracing::warn!(data_dir = %disk.root().display(), lease = %name, %reason, "cannot read a lease: no chunk in this directory is removed until the lease is broken");
                 let record = LeaseRecord { name: name.into(), ..LeaseRecord::default() };
-                Loaded { record, dir, damage: Some(reason) }
+                LoadedLease { record, dir, damage: Some(reason) }
             }
         });
     }
@@ -75,7 +75,7 @@ pub(crate) fn read_all(disk: &Disk, dir: u16) -> io::Result<Vec<Loaded>> {
 }
 
 /// Writes a lease's file durably. An existing file is replaced.
-pub(crate) fn write(disk: &Disk, name: &str, bytes: &[u8]) -> Result<(), LeaseFault> {
+pub(crate) fn write(disk: &Disk, name: &str, bytes: &[u8]) -> Result<(), LeaseFileError> {
     let unpublished = Path::new(layout::LEASES).join(UNPUBLISHED);
     let file = match disk.create_file(&unpublished) {
         // A crash or a full disk has left this file.
@@ -85,20 +85,20 @@ pub(crate) fn write(disk: &Disk, name: &str, bytes: &[u8]) -> Result<(), LeaseFa
         created => created,
     };
 
-    let file = file.map_err(LeaseFault::Refused)?;
-    file.write_all_at(bytes, 0).map_err(LeaseFault::Refused)?;
-    file.sync().map_err(LeaseFault::Sync)?;
+    let file = file.map_err(LeaseFileError::Refused)?;
+    file.write_all_at(bytes, 0).map_err(LeaseFileError::Refused)?;
+    file.sync().map_err(LeaseFileError::Sync)?;
     drop(file);
 
     // COMMIT POINT of a lease, once the directory is synced: every later startup knows the lease.
-    disk.replace(&unpublished, &path_of(name)).map_err(LeaseFault::Refused)?;
-    disk.sync_dir(Path::new(layout::LEASES)).map_err(LeaseFault::Sync)
+    disk.replace(&unpublished, &path_of(name)).map_err(LeaseFileError::Refused)?;
+    disk.sync_dir(Path::new(layout::LEASES)).map_err(LeaseFileError::Sync)
 }
 
 /// Removes a lease's file durably. It is not an error if the file does not exist.
-pub(crate) fn remove(disk: &Disk, name: &str) -> Result<(), LeaseFault> {
-    if_there(disk.remove_file(&path_of(name))).map_err(LeaseFault::Refused)?;
-    disk.sync_dir(Path::new(layout::LEASES)).map_err(LeaseFault::Sync)
+pub(crate) fn remove(disk: &Disk, name: &str) -> Result<(), LeaseFileError> {
+    if_there(disk.remove_file(&path_of(name))).map_err(LeaseFileError::Refused)?;
+    disk.sync_dir(Path::new(layout::LEASES)).map_err(LeaseFileError::Sync)
 }
 
 fn path_of(name: &str) -> PathBuf {

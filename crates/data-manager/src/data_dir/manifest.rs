@@ -12,13 +12,13 @@ use url::Url;
 use crate::data_chunk::{BlockRange, ChunkId, DatasetId, hex_id, parse_hex_id};
 use crate::data_dir::reading::read_file;
 use crate::data_source::redacted;
-use crate::digest::{Algorithm, Sum, parse_hex_digest};
-use crate::faults;
+use crate::digest::{Algorithm, Checksum, parse_hex_digest};
 use crate::file_name::check_file_names;
+use crate::io_errors;
 use crate::on_disk::layout;
 use crate::on_disk::record::Record;
 use crate::on_disk::summed_json::{check_sum, encode_with_sum};
-use crate::text::shown;
+use crate::text::quoted;
 
 /// The supported format versions. Version 1 requires a BLAKE3 digest of every file. It is written whenever possible,
 /// because older programs can read it.
@@ -46,7 +46,7 @@ pub(crate) struct Manifest {
 pub(crate) struct ManifestFile {
     pub(crate) name: String,
     pub(crate) size: u64,
-    pub(crate) sum: Sum,
+    pub(crate) sum: Checksum,
     pub(crate) sha256: Option<[u8; 32]>,
     /// The URL that the file came from, without query and user information.
     pub(crate) url: Option<String>,
@@ -88,7 +88,7 @@ impl Manifest {
     /// Reads and checks the manifest in a chunk's directory.
     pub(crate) fn read(disk: &Disk, chunk: &Path) -> io::Result<Manifest> {
         let bytes = read_file(disk, &chunk.join(layout::MANIFEST), BYTES_MAX as u64 + 1)?;
-        Manifest::decode(&bytes).map_err(faults::invalid)
+        Manifest::decode(&bytes).map_err(io_errors::invalid)
     }
 
     /// Returns the chunk's index record. The manifest does not store `dir` and `sequence`.
@@ -171,12 +171,14 @@ impl DocumentFile {
     }
 
     fn checked(self) -> Result<ManifestFile, String> {
-        let bad = |what: &str| format!("the {what} of {}", shown(&self.name));
+        let bad = |what: &str| format!("the {what} of {}", quoted(&self.name));
         let sum = match (&self.blake3, &self.xxh3) {
             (Some(text), None) => {
-                parse_hex_digest(text).map(Sum::Blake3).ok_or("blake3 is not 64 hex digits")
+                parse_hex_digest(text).map(Checksum::Blake3).ok_or("blake3 is not 64 hex digits")
             }
-            (None, Some(text)) => parse_hex_digest(text).map(Sum::Xxh3).ok_or("xxh3 is not 32 hex digits"),
+            (None, Some(text)) => {
+                parse_hex_digest(text).map(Checksum::Xxh3).ok_or("xxh3 is not 32 hex digits")
+            }
             _ => Err("sum is not one of blake3 and xxh3"),
         };
         let sha256 =

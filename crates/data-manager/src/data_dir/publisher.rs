@@ -12,18 +12,18 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::catalogue::chunk_ref::ReadyChunk;
 use crate::catalogue::{DataCatalogue, Intent, LeaseWork};
-use crate::data_dir::hidden_names::HiddenNames;
+use crate::data_dir::hidden_markers::HiddenMarkers;
 use crate::data_dir::index::CatalogueFile;
 use crate::data_dir::index::journal::JournalEntry;
-use crate::data_dir::lease_file::{self, LeaseFault};
+use crate::data_dir::lease_file::{self, LeaseFileError};
 use crate::data_dir::manifest::{Manifest, ManifestFile};
 use crate::data_dir::{OpenDir, SINGLE_SYNCS_MAX};
 use crate::download::job::Job;
 use crate::download_error::{DownloadError, DownloadErrorKind};
 use crate::error::{Error, ErrorKind};
-use crate::faults;
+use crate::io_errors;
 use crate::on_disk::layout;
-use crate::on_disk::record::{Hidden, Record};
+use crate::on_disk::record::{HideReason, Record};
 use crate::pool::blocking;
 
 /// The capacity of the work queue. Senders wait while it is full.
@@ -31,7 +31,7 @@ const QUEUE_MAX: usize = 256;
 
 /// A data directory and its publisher.
 #[derive(Debug, Clone)]
-pub(crate) struct Target {
+pub(crate) struct TargetDir {
     pub(crate) data_dir: Arc<OpenDir>,
     /// Sends work to the publisher. An error means that the publisher has ended.
     pub(crate) publisher: mpsc::Sender<Work>,
@@ -46,7 +46,7 @@ pub(crate) enum Work {
     /// Publish a chunk whose files are staged and verified.
     Publish { job: Arc<Job>, reply: Reply },
     /// Write intents to the journal, and fsync it.
-    Note(Vec<Intent>),
+    WriteIntents(Vec<Intent>),
     /// Record that a chunk's directory was moved away. The reply says whether the move is durable; only then
     /// may the files be deleted.
     Gone { record: Record, reply: oneshot::Sender<bool> },
@@ -61,7 +61,7 @@ pub(crate) enum Work {
 pub(crate) struct Publisher {
     data_dir: Arc<OpenDir>,
     file: CatalogueFile,
-    names: HiddenNames,
+    markers: HiddenMarkers,
     catalogue: Arc<DataCatalogue>,
     receiver: mpsc::Receiver<Work>,
     /// Why the directory accepts no more writes: an fsync has failed, or the directory was lost.
@@ -69,7 +69,7 @@ pub(crate) struct Publisher {
 }
 
 /// A chunk that is ready to be published.
-struct Item {
+struct PreparedChunk {
     job: Arc<Job>,
     record: Record,
     target: PathBuf,
@@ -84,15 +84,15 @@ impl Publisher {
         data_dir: Arc<OpenDir>,
         file: CatalogueFile,
         catalogue: Arc<DataCatalogue>,
-    ) -> (Publisher, Target) {
+    ) -> (Publisher, TargetDir) {
         let (sender, receiver) = mpsc::channel(QUEUE_MAX);
         let hidden = catalogue
             .read(|state| state.hidden(data_dir.dir))
             .into_iter()
-            .filter(|(record, why)| is_passed_over(record, *why));
-        let names = HiddenNames::begin(&data_dir.disk, hidden.map(|(record, _)| record.id).collect());
-        let target = Target { data_dir: Arc::clone(&data_dir), publisher: sender };
-        (Publisher { data_dir, file, names, catalogue, receiver, poison: None }, target)
+            .filter(|(record, why)| needs_marker(record, *why));
+        let markers = HiddenMarkers::begin(&data_dir.disk, hidden.map(|(record, _)| record.id).collect());
+        let target = TargetDir { data_dir: Arc::clone(&data_dir), publisher: sender };
+        (Publisher { data_dir, file, markers, catalogue, receiver, poison: None }, target)
     }
 
     /// Runs until all senders were dropped.
@@ -109,11 +109,11 @@ impl Publisher {
         let mut intents = Vec::new();
         let mut gone = Vec::new();
         let mut leases = Vec::new();
-        let mut rests = Vec::new();
+        let mut compactions = Vec::new();
 
-        self.names.catch_up();
+        self.markers.retry_failed();
         if self.poison.is_none()
-            && let Err(lost) = self.data_dir.expect_owned()
+            && let Err(lost) = self.data_dir.ensure_owned()
         {
             self.poisoned("looking for the data directory", &lost);
         }
@@ -121,29 +121,29 @@ impl Publisher {
         for work in batch {
             match work {
                 Work::Publish { job, reply } => publish.push((job, reply)),
-                Work::Note(more) => intents.extend(more),
+                Work::WriteIntents(more) => intents.extend(more),
                 Work::Lease(lease) => leases.push(lease),
                 Work::Gone { record, reply } => gone.push((record, reply)),
-                Work::Compact(reply) => rests.push(reply),
+                Work::Compact(reply) => compactions.push(reply),
             }
         }
 
-        self.note(&intents);
+        self.write_intents(&intents);
         for lease in &leases {
             let written = self.write_lease(lease);
-            self.catalogue.change(|state, effects| state.lease_noted(lease, written, effects));
+            self.catalogue.change(|state, effects| state.lease_file_done(lease, written, effects));
         }
         if !publish.is_empty() {
             self.publish(publish);
         }
         if !gone.is_empty() {
-            self.forget(gone);
+            self.record_removals(gone);
         }
 
-        if self.file.is_long() || (!rests.is_empty() && self.file.journal_records > 0) {
+        if self.file.is_long() || (!compactions.is_empty() && self.file.journal_records > 0) {
             self.rewrite();
         }
-        for reply in rests {
+        for reply in compactions {
             // An error means that the caller no longer waits.
             reply.send(()).unwrap_or_default();
         }
@@ -158,7 +158,7 @@ impl Publisher {
     }
 
     /// Returns an error if the directory accepts no more writes.
-    fn expect_healthy(&self) -> Result<(), String> {
+    fn ensure_writable(&self) -> Result<(), String> {
         match &self.poison {
             None => Ok(()),
             Some(reason) => {
@@ -171,15 +171,15 @@ impl Publisher {
     ///
     /// After a failed fsync nothing is written. A caller that waits for a deletion gets an error from
     /// [`wait_gone`](crate::data_manager::DataManagerImpl::wait_gone), which checks for this.
-    fn note(&mut self, intents: &[Intent]) {
+    fn write_intents(&mut self, intents: &[Intent]) {
         let is_mine = |intent: &&Intent| intent.record.dir == self.data_dir.dir;
         let mine: Vec<Intent> = intents.iter().filter(is_mine).cloned().collect();
 
         for Intent { record, hidden } in &mine {
             match hidden {
-                Some(why) if is_passed_over(record, *why) => self.names.set(record.id, true),
+                Some(why) if needs_marker(record, *why) => self.markers.set(record.id, true),
                 Some(_) => {}
-                None => self.names.set(record.id, false),
+                None => self.markers.set(record.id, false),
             }
         }
 
@@ -192,19 +192,19 @@ impl Publisher {
         });
         match written.map(|()| self.file.journal.sync()) {
             // COMMIT POINT of a deletion: after a crash, the next startup completes it.
-            Ok(Ok(())) => self.catalogue.change(|state, effects| state.noted(&mine, effects)),
+            Ok(Ok(())) => self.catalogue.change(|state, effects| state.intents_written(&mine, effects)),
             Ok(Err(error)) => drop(self.poisoned("syncing the catalog journal", &error)),
             // The journal has no space for a record. The chunks stay hidden, and the write is retried later.
             Err(error) => {
                 tracing::warn!(%error, "cannot record a deletion; it is postponed");
-                self.catalogue.change(|state, effects| state.not_noted(mine, effects.now));
+                self.catalogue.change(|state, effects| state.intents_not_written(mine, effects.now));
             }
         }
     }
 
     /// Writes or removes the file of a lease, durably.
     fn write_lease(&mut self, lease: &LeaseWork) -> Result<(), (ErrorKind, String)> {
-        self.expect_healthy().map_err(|reason| (ErrorKind::Io, reason))?;
+        self.ensure_writable().map_err(|reason| (ErrorKind::Io, reason))?;
         let disk = &self.data_dir.disk;
         let written = match &lease.bytes {
             Some(bytes) => lease_file::write(disk, &lease.name, bytes),
@@ -212,8 +212,10 @@ impl Publisher {
         };
         match written {
             Ok(()) => Ok(()),
-            Err(LeaseFault::Sync(error)) => Err((ErrorKind::Io, self.poisoned("syncing a lease", &error))),
-            Err(LeaseFault::Refused(error)) => {
+            Err(LeaseFileError::Sync(error)) => {
+                Err((ErrorKind::Io, self.poisoned("syncing a lease", &error)))
+            }
+            Err(LeaseFileError::Refused(error)) => {
                 let error = Error::io("writing its file", error);
                 Err((error.kind(), error.to_string()))
             }
@@ -224,11 +226,11 @@ impl Publisher {
     ///
     /// The order matters. If a crash undid a move that is already recorded, the deleted chunk would reappear. If its
     /// files were already being deleted, a partial chunk would be left.
-    fn forget(&mut self, gone: Vec<(Record, oneshot::Sender<bool>)>) {
+    fn record_removals(&mut self, gone: Vec<(Record, oneshot::Sender<bool>)>) {
         if self.poison.is_none() {
             let disk = &self.data_dir.disk;
-            let places = [layout::TRASH, layout::QUARANTINE];
-            if let Err(error) = places.iter().try_for_each(|place| disk.sync_dir(Path::new(place))) {
+            let aside_dirs = [layout::TRASH, layout::QUARANTINE];
+            if let Err(error) = aside_dirs.iter().try_for_each(|dir| disk.sync_dir(Path::new(dir))) {
                 self.poisoned("syncing the directory of removed chunks", &error);
             }
         }
@@ -236,8 +238,8 @@ impl Publisher {
         for (record, reply) in gone {
             let is_durable = self.poison.is_none();
             if is_durable {
-                self.names.set(record.id, false);
-                self.data_dir.tidy_parents(&record);
+                self.markers.set(record.id, false);
+                self.data_dir.remove_empty_parents(&record);
                 // This needs no fsync. If the record is lost, the next startup finds that the directory is gone.
                 if let Err(error) = self.file.append([JournalEntry::Gone(record.id)]) {
                     tracing::debug!(%error, "cannot record the completion of a removal");
@@ -269,7 +271,7 @@ impl Publisher {
         let mut items = Vec::new();
         let mut parents = HashSet::new();
         for (job, reply) in batch {
-            let healthy = self.expect_healthy();
+            let healthy = self.ensure_writable();
             let healthy = healthy.map_err(|reason| DownloadError::new(DownloadErrorKind::Disk, reason));
             let failed = |error| DownloadError::disk("preparing to publish", &error);
             match healthy.and_then(|()| self.prepare(job, &mut parents).map_err(failed)) {
@@ -281,9 +283,9 @@ impl Publisher {
         // An announced chunk counts as soon as its directory exists. A replacement is therefore not announced, because
         // the old directory exists already. The index lists the old chunk as corrupt or unavailable until the new one
         // is in place, and a startup in between checks the files that it finds.
-        let promised = items.iter().filter(|(item, _)| !item.is_replacing);
-        let promised = promised.map(|(item, _)| JournalEntry::Publishing(item.record.clone()));
-        if let Err(error) = self.file.append(promised) {
+        let announced = items.iter().filter(|(item, _)| !item.is_replacing);
+        let announced = announced.map(|(item, _)| JournalEntry::Publishing(item.record.clone()));
+        if let Err(error) = self.file.append(announced) {
             fail_all(items, &DownloadError::disk("writing the catalog journal", &error));
             return;
         }
@@ -291,7 +293,7 @@ impl Publisher {
         // The files are complete, so their part maps are no longer needed. Removing them any earlier would lose the
         // download if one of the steps above failed.
         for (item, _) in &items {
-            item.job.staging.drop_parts();
+            item.job.staging.remove_part_map();
         }
 
         let syncs: usize = items.iter().map(|(item, _)| item.job.files.len() + 6).sum();
@@ -306,7 +308,7 @@ impl Publisher {
     }
 
     /// Renames the synced chunks to their final paths, and syncs the parent directories.
-    fn commit(&mut self, items: Vec<(Item, Reply)>, is_bulk: bool) {
+    fn commit(&mut self, items: Vec<(PreparedChunk, Reply)>, is_bulk: bool) {
         let mut moved = Vec::new();
         for (item, reply) in items {
             // COMMIT POINT of a publication: a chunk that was not renamed does not exist, and its journal record is
@@ -328,13 +330,13 @@ impl Publisher {
         for (item, reply) in moved {
             // This happens here, and not in the task that waits, so that every new snapshot of the index
             // includes the chunk.
-            self.names.set(item.record.id, false);
+            self.markers.set(item.record.id, false);
             self.catalogue.published(item.job.order.task, &item.record);
             drop(reply.send(Ok(())));
         }
     }
 
-    fn rename(&self, item: &Item) -> io::Result<()> {
+    fn rename(&self, item: &PreparedChunk) -> io::Result<()> {
         let staged = &item.job.staging.path;
         match self.data_dir.disk.rename(staged, &item.target) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
@@ -346,7 +348,7 @@ impl Publisher {
     }
 
     /// Writes the manifest next to the staged files, and creates the chunk's parent directories.
-    fn prepare(&self, job: Arc<Job>, parents: &mut HashSet<PathBuf>) -> io::Result<Item> {
+    fn prepare(&self, job: Arc<Job>, parents: &mut HashSet<PathBuf>) -> io::Result<PreparedChunk> {
         let disk = &self.data_dir.disk;
         let manifest = manifest_of(&job)?;
 
@@ -365,15 +367,15 @@ impl Publisher {
         let sequence = replaced.unwrap_or_else(|| self.catalogue.change(|state, _| state.next_sequence()));
         let record = manifest.record(self.data_dir.dir, sequence);
         let target = record.path();
-        make_parents(disk, &target, parents)?;
-        Ok(Item { job, record, target, files, is_replacing: replaced.is_some() })
+        create_parents(disk, &target, parents)?;
+        Ok(PreparedChunk { job, record, target, files, is_replacing: replaced.is_some() })
     }
 
     fn sync(&self, is_bulk: bool, one_by_one: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         if is_bulk && self.data_dir.disk.try_sync_all()? { Ok(()) } else { one_by_one() }
     }
 
-    fn sync_staged(&self, items: &[(Item, Reply)]) -> io::Result<()> {
+    fn sync_staged(&self, items: &[(PreparedChunk, Reply)]) -> io::Result<()> {
         let disk = &self.data_dir.disk;
         let mut parents = BTreeSet::new();
         for (item, _) in items {
@@ -388,26 +390,26 @@ impl Publisher {
 
 /// Returns whether a hidden chunk needs a marker in `.hidden/`. Query engines read only the native layout, and an
 /// unavailable chunk has nothing to read.
-fn is_passed_over(record: &Record, why: Hidden) -> bool {
-    record.foreign_path.is_none() && why != Hidden::Away
+fn needs_marker(record: &Record, why: HideReason) -> bool {
+    record.foreign_path.is_none() && why != HideReason::Away
 }
 
 /// Creates a chunk's parent directories. The fsync before the rename makes them durable. Those in `created` are known
 /// to exist, because only the publisher removes directories.
-fn make_parents(disk: &Disk, target: &Path, made: &mut HashSet<PathBuf>) -> io::Result<()> {
-    let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !made.contains(*path);
+fn create_parents(disk: &Disk, target: &Path, created: &mut HashSet<PathBuf>) -> io::Result<()> {
+    let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !created.contains(*path);
     let mut parents: Vec<&Path> = target.ancestors().skip(1).take_while(is_missing).collect();
     parents.reverse();
     for parent in parents {
         match disk.create_dir(parent) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
-            _ => made.insert(parent.to_path_buf()),
+            _ => created.insert(parent.to_path_buf()),
         };
     }
     Ok(())
 }
 
-fn sync_parents(disk: &Disk, moved: &[(Item, Reply)]) -> io::Result<()> {
+fn sync_parents(disk: &Disk, moved: &[(PreparedChunk, Reply)]) -> io::Result<()> {
     let parents: BTreeSet<&Path> = moved.iter().filter_map(|(item, _)| item.target.parent()).collect();
     parents.iter().try_for_each(|parent| disk.sync_dir(parent))?;
     if moved.is_empty() { Ok(()) } else { disk.sync_dir(Path::new(layout::STAGING)) }
@@ -426,7 +428,7 @@ fn not_moved(target: &Path, error: &io::Error) -> DownloadError {
     DownloadError::new(DownloadErrorKind::OtherMount, message)
 }
 
-fn fail_all(items: Vec<(Item, Reply)>, error: &DownloadError) {
+fn fail_all(items: Vec<(PreparedChunk, Reply)>, error: &DownloadError) {
     for (_, reply) in items {
         // The caller may have been cancelled.
         drop(reply.send(Err(error.clone())));
@@ -438,7 +440,7 @@ fn manifest_of(job: &Job) -> io::Result<Manifest> {
     for file in &job.files {
         let spec = &file.spec;
         let known = file.plan(|plan| plan.total.zip(plan.sum(spec.algorithm())));
-        let (size, sum) = known.ok_or_else(|| faults::invalid("a file is not complete"))?;
+        let (size, sum) = known.ok_or_else(|| io_errors::invalid("a file is not complete"))?;
         let url = ManifestFile::kept_url(&spec.url);
         files.push(ManifestFile { name: spec.name.clone(), size, sum, sha256: spec.sha256, url });
     }

@@ -7,16 +7,18 @@ use tokio::sync::watch;
 
 use crate::data_dir::manifest::Manifest;
 use crate::data_dir::{OpenDir, scan};
-use crate::digest::{Algorithm, SEGMENT_BYTES, SegmentHasher, Sum, file_sum, segment_count, segment_len};
+use crate::digest::{
+    Algorithm, Checksum, SEGMENT_BYTES, SegmentHasher, file_sum, segment_count, segment_len,
+};
 use crate::download::bandwidth::Bandwidth;
-use crate::faults;
+use crate::io_errors;
 use crate::on_disk::record::Record;
 use crate::pool::blocking;
 use crate::verify::{Depth, VerifyProgress, VerifyReport};
 
 /// The settings and the progress of a verification.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Reading<'a> {
+pub(super) struct VerifyContext<'a> {
     pub(super) depth: Depth,
     pub(super) rate: &'a Bandwidth,
     pub(super) progress: &'a watch::Sender<VerifyProgress>,
@@ -26,15 +28,15 @@ pub(super) struct Reading<'a> {
 pub(crate) async fn read_back(data_dir: &OpenDir, record: &Record) -> io::Result<()> {
     let rate = Bandwidth::new(None);
     let progress = watch::Sender::default();
-    let reading = Reading { depth: Depth::Digests, rate: &rate, progress: &progress };
-    verify_chunk(data_dir, record, reading, &mut VerifyReport::default()).await
+    let context = VerifyContext { depth: Depth::Digests, rate: &rate, progress: &progress };
+    verify_chunk(data_dir, record, context, &mut VerifyReport::default()).await
 }
 
 /// Verifies a chunk against its manifest, to the depth that `context` specifies.
 pub(super) async fn verify_chunk(
     data_dir: &OpenDir,
     record: &Record,
-    reading: Reading<'_>,
+    context: VerifyContext<'_>,
     found: &mut VerifyReport,
 ) -> io::Result<()> {
     blocking(|| scan::check(&data_dir.disk, record))?;
@@ -42,7 +44,7 @@ pub(super) async fn verify_chunk(
         found.without_digest += 1;
         return Ok(());
     }
-    if reading.depth == Depth::Lengths {
+    if context.depth == Depth::Lengths {
         found.sound += 1;
         // Yields, so that closing the data manager can cancel the verification.
         tokio::task::yield_now().await;
@@ -57,17 +59,17 @@ pub(super) async fn verify_chunk(
         let mut sums = Vec::new();
         for segment in 0..segment_count(file.size) {
             let bytes = segment_len(segment, file.size);
-            reading.rate.pass(bytes).await;
+            context.rate.pass(bytes).await;
             sums.push(blocking(|| hash(&opened, algorithm, segment, file.size))?);
             found.bytes += bytes;
-            reading.progress.send_modify(|progress| progress.bytes_done += bytes);
+            context.progress.send_modify(|progress| progress.bytes_done += bytes);
             tokio::task::yield_now().await;
         }
 
         if file_sum(algorithm, file.size, &sums) != Some(file.sum) {
             let message =
                 format!("{}: checksum mismatch: the file has changed since it was downloaded", file.name);
-            return Err(faults::invalid(message));
+            return Err(io_errors::invalid(message));
         }
     }
     found.sound += 1;
@@ -75,11 +77,11 @@ pub(super) async fn verify_chunk(
 }
 
 /// Hashes a segment, bypassing the page cache. The cache has what was written, which proves nothing about the disk.
-fn hash(file: &File, algorithm: Algorithm, segment: u64, file_len: u64) -> io::Result<Sum> {
+fn hash(file: &File, algorithm: Algorithm, segment: u64, file_len: u64) -> io::Result<Checksum> {
     let wanted = usize::try_from(segment_len(segment, file_len)).unwrap_or_default();
     let mut blocks = Blocks::new(wanted, segment * SEGMENT_BYTES);
     file.read_blocks(&mut blocks)?;
     let mut hasher = SegmentHasher::new(algorithm, segment, file_len);
     hasher.update(blocks.bytes());
-    hasher.finish().ok_or_else(|| faults::invalid("the segment is incomplete"))
+    hasher.finish().ok_or_else(|| io_errors::invalid("the segment is incomplete"))
 }

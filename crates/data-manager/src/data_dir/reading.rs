@@ -5,7 +5,7 @@ use std::path::Path;
 
 use host::Disk;
 
-use crate::faults;
+use crate::io_errors;
 
 /// Returns the first bytes of a file, at most `bytes_max`.
 pub(crate) fn read_file(disk: &Disk, path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
@@ -26,7 +26,7 @@ pub(crate) fn read_uncached(disk: &Disk, path: &Path, bytes_max: u64) -> io::Res
     file.evict()?;
     let len = file.len()?;
     if len > bytes_max {
-        return Err(faults::invalid(format!("it has {len} bytes, and at most {bytes_max} are read")));
+        return Err(io_errors::invalid(format!("it has {len} bytes, and at most {bytes_max} are read")));
     }
     file.read_all(bytes_max)
 }

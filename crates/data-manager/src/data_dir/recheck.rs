@@ -10,16 +10,16 @@ use url::Url;
 
 use crate::assignment::Priority;
 use crate::catalogue::chunk_ref::ReadyChunk;
-use crate::catalogue::{Fault, HiddenCopy, Wanted};
+use crate::catalogue::{Defect, HiddenCopy, WantedChunk};
 use crate::data_chunk::{ChunkId, hex_id};
 use crate::data_dir::OpenDir;
 use crate::data_dir::manifest::{Manifest, ManifestFile};
-use crate::data_dir::publisher::Target;
+use crate::data_dir::publisher::TargetDir;
 use crate::data_dir::read_back::read_back;
-use crate::data_dir::scan::{self, Candidate, Seen, Walk};
-use crate::download::shared::Shared;
-use crate::faults;
+use crate::data_dir::scan::{self, Candidate, Inspection, Walk};
+use crate::download::shared::SharedContext;
 use crate::file_spec::{CheckedChunk, FileSpec};
+use crate::io_errors;
 use crate::on_disk::record::Record;
 use crate::pool::blocking;
 use crate::sorted::sorted;
@@ -28,7 +28,7 @@ use crate::sorted::sorted;
 const STEP_DIRECTORIES: usize = 64;
 
 /// Empties the trash after startup, and compares the catalogue with the directories.
-pub(crate) async fn settle(shared: Arc<Shared>, data_dir: Arc<OpenDir>) {
+pub(crate) async fn startup_scan(shared: Arc<SharedContext>, data_dir: Arc<OpenDir>) {
     if data_dir.is_owned()
         && let Err(error) = blocking(|| data_dir.empty_trash())
     {
@@ -38,21 +38,21 @@ pub(crate) async fn settle(shared: Arc<Shared>, data_dir: Arc<OpenDir>) {
     // If the data manager is closed right after its start, it waits only for the work up to here.
     tokio::task::yield_now().await;
     find_missing(&shared, &data_dir).await;
-    if !data_dir.has_seen_all
+    if !data_dir.has_scanned_all
         && let Err(error) = find_unknown(&shared, &data_dir).await
     {
         tracing::warn!(%error, "the scan of the data directory is incomplete");
     }
 
     shared.catalogue.change(|state, effects| {
-        state.settled_dirs += 1;
-        effects.is_news = true;
+        state.scanned_dirs += 1;
+        effects.notifies_waiters = true;
     });
 }
 
 /// Reports chunks of the catalogue whose directories are missing or wrong.
-async fn find_missing(shared: &Shared, data_dir: &OpenDir) {
-    if data_dir.has_looked {
+async fn find_missing(shared: &SharedContext, data_dir: &OpenDir) {
+    if data_dir.has_checked_chunks {
         return;
     }
     let snapshot = shared.catalogue.visible.load();
@@ -70,8 +70,8 @@ async fn find_missing(shared: &Shared, data_dir: &OpenDir) {
                 let Err(error) = scan::check(&data_dir.disk, &pin.ready_chunk().record()) else { continue };
                 // The next verification will not see the hidden chunk, so its corruption is recorded for that report.
                 // This comes first, so that the chunk is always either visible or about to be reported.
-                if faults::is_damage(&error) {
-                    data_dir.note_damage(*id, error.to_string());
+                if io_errors::is_path_error(&error) {
+                    data_dir.record_damage(*id, error.to_string());
                 }
                 if !report(shared, data_dir, pin.ready_chunk(), &error) {
                     data_dir.take_damage(|noted| noted == id);
@@ -83,7 +83,7 @@ async fn find_missing(shared: &Shared, data_dir: &OpenDir) {
 }
 
 /// Checks whether unavailable chunks are back.
-pub(crate) async fn recheck_away(shared: Arc<Shared>, targets: Vec<Target>, away: Vec<HiddenCopy>) {
+pub(crate) async fn recheck_away(shared: Arc<SharedContext>, targets: Vec<TargetDir>, away: Vec<HiddenCopy>) {
     let began = shared.catalogue.now();
     for step in away.chunks(STEP_DIRECTORIES) {
         for away in step {
@@ -93,117 +93,119 @@ pub(crate) async fn recheck_away(shared: Arc<Shared>, targets: Vec<Target>, away
         }
         tokio::task::yield_now().await;
     }
-    shared.catalogue.change(|state, effects| state.looked(began, effects));
+    shared.catalogue.change(|state, effects| state.recheck_done(began, effects));
 }
 
 /// Checks whether a hidden chunk is complete and intact. A corrupt chunk is downloaded again if its source is known.
-pub(crate) async fn recheck(shared: &Shared, data_dir: &OpenDir, away: &HiddenCopy) {
+pub(crate) async fn recheck(shared: &SharedContext, data_dir: &OpenDir, away: &HiddenCopy) {
     let record = &away.record;
-    let seen = match away.fault {
-        Some(Fault::Unreadable | Fault::Damaged) => read_back(data_dir, record).await,
-        Some(Fault::Missing) | None => blocking(|| scan::check(&data_dir.disk, record)),
+    let seen = match away.defect {
+        Some(Defect::Unreadable | Defect::Damaged) => read_back(data_dir, record).await,
+        Some(Defect::Missing) | None => blocking(|| scan::check(&data_dir.disk, record)),
     };
     match seen {
         Ok(()) => {
             tracing::info!(chunk = hex_id(&record.id), "a missing chunk is available again");
-            shared.catalogue.change(|state, effects| state.came_back(record.clone(), effects));
+            shared.catalogue.change(|state, effects| state.mark_available(record.clone(), effects));
         }
-        Err(error) if away.fault == Some(Fault::Damaged) && faults::is_damage(&error) => {
-            let again = wanted_again(data_dir, record);
-            shared.catalogue.change(|state, effects| state.still_damaged(record.id, again, effects));
+        Err(error) if away.defect == Some(Defect::Damaged) && io_errors::is_path_error(&error) => {
+            let redownload = descriptor_from_manifest(data_dir, record);
+            shared.catalogue.change(|state, effects| state.still_damaged(record.id, redownload, effects));
         }
         Err(_) => {}
     }
 }
 
 /// Inspects the chunk directories that the catalogue does not know.
-async fn find_unknown(shared: &Shared, data_dir: &OpenDir) -> io::Result<()> {
+async fn find_unknown(shared: &SharedContext, data_dir: &OpenDir) -> io::Result<()> {
     let mut walk = blocking(|| Walk::begin(&data_dir.disk))?;
-    let mut judge_next = || {
+    let mut inspect_next = || {
         let Some(candidate) = walk.next() else { return false };
-        if let Err(error) = judge(shared, data_dir, &candidate) {
+        if let Err(error) = inspect_unknown(shared, data_dir, &candidate) {
             tracing::warn!(path = %candidate.path.display(), %error, "an unknown directory could not be checked; retrying at the next start");
         }
         true
     };
-    while blocking(|| (0..STEP_DIRECTORIES).all(|_| judge_next())) {
+    while blocking(|| (0..STEP_DIRECTORIES).all(|_| inspect_next())) {
         tokio::task::yield_now().await;
     }
     Ok(())
 }
 
-fn judge(shared: &Shared, data_dir: &OpenDir, candidate: &Candidate) -> io::Result<()> {
+fn inspect_unknown(shared: &SharedContext, data_dir: &OpenDir, candidate: &Candidate) -> io::Result<()> {
     let id = candidate.id;
     if shared.catalogue.is_known(&id) {
         return Ok(());
     }
-    match scan::look(&data_dir.disk, data_dir.dir, candidate) {
+    match scan::inspect(&data_dir.disk, data_dir.dir, candidate) {
         // The catalogue does not know this chunk, because the index was lost or somebody put the chunk here.
         // Or the chunk was published or removed during this check. Therefore its id is reserved, and the
         // directory is checked again while nothing can publish or remove it.
-        Seen::Chunk(_) | Seen::Damaged(_) => {
-            let Some(task) = shared.catalogue.change(|state, effects| state.begin_judging(id, effects.now))
+        Inspection::Chunk(_) | Inspection::Damaged(_) => {
+            let Some(task) =
+                shared.catalogue.change(|state, effects| state.begin_inspection(id, effects.now))
             else {
                 return Ok(());
             };
-            let judged = judge_alone(data_dir, candidate);
-            let found = judged.as_ref().ok().and_then(Option::clone);
-            shared.catalogue.change(|state, effects| state.judged(id, task, found, effects));
-            judged.map(drop)
+            let inspected = inspect_reserved(data_dir, candidate);
+            let found = inspected.as_ref().ok().and_then(Option::clone);
+            shared.catalogue.change(|state, effects| state.end_inspection(id, task, found, effects));
+            inspected.map(drop)
         }
-        Seen::Other => Ok(()),
+        Inspection::Other => Ok(()),
     }
 }
 
 /// Moves a corrupt directory to quarantine, or returns the record of a complete chunk. The caller has reserved the id.
-fn judge_alone(data_dir: &OpenDir, candidate: &Candidate) -> io::Result<Option<Record>> {
-    match scan::look(&data_dir.disk, data_dir.dir, candidate) {
-        Seen::Chunk(record) => Ok(Some(record)),
-        Seen::Damaged(reason) if data_dir.is_owned() => {
+fn inspect_reserved(data_dir: &OpenDir, candidate: &Candidate) -> io::Result<Option<Record>> {
+    match scan::inspect(&data_dir.disk, data_dir.dir, candidate) {
+        Inspection::Chunk(record) => Ok(Some(record)),
+        Inspection::Damaged(reason) if data_dir.is_owned() => {
             tracing::warn!(chunk = hex_id(&candidate.id), %reason, "a corrupt chunk directory is moved aside");
-            data_dir.put_aside(&candidate.id, &candidate.path).map(|()| None)
+            data_dir.quarantine_durably(&candidate.id, &candidate.path).map(|()| None)
         }
-        Seen::Damaged(_) | Seen::Other => Ok(None),
+        Inspection::Damaged(_) | Inspection::Other => Ok(None),
     }
 }
 
 /// Hides a chunk as corrupt or unavailable, if the error means that. Returns whether the chunk was ready until now.
 pub(crate) fn report(
-    shared: &Shared,
+    shared: &SharedContext,
     data_dir: &OpenDir,
     ready_chunk: &Arc<ReadyChunk>,
     error: &io::Error,
 ) -> bool {
     let record = ready_chunk.record();
-    if !faults::is_damage(error) {
+    if !io_errors::is_path_error(error) {
         tracing::warn!(chunk = hex_id(&record.id), %error, "cannot check a chunk; keeping it");
         return false;
     }
 
     let reason = error.to_string();
-    let again = wanted_again(data_dir, &record);
-    let refetch = again.is_some();
-    let told = reason.clone();
-    let (is_news, what) = if faults::is_proof(error) {
-        let is_news =
-            shared.catalogue.change(|state, effects| state.damaged(record.id, told, again, effects));
-        (is_news, "a chunk is corrupt")
+    let redownload = descriptor_from_manifest(data_dir, &record);
+    let refetch = redownload.is_some();
+    let message = reason.clone();
+    let (was_ready, what) = if io_errors::proves_corruption(error) {
+        let was_ready =
+            shared.catalogue.change(|state, effects| state.damaged(record.id, message, redownload, effects));
+        (was_ready, "a chunk is corrupt")
     } else {
         // If the lengths are right, only the contents could not be read.
-        let is_whole = scan::check(&data_dir.disk, &record).is_ok();
-        let fault = if is_whole { Fault::Unreadable } else { Fault::Missing };
-        let is_news =
-            shared.catalogue.change(|state, effects| state.went_away(record.id, told, fault, again, effects));
-        (is_news, "a chunk is missing on disk, and is hidden until its files return")
+        let has_all_files = scan::check(&data_dir.disk, &record).is_ok();
+        let fault = if has_all_files { Defect::Unreadable } else { Defect::Missing };
+        let was_ready = shared
+            .catalogue
+            .change(|state, effects| state.mark_unavailable(record.id, message, fault, redownload, effects));
+        (was_ready, "a chunk is missing on disk, and is hidden until its files return")
     };
-    if is_news {
+    if was_ready {
         tracing::warn!(chunk = hex_id(&record.id), reason, refetch, "{what}");
     }
-    is_news
+    was_ready
 }
 
 /// Returns a descriptor of the chunk from its manifest, with the digests of what was published.
-fn wanted_again(data_dir: &OpenDir, record: &Record) -> Option<Wanted> {
+fn descriptor_from_manifest(data_dir: &OpenDir, record: &Record) -> Option<WantedChunk> {
     // A foreign chunk has no manifest. A file with that name may contain anything.
     if record.foreign_path.is_some() {
         return None;
@@ -224,5 +226,5 @@ fn wanted_again(data_dir: &OpenDir, record: &Record) -> Option<Wanted> {
         block_range: manifest.block_range.clone(),
         files: manifest.files.iter().map(spec).collect::<Option<Vec<_>>>()?,
     };
-    Some(Wanted { chunk: Arc::new(chunk), priority: Priority::default() })
+    Some(WantedChunk { chunk: Arc::new(chunk), priority: Priority::default() })
 }

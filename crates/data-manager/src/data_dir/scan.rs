@@ -8,8 +8,8 @@ use sha2::{Digest, Sha256};
 
 use crate::data_chunk::{ChunkId, dataset_id, hex_id};
 use crate::data_dir::manifest::Manifest;
-use crate::faults::{invalid, is_proof};
 use crate::file_name::{FILES_MAX, check_file_names};
+use crate::io_errors::{invalid, proves_corruption};
 use crate::on_disk::layout::{self, ChunkKey, ForeignChunk, ForeignDataset};
 use crate::on_disk::record::Record;
 
@@ -36,7 +36,7 @@ pub(crate) struct Candidate {
 
 /// The result of a check of a directory.
 #[derive(Debug)]
-pub(crate) enum Seen {
+pub(crate) enum Inspection {
     /// A complete chunk. Its sequence number is not known yet and is 0.
     Chunk(Record),
     /// A corrupt chunk, with the reason.
@@ -101,24 +101,24 @@ fn identify(path: &Path) -> Option<(ChunkId, Option<ForeignChunk>)> {
 }
 
 /// Checks whether a directory is a complete chunk. File contents are not read.
-pub(crate) fn look(disk: &Disk, dir: u16, candidate: &Candidate) -> Seen {
+pub(crate) fn inspect(disk: &Disk, dir: u16, candidate: &Candidate) -> Inspection {
     let Candidate { path, id, foreign } = candidate;
     if let Some(chunk) = foreign {
-        return look_at_foreign(disk, dir, candidate, chunk).map_or(Seen::Other, Seen::Chunk);
+        return inspect_foreign(disk, dir, candidate, chunk).map_or(Inspection::Other, Inspection::Chunk);
     }
     let is_empty = || disk.list(path).is_ok_and(|entries| entries.is_empty());
-    match look_at_own(disk, dir, path) {
-        Ok(record) => Seen::Chunk(record),
-        Err(error) if is_proof(&error) || is_empty() => Seen::Damaged(error.to_string()),
+    match inspect_native(disk, dir, path) {
+        Ok(record) => Inspection::Chunk(record),
+        Err(error) if proves_corruption(&error) || is_empty() => Inspection::Damaged(error.to_string()),
         // Somebody may still be copying the chunk, or the disk cannot be reached.
         Err(error) => {
             tracing::warn!(chunk = hex_id(id), %error, "skipping an incomplete chunk directory");
-            Seen::Other
+            Inspection::Other
         }
     }
 }
 
-fn look_at_own(disk: &Disk, dir: u16, path: &Path) -> io::Result<Record> {
+fn inspect_native(disk: &Disk, dir: u16, path: &Path) -> io::Result<Record> {
     let manifest = Manifest::read(disk, path)?;
     let record = manifest.record(dir, 0);
     if record.path() != path {
@@ -147,7 +147,7 @@ fn check_once(disk: &Disk, record: &Record) -> io::Result<()> {
 fn check_sizes(disk: &Disk, path: &Path, manifest: &Manifest) -> io::Result<()> {
     for file in &manifest.files {
         let stat = disk.stat(&path.join(&file.name))?;
-        expect_file(stat.kind, &file.name)?;
+        ensure_regular_file(stat.kind, &file.name)?;
         if stat.len != file.size {
             let name = &file.name;
             let size = file.size;
@@ -159,7 +159,7 @@ fn check_sizes(disk: &Disk, path: &Path, manifest: &Manifest) -> io::Result<()> 
 }
 
 /// Returns `NotFound` if a path is not a regular file. This does not prove corruption, because the file may come back.
-fn expect_file(kind: Kind, name: &str) -> io::Result<()> {
+fn ensure_regular_file(kind: Kind, name: &str) -> io::Result<()> {
     if kind == Kind::File {
         return Ok(());
     }
@@ -175,7 +175,7 @@ fn check_foreign(disk: &Disk, path: &Path, record: &Record) -> io::Result<()> {
         let there = found.iter().find(|(other, _)| other == name);
         let (_, stat) = there
             .ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, format!("the file {name} is missing")))?;
-        expect_file(stat.kind, name)?;
+        ensure_regular_file(stat.kind, name)?;
         bytes = bytes.saturating_add(stat.len);
     }
     if bytes != record.bytes {
@@ -184,7 +184,7 @@ fn check_foreign(disk: &Disk, path: &Path, record: &Record) -> io::Result<()> {
     Ok(())
 }
 
-fn look_at_foreign(disk: &Disk, dir: u16, candidate: &Candidate, chunk: &ForeignChunk) -> Option<Record> {
+fn inspect_foreign(disk: &Disk, dir: u16, candidate: &Candidate, chunk: &ForeignChunk) -> Option<Record> {
     let found = disk.measure(&candidate.path).ok()?;
     let mut names = Vec::new();
     let mut bytes = 0u64;

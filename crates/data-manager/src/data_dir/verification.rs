@@ -6,16 +6,16 @@ use std::sync::Arc;
 
 use crate::catalogue::State;
 use crate::data_chunk::ChunkId;
-use crate::data_dir::read_back::{Reading, verify_chunk};
+use crate::data_dir::read_back::{VerifyContext, verify_chunk};
 use crate::data_dir::{OpenDir, recheck};
 use crate::download::bandwidth::Bandwidth;
-use crate::download::shared::Shared;
-use crate::faults;
+use crate::download::shared::SharedContext;
+use crate::io_errors;
 use crate::sorted::sorted;
 use crate::verify::{Depth, Reporter, Verify, VerifyReport};
 
 pub(crate) async fn verify(
-    shared: Arc<Shared>,
+    shared: Arc<SharedContext>,
     data_dirs: Vec<Arc<OpenDir>>,
     what: Verify,
     reporter: Reporter,
@@ -28,7 +28,7 @@ pub(crate) async fn verify(
     };
 
     let rate = Bandwidth::new(what.bytes_per_second_max);
-    let reading = Reading { depth: what.depth, rate: &rate, progress: &reporter.progress };
+    let context = VerifyContext { depth: what.depth, rate: &rate, progress: &reporter.progress };
     let mut found = VerifyReport::default();
     let progress = &reporter.progress;
 
@@ -37,7 +37,7 @@ pub(crate) async fn verify(
         let pin = shared.catalogue.get(id).filter(|pin| pin.ready_chunk().record().foreign_path.is_none());
         pin.filter(|_| what.depth == Depth::Digests).map_or(0, |pin| pin.bytes())
     };
-    let asked: HashSet<ChunkId> = ids.iter().copied().collect();
+    let requested: HashSet<ChunkId> = ids.iter().copied().collect();
     let sizes: Vec<(ChunkId, u64)> = ids.into_iter().map(|id| (id, bytes_of(&id))).collect();
     progress.send_modify(|progress| {
         progress.chunks_total = u64::try_from(sizes.len()).unwrap_or(u64::MAX);
@@ -48,11 +48,11 @@ pub(crate) async fn verify(
     for (id, bytes) in sizes {
         if let Some(pin) = shared.catalogue.get(&id)
             && let Some(data_dir) = data_dirs.get(usize::from(pin.ready_chunk().dir()))
-            && let Err(error) = verify_chunk(data_dir, &pin.ready_chunk().record(), reading, &mut found).await
+            && let Err(error) = verify_chunk(data_dir, &pin.ready_chunk().record(), context, &mut found).await
         {
             recheck::report(&shared, data_dir, pin.ready_chunk(), &error);
             // This is also reported if the startup scan has found the corruption first.
-            if faults::is_damage(&error) {
+            if io_errors::is_path_error(&error) {
                 found.damaged.push((id, error.to_string()));
             }
         }
@@ -71,11 +71,15 @@ pub(crate) async fn verify(
         }
     }
 
-    let noted = data_dirs.iter().flat_map(|data_dir| data_dir.take_damage(|id| is_all || asked.contains(id)));
-    let unhealed =
-        shared.catalogue.read(State::unrepaired_ids).into_iter().filter(|id| is_all || asked.contains(id));
-    let unhealed = unhealed.map(|id| (id, "found corrupt earlier, and not yet repaired".to_string()));
-    let mut told: HashSet<ChunkId> = found.damaged.iter().map(|(id, _)| *id).collect();
-    found.damaged.extend(noted.chain(unhealed).filter(|(id, _)| told.insert(*id)));
+    let noted =
+        data_dirs.iter().flat_map(|data_dir| data_dir.take_damage(|id| is_all || requested.contains(id)));
+    let unrepaired = shared
+        .catalogue
+        .read(State::unrepaired_ids)
+        .into_iter()
+        .filter(|id| is_all || requested.contains(id));
+    let unrepaired = unrepaired.map(|id| (id, "found corrupt earlier, and not yet repaired".to_string()));
+    let mut listed: HashSet<ChunkId> = found.damaged.iter().map(|(id, _)| *id).collect();
+    found.damaged.extend(noted.chain(unrepaired).filter(|(id, _)| listed.insert(*id)));
     reporter.finish(found);
 }

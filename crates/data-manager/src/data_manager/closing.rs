@@ -22,7 +22,7 @@ impl DataManagerImpl {
     /// manager is open. The next data manager, in this process or another, does not know the pins, and removes deleted
     /// chunks even if they are still pinned.
     pub fn close(&self) {
-        self.inner.refuse_calls();
+        self.inner.reject_calls();
         self.inner.tasks.close();
     }
 
@@ -49,7 +49,7 @@ impl DataManagerImpl {
     /// # }
     /// ```
     pub async fn close_in_task(&self) {
-        self.inner.refuse_calls();
+        self.inner.reject_calls();
         self.inner.tasks.close_in_task().await;
     }
 
@@ -58,16 +58,16 @@ impl DataManagerImpl {
         self.inner.catalogue.is_closed()
     }
 
-    pub(super) fn check_owned(&self) -> Result<()> {
-        self.check_open()?;
-        if self.inner.access == Access::Look {
+    pub(super) fn ensure_writable(&self) -> Result<()> {
+        self.ensure_open()?;
+        if self.inner.access == Access::ReadOnly {
             let message = "the data manager was opened read-only";
             return Err(Error::new(ErrorKind::Closed, message));
         }
         Ok(())
     }
 
-    pub(super) fn check_open(&self) -> Result<()> {
+    pub(super) fn ensure_open(&self) -> Result<()> {
         if self.is_closed() { Err(closed()) } else { Ok(()) }
     }
 }
@@ -75,7 +75,7 @@ impl DataManagerImpl {
 impl Inner {
     /// Rejects further calls, and ends all waits. This precedes stopping the task loop, so that the task loop still
     /// records every change that a call has acknowledged.
-    fn refuse_calls(&self) {
+    fn reject_calls(&self) {
         self.catalogue.close();
         self.verifications.end_all();
     }
@@ -83,6 +83,6 @@ impl Inner {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        self.refuse_calls();
+        self.reject_calls();
     }
 }

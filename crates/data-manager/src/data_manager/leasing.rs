@@ -36,7 +36,7 @@ impl DataManagerImpl {
         lifetime: Duration,
     ) -> Result<Lease> {
         let change = self.take_lease(name, owner, chunks, lifetime)?;
-        self.inner.catalogue.lease_noted_in_task(change).await
+        self.inner.catalogue.wait_lease_in_task(change).await
     }
 
     fn take_lease(
@@ -46,7 +46,7 @@ impl DataManagerImpl {
         chunks: &[ChunkRef],
         lifetime: Duration,
     ) -> Result<LeaseChange> {
-        self.check_owned()?;
+        self.ensure_writable()?;
         let invalid = |reason| Error::new(ErrorKind::Invalid, reason);
         check_name(name).and_then(|()| check_owner(owner)).map_err(invalid)?;
         check_lifetime(lifetime).map_err(invalid)?;
@@ -69,11 +69,11 @@ impl DataManagerImpl {
     /// Same as [`DataManagerImpl::renew`].
     pub async fn renew_in_task(&self, lease: &Lease, lifetime: Duration) -> Result<Lease> {
         let change = self.renew_lease(lease, lifetime)?;
-        self.inner.catalogue.lease_noted_in_task(change).await
+        self.inner.catalogue.wait_lease_in_task(change).await
     }
 
     fn renew_lease(&self, lease: &Lease, lifetime: Duration) -> Result<LeaseChange> {
-        self.check_owned()?;
+        self.ensure_writable()?;
         check_lifetime(lifetime).map_err(|reason| Error::new(ErrorKind::Invalid, reason))?;
         self.inner.catalogue.change_lease(|state, at| state.leases.renew(lease, lifetime, at))
     }
@@ -85,7 +85,7 @@ impl DataManagerImpl {
     /// Returns `Missing` if the lease has already ended, and `Conflict`, `Io` or `Closed`. After one of these
     /// three the lease may last until it expires.
     pub fn release(&self, lease: &Lease) -> Result<()> {
-        self.check_owned()?;
+        self.ensure_writable()?;
         let change = self.inner.catalogue.change_lease(|state, _| state.leases.release(lease))?;
         self.inner.catalogue.wait_lease(change).map(drop)
     }
@@ -95,9 +95,9 @@ impl DataManagerImpl {
     /// # Errors
     /// Same as [`DataManagerImpl::release`].
     pub async fn release_in_task(&self, lease: &Lease) -> Result<()> {
-        self.check_owned()?;
+        self.ensure_writable()?;
         let change = self.inner.catalogue.change_lease(|state, _| state.leases.release(lease))?;
-        self.inner.catalogue.lease_noted_in_task(change).await.map(drop)
+        self.inner.catalogue.wait_lease_in_task(change).await.map(drop)
     }
 
     /// Revokes another owner's lease, even if the lease file is corrupt. Files that the owner is still reading may be
@@ -106,7 +106,7 @@ impl DataManagerImpl {
     /// # Errors
     /// Same as [`DataManagerImpl::release`].
     pub fn break_lease(&self, name: &str) -> Result<()> {
-        self.check_owned()?;
+        self.ensure_writable()?;
         let change = self.inner.catalogue.change_lease(|state, _| state.leases.break_by_name(name))?;
         self.inner.catalogue.wait_lease(change).map(drop)
     }

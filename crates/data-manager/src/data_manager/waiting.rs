@@ -20,8 +20,8 @@ impl DataManagerImpl {
     ///
     /// Returns `TimedOut` with the missing blocks and, if known, the reason. The downloads continue.
     pub fn wait_ready(&self, dataset_id: DatasetId, range: BlockRange, time: Duration) -> Result<RangeView> {
-        let look = look_for_range(dataset_id, range.clone());
-        self.wait_for(time, look).unwrap_or_else(|| {
+        let poll = range_condition(dataset_id, range.clone());
+        self.wait_for(time, poll).unwrap_or_else(|| {
             let gaps = self.find_range(dataset_id, range).gaps;
             let shown: Vec<String> = gaps.iter().map(|gap| format!("{}..{}", gap.start, gap.end)).collect();
             let message = format!(
@@ -48,19 +48,19 @@ impl DataManagerImpl {
     /// # Errors
     /// Returns `Source`, `Io` and `Closed` as [`DataManagerImpl::wait_ready`] does.
     pub async fn ready(&self, dataset_id: DatasetId, range: BlockRange) -> Result<RangeView> {
-        self.found_in_task(look_for_range(dataset_id, range)).await
+        self.wait_for_in_task(range_condition(dataset_id, range)).await
     }
 
     fn wait_for<R>(
         &self,
         time: Duration,
-        look: impl FnMut(&DataCatalogue) -> Option<Result<R>>,
+        poll: impl FnMut(&DataCatalogue) -> Option<Result<R>>,
     ) -> Option<Result<R>> {
-        self.inner.catalogue.wait_for(time, while_open(look))
+        self.inner.catalogue.wait_for(time, while_open(poll))
     }
 
-    async fn found_in_task<R>(&self, look: impl FnMut(&DataCatalogue) -> Option<Result<R>>) -> Result<R> {
-        self.inner.catalogue.found_in_task(while_open(look)).await
+    async fn wait_for_in_task<R>(&self, poll: impl FnMut(&DataCatalogue) -> Option<Result<R>>) -> Result<R> {
+        self.inner.catalogue.wait_for_in_task(while_open(poll)).await
     }
 
     /// Describes the chunks that should fill these gaps, as the end of an error message.
@@ -87,7 +87,7 @@ impl DataManagerImpl {
     /// address is not allowed. Returns `TimedOut` with the last failure, if there was one; the download continues.
     /// Returns `Io` and `Closed` as [`DataManagerImpl::wait_ready`] does.
     pub fn wait_chunk(&self, chunk_id: ChunkId, time: Duration) -> Result<ChunkRef> {
-        self.wait_for(time, look_for_chunk(chunk_id)).unwrap_or_else(|| {
+        self.wait_for(time, chunk_condition(chunk_id)).unwrap_or_else(|| {
             let last = self.status(chunk_id).and_then(|status| status.last_error);
             let last = last.map_or(String::new(), |error| format!("; its last failure: {error}"));
             let message = format!(
@@ -104,7 +104,7 @@ impl DataManagerImpl {
     /// # Errors
     /// Returns `Source`, `Io` and `Closed` as [`DataManagerImpl::wait_chunk`] does.
     pub async fn chunk_ready(&self, chunk_id: ChunkId) -> Result<ChunkRef> {
-        self.found_in_task(look_for_chunk(chunk_id)).await
+        self.wait_for_in_task(chunk_condition(chunk_id)).await
     }
 
     /// Waits until a chunk's files are removed. Blocks the thread. A chunk that is unavailable (`Away`) and no longer
@@ -115,7 +115,7 @@ impl DataManagerImpl {
     /// the chunk may reappear after a restart. Returns `TimedOut` with the pins or leases that hold the chunk, if there
     /// are any, and `Closed` if the data manager is closed.
     pub fn wait_gone(&self, chunk_id: ChunkId, time: Duration) -> Result<()> {
-        let gone = self.wait_for(time, |catalogue| look_for_end(catalogue, &chunk_id));
+        let gone = self.wait_for(time, |catalogue| poll_removal(catalogue, &chunk_id));
         gone.unwrap_or_else(|| Err(self.still_here(&chunk_id, time)))
     }
 
@@ -124,7 +124,7 @@ impl DataManagerImpl {
     /// # Errors
     /// Same as [`DataManagerImpl::wait_gone`].
     pub async fn gone(&self, chunk_id: ChunkId) -> Result<()> {
-        self.found_in_task(|catalogue| look_for_end(catalogue, &chunk_id)).await
+        self.wait_for_in_task(|catalogue| poll_removal(catalogue, &chunk_id)).await
     }
 
     fn still_here(&self, chunk_id: &ChunkId, time: Duration) -> Error {
@@ -147,23 +147,23 @@ impl DataManagerImpl {
     /// before they report that something is missing.
     #[doc(alias("wait_scanned", "startup scan"))]
     pub fn wait_looked(&self, time: Duration) -> bool {
-        let is_through = |catalogue: &DataCatalogue| {
-            let settled_dirs = catalogue.read(|state| state.settled_dirs);
-            (settled_dirs >= self.inner.data_dirs.len()).then_some(Ok(()))
+        let is_scanned = |catalogue: &DataCatalogue| {
+            let scanned_dirs = catalogue.read(|state| state.scanned_dirs);
+            (scanned_dirs >= self.inner.data_dirs.len()).then_some(Ok(()))
         };
-        matches!(self.wait_for(time, is_through), Some(Ok(())))
+        matches!(self.wait_for(time, is_scanned), Some(Ok(())))
     }
 }
 
 /// Wraps a wait condition, so that it fails once the data manager is closed.
 fn while_open<R>(
-    mut look: impl FnMut(&DataCatalogue) -> Option<Result<R>>,
+    mut poll: impl FnMut(&DataCatalogue) -> Option<Result<R>>,
 ) -> impl FnMut(&DataCatalogue) -> Option<Result<R>> {
-    move |catalogue| if catalogue.is_closed() { Some(Err(closed())) } else { look(catalogue) }
+    move |catalogue| if catalogue.is_closed() { Some(Err(closed())) } else { poll(catalogue) }
 }
 
 /// Returns a wait condition that completes when all blocks of a range are available, or when they cannot arrive.
-fn look_for_range(
+fn range_condition(
     dataset_id: DatasetId,
     range: BlockRange,
 ) -> impl FnMut(&DataCatalogue) -> Option<Result<RangeView>> {
@@ -185,7 +185,7 @@ fn look_for_range(
             return None;
         }
         let awaited = awaited(catalogue, &dataset_id, &view.gaps);
-        let (given_up, hopeful): (Vec<_>, Vec<_>) = awaited.iter().partition(|status| is_given_up(status));
+        let (given_up, pending): (Vec<_>, Vec<_>) = awaited.iter().partition(|status| is_given_up(status));
         // If another chunk may fill the gap, the check is repeated on every change, because that chunk may
         // fill only a part.
         if given_up.is_empty() {
@@ -193,7 +193,7 @@ fn look_for_range(
         }
 
         let is_filled_by_another = |status: &ChunkStatus| {
-            hopeful.iter().any(|other| overlap(&other.block_range, &status.block_range))
+            pending.iter().any(|other| overlap(&other.block_range, &status.block_range))
         };
         given_up
             .into_iter()
@@ -203,7 +203,7 @@ fn look_for_range(
 }
 
 /// Returns a wait condition that completes when a chunk is available, or when it cannot arrive.
-fn look_for_chunk(chunk_id: ChunkId) -> impl FnMut(&DataCatalogue) -> Option<Result<ChunkRef>> {
+fn chunk_condition(chunk_id: ChunkId) -> impl FnMut(&DataCatalogue) -> Option<Result<ChunkRef>> {
     move |catalogue| {
         let unwritable = catalogue.read(State::unwritable);
         catalogue.get(&chunk_id).map(Ok).or(unwritable.map(Err)).or_else(|| {
@@ -215,9 +215,9 @@ fn look_for_chunk(chunk_id: ChunkId) -> impl FnMut(&DataCatalogue) -> Option<Res
 
 /// Returns the result of a removal, once it has one. It fails if the deletion cannot be completed before a
 /// restart.
-fn look_for_end(catalogue: &DataCatalogue, chunk_id: &ChunkId) -> Option<Result<()>> {
-    let Some(failed) = catalogue.read(|state| state.stuck_in(chunk_id)) else {
-        return (!catalogue.is_left(chunk_id)).then_some(Ok(()));
+fn poll_removal(catalogue: &DataCatalogue, chunk_id: &ChunkId) -> Option<Result<()>> {
+    let Some(failed) = catalogue.read(|state| state.dir_blocking_deletion(chunk_id)) else {
+        return (!catalogue.is_present_or_pending(chunk_id)).then_some(Ok(()));
     };
     let reason = format!(
         "chunk {} is still here, and its deletion may not be durable: the data directory {} accepts no \

@@ -16,7 +16,7 @@ const BURST_DIVISOR: u64 = 50;
 #[derive(Debug)]
 pub(crate) struct Bandwidth {
     /// Locked for arithmetic only.
-    bucket: Mutex<Bucket>,
+    bucket: Mutex<TokenBucket>,
     rate_changed: Notify,
     /// Tokio's clock, because the waits end with Tokio's timers.
     started: Instant,
@@ -26,7 +26,7 @@ impl Bandwidth {
     /// `None` means no limit.
     pub(crate) fn new(bytes_per_second: Option<u64>) -> Bandwidth {
         Bandwidth {
-            bucket: Mutex::new(Bucket::new(bytes_per_second)),
+            bucket: Mutex::new(TokenBucket::new(bytes_per_second)),
             rate_changed: Notify::new(),
             started: Instant::now(),
         }
@@ -61,51 +61,51 @@ impl Bandwidth {
 }
 
 /// Tokens per byte. At this scale, a rate multiplied by nanoseconds is an exact integer.
-const UNIT: u128 = 1_000_000_000;
+const TOKENS_PER_BYTE: u128 = 1_000_000_000;
 
 /// A token bucket, as two growing counters: tokens issued, and tokens taken.
 #[derive(Debug)]
-struct Bucket {
+struct TokenBucket {
     rate: Option<u64>,
     /// The tokens issued up to the time `at`.
-    risen: u128,
+    issued: u128,
     /// The tokens that callers have taken. It exceeds `issued` while a caller waits, and is at most one burst below it.
     taken: u128,
     at: Duration,
 }
 
-impl Bucket {
-    fn new(rate: Option<u64>) -> Bucket {
-        Bucket { rate: rate.map(|rate| rate.max(1)), risen: 0, taken: 0, at: Duration::ZERO }
+impl TokenBucket {
+    fn new(rate: Option<u64>) -> TokenBucket {
+        TokenBucket { rate: rate.map(|rate| rate.max(1)), issued: 0, taken: 0, at: Duration::ZERO }
     }
 
     /// Takes tokens for `bytes`, and returns the value that `issued` must reach before the caller may continue.
     fn take(&mut self, now: Duration, bytes: u64) -> u128 {
-        self.rise(now);
-        self.taken += u128::from(bytes) * UNIT;
+        self.refill(now);
+        self.taken += u128::from(bytes) * TOKENS_PER_BYTE;
         self.taken
     }
 
     fn wait(&mut self, now: Duration, mark: u128) -> Duration {
-        self.rise(now);
+        self.refill(now);
         let Some(rate) = self.rate else { return Duration::ZERO };
-        let missing = mark.saturating_sub(self.risen);
+        let missing = mark.saturating_sub(self.issued);
         u64::try_from(missing.div_ceil(u128::from(rate))).map_or(Duration::MAX, Duration::from_nanos)
     }
 
     fn set_rate(&mut self, now: Duration, rate: Option<u64>) {
-        self.rise(now);
+        self.refill(now);
         self.rate = rate.map(|rate| rate.max(1));
     }
 
-    fn rise(&mut self, now: Duration) {
+    fn refill(&mut self, now: Duration) {
         let elapsed = now.saturating_sub(self.at);
         self.at = self.at.max(now);
-        self.risen = match self.rate {
+        self.issued = match self.rate {
             Some(rate) => {
-                let burst = u128::from(rate / BURST_DIVISOR) * UNIT;
+                let burst = u128::from(rate / BURST_DIVISOR) * TOKENS_PER_BYTE;
                 let grown = elapsed.as_nanos().saturating_mul(u128::from(rate));
-                self.risen.saturating_add(grown).min(self.taken.saturating_add(burst))
+                self.issued.saturating_add(grown).min(self.taken.saturating_add(burst))
             }
             None => self.taken,
         };
@@ -202,7 +202,7 @@ mod tests {
             rate in 1_024u64..1 << 40,
             steps in proptest::collection::vec((0u64..2_000_000_000, 0u64..1 << 30), 1..50),
         ) {
-            let mut bucket = Bucket::new(Some(rate));
+            let mut bucket = TokenBucket::new(Some(rate));
             let mut now = Duration::ZERO;
             let mut bytes = 0u128;
             for (pause_ns, piece) in steps {
@@ -211,7 +211,7 @@ mod tests {
                 now += bucket.wait(now, ticket);
                 prop_assert!(bucket.wait(now, ticket).is_zero(), "it may pass when it was told");
                 bytes += u128::from(piece);
-                let allowed = now.as_nanos() * u128::from(rate) / UNIT + u128::from(rate / BURST_DIVISOR);
+                let allowed = now.as_nanos() * u128::from(rate) / TOKENS_PER_BYTE + u128::from(rate / BURST_DIVISOR);
                 prop_assert!(bytes <= allowed, "{bytes} bytes passed, {allowed} allowed");
             }
         }

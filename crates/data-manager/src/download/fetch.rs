@@ -14,18 +14,18 @@ use crate::data_source::{
     Body, DataSource, FetchRequest, FetchResponse, SourceError, SourceErrorKind, redacted,
 };
 use crate::digest::SEGMENT_BYTES;
-use crate::download::job::{Active, Doing, Job, StagedFile};
+use crate::download::job::{ActivityGuard, Job, RequestPhase, StagedFile};
 use crate::download::range_writer::RangeWriter;
-use crate::download::scheduler::{Patience, RequestPermit, source_of};
-use crate::download::throughput::{CRAWL_BYTES, CRAWL_TIME, Pace};
+use crate::download::scheduler::{RequestPermit, Timeouts, source_of};
+use crate::download::throughput::{CRAWL_BYTES, CRAWL_TIME, Speed};
 use crate::download_error::{DownloadError, DownloadErrorKind, Result};
 use crate::sync::lock;
 
 /// The chunk's attempt fails after this many consecutive requests of one run that made no progress.
-const FRUITLESS_MAX: u32 = 4;
+const NO_PROGRESS_MAX: u32 = 4;
 
 /// The base delay before a run retries a request that made no progress. It doubles each time.
-const PAUSE: Duration = Duration::from_millis(25);
+const RETRY_DELAY: Duration = Duration::from_millis(25);
 
 /// A body that stalls for this long gets a hedged request.
 const STALL_HEDGE: Duration = Duration::from_secs(1);
@@ -37,11 +37,11 @@ const STALL_MAX: Duration = Duration::from_secs(10);
 pub(crate) async fn fetch_run(job: &Job, file: &StagedFile, claim: Range<u64>) -> Result<()> {
     let start = claim.start;
     let mut writer = RangeWriter::new(job, file, claim);
-    let mut fruitless = 0;
+    let mut no_progress = 0;
     let result = loop {
         let before = writer.reached();
         let outpaced = writer.throughput.outpaced;
-        let error = match attempt(&mut writer, fruitless).await {
+        let error = match request_rest(&mut writer, no_progress).await {
             Ok(()) if writer.is_full() => break Ok(()),
             // The server has sent less than requested. The rest is requested next.
             Ok(()) => continue,
@@ -51,32 +51,33 @@ pub(crate) async fn fetch_run(job: &Job, file: &StagedFile, claim: Range<u64>) -
         let is_changed = error.kind == DownloadErrorKind::Source(SourceErrorKind::Changed);
         // A mirror may have the object, so it is tried without a delay. Each URL is ruled out only once, so this
         // terminates.
-        let has_mirror = error.is_refusal() && writer.is_resumable && !job.places_left(&file.spec).is_empty();
-        let is_outpaced = writer.throughput.outpaced > outpaced && !job.ending.is_cancelled();
-        if (is_changed && writer.ask_whole()) || has_mirror || is_outpaced {
+        let has_mirror =
+            error.is_permanent() && writer.is_resumable && !job.usable_urls(&file.spec).is_empty();
+        let is_outpaced = writer.throughput.outpaced > outpaced && !job.failing.is_cancelled();
+        if (is_changed && writer.retry_without_range()) || has_mirror || is_outpaced {
             continue;
         }
 
-        if !can_try_again(&writer, &error) {
+        if !can_retry(&writer, &error) {
             break Err(error);
         }
-        fruitless = match error.kind {
+        no_progress = match error.kind {
             // A timeout has already taken long, so it counts twice.
-            DownloadErrorKind::TooSlow => fruitless + 2,
+            DownloadErrorKind::TooSlow => no_progress + 2,
             _ if writer.reached() > before => 0,
-            _ => fruitless + 1,
+            _ => no_progress + 1,
         };
-        if fruitless >= FRUITLESS_MAX {
+        if no_progress >= NO_PROGRESS_MAX {
             break Err(error);
         }
 
-        if fruitless > 0 {
+        if no_progress > 0 {
             // Another chunk can use this chunk's slot during the wait.
-            let _pausing = job.begin(Doing::Pausing);
+            let _pausing = job.begin(RequestPhase::Pausing);
             tokio::select! {
                 biased;
-                () = job.ending.cancelled() => break Err(error),
-                () = sleep(PAUSE * (1 << fruitless)) => {}
+                () = job.failing.cancelled() => break Err(error),
+                () = sleep(RETRY_DELAY * (1 << no_progress)) => {}
             }
         }
     };
@@ -86,43 +87,44 @@ pub(crate) async fn fetch_run(job: &Job, file: &StagedFile, claim: Range<u64>) -
 
 /// Returns whether the run itself tries again. If not, the attempt of the whole chunk ends, and the chunk is
 /// retried later.
-fn can_try_again(writer: &RangeWriter<'_>, error: &DownloadError) -> bool {
-    let is_passing = match error.kind {
+fn can_retry(writer: &RangeWriter<'_>, error: &DownloadError) -> bool {
+    let is_transient = match error.kind {
         DownloadErrorKind::Source(SourceErrorKind::Transient | SourceErrorKind::Internal) => true,
         // A stalled source is retried immediately only if a partial segment would be lost. Otherwise other requests go
         // first.
         DownloadErrorKind::TooSlow => writer.has_unfinished(),
         _ => false,
     };
-    is_passing && error.retry_after.is_none() && writer.is_resumable && !writer.job.ending.is_cancelled()
+    is_transient && error.retry_after.is_none() && writer.is_resumable && !writer.job.failing.is_cancelled()
 }
 
 /// Sends one request for the rest of the run. `Ok` means that the response is complete, though it may be shorter than
 /// the requested range.
-async fn attempt(writer: &mut RangeWriter<'_>, fruitless: u32) -> Result<()> {
+async fn request_rest(writer: &mut RangeWriter<'_>, no_progress: u32) -> Result<()> {
     let job = writer.job;
     let file = writer.file;
-    let url = job.url(&file.spec, job.order.attempts + fruitless + writer.throughput.outpaced);
+    let url = job.url(&file.spec, job.order.attempts + no_progress + writer.throughput.outpaced);
     let source = source_of(&url);
     let permit = tokio::select! {
         biased;
-        () = job.ending.cancelled() => return Err(DownloadError::cancelled()),
-        permit = enter(job, &source, writer.rest_bytes()) => permit?,
+        () = job.failing.cancelled() => return Err(DownloadError::cancelled()),
+        permit = acquire_permit(job, &source, writer.rest_bytes()) => permit?,
     };
 
-    writer.settle(&source);
+    writer.trim_claim(&source);
     let request = file.request(url.clone(), writer.next_range()?);
-    let patience = job.shared.scheduler.patience(&source, job.order.attempts + fruitless);
+    let timeouts = job.shared.scheduler.timeouts(&source, job.order.attempts + no_progress);
 
-    let mut asked = Asked { job, url, permit, active: job.begin(Doing::Moving), patience };
-    let result = match asked.answer(file, request).await {
-        Ok(response) => asked.receive(writer, response).await,
+    let mut open_request =
+        OpenRequest { job, url, permit, active: job.begin(RequestPhase::Receiving), timeouts };
+    let result = match open_request.await_response(file, request).await {
+        Ok(response) => open_request.receive(writer, response).await,
         Err(error) => Err(error),
     };
     if let Err(error) = &result {
-        asked.failed(error);
-        if error.is_refusal() {
-            lock(&job.lost).insert(asked.url);
+        open_request.failed(error);
+        if error.is_permanent() {
+            lock(&job.ruled_out).insert(open_request.url);
         }
     }
     result
@@ -132,18 +134,18 @@ async fn attempt(writer: &mut RangeWriter<'_>, fruitless: u32) -> Result<()> {
 ///
 /// If all requests of a chunk are stalled, the chunk sends no more until one of them receives bytes or ends, because
 /// further ones would probably stall too. If most requests to a source are stalled, the chunk begins with a single one.
-async fn enter(job: &Job, source: &str, bytes: u64) -> Result<RequestPermit> {
+async fn acquire_permit(job: &Job, source: &str, bytes: u64) -> Result<RequestPermit> {
     let is_retry = job.order.attempts > 0;
     // A chunk that has failed before may wait long. Another chunk can use its slot in the meantime.
-    let _pausing = is_retry.then(|| job.begin(Doing::Pausing));
+    let _pausing = is_retry.then(|| job.begin(RequestPhase::Pausing));
     loop {
-        let moved = job.moved.notified();
-        if job.is_held(source) {
-            moved.await;
+        let unstalled = job.unstalled.notified();
+        if job.must_hold_back(source) {
+            unstalled.await;
             continue;
         }
-        let permit = job.shared.scheduler.enter(job.turn(), source, bytes, is_retry).await?;
-        if !job.is_held(source) {
+        let permit = job.shared.scheduler.acquire(job.queue_key(), source, bytes, is_retry).await?;
+        if !job.must_hold_back(source) {
             return Ok(permit);
         }
     }
@@ -176,32 +178,32 @@ async fn fetch(
 }
 
 /// An open request, with its permit.
-struct Asked<'a> {
+struct OpenRequest<'a> {
     job: &'a Job,
     url: Url,
     permit: RequestPermit,
-    active: Active<'a>,
-    patience: Patience,
+    active: ActivityGuard<'a>,
+    timeouts: Timeouts,
 }
 
-impl Asked<'_> {
+impl OpenRequest<'_> {
     /// Sends a request and waits for the response. If the response is overdue, sends a hedged request, and uses
     /// whichever responds first.
-    async fn answer(&mut self, file: &StagedFile, request: FetchRequest) -> Result<FetchResponse> {
+    async fn await_response(&mut self, file: &StagedFile, request: FetchRequest) -> Result<FetchResponse> {
         let job = self.job;
-        let patience = self.patience;
+        let timeouts = self.timeouts;
         let started = job.shared.clock.monotonic();
         let source = job.shared.sources.get(&request.url)?;
 
         let mut first = pin!(fetch(&*source, file, request.clone()));
-        let answer = if let Ok(answer) = timeout(patience.overdue, &mut first).await {
-            answer
+        let result = if let Ok(result) = timeout(timeouts.overdue, &mut first).await {
+            result
         } else {
-            self.silent();
+            self.mark_overdue();
 
             let hedge = async {
                 // If there is no capacity for a hedged request now, there may be later.
-                let mut wait = STALL_HEDGE.min(patience.first_byte / 4);
+                let mut wait = STALL_HEDGE.min(timeouts.first_byte / 4);
                 loop {
                     sleep(wait).await;
                     if let Some(hedged) = send_hedge(job, file, &request).await {
@@ -212,31 +214,32 @@ impl Asked<'_> {
             };
 
             let too_slow = |why: &str| {
-                let silent_for = job.shared.clock.monotonic().saturating_sub(started).as_secs_f64();
-                let message = format!("{}: no response for {silent_for:.1} s, {why}", redacted(&request.url));
+                let stalled_for = job.shared.clock.monotonic().saturating_sub(started).as_secs_f64();
+                let message =
+                    format!("{}: no response for {stalled_for:.1} s, {why}", redacted(&request.url));
                 DownloadError::new(DownloadErrorKind::TooSlow, message)
             };
 
             tokio::select! {
                 biased;
-                answer = first => answer,
+                result = first => result,
                 hedged = hedge => {
                     self.failed(&too_slow("and another request was faster"));
                     return Ok(self.continue_with(hedged));
                 }
-                () = self.gives_way(patience.give_way) => {
+                () = self.wait_preempted(timeouts.preempt_after) => {
                     return Err(too_slow("and other requests were waiting"));
                 }
-                () = sleep(patience.first_byte.saturating_sub(patience.overdue)) => {
+                () = sleep(timeouts.first_byte.saturating_sub(timeouts.overdue)) => {
                     return Err(too_slow("which is longer than it usually takes"));
                 }
             }
         };
 
         self.active.set_overdue(false);
-        let response = answer?;
-        self.permit.answered();
-        job.answered();
+        let response = result?;
+        self.permit.on_response();
+        job.on_response();
         Ok(response)
     }
 
@@ -256,7 +259,7 @@ impl Asked<'_> {
                 self.permit.delivered(bytes, waited);
                 return writer.flush();
             }
-            if self.job.ending.is_cancelled() {
+            if self.job.failing.is_cancelled() {
                 // The attempt has failed because of another run. Only the segment that has begun is
                 // completed, because its bytes would be lost.
                 let stop = *last_stop.get_or_insert(writer.reached().next_multiple_of(SEGMENT_BYTES));
@@ -278,12 +281,12 @@ impl Asked<'_> {
     async fn next_piece(&mut self, writer: &mut RangeWriter<'_>, body: &mut Body) -> Result<Option<Bytes>> {
         let shared = &self.job.shared;
         let started = shared.clock.monotonic();
-        let next = if let Ok(next) = timeout(self.patience.overdue, body.next()).await {
+        let next = if let Ok(next) = timeout(self.timeouts.overdue, body.next()).await {
             next.transpose()?
         } else {
-            self.silent();
+            self.mark_overdue();
             let next = self.after_stall(writer, body).await;
-            self.permit.moves();
+            self.permit.on_progress();
             self.active.set_overdue(false);
             next?
         };
@@ -291,15 +294,17 @@ impl Asked<'_> {
         let waited = shared.clock.monotonic().saturating_sub(started);
         let bytes = next.as_ref().map_or(0, |bytes| bytes.len() as u64);
         let source = &self.permit.source;
-        let others = shared.scheduler.rate_of_others(source).filter(|_| writer.is_resumable);
-        let pace = writer.throughput.on_piece(bytes, waited, others);
-        let is_hopeless = !writer.is_resumable
-            && writer.throughput.is_hopeless(self.job.order.attempts, shared.scheduler.rate_before(source));
+        let others = shared.scheduler.expected_rate(source).filter(|_| writer.is_resumable);
+        let speed = writer.throughput.on_piece(bytes, waited, others);
+        let should_restart = !writer.is_resumable
+            && writer
+                .throughput
+                .should_restart(self.job.order.attempts, shared.scheduler.median_rate(source));
 
-        let why = match pace {
-            Pace::Crawling => format!("fewer than {CRAWL_BYTES} bytes in {CRAWL_TIME:?}"),
-            Pace::Sound if !is_hopeless => return Ok(next),
-            Pace::Sound | Pace::Outpaced => "it is much slower than other requests".to_string(),
+        let why = match speed {
+            Speed::Crawling => format!("fewer than {CRAWL_BYTES} bytes in {CRAWL_TIME:?}"),
+            Speed::Normal if !should_restart => return Ok(next),
+            Speed::Normal | Speed::Outpaced => "it is much slower than other requests".to_string(),
         };
         Err(writer.file.error(DownloadErrorKind::TooSlow, why))
     }
@@ -312,12 +317,12 @@ impl Asked<'_> {
 
         let scheduler = &self.job.shared.scheduler;
         let source = self.permit.source.clone();
-        let silence_max = writer.throughput.silence_max().filter(|_| writer.is_resumable);
-        let mut wait = silence_max.unwrap_or_default().saturating_sub(self.patience.overdue);
+        let stall_max = writer.throughput.stall_max().filter(|_| writer.is_resumable);
+        let mut wait = stall_max.unwrap_or_default().saturating_sub(self.timeouts.overdue);
         let outpaced = async {
             loop {
                 sleep(wait).await;
-                if scheduler.rate_of_others(&source).is_some() {
+                if scheduler.expected_rate(&source).is_some() {
                     return;
                 }
                 wait = STALL_HEDGE;
@@ -327,17 +332,17 @@ impl Asked<'_> {
         let url = self.url.clone();
         let hedge = async {
             sleep(STALL_HEDGE).await;
-            fresh_body(writer, url).await
+            hedge_body(writer, url).await
         };
 
         let (bytes, hedged) = tokio::select! {
             biased;
             piece = body.next() => return Ok(piece.transpose()?),
             Some(fresh) = hedge => fresh,
-            () = self.gives_way(STALL_HEDGE) => {
+            () = self.wait_preempted(STALL_HEDGE) => {
                 return too_slow("its body stalled, and other requests were waiting".to_string());
             }
-            () = outpaced, if silence_max.is_some() => return Ok(Some(Bytes::new())),
+            () = outpaced, if stall_max.is_some() => return Ok(Some(Bytes::new())),
             () = sleep(STALL_MAX) => return too_slow(format!("no data received for {STALL_MAX:?}")),
         };
         *body = self.continue_with(hedged).body;
@@ -345,25 +350,25 @@ impl Asked<'_> {
     }
 
     /// Replaces this request with the hedged one.
-    fn continue_with(&mut self, hedged: HedgeAnswer) -> FetchResponse {
+    fn continue_with(&mut self, hedged: HedgeResponse) -> FetchResponse {
         self.permit = hedged.permit;
-        self.permit.takes_over();
+        self.permit.on_hedge_won();
         self.active.set_overdue(false);
-        self.job.answered();
+        self.job.on_response();
         self.url = hedged.url;
         hedged.response
     }
 
     /// Marks the request as overdue, so that others may start.
-    fn silent(&mut self) {
+    fn mark_overdue(&mut self) {
         self.permit.overdue();
         self.active.set_overdue(true);
     }
 
     /// Waits at least `after`, and then until the scheduler preempts this request in favour of others.
-    async fn gives_way(&mut self, after: Duration) {
+    async fn wait_preempted(&mut self, after: Duration) {
         sleep(after).await;
-        self.permit.give_way().await;
+        self.permit.wait_preempted().await;
     }
 
     fn failed(&mut self, error: &DownloadError) {
@@ -372,7 +377,7 @@ impl Asked<'_> {
 }
 
 /// A hedged request that has received a response.
-struct HedgeAnswer {
+struct HedgeResponse {
     url: Url,
     permit: RequestPermit,
     response: FetchResponse,
@@ -380,37 +385,37 @@ struct HedgeAnswer {
 
 /// Sends a hedge for a stalled request, if the scheduler has spare capacity. Prefers another source that has the
 /// object.
-async fn send_hedge(job: &Job, file: &StagedFile, silent: &FetchRequest) -> Option<HedgeAnswer> {
-    let url = job.hedge_url(&file.spec, &silent.url);
+async fn send_hedge(job: &Job, file: &StagedFile, stalled: &FetchRequest) -> Option<HedgeResponse> {
+    let url = job.hedge_url(&file.spec, &stalled.url);
     let source = job.shared.sources.get(&url).ok()?;
 
-    let bytes = match (&silent.range, file.total()) {
+    let bytes = match (&stalled.range, file.total()) {
         (Some(range), Some(total)) => total.min(range.end).saturating_sub(range.start),
         (None, Some(total)) => total,
         // The size is unknown, and the requested range is longer than most objects.
         (_, None) => SEGMENT_BYTES,
     };
     let name = source_of(&url);
-    let mut permit = job.shared.scheduler.try_enter(&name, bytes, name == source_of(&silent.url))?;
+    let mut permit = job.shared.scheduler.try_acquire_hedge(&name, bytes, name == source_of(&stalled.url))?;
 
     // A hedge does not count against the concurrency limit.
     permit.overdue();
 
-    let request = FetchRequest { url: url.clone(), ..silent.clone() };
-    let answer = tokio::select! {
+    let request = FetchRequest { url: url.clone(), ..stalled.clone() };
+    let result = tokio::select! {
         biased;
-        answer = fetch(&*source, file, request) => answer,
-        () = permit.give_way() => return None,
+        result = fetch(&*source, file, request) => result,
+        () = permit.wait_preempted() => return None,
     };
     let failed = |error: &DownloadError| permit.failed(error, job.order.attempts == 0, random(job));
-    let response = answer.map_err(DownloadError::from).inspect_err(failed).ok()?;
-    permit.answered();
-    Some(HedgeAnswer { url, permit, response })
+    let response = result.map_err(DownloadError::from).inspect_err(failed).ok()?;
+    permit.on_response();
+    Some(HedgeResponse { url, permit, response })
 }
 
 /// Sends a hedge for the rest of a stalled body, and returns its first piece. Returns `None` if no response with the
 /// same offset, length and version arrives.
-async fn fresh_body(writer: &RangeWriter<'_>, stalled: Url) -> Option<(Bytes, HedgeAnswer)> {
+async fn hedge_body(writer: &RangeWriter<'_>, stalled: Url) -> Option<(Bytes, HedgeResponse)> {
     let rest = writer.rest().filter(|_| writer.is_resumable)?;
     let file = writer.file;
     let request = file.request(stalled, Some(rest.clone()));

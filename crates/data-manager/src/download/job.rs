@@ -9,32 +9,32 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use url::Url;
 
-use crate::cancel::Cancel;
-use crate::catalogue::{Order, Turn, UNKNOWN_BYTES};
+use crate::cancel::CancelToken;
+use crate::catalogue::{DownloadOrder, QueueKey, UNKNOWN_BYTES};
 use crate::data_source::{FetchRequest, redacted};
 use crate::download::plan::FilePlan;
 use crate::download::scheduler::source_of;
-use crate::download::shared::Shared;
+use crate::download::shared::SharedContext;
 use crate::download::staging::Staging;
 use crate::download_error::{DownloadError, DownloadErrorKind, Result};
 use crate::file_spec::FileSpec;
 use crate::sync::lock;
 
 /// Each earlier failure of a chunk moves its requests back in the scheduler's queue by this much.
-const RETRY_AFTER: Duration = Duration::from_mins(1);
+const RETRY_PENALTY: Duration = Duration::from_mins(1);
 const RETRIES_MAX: u32 = 10;
 
 /// One download.
 #[derive(Debug)]
 pub(crate) struct Job {
-    pub(crate) shared: Arc<Shared>,
-    pub(crate) order: Order,
+    pub(crate) shared: Arc<SharedContext>,
+    pub(crate) order: DownloadOrder,
     pub(crate) staging: Staging,
     pub(crate) file_bytes_max: u64,
     /// Set when the attempt has failed. Open requests stop after their current segment, and no others start.
-    pub(crate) ending: Cancel,
+    pub(crate) failing: CancelToken,
     /// Notified when a run was shortened, so that another one can be claimed.
-    pub(crate) more: Notify,
+    pub(crate) claim_freed: Notify,
     /// When the attempt began. All its requests are queued as of this time, so that the rest of a chunk does
     /// not fall behind other chunks.
     began: Duration,
@@ -42,34 +42,34 @@ pub(crate) struct Job {
     pub(crate) files: Vec<Arc<StagedFile>>,
     /// URLs that lack the object, or deny access to it. This attempt uses other URLs as long as there are any. Locked
     /// for work in memory only.
-    pub(crate) lost: Mutex<HashSet<Url>>,
+    pub(crate) ruled_out: Mutex<HashSet<Url>>,
     /// The number of requests in each phase. Locked to update the counts, and to report to the catalogue whether the
     /// chunk is idle.
     activity: Mutex<Activity>,
     /// Notified when the chunk's requests are no longer all stalled.
-    pub(crate) moved: Notify,
+    pub(crate) unstalled: Notify,
 }
 
 #[derive(Debug, Default)]
 struct Activity {
-    moving: u32,
+    receiving: u32,
     overdue: u32,
     pausing: u32,
     /// Whether a source has responded to any request of this attempt.
-    is_answered: bool,
+    has_response: bool,
 }
 
 /// Counts a request in its current phase, until the guard is dropped.
 #[derive(Debug)]
-pub(crate) struct Active<'a> {
+pub(crate) struct ActivityGuard<'a> {
     job: &'a Job,
-    doing: Doing,
+    phase: RequestPhase,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Doing {
+pub(crate) enum RequestPhase {
     /// The request is open, and receives bytes or is expected to soon.
-    Moving,
+    Receiving,
     /// The request is open, but has stalled: it has waited unusually long for bytes.
     Overdue,
     /// The request waits to be retried.
@@ -77,7 +77,12 @@ pub(crate) enum Doing {
 }
 
 impl Job {
-    pub(crate) fn new(shared: Arc<Shared>, order: Order, staging: Staging, plans: Vec<FilePlan>) -> Job {
+    pub(crate) fn new(
+        shared: Arc<SharedContext>,
+        order: DownloadOrder,
+        staging: Staging,
+        plans: Vec<FilePlan>,
+    ) -> Job {
         let specs = order.wanted.chunk.files.iter().cloned().enumerate();
         let file = |((number, spec), plan)| Arc::new(StagedFile { number, spec, plan: Mutex::new(plan) });
         Job {
@@ -87,32 +92,32 @@ impl Job {
             shared,
             order,
             staging,
-            ending: Cancel::default(),
-            more: Notify::new(),
-            lost: Mutex::default(),
+            failing: CancelToken::default(),
+            claim_freed: Notify::new(),
+            ruled_out: Mutex::default(),
             activity: Mutex::default(),
-            moved: Notify::new(),
+            unstalled: Notify::new(),
         }
     }
 
     /// Returns the chunk's position among those that wait for a permit. Earlier failures move it back.
-    pub(crate) fn turn(&self) -> Turn {
-        let Order { wanted, attempts, progress, .. } = &self.order;
+    pub(crate) fn queue_key(&self) -> QueueKey {
+        let DownloadOrder { wanted, attempts, progress, .. } = &self.order;
         let total = progress.total_bytes().unwrap_or(UNKNOWN_BYTES);
         let remaining = total.saturating_sub(progress.done_bytes());
-        let began = self.began.saturating_add(RETRY_AFTER * RETRIES_MAX.min(*attempts));
-        Turn::new(wanted.priority, began, remaining, wanted.chunk.id)
+        let began = self.began.saturating_add(RETRY_PENALTY * RETRIES_MAX.min(*attempts));
+        QueueKey::new(wanted.priority, began, remaining, wanted.chunk.id)
     }
 
     /// Updates the progress that users see.
-    pub(crate) fn show_progress(&self) {
+    pub(crate) fn update_progress(&self) {
         let done = self.files.iter().map(|file| file.plan(|plan| plan.done_bytes())).sum();
         let total = self.files.iter().map(|file| file.total()).sum();
         self.order.progress.set(done, total);
     }
 
     /// Reserves space for all files whose length is known, before any of it is used.
-    pub(crate) fn make_room(&self) -> Result<()> {
+    pub(crate) fn reserve_space(&self) -> Result<()> {
         let bytes = self.files.iter().filter_map(|file| file.total()).fold(0, u64::saturating_add);
         let catalogue = &self.shared.catalogue;
         let id = self.order.wanted.chunk.id;
@@ -121,13 +126,13 @@ impl Job {
     }
 
     /// Checks that the disk has space for this many more bytes, for a body of unknown length.
-    pub(crate) fn expect_room(&self, bytes: u64) -> Result<()> {
+    pub(crate) fn ensure_space(&self, bytes: u64) -> Result<()> {
         let catalogue = &self.shared.catalogue;
         let allocated_before = catalogue.read(|state| state.disks.allocated_total(self.order.dir));
         let measured = self.staging.disk.space()?.free;
         let there = catalogue.change(|state, effects| {
             let free_bytes = state.disks.corrected_free(self.order.dir, measured, allocated_before);
-            state.disks.expect_room(self.order.task, free_bytes, bytes, effects)
+            state.disks.ensure_space(self.order.task, free_bytes, bytes, effects)
         });
         there.map_err(|reason| DownloadError::new(DownloadErrorKind::NoRoom, reason))
     }
@@ -135,58 +140,58 @@ impl Job {
     /// Returns the URL for an attempt.
     pub(crate) fn url(&self, file: &FileSpec, attempt: u32) -> Url {
         let urls = self.urls(file);
-        let turn = attempt as usize % urls.len().max(1);
-        urls.into_iter().nth(turn).unwrap_or_else(|| file.url.clone())
+        let position = attempt as usize % urls.len().max(1);
+        urls.into_iter().nth(position).unwrap_or_else(|| file.url.clone())
     }
 
     /// Returns the URL for the hedge of a stalled request: at another source if there is one, otherwise the same URL.
-    pub(crate) fn hedge_url(&self, file: &FileSpec, silent: &Url) -> Url {
-        let source = source_of(silent);
+    pub(crate) fn hedge_url(&self, file: &FileSpec, stalled: &Url) -> Url {
+        let source = source_of(stalled);
         let mut urls = self.urls(file).into_iter();
-        urls.find(|url| source_of(url) != source).unwrap_or_else(|| silent.clone())
+        urls.find(|url| source_of(url) != source).unwrap_or_else(|| stalled.clone())
     }
 
     /// Returns the URLs of a file that this attempt has not ruled out.
-    pub(crate) fn places_left(&self, file: &FileSpec) -> Vec<Url> {
-        let lost = lock(&self.lost);
-        self.shared.places(file).into_iter().filter(|place| !lost.contains(place)).collect()
+    pub(crate) fn usable_urls(&self, file: &FileSpec) -> Vec<Url> {
+        let ruled_out = lock(&self.ruled_out);
+        self.shared.urls_of(file).into_iter().filter(|url| !ruled_out.contains(url)).collect()
     }
 
     /// Returns the URLs to use for a file, the best first. URLs that were ruled out are returned only if there are no
     /// others, and likewise the URLs of sources that the scheduler avoids.
     fn urls(&self, file: &FileSpec) -> Vec<Url> {
-        let left = self.places_left(file);
-        self.shared.sought(if left.is_empty() { self.shared.places(file) } else { left })
+        let left = self.usable_urls(file);
+        self.shared.without_avoided(if left.is_empty() { self.shared.urls_of(file) } else { left })
     }
 
     /// Counts a request until the returned value is dropped.
-    pub(crate) fn begin(&self, doing: Doing) -> Active<'_> {
-        self.count(|activity| *activity.of(doing) += 1);
-        Active { job: self, doing }
+    pub(crate) fn begin(&self, phase: RequestPhase) -> ActivityGuard<'_> {
+        self.count(|activity| *activity.of(phase) += 1);
+        ActivityGuard { job: self, phase }
     }
 
     /// Records that a source has responded.
-    pub(crate) fn answered(&self) {
-        self.count(|activity| activity.is_answered = true);
+    pub(crate) fn on_response(&self) {
+        self.count(|activity| activity.has_response = true);
     }
 
     /// Returns whether the chunk must hold back further requests until an open one gets a response or ends. This is the
     /// case if all its requests are stalled, or if most requests to the source are stalled and the chunk has had no
     /// response yet.
-    pub(crate) fn is_held(&self, source: &str) -> bool {
+    pub(crate) fn must_hold_back(&self, source: &str) -> bool {
         let activity = lock(&self.activity);
-        let has_one_out = !activity.is_answered && activity.moving + activity.overdue > 0;
-        let is_silent = activity.is_silent();
+        let awaits_first_response = !activity.has_response && activity.receiving + activity.overdue > 0;
+        let is_stalled = activity.is_stalled();
         drop(activity);
-        is_silent || (has_one_out && self.shared.scheduler.is_mostly_silent(source))
+        is_stalled || (awaits_first_response && self.shared.scheduler.is_mostly_stalled(source))
     }
 
     fn count(&self, change: impl FnOnce(&mut Activity)) {
         let mut activity = lock(&self.activity);
         let was_idle = activity.is_idle();
         change(&mut activity);
-        if !activity.is_silent() {
-            self.moved.notify_waiters();
+        if !activity.is_stalled() {
+            self.unstalled.notify_waiters();
         }
         let is_idle = activity.is_idle();
         if is_idle != was_idle {
@@ -201,41 +206,41 @@ impl Job {
 impl Activity {
     /// Returns whether the chunk waits for its sources and receives no bytes.
     fn is_idle(&self) -> bool {
-        self.moving == 0 && self.overdue + self.pausing > 0
+        self.receiving == 0 && self.overdue + self.pausing > 0
     }
 
     /// Returns whether the chunk has open requests, and none of them receives bytes.
-    fn is_silent(&self) -> bool {
-        self.moving == 0 && self.overdue > 0
+    fn is_stalled(&self) -> bool {
+        self.receiving == 0 && self.overdue > 0
     }
 
-    fn of(&mut self, doing: Doing) -> &mut u32 {
-        match doing {
-            Doing::Moving => &mut self.moving,
-            Doing::Overdue => &mut self.overdue,
-            Doing::Pausing => &mut self.pausing,
+    fn of(&mut self, phase: RequestPhase) -> &mut u32 {
+        match phase {
+            RequestPhase::Receiving => &mut self.receiving,
+            RequestPhase::Overdue => &mut self.overdue,
+            RequestPhase::Pausing => &mut self.pausing,
         }
     }
 }
 
-impl Active<'_> {
+impl ActivityGuard<'_> {
     /// Records whether the request waits unusually long for bytes.
     pub(crate) fn set_overdue(&mut self, is_overdue: bool) {
-        let doing = if is_overdue { Doing::Overdue } else { Doing::Moving };
-        let before = std::mem::replace(&mut self.doing, doing);
-        if before != doing {
+        let phase = if is_overdue { RequestPhase::Overdue } else { RequestPhase::Receiving };
+        let before = std::mem::replace(&mut self.phase, phase);
+        if before != phase {
             self.job.count(|activity| {
                 *activity.of(before) -= 1;
-                *activity.of(doing) += 1;
+                *activity.of(phase) += 1;
             });
         }
     }
 }
 
-impl Drop for Active<'_> {
+impl Drop for ActivityGuard<'_> {
     fn drop(&mut self) {
-        let doing = self.doing;
-        self.job.count(|activity| *activity.of(doing) -= 1);
+        let phase = self.phase;
+        self.job.count(|activity| *activity.of(phase) -= 1);
     }
 }
 

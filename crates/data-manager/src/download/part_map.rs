@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::data_chunk::{BlockRange, DatasetId, hex_id, parse_hex_id};
 use crate::data_source::redacted;
-use crate::digest::{Sum, parse_hex_digest, segment_count, segment_len};
+use crate::digest::{Checksum, parse_hex_digest, segment_count, segment_len};
 use crate::file_name::FILES_MAX;
 use crate::file_spec::{CheckedChunk, FileSpec};
 use crate::on_disk::layout;
@@ -32,7 +32,7 @@ pub(crate) struct PartMap {
 
 /// The metadata of a partially downloaded chunk.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Begun {
+pub(crate) struct PartialChunk {
     pub(crate) dataset_id: DatasetId,
     pub(crate) block_range: BlockRange,
     /// The chunk's size, if the length of every file is known.
@@ -46,7 +46,7 @@ pub(crate) enum PartRecord<'a> {
     /// the earlier segments.
     Object { file: usize, total: u64, validator: Option<&'a str> },
     /// A segment that was completely written.
-    Segment { file: usize, segment: u64, len: u64, sum: Sum },
+    Segment { file: usize, segment: u64, len: u64, sum: Checksum },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -55,7 +55,7 @@ struct FileParts {
     validator: Option<String>,
     /// Sparse, so that a corrupt or malicious length cannot use up the memory. Each number is lower than the number of
     /// segments in `total`.
-    segments: BTreeMap<u64, Sum>,
+    segments: BTreeMap<u64, Checksum>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,10 +126,10 @@ impl PartMap {
     /// Parses a file up to its first incomplete or corrupt line. If the header is corrupt, the result is empty.
     pub(crate) fn decode(bytes: &[u8]) -> PartMap {
         let mut lines = bytes.split_inclusive(|byte| *byte == b'\n').take(LINES_MAX);
-        let header = lines.next().and_then(|whole| {
-            let header: Header = serde_json::from_slice(checked_text(whole)?).ok()?;
+        let header = lines.next().and_then(|raw_line| {
+            let header: Header = serde_json::from_slice(checked_text(raw_line)?).ok()?;
             let is_readable = header.format == FORMAT && (1..=FILES_MAX).contains(&header.files.len());
-            is_readable.then_some((header, whole.len()))
+            is_readable.then_some((header, raw_line.len()))
         });
         let Some((header, header_len)) = header else {
             return PartMap::default();
@@ -137,9 +137,9 @@ impl PartMap {
 
         let files = vec![FileParts::default(); header.files.len()];
         let mut map = PartMap { header: Some(header), files, valid_len: header_len };
-        for whole in lines {
-            let Some(text) = checked_text(whole) else { break };
-            map.valid_len += whole.len();
+        for raw_line in lines {
+            let Some(text) = checked_text(raw_line) else { break };
+            map.valid_len += raw_line.len();
             // A valid line with other fields was written by a later version, and is ignored.
             if let Ok(line) = serde_json::from_slice::<Line<'_>>(text) {
                 map.apply(&line);
@@ -156,7 +156,7 @@ impl PartMap {
 
     /// Returns whether the staged files can be resumed for this descriptor. The content must be the same, and each file
     /// must come from the same URL unless its digest is known.
-    pub(crate) fn is_of(&self, chunk: &CheckedChunk) -> bool {
+    pub(crate) fn is_resumable_for(&self, chunk: &CheckedChunk) -> bool {
         let Some(found) = &self.header else { return false };
         let mut wanted = Header::of(chunk);
         for (wanted, found) in wanted.files.iter_mut().zip(&found.files) {
@@ -179,7 +179,7 @@ impl PartMap {
 
     /// Returns the positions and checksums of a file's segments that are on disk, in order, as (index, length,
     /// checksum).
-    pub(crate) fn segments(&self, file: usize) -> impl Iterator<Item = (u64, u64, &Sum)> {
+    pub(crate) fn segments(&self, file: usize) -> impl Iterator<Item = (u64, u64, &Checksum)> {
         let parts = self.files.get(file);
         parts.into_iter().flat_map(FileParts::segments)
     }
@@ -192,18 +192,18 @@ impl PartMap {
             let total = parts.total?;
             let is_whole = u64::try_from(parts.segments.len()) == Ok(segment_count(total));
             // Without a validator or a digest, the remaining segments could come from another version.
-            let can_go_on = is_whole || parts.validator.is_some() || file.has_digest();
-            let is_there = can_go_on && len_of(&file.name) >= total;
+            let can_resume = is_whole || parts.validator.is_some() || file.has_digest();
+            let is_there = can_resume && len_of(&file.name) >= total;
             is_there.then(|| parts.segments().map(|(_, len, _)| len).sum::<u64>())
         });
         done.fold(0, u64::saturating_add)
     }
 
     /// Returns the chunk's metadata, or `None` if there is no valid header.
-    pub(crate) fn begun(&self) -> Option<Begun> {
+    pub(crate) fn partial_chunk(&self) -> Option<PartialChunk> {
         let header = self.header.as_ref()?;
         let mut totals = header.files.iter().zip(&self.files).map(|(file, parts)| parts.total.or(file.size));
-        Some(Begun {
+        Some(PartialChunk {
             dataset_id: parse_hex_id(&header.dataset_id)?,
             block_range: layout::half_open(header.first_block, header.last_block)?,
             total_bytes: totals.try_fold(0u64, |sum, total| sum.checked_add(total?)),
@@ -223,8 +223,8 @@ impl PartMap {
                 }
             }
             (None, Some(segment)) => {
-                let blake3 = || line.cv.as_deref().and_then(parse_hex_digest).map(Sum::Blake3);
-                let xxh3 = || line.xxh3.as_deref().and_then(parse_hex_digest).map(Sum::Xxh3);
+                let blake3 = || line.cv.as_deref().and_then(parse_hex_digest).map(Checksum::Blake3);
+                let xxh3 = || line.xxh3.as_deref().and_then(parse_hex_digest).map(Checksum::Xxh3);
                 let total = parts.total.unwrap_or(0);
                 if segment < segment_count(total)
                     && line.len == Some(segment_len(segment, total))
@@ -239,7 +239,7 @@ impl PartMap {
 }
 
 impl FileParts {
-    fn segments(&self) -> impl Iterator<Item = (u64, u64, &Sum)> {
+    fn segments(&self) -> impl Iterator<Item = (u64, u64, &Checksum)> {
         let total = self.total.unwrap_or(0);
         self.segments.iter().map(move |(index, sum)| (*index, segment_len(*index, total), sum))
     }
@@ -277,10 +277,10 @@ impl HeaderFile {
 }
 
 /// Returns a checksum as the BLAKE3 field and the XXH3 field of a record. One of them is `None`.
-fn by_algorithm(sum: &Sum) -> (Option<String>, Option<String>) {
+fn by_algorithm(sum: &Checksum) -> (Option<String>, Option<String>) {
     match sum {
-        Sum::Blake3(_) => (Some(sum.to_string()), None),
-        Sum::Xxh3(_) => (None, Some(sum.to_string())),
+        Checksum::Blake3(_) => (Some(sum.to_string()), None),
+        Checksum::Xxh3(_) => (None, Some(sum.to_string())),
     }
 }
 
@@ -298,11 +298,11 @@ fn line(value: &impl Serialize) -> Vec<u8> {
 }
 
 /// Returns the JSON of a line, if the line is complete and intact.
-fn checked_text(whole: &[u8]) -> Option<&[u8]> {
-    if whole.len() > LINE_BYTES_MAX {
+fn checked_text(raw_line: &[u8]) -> Option<&[u8]> {
+    if raw_line.len() > LINE_BYTES_MAX {
         return None;
     }
-    let (text, sum) = whole.split_last_chunk::<10>()?;
+    let (text, sum) = raw_line.split_last_chunk::<10>()?;
     (*sum == *format!(" {:08x}\n", crc32fast::hash(text)).as_bytes()).then_some(text)
 }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use crate::data_source::Validator;
-use crate::digest::{Algorithm, SEGMENT_BYTES, Sum, file_sum, segment_count, segment_len};
+use crate::digest::{Algorithm, Checksum, SEGMENT_BYTES, file_sum, segment_count, segment_len};
 
 /// The state of one file's download.
 #[derive(Debug, Default)]
@@ -19,16 +19,16 @@ pub(crate) struct FilePlan {
     /// The content encoding that a response had. It may explain a wrong digest.
     pub(crate) encoding: Option<String>,
     /// Segments that are written and hashed.
-    done: BTreeMap<u64, Sum>,
+    done: BTreeMap<u64, Checksum>,
     /// The claimed byte ranges, as a map from start to end. A run of unknown length ends at `u64::MAX`.
     claimed: BTreeMap<u64, u64>,
     /// The start of the claim that has not been trimmed yet. There is at most one, and no other can be made meanwhile.
-    unsettled: Option<u64>,
+    untrimmed: Option<u64>,
     /// Whether a single request must download the whole file, because the source's ranges cannot be combined. Such a
     /// request cannot be resumed.
     pub(crate) is_whole_only: bool,
     /// Whether the part map has the current length and validator.
-    is_noted: bool,
+    is_recorded: bool,
 }
 
 impl FilePlan {
@@ -38,11 +38,11 @@ impl FilePlan {
     }
 
     /// Resumes with the segments that an earlier attempt has staged.
-    pub(crate) fn resume(&mut self, total: u64, validator: Option<Validator>, done: BTreeMap<u64, Sum>) {
+    pub(crate) fn resume(&mut self, total: u64, validator: Option<Validator>, done: BTreeMap<u64, Checksum>) {
         self.total = Some(total);
         self.validator = validator;
         self.done = done;
-        self.is_noted = true;
+        self.is_recorded = true;
     }
 
     /// Returns how many bytes are written and hashed.
@@ -56,8 +56,8 @@ impl FilePlan {
     }
 
     /// Returns the file's checksum if the file is complete.
-    pub(crate) fn sum(&self, algorithm: Algorithm) -> Option<Sum> {
-        let sums: Vec<Sum> = self.done.values().copied().collect();
+    pub(crate) fn sum(&self, algorithm: Algorithm) -> Option<Checksum> {
+        let sums: Vec<Checksum> = self.done.values().copied().collect();
         file_sum(algorithm, self.total?, &sums)
     }
 
@@ -66,7 +66,7 @@ impl FilePlan {
     pub(crate) fn claim(&mut self) -> Option<Range<u64>> {
         // A single request finds out how long the object is.
         let is_for_one = self.total.is_none() || self.is_whole_only;
-        if self.unsettled.is_some() || self.is_complete() || (is_for_one && !self.claimed.is_empty()) {
+        if self.untrimmed.is_some() || self.is_complete() || (is_for_one && !self.claimed.is_empty()) {
             return None;
         }
 
@@ -92,13 +92,13 @@ impl FilePlan {
 
     fn take(&mut self, start: u64, end: u64) {
         self.claimed.insert(start, end);
-        self.unsettled = Some(start);
+        self.untrimmed = Some(start);
     }
 
     /// Trims the claim at `start` to `bytes`, rounded up to whole segments, and frees the rest for other runs. Returns
     /// the new end, or `None` if the claim was already trimmed or the file's length is unknown.
-    pub(crate) fn settle(&mut self, start: u64, bytes: u64) -> Option<u64> {
-        self.unsettled.take_if(|unsettled| *unsettled == start)?;
+    pub(crate) fn trim_claim(&mut self, start: u64, bytes: u64) -> Option<u64> {
+        self.untrimmed.take_if(|untrimmed| *untrimmed == start)?;
         self.total?;
         let end = self.claimed.get_mut(&start)?;
         if !self.is_whole_only {
@@ -119,7 +119,7 @@ impl FilePlan {
     ///
     /// # Errors
     /// Returns the difference if the object has another length or version than before.
-    pub(crate) fn learn(
+    pub(crate) fn observe(
         &mut self,
         total: Option<u64>,
         validator: Option<&Validator>,
@@ -138,9 +138,9 @@ impl FilePlan {
         let is_new_version = self.validator.is_none() && validator.is_some();
         self.total = self.total.or(total);
         self.validator = self.validator.take().or_else(|| validator.cloned());
-        let is_news = self.total.is_some() && (is_new_version || !self.is_noted);
-        self.is_noted |= is_news;
-        Ok(is_news)
+        let must_record = self.total.is_some() && (is_new_version || !self.is_recorded);
+        self.is_recorded |= must_record;
+        Ok(must_record)
     }
 
     /// Sets the end of the run that begins at `start`, because its length is known now or the run was
@@ -151,20 +151,20 @@ impl FilePlan {
         }
     }
 
-    pub(crate) fn segment_done(&mut self, index: u64, sum: Sum) {
+    pub(crate) fn segment_done(&mut self, index: u64, sum: Checksum) {
         self.done.insert(index, sum);
     }
 
     /// Ends a run. Segments that are not done can be claimed again.
     pub(crate) fn release(&mut self, start: u64) {
         self.claimed.remove(&start);
-        self.unsettled.take_if(|unsettled| *unsettled == start);
+        self.untrimmed.take_if(|untrimmed| *untrimmed == start);
     }
 
     /// Ends all runs.
     pub(crate) fn release_all(&mut self) {
         self.claimed.clear();
-        self.unsettled = None;
+        self.untrimmed = None;
     }
 
     /// Makes a single request download the whole object from now on.
@@ -174,11 +174,11 @@ impl FilePlan {
 
     /// Forgets everything except `total`, the length in the descriptor, and whether a single request must
     /// download the whole object.
-    pub(crate) fn start_over(&mut self, total: Option<u64>) {
+    pub(crate) fn restart(&mut self, total: Option<u64>) {
         self.total = total;
         self.validator = None;
         self.encoding = None;
-        self.is_noted = false;
+        self.is_recorded = false;
         self.done.clear();
         self.release_all();
     }
@@ -191,8 +191,10 @@ mod tests {
     const TOTAL: u64 = 8 * SEGMENT_BYTES;
 
     fn drain(plan: &mut FilePlan) -> Vec<Range<u64>> {
-        std::iter::from_fn(|| plan.claim().inspect(|run| assert!(plan.settle(run.start, TOTAL).is_some())))
-            .collect()
+        std::iter::from_fn(|| {
+            plan.claim().inspect(|run| assert!(plan.trim_claim(run.start, TOTAL).is_some()))
+        })
+        .collect()
     }
 
     #[test]
@@ -200,10 +202,10 @@ mod tests {
         let mut plan = FilePlan::new(Some(TOTAL + 5));
         assert_eq!(plan.claim(), Some(0..TOTAL + 5));
         assert_eq!(plan.claim(), None, "until its request is made, the first has all of it");
-        assert_eq!(plan.settle(0, SEGMENT_BYTES + 1), Some(2 * SEGMENT_BYTES), "segments are not cut");
-        assert_eq!(plan.settle(0, 1), None, "its later requests are for the same");
+        assert_eq!(plan.trim_claim(0, SEGMENT_BYTES + 1), Some(2 * SEGMENT_BYTES), "segments are not cut");
+        assert_eq!(plan.trim_claim(0, 1), None, "its later requests are for the same");
         assert_eq!(plan.claim(), Some(2 * SEGMENT_BYTES..TOTAL + 5));
-        assert_eq!(plan.settle(2 * SEGMENT_BYTES, TOTAL), Some(TOTAL + 5));
+        assert_eq!(plan.trim_claim(2 * SEGMENT_BYTES, TOTAL), Some(TOTAL + 5));
         assert_eq!(plan.claim(), None);
     }
 
@@ -212,7 +214,7 @@ mod tests {
         let mut plan = FilePlan::new(Some(TOTAL));
         plan.fetch_whole();
         assert_eq!(plan.claim(), Some(0..TOTAL));
-        assert_eq!(plan.settle(0, 1), Some(TOTAL));
+        assert_eq!(plan.trim_claim(0, 1), Some(TOTAL));
         assert_eq!(plan.claim(), None);
     }
 
@@ -232,16 +234,16 @@ mod tests {
     fn an_empty_file_is_complete_without_a_request() {
         let mut plan = FilePlan::new(Some(0));
         assert_eq!(plan.claim(), None);
-        assert_eq!(plan.sum(Algorithm::Blake3), Some(Sum::Blake3(*blake3::hash(b"").as_bytes())));
+        assert_eq!(plan.sum(Algorithm::Blake3), Some(Checksum::Blake3(*blake3::hash(b"").as_bytes())));
     }
 
     #[test]
     fn one_request_finds_out_the_length_before_others_start() {
         let mut plan = FilePlan::new(None);
         assert_eq!(plan.claim(), Some(0..0));
-        assert_eq!(plan.settle(0, TOTAL), None);
+        assert_eq!(plan.trim_claim(0, TOTAL), None);
         assert_eq!(plan.claim(), None);
-        plan.learn(Some(100 << 20), None).expect("first answer");
+        plan.observe(Some(100 << 20), None).expect("first answer");
         plan.set_claim_end(0, 16 << 20);
         assert_eq!(plan.claim(), Some(16 << 20..100 << 20));
     }
@@ -249,7 +251,7 @@ mod tests {
     #[test]
     fn what_was_done_before_is_not_fetched_again() {
         let mut plan = FilePlan::new(None);
-        let done = BTreeMap::from([(0, Sum::Xxh3([0; 16])), (2, Sum::Xxh3([2; 16]))]);
+        let done = BTreeMap::from([(0, Checksum::Xxh3([0; 16])), (2, Checksum::Xxh3([2; 16]))]);
         plan.resume(3 * SEGMENT_BYTES + 1, None, done);
         assert_eq!(
             drain(&mut plan),
@@ -261,17 +263,17 @@ mod tests {
     fn another_version_of_the_object_is_refused() {
         let mut plan = FilePlan::new(None);
         let first = Validator("\"a\"".to_string());
-        plan.learn(Some(10), Some(&first)).expect("first answer");
-        assert!(plan.learn(Some(11), Some(&first)).is_err());
-        assert!(plan.learn(Some(10), Some(&Validator("\"b\"".to_string()))).is_err());
-        assert_eq!(plan.learn(Some(10), Some(&first)), Ok(false));
+        plan.observe(Some(10), Some(&first)).expect("first answer");
+        assert!(plan.observe(Some(11), Some(&first)).is_err());
+        assert!(plan.observe(Some(10), Some(&Validator("\"b\"".to_string()))).is_err());
+        assert_eq!(plan.observe(Some(10), Some(&first)), Ok(false));
     }
 
     #[test]
     fn a_released_run_is_claimed_again_without_its_done_segments() {
         let mut plan = FilePlan::new(Some(TOTAL));
         assert_eq!(plan.claim(), Some(0..TOTAL));
-        plan.segment_done(0, Sum::Xxh3([0; 16]));
+        plan.segment_done(0, Checksum::Xxh3([0; 16]));
         plan.release(0);
         assert_eq!(plan.claim(), Some(SEGMENT_BYTES..TOTAL));
     }

@@ -7,30 +7,30 @@ use bytes::Bytes;
 use host::Blocks;
 
 use crate::data_source::{FetchResponse, SourceErrorKind};
-use crate::digest::{SEGMENT_BYTES, SegmentHasher, Sum, segment_len};
+use crate::digest::{Checksum, SEGMENT_BYTES, SegmentHasher, segment_len};
 use crate::download::job::{Job, StagedFile};
 use crate::download::plan::FilePlan;
-use crate::download::staging::{Way, is_long};
+use crate::download::staging::{WriteMode, is_long};
 use crate::download::throughput::ThroughputCheck;
 use crate::download_error::{DownloadError, DownloadErrorKind, Result};
 use crate::pool::blocking;
 
 /// The size of the write buffer. It fills one huge page, which goes to the disk in one piece.
-const GATHER_BYTES: u64 = 2 << 20;
+const BUFFER_BYTES: u64 = 2 << 20;
 
 /// The buffer is flushed after this time, so that slowly arriving bytes show in the progress, and are not lost if the
 /// process is killed.
-const GATHER_TIME: Duration = Duration::from_secs(1);
+const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Writing and hashing fewer bytes than this takes less time than a switch to another thread.
 const INLINE_BYTES_MAX: usize = 256 << 10;
 
 /// The length of the first request for an object of unknown length.
-const FIRST_ASK_BYTES: u64 = 32 << 20;
+const FIRST_REQUEST_BYTES: u64 = 32 << 20;
 
 /// For a body of unknown length, the free disk space is checked at this interval of bytes, and must suffice for the
 /// next interval.
-const UNSAID_BYTES: u64 = 64 << 20;
+const SPACE_CHECK_BYTES: u64 = 64 << 20;
 
 const TRANSIENT: DownloadErrorKind = DownloadErrorKind::Source(SourceErrorKind::Transient);
 const PERMANENT: DownloadErrorKind = DownloadErrorKind::Source(SourceErrorKind::Permanent);
@@ -45,18 +45,18 @@ pub(crate) struct RangeWriter<'a> {
     end: Option<u64>,
     hasher: Option<SegmentHasher>,
     /// The write buffer. It is allocated when the first byte arrives.
-    gathered: Option<Blocks>,
+    buffer: Option<Blocks>,
     /// When the oldest buffered byte arrived.
-    gathered_since: Duration,
+    buffered_since: Duration,
     /// Whether another response can continue what was written.
     pub(crate) is_resumable: bool,
-    ask: Ask,
+    request_kind: RequestKind,
     pub(crate) throughput: ThroughputCheck,
 }
 
 /// How much of an object is requested.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Ask {
+enum RequestKind {
     Part,
     /// The whole object, without a range.
     Whole,
@@ -74,28 +74,28 @@ impl<'a> RangeWriter<'a> {
             position: claim.start,
             end: (!claim.is_empty()).then_some(claim.end),
             hasher: None,
-            gathered: None,
-            gathered_since: Duration::ZERO,
+            buffer: None,
+            buffered_since: Duration::ZERO,
             is_resumable: true,
-            ask: Ask::Part,
+            request_kind: RequestKind::Part,
             throughput: ThroughputCheck::default(),
         }
     }
 
     /// Before the run's first request, trims its claim to the request length that suits `source`, and frees the rest
     /// for other runs.
-    pub(crate) fn settle(&mut self, source: &str) {
+    pub(crate) fn trim_claim(&mut self, source: &str) {
         let rest = self.end.map_or(u64::MAX, |end| end - self.start);
         let bytes = self.job.shared.scheduler.run_bytes(source, rest);
-        if let Some(end) = self.file.plan(|plan| plan.settle(self.start, bytes)) {
+        if let Some(end) = self.file.plan(|plan| plan.trim_claim(self.start, bytes)) {
             self.end = Some(end);
-            self.job.more.notify_one();
+            self.job.claim_freed.notify_one();
         }
     }
 
     /// Returns the position of the next byte to arrive.
     pub(crate) fn reached(&self) -> u64 {
-        self.position + self.gathered.as_ref().map_or(0, |gathered| gathered.len() as u64)
+        self.position + self.buffer.as_ref().map_or(0, |buffer| buffer.len() as u64)
     }
 
     /// Returns whether the run has a partial segment, whose bytes are lost unless another request resumes it.
@@ -105,12 +105,13 @@ impl<'a> RangeWriter<'a> {
 
     /// Handles the rejection of the first range, which may mean that the object is empty: the next request has no
     /// range. This happens at most once. Returns whether the request should be retried that way.
-    pub(crate) fn ask_whole(&mut self) -> bool {
-        let may_ask = self.file.total().is_none() && self.reached() == 0 && self.ask == Ask::Part;
-        if may_ask {
-            self.ask = Ask::WholeIfEmpty;
+    pub(crate) fn retry_without_range(&mut self) -> bool {
+        let may_retry =
+            self.file.total().is_none() && self.reached() == 0 && self.request_kind == RequestKind::Part;
+        if may_retry {
+            self.request_kind = RequestKind::WholeIfEmpty;
         }
-        may_ask
+        may_retry
     }
 
     /// Returns the range of the next request. `None` means the whole object, without a range.
@@ -119,14 +120,14 @@ impl<'a> RangeWriter<'a> {
             if self.start > 0 {
                 return Err(self.whole_only("the source returned the whole object for a range request"));
             }
-            if self.ask == Ask::Part {
-                self.ask = Ask::Whole;
+            if self.request_kind == RequestKind::Part {
+                self.request_kind = RequestKind::Whole;
             }
         }
-        if self.ask != Ask::Part && self.reached() == 0 {
+        if self.request_kind != RequestKind::Part && self.reached() == 0 {
             return Ok(None);
         }
-        Ok(Some(self.rest().unwrap_or(0..FIRST_ASK_BYTES)))
+        Ok(Some(self.rest().unwrap_or(0..FIRST_REQUEST_BYTES)))
     }
 
     /// Returns the range that is still missing, if its end is known.
@@ -149,7 +150,8 @@ impl<'a> RangeWriter<'a> {
         self.is_resumable = false;
         self.file.plan(FilePlan::fetch_whole);
         // If the whole object was already requested, an immediate retry cannot help.
-        let kind = if self.ask == Ask::Part { DownloadErrorKind::WholeOnly } else { TRANSIENT };
+        let kind =
+            if self.request_kind == RequestKind::Part { DownloadErrorKind::WholeOnly } else { TRANSIENT };
         self.file.error(kind, format!("{why}: downloading it with a single request instead"))
     }
 
@@ -160,7 +162,8 @@ impl<'a> RangeWriter<'a> {
         let file = self.file;
         let spec = &self.file.spec;
         // A response to a request with a range may have only a part of the object.
-        let is_of_whole = self.ask != Ask::Part && response.offset == 0 && self.reached() == 0;
+        let is_of_whole =
+            self.request_kind != RequestKind::Part && response.offset == 0 && self.reached() == 0;
         let total = response.total.or_else(|| response.length.filter(|_| is_of_whole));
         if let Some(total) = total.filter(|total| *total > job.file_bytes_max) {
             let max = job.file_bytes_max;
@@ -177,8 +180,8 @@ impl<'a> RangeWriter<'a> {
 
         // With a digest of the whole file, the `ETag` is irrelevant, and mirrors may have different ones.
         let validator = response.validator.as_ref().filter(|_| !spec.has_digest());
-        let learned = file.plan(|plan| plan.learn(total, validator));
-        let is_news = learned.map_err(|mismatch| {
+        let observed = file.plan(|plan| plan.observe(total, validator));
+        let must_record = observed.map_err(|mismatch| {
             let kind = match spec.size.zip(total) {
                 Some((size, total)) if size != total => DownloadErrorKind::Damaged,
                 _ => DownloadErrorKind::Source(SourceErrorKind::Changed),
@@ -191,19 +194,20 @@ impl<'a> RangeWriter<'a> {
             // Two responses could be of different versions without any sign of it.
             return Err(self.whole_only("it has no strong ETag, so ranges cannot be combined"));
         }
-        let asked_end = self.end.unwrap_or(FIRST_ASK_BYTES);
-        let ignores_ranges =
-            is_whole && self.ask == Ask::Part && total.is_some_and(|total| total > asked_end);
+        let requested_end = self.end.unwrap_or(FIRST_REQUEST_BYTES);
+        let ignores_ranges = is_whole
+            && self.request_kind == RequestKind::Part
+            && total.is_some_and(|total| total > requested_end);
         if !is_joinable || ignores_ranges || file.is_whole_only() {
             file.plan(FilePlan::fetch_whole);
             self.is_resumable = false;
         }
 
-        self.place(response.offset, total)?;
-        if is_news && let Some(total) = total {
-            job.make_room()?;
+        self.check_offset(response.offset, total)?;
+        if must_record && let Some(total) = total {
+            job.reserve_space()?;
             job.staging.record_object(file.number, total, validator)?;
-            job.show_progress();
+            job.update_progress();
             if job.staging.is_allocated() {
                 // The file system's free space reflects the files from now on.
                 job.shared.catalogue.change(|state, _| state.allocated(job.order.task));
@@ -216,13 +220,13 @@ impl<'a> RangeWriter<'a> {
     /// to reveal it. This is the case if the response has no total, or a total equal to the length of the range. Some
     /// servers are off by one in that length.
     fn may_hide_rest(&self, total: Option<u64>) -> bool {
-        self.ask == Ask::Part
+        self.request_kind == RequestKind::Part
             && self.file.total().is_none()
-            && total.is_none_or(|total| total.abs_diff(FIRST_ASK_BYTES) <= 1)
+            && total.is_none_or(|total| total.abs_diff(FIRST_REQUEST_BYTES) <= 1)
     }
 
     /// Checks that a response starts at the expected offset, and sets the end of the run.
-    fn place(&mut self, offset: u64, total: Option<u64>) -> Result<()> {
+    fn check_offset(&mut self, offset: u64, total: Option<u64>) -> Result<()> {
         if offset != self.reached() {
             let why =
                 format!("bytes from {} were requested, but the response starts at {offset}", self.reached());
@@ -233,11 +237,11 @@ impl<'a> RangeWriter<'a> {
             // end.
             self.end = total.or(self.file.total());
         } else if self.end.is_none() {
-            self.end = total.map(|total| total.min(self.start + FIRST_ASK_BYTES));
+            self.end = total.map(|total| total.min(self.start + FIRST_REQUEST_BYTES));
         }
         if let Some(end) = self.end {
             self.file.plan(|plan| plan.set_claim_end(self.start, end));
-            self.job.more.notify_one();
+            self.job.claim_freed.notify_one();
         }
         Ok(())
     }
@@ -245,31 +249,33 @@ impl<'a> RangeWriter<'a> {
     /// Adds bytes of the body. Bytes after the end of the run are dropped.
     pub(crate) fn add(&mut self, mut bytes: Bytes) -> Result<()> {
         bytes.truncate(usize::try_from(self.rest_bytes()).unwrap_or(usize::MAX));
-        let gathered_bytes_max = self.rest_bytes().min(GATHER_BYTES);
+        let buffer_bytes_max = self.rest_bytes().min(BUFFER_BYTES);
 
         let now = self.job.shared.clock.monotonic();
-        if self.gathered.as_ref().is_none_or(Blocks::is_empty) {
-            self.gathered_since = now;
+        if self.buffer.as_ref().is_none_or(Blocks::is_empty) {
+            self.buffered_since = now;
         }
 
         let mut rest = bytes.as_ref();
         while !rest.is_empty() {
-            let begin =
-                || Blocks::new(usize::try_from(gathered_bytes_max).unwrap_or_default(), self.position);
-            let gathered = self.gathered.get_or_insert_with(begin);
-            let taken = gathered.take(rest);
-            let is_full = gathered.is_full();
+            let begin = || Blocks::new(usize::try_from(buffer_bytes_max).unwrap_or_default(), self.position);
+            let buffer = self.buffer.get_or_insert_with(begin);
+            let taken = buffer.take(rest);
+            let is_full = buffer.is_full();
             rest = rest.get(taken..).unwrap_or_default();
             if is_full {
                 self.flush()?;
-                self.gathered_since = now;
+                self.buffered_since = now;
             }
         }
-        if now.saturating_sub(self.gathered_since) >= GATHER_TIME {
+        if now.saturating_sub(self.buffered_since) >= FLUSH_INTERVAL {
             self.flush()?;
         }
 
-        if self.end.is_none() && self.ask == Ask::WholeIfEmpty && self.reached() > FIRST_ASK_BYTES {
+        if self.end.is_none()
+            && self.request_kind == RequestKind::WholeIfEmpty
+            && self.reached() > FIRST_REQUEST_BYTES
+        {
             let why = "the source returned contradictory responses about the object's size";
             return Err(self.file.error(TRANSIENT, why));
         }
@@ -284,58 +290,58 @@ impl<'a> RangeWriter<'a> {
 
     /// Writes and hashes the buffered bytes.
     pub(crate) fn flush(&mut self) -> Result<()> {
-        let Some(mut gathered) = self.gathered.take().filter(|gathered| !gathered.is_empty()) else {
+        let Some(mut buffer) = self.buffer.take().filter(|buffer| !buffer.is_empty()) else {
             return Ok(());
         };
         // Long files bypass the page cache: their space is already allocated, and they are not read soon. The
         // exception is a file with a SHA-256 digest, which is read again.
         let is_direct = self.file.total().is_some_and(is_long) && self.file.spec.sha256.is_none();
-        let way = if is_direct { Way::Device } else { Way::Cache };
-        let is_quick = !is_direct && gathered.len() < INLINE_BYTES_MAX;
+        let mode = if is_direct { WriteMode::Direct } else { WriteMode::Buffered };
+        let is_quick = !is_direct && buffer.len() < INLINE_BYTES_MAX;
 
         if is_quick {
-            self.write(&gathered, way)?;
+            self.write(&buffer, mode)?;
         } else {
-            blocking(|| self.write(&gathered, way))?;
+            blocking(|| self.write(&buffer, mode))?;
         }
-        gathered.restart(self.position);
-        self.gathered = Some(gathered);
+        buffer.restart(self.position);
+        self.buffer = Some(buffer);
         Ok(())
     }
 
-    fn write(&mut self, gathered: &Blocks, way: Way) -> Result<()> {
+    fn write(&mut self, buffer: &Blocks, mode: WriteMode) -> Result<()> {
         let job = self.job;
         let file = self.file;
-        job.staging.write(file.number, gathered, way)?;
+        job.staging.write(file.number, buffer, mode)?;
         let Some(total) = file.total() else {
             // While the length is unknown, the first segment could be the whole file, which is hashed differently. The
             // file is therefore hashed from the disk at the end.
             let before = self.position;
-            if self.position + gathered.len() as u64 >= SEGMENT_BYTES {
+            if self.position + buffer.len() as u64 >= SEGMENT_BYTES {
                 // Writes the part map's header, which identifies the file's chunk after a crash.
-                job.staging.keep()?;
+                job.staging.flush_part_map()?;
             }
 
-            self.position += gathered.len() as u64;
-            if self.position / UNSAID_BYTES > before / UNSAID_BYTES
-                && let Err(error) = job.expect_room(UNSAID_BYTES)
+            self.position += buffer.len() as u64;
+            if self.position / SPACE_CHECK_BYTES > before / SPACE_CHECK_BYTES
+                && let Err(error) = job.ensure_space(SPACE_CHECK_BYTES)
             {
                 // No request can resume this file, so its disk space is freed for other downloads.
-                job.staging.cut(file.number, 0)?;
+                job.staging.truncate(file.number, 0)?;
                 return Err(error);
             }
-            job.order.progress.add(gathered.len() as u64);
+            job.order.progress.add(buffer.len() as u64);
             return Ok(());
         };
 
-        let mut rest = gathered.bytes();
+        let mut rest = buffer.bytes();
         while !rest.is_empty() {
             let index = self.position / SEGMENT_BYTES;
             let begin = || SegmentHasher::new(file.spec.algorithm(), index, total);
             let hasher = self.hasher.get_or_insert_with(begin);
             let end = index * SEGMENT_BYTES + segment_len(index, total);
-            let room = usize::try_from(end.saturating_sub(self.position)).unwrap_or(usize::MAX);
-            let (now, later) = rest.split_at(room.min(rest.len()));
+            let missing = usize::try_from(end.saturating_sub(self.position)).unwrap_or(usize::MAX);
+            let (now, later) = rest.split_at(missing.min(rest.len()));
             if now.is_empty() {
                 return Err(file.error(TRANSIENT, "bytes after the end"));
             }
@@ -352,7 +358,7 @@ impl<'a> RangeWriter<'a> {
         Ok(())
     }
 
-    fn segment_done(&self, index: u64, total: u64, sum: Sum) -> Result<()> {
+    fn segment_done(&self, index: u64, total: u64, sum: Checksum) -> Result<()> {
         self.job.staging.segment_done(self.file.number, index, segment_len(index, total), &sum)?;
         self.file.plan(|plan| plan.segment_done(index, sum));
         Ok(())
@@ -376,8 +382,8 @@ impl<'a> RangeWriter<'a> {
         let job = self.job;
         let file = self.file;
         let total = self.position;
-        let learned = file.plan(|plan| plan.learn(Some(total), None));
-        learned.map_err(|mismatch| file.error(TRANSIENT, mismatch))?;
+        let observed = file.plan(|plan| plan.observe(Some(total), None));
+        observed.map_err(|mismatch| file.error(TRANSIENT, mismatch))?;
         self.end = Some(total);
         blocking(|| {
             job.staging.record_object(file.number, total, None)?;

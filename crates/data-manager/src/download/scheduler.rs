@@ -9,9 +9,9 @@ pub(crate) mod concurrency_limit;
 pub(crate) mod health;
 
 mod hedges;
+mod latency_histogram;
 mod permit;
 mod source_stats;
-mod times;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -23,9 +23,9 @@ use host::Clock;
 use tokio::sync::{Notify, oneshot};
 use url::Url;
 
-use crate::catalogue::Turn;
+use crate::catalogue::QueueKey;
 use crate::download::scheduler::concurrency_limit::ConcurrencyLimit;
-use crate::download::scheduler::health::{Health, Verdict};
+use crate::download::scheduler::health::{Admission, Health};
 use crate::download::scheduler::hedges::{Hedge, Hedges};
 use crate::download::scheduler::source_stats::{FULL_LOAD, SourceStats};
 use crate::download_error::{DownloadError, Result};
@@ -39,20 +39,20 @@ const OVERDUE_MIN: Duration = Duration::from_millis(20);
 const OVERDUE_MAX: Duration = Duration::from_secs(2);
 /// The same time for a source of unknown latency. The shorter one applies if another request to the source is already
 /// overdue.
-const OVERDUE_FIRST: Duration = Duration::from_millis(150);
-const OVERDUE_NEXT: Duration = Duration::from_millis(25);
+const OVERDUE_UNKNOWN: Duration = Duration::from_millis(150);
+const OVERDUE_UNKNOWN_STALLED: Duration = Duration::from_millis(25);
 
 /// An overdue request can be preempted after this time. The time doubles with each attempt.
-const GIVE_WAY: Duration = Duration::from_millis(500);
+const PREEMPT_AFTER: Duration = Duration::from_millis(500);
 
 /// The minimum timeout for the first byte. The timeout doubles with each attempt.
 const FIRST_BYTE_MIN: Duration = Duration::from_secs(2);
 /// The timeout for the first byte from a source of unknown latency.
-const FIRST_BYTE_FIRST: Duration = Duration::from_secs(15);
+const FIRST_BYTE_UNKNOWN: Duration = Duration::from_secs(15);
 const FIRST_BYTE_MAX: Duration = Duration::from_mins(1);
 
 /// A chunk that has failed before gets no permit while overdue requests take this fraction (1/n) of all connections.
-const RETRY_PART: u32 = 4;
+const RETRY_DIVISOR: u32 = 4;
 
 /// If more sources than this are known, healthy ones without open requests are forgotten.
 const SOURCES_MAX: usize = 1_024;
@@ -77,14 +77,14 @@ struct Inner {
     /// All open requests, including overdue ones.
     open: u32,
     /// Counted requests that have received a response.
-    moving: u32,
-    waiting: BTreeMap<(Turn, u64), Waiter>,
+    receiving: u32,
+    waiting: BTreeMap<(QueueKey, u64), Waiter>,
     last_waiter: u64,
     last_request: u64,
     /// Overdue requests that can be preempted, the oldest first.
-    yielding: BTreeMap<u64, PreemptibleRequest>,
+    preemptible: BTreeMap<u64, PreemptibleRequest>,
     /// The request that was preempted and has not ended yet. There is at most one.
-    leaving: Option<u64>,
+    preempted: Option<u64>,
     sources: HashMap<String, SourceState>,
     /// Healthy sources are forgotten when this many sources are known.
     sources_sweep_at: usize,
@@ -105,7 +105,7 @@ struct Waiter {
 #[derive(Debug)]
 struct PreemptibleRequest {
     source: String,
-    asked_to_leave: Arc<Notify>,
+    preemption: Arc<Notify>,
 }
 
 #[derive(Debug, Default)]
@@ -119,7 +119,7 @@ struct SourceState {
     /// When the source last responded.
     answered_at: Option<Duration>,
     /// When the most recent request that got a response was sent.
-    outrun_before: Duration,
+    last_served_sent_at: Duration,
 }
 
 /// The permission to have one request open to one source. When it is dropped, the next request may start.
@@ -133,21 +133,21 @@ pub(crate) struct RequestPermit {
     first_byte: Duration,
     load: u32,
     is_counted: bool,
-    is_answered: bool,
+    has_response: bool,
     /// The request's cost in the hedge budget, until it replaces the stalled request.
     hedge: Option<Hedge>,
     is_reported: bool,
     /// Notified when this request is preempted.
-    asked_to_leave: Arc<Notify>,
+    preemption: Arc<Notify>,
 }
 
 /// The timeouts of one request.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Patience {
+pub(crate) struct Timeouts {
     /// After this time the request is overdue: it continues, but no longer keeps others from starting.
     pub(crate) overdue: Duration,
     /// An overdue request can be preempted after this further time, if others wait because too many requests are open.
-    pub(crate) give_way: Duration,
+    pub(crate) preempt_after: Duration,
     /// The request fails if it has no response after this time.
     pub(crate) first_byte: Duration,
 }
@@ -181,20 +181,20 @@ impl RequestScheduler {
     ///
     /// # Errors
     /// Returns `Backoff` without waiting, if the source's circuit breaker is open.
-    pub(crate) async fn enter(
+    pub(crate) async fn acquire(
         &self,
-        turn: Turn,
+        queue_key: QueueKey,
         source: &str,
         bytes: u64,
         is_retry: bool,
     ) -> Result<RequestPermit> {
         let (reply, granted) = oneshot::channel();
-        let _leaves_on_drop = {
+        let _dequeues_on_drop = {
             let mut inner = self.lock();
             inner.last_waiter += 1;
-            let key = (turn, inner.last_waiter);
+            let key = (queue_key, inner.last_waiter);
             inner.waiting.insert(key, Waiter { source: source.to_string(), bytes, is_retry, reply });
-            LeaveOnDrop { scheduler: self, key }
+            DequeueOnDrop { scheduler: self, key }
         };
 
         // Lets concurrent callers join the queue first. Tasks run in no particular order, but the first permits must go
@@ -206,11 +206,11 @@ impl RequestScheduler {
 
     /// Returns a permit for a hedged request, if there is spare capacity and the hedge budget allows it. A hedge to the
     /// same source is denied if most requests to it are overdue, because the hedge would not be faster.
-    pub(crate) fn try_enter(&self, source: &str, bytes: u64, is_same: bool) -> Option<RequestPermit> {
+    pub(crate) fn try_acquire_hedge(&self, source: &str, bytes: u64, is_same: bool) -> Option<RequestPermit> {
         let now = self.clock.monotonic();
         let mut inner = self.lock();
         if !inner.waiting.is_empty()
-            || !inner.has_room()
+            || !inner.has_free_connection()
             || inner.load >= inner.concurrency.limit().saturating_mul(FULL_LOAD)
             || inner.is_source_full(source)
         {
@@ -220,7 +220,7 @@ impl RequestScheduler {
         let state = inner.source(source, now);
         let is_late = state.open > 1 && state.is_late();
         let hedge = Hedge { bytes, is_same };
-        if state.health.may_start(now) != Verdict::Yes
+        if state.health.may_start(now) != Admission::Yes
             || (is_same && is_late)
             || !inner.hedges.may_open(hedge, inner.fetched_bytes)
         {
@@ -233,38 +233,38 @@ impl RequestScheduler {
         Some(permit)
     }
 
-    pub(crate) fn patience(&self, source: &str, attempts: u32) -> Patience {
+    pub(crate) fn timeouts(&self, source: &str, attempts: u32) -> Timeouts {
         let inner = self.lock();
         let state = inner.sources.get(source);
-        let usual = state.and_then(|state| state.health.first_byte_usual());
+        let usual = state.and_then(|state| state.health.first_byte_estimate());
         let p95 = state.and_then(|state| state.health.first_byte_p95());
-        let is_silent = state.is_some_and(|state| !state.overdue.is_empty());
+        let has_overdue = state.is_some_and(|state| !state.overdue.is_empty());
         drop(inner);
 
-        let unknown = if is_silent { OVERDUE_NEXT } else { OVERDUE_FIRST };
+        let unknown = if has_overdue { OVERDUE_UNKNOWN_STALLED } else { OVERDUE_UNKNOWN };
         let overdue = usual.map_or(unknown, |usual| usual.saturating_mul(4).clamp(OVERDUE_MIN, OVERDUE_MAX));
-        let first_byte = p95.map_or(FIRST_BYTE_FIRST, |p95| p95.saturating_mul(16));
+        let first_byte = p95.map_or(FIRST_BYTE_UNKNOWN, |p95| p95.saturating_mul(16));
         let doubled = first_byte.max(FIRST_BYTE_MIN).saturating_mul(1 << attempts.min(5));
         // This doubles too, so that a slow source eventually gets enough time, even if many other requests wait.
-        let give_way = GIVE_WAY.saturating_mul(1 << attempts.min(8));
-        Patience { overdue, give_way, first_byte: doubled.min(FIRST_BYTE_MAX) }
+        let preempt_after = PREEMPT_AFTER.saturating_mul(1 << attempts.min(8));
+        Timeouts { overdue, preempt_after, first_byte: doubled.min(FIRST_BYTE_MAX) }
     }
 
     /// Returns whether mirrors should be preferred to this source.
-    pub(crate) fn is_shunned(&self, source: &str) -> bool {
+    pub(crate) fn is_avoided(&self, source: &str) -> bool {
         let now = self.clock.monotonic();
-        self.lock().sources.get(source).is_some_and(|state| state.health.is_shunned(now))
+        self.lock().sources.get(source).is_some_and(|state| state.health.is_avoided(now))
     }
 
     /// Returns whether more requests to a source are overdue than have a response. The cause may be the source or the
     /// objects.
-    pub(crate) fn is_mostly_silent(&self, source: &str) -> bool {
+    pub(crate) fn is_mostly_stalled(&self, source: &str) -> bool {
         self.lock().sources.get(source).is_some_and(|state| state.overdue.len() > state.answered)
     }
 
     /// Returns the expected rate of another request to a source, in bytes per second: the median rate, but at most an
     /// equal share of the link's capacity. Returns `None` if the median is unknown.
-    pub(crate) fn rate_of_others(&self, source: &str) -> Option<u64> {
+    pub(crate) fn expected_rate(&self, source: &str) -> Option<u64> {
         let inner = self.lock();
         let usual = inner.sources.get(source)?.health.body_rate()?;
         let part = inner.concurrency.best_rate().map(|rate| rate / u64::from(inner.counted.max(1)));
@@ -272,21 +272,21 @@ impl RequestScheduler {
     }
 
     /// Returns the median rate of a source's bodies in bytes per second, or `None` if there are too few samples.
-    pub(crate) fn rate_before(&self, source: &str) -> Option<u64> {
+    pub(crate) fn median_rate(&self, source: &str) -> Option<u64> {
         self.lock().sources.get(source)?.health.body_rate()
     }
 
     /// Returns how many of the next `rest` bytes of a file one request to a source should fetch.
     pub(crate) fn run_bytes(&self, source: &str, rest: u64) -> u64 {
         let inner = self.lock();
-        let usual = inner.sources.get(source).map(|state| state.health.usual()).unwrap_or_default();
+        let usual = inner.sources.get(source).map(|state| state.health.stats()).unwrap_or_default();
         inner.run_bytes(usual, rest)
     }
 
     /// Returns the remaining backoff of a source, if it has one.
-    pub(crate) fn rests_for(&self, source: &str) -> Option<Duration> {
+    pub(crate) fn remaining_backoff(&self, source: &str) -> Option<Duration> {
         let now = self.clock.monotonic();
-        let until = self.lock().sources.get(source).and_then(|state| state.health.rests_until())?;
+        let until = self.lock().sources.get(source).and_then(|state| state.health.backoff_until())?;
         Some(until.saturating_sub(now)).filter(|rest| !rest.is_zero())
     }
 
@@ -309,7 +309,7 @@ impl RequestScheduler {
                 successes: state.health.success_count,
                 failures: state.health.failure_count,
                 last_error: state.health.last_error.clone(),
-                closed_for: state.health.rests_until().map(|until| until.saturating_sub(now)),
+                closed_for: state.health.backoff_until().map(|until| until.saturating_sub(now)),
                 connections: state.open,
                 answered_ago: state.answered_at.map(|at| now.saturating_sub(at)),
             })
@@ -329,20 +329,20 @@ impl RequestScheduler {
         drop(inner);
         // If a request no longer waits, its permit is dropped, which calls this function again for the next
         // one.
-        for (waiter, answer) in granted {
-            drop(waiter.reply.send(answer));
+        for (waiter, result) in granted {
+            drop(waiter.reply.send(result));
         }
     }
 }
 
 /// Removes a waiting request when its future is dropped. After the request got a permit, there is nothing to
 /// remove.
-struct LeaveOnDrop<'a> {
+struct DequeueOnDrop<'a> {
     scheduler: &'a RequestScheduler,
-    key: (Turn, u64),
+    key: (QueueKey, u64),
 }
 
-impl Drop for LeaveOnDrop<'_> {
+impl Drop for DequeueOnDrop<'_> {
     fn drop(&mut self) {
         self.scheduler.lock().waiting.remove(&self.key);
     }
@@ -358,48 +358,52 @@ impl Inner {
             let Some((&key, waiter)) = self.waiting.range(behind).next() else { break };
             let source = waiter.source.clone();
 
-            if !self.has_room() {
-                self.ask_to_leave(|_| true);
+            if !self.has_free_connection() {
+                self.preempt_oldest(|_| true);
                 break;
             }
             if self.load >= self.load_max() {
-                self.concurrency.is_short();
+                self.concurrency.on_saturated();
                 break;
             }
 
-            let retries_max = (self.limits.connections_max / RETRY_PART).max(1);
+            let retries_max = (self.limits.connections_max / RETRY_DIVISOR).max(1);
             let is_one_too_many = waiter.is_retry && self.open - self.counted >= retries_max;
             if is_one_too_many || self.is_source_full(&source) {
-                self.ask_to_leave(|other| is_one_too_many || other == source);
+                self.preempt_oldest(|other| is_one_too_many || other == source);
                 skipped = Some(key);
                 continue;
             }
 
-            let verdict = self.source(&source, now).health.may_start(now);
+            let admission = self.source(&source, now).health.may_start(now);
             let Some(waiter) = self.waiting.remove(&key) else { break };
-            let answer = match verdict {
-                Verdict::Yes | Verdict::Probe => Ok(self.open_request(&source, waiter.bytes, now, scheduler)),
-                Verdict::NotBefore(until) => Err(DownloadError::closed(&source, until.saturating_sub(now))),
+            let result = match admission {
+                Admission::Yes | Admission::Probe => {
+                    Ok(self.open_request(&source, waiter.bytes, now, scheduler))
+                }
+                Admission::NotBefore(until) => {
+                    Err(DownloadError::in_backoff(&source, until.saturating_sub(now)))
+                }
             };
-            granted.push((waiter, answer));
+            granted.push((waiter, result));
         }
         granted
     }
 
-    fn has_room(&self) -> bool {
+    fn has_free_connection(&self) -> bool {
         self.open < self.limits.connections_max
     }
 
     /// Returns the load at which no further request may start. The limit is meant for requests that receive bytes, so
     /// it is raised by the number of overdue requests as long as none does.
     fn load_max(&self) -> u32 {
-        let silent = if self.moving == 0 { self.open - self.counted } else { 0 };
+        let silent = if self.receiving == 0 { self.open - self.counted } else { 0 };
         self.concurrency.limit().saturating_add(silent).saturating_mul(FULL_LOAD)
     }
 
     /// Returns whether a request waits only because of the adaptive concurrency limit.
-    fn is_limit_short(&self) -> bool {
-        !self.waiting.is_empty() && self.has_room() && self.load >= self.load_max()
+    fn is_limit_saturated(&self) -> bool {
+        !self.waiting.is_empty() && self.has_free_connection() && self.load >= self.load_max()
     }
 
     /// Returns how many of the next `rest` bytes of a file one request should fetch.
@@ -421,7 +425,7 @@ impl Inner {
     fn source(&mut self, source: &str, now: Duration) -> &mut SourceState {
         if self.sources.len() >= self.sources_sweep_at && !self.sources.contains_key(source) {
             self.sources.retain(|_, state| {
-                state.open > 0 || state.health.rests_until().is_some_and(|until| until > now)
+                state.open > 0 || state.health.backoff_until().is_some_and(|until| until > now)
             });
             // Amortizes the sweep: if many sources are in backoff, not every new one should scan them all.
             self.sources_sweep_at = self.sources.len().saturating_mul(2).max(SOURCES_MAX);
@@ -438,7 +442,7 @@ impl Inner {
     ) -> RequestPermit {
         let state = self.source(source, now);
         state.open += 1;
-        let usual = state.health.usual();
+        let usual = state.health.stats();
         let load = usual.load(self.run_bytes(usual, bytes));
 
         self.counted += 1;
@@ -453,30 +457,30 @@ impl Inner {
             first_byte: Duration::ZERO,
             load,
             is_counted: true,
-            is_answered: false,
+            has_response: false,
             hedge: None,
             is_reported: false,
-            asked_to_leave: Arc::default(),
+            preemption: Arc::default(),
         }
     }
 
     /// Preempts the oldest preemptible request whose source matches. Does nothing until the last preempted request has
     /// ended.
-    fn ask_to_leave(&mut self, is_it: impl Fn(&str) -> bool) {
-        if self.leaving.is_some() {
+    fn preempt_oldest(&mut self, is_match: impl Fn(&str) -> bool) {
+        if self.preempted.is_some() {
             return;
         }
-        let mut oldest = self.yielding.extract_if(.., |_, request| is_it(&request.source));
+        let mut oldest = self.preemptible.extract_if(.., |_, request| is_match(&request.source));
         if let Some((number, request)) = oldest.next() {
-            self.leaving = Some(number);
-            request.asked_to_leave.notify_one();
+            self.preempted = Some(number);
+            request.preemption.notify_one();
         }
     }
 
     /// Makes a request no longer preemptible, because it has received bytes or has ended.
-    fn forget_silent(&mut self, number: u64) {
-        self.yielding.remove(&number);
-        self.leaving.take_if(|leaving| *leaving == number);
+    fn clear_preemptible(&mut self, number: u64) {
+        self.preemptible.remove(&number);
+        self.preempted.take_if(|preempted| *preempted == number);
     }
 }
 
@@ -484,7 +488,7 @@ impl SourceState {
     /// Returns whether most requests are overdue for their first byte. Requests sent before one that got a response are
     /// ignored: the source works, so their delay must come from the objects.
     fn is_late(&self) -> bool {
-        let late = self.overdue.range((self.outrun_before, 0)..).count();
+        let late = self.overdue.range((self.last_served_sent_at, 0)..).count();
         let outrun = self.overdue.len() - late;
         late > (self.open as usize).saturating_sub(outrun) / 2
     }

@@ -15,11 +15,11 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::file_spec::{CheckedChunk, FileSpec, Paths};
 use crate::options::Mirror;
 use crate::sources::Sources;
-use crate::text::shown;
+use crate::text::quoted;
 
 /// The services that all background tasks share.
 #[derive(Debug)]
-pub(crate) struct Shared {
+pub(crate) struct SharedContext {
     pub(crate) scheduler: RequestScheduler,
     pub(crate) bandwidth: Bandwidth,
     pub(crate) sources: Sources,
@@ -30,29 +30,29 @@ pub(crate) struct Shared {
     pub(crate) removals: Semaphore,
 }
 
-impl Shared {
+impl SharedContext {
     /// Returns the URLs of a file: its own, then those of its mirrors.
-    pub(super) fn places(&self, file: &FileSpec) -> Vec<Url> {
+    pub(super) fn urls_of(&self, file: &FileSpec) -> Vec<Url> {
         let own = &file.url;
-        let mut places = vec![own.clone()];
+        let mut urls = vec![own.clone()];
         for mirror in &self.mirrors {
-            if let Some(rest) = below(own.as_str(), &mirror.prefix) {
-                places.extend(
+            if let Some(rest) = strip_url_prefix(own.as_str(), &mirror.prefix) {
+                urls.extend(
                     mirror.others.iter().filter_map(|other| Url::parse(&format!("{other}{rest}")).ok()),
                 );
             }
         }
-        places
+        urls
     }
 
     /// Returns an error if a file of the chunk has no source, neither for its own URL nor for a mirror.
-    pub(crate) fn check_served(&self, chunk: &CheckedChunk) -> Result<()> {
+    pub(crate) fn ensure_served(&self, chunk: &CheckedChunk) -> Result<()> {
         for file in &chunk.files {
             if let Err(error) = self.sources.get(&file.url)
-                && !self.places(file).iter().any(|url| self.sources.serves(url))
+                && !self.urls_of(file).iter().any(|url| self.sources.serves(url))
             {
                 let id = hex_id(&chunk.id);
-                let name = shown(&file.name);
+                let name = quoted(&file.name);
                 let message = format!("chunk {id}: file {name}: {error}");
                 return Err(Error::new(ErrorKind::Invalid, message));
             }
@@ -66,27 +66,27 @@ impl Shared {
     }
 
     /// Removes the URLs of sources that the scheduler avoids, unless none would be left.
-    pub(super) fn sought(&self, places: Vec<Url>) -> Vec<Url> {
-        let (sought, shunned): (Vec<Url>, Vec<Url>) =
-            places.into_iter().partition(|url| !self.scheduler.is_shunned(&source_of(url)));
-        if sought.is_empty() { shunned } else { sought }
+    pub(super) fn without_avoided(&self, urls: Vec<Url>) -> Vec<Url> {
+        let (preferred, avoided): (Vec<Url>, Vec<Url>) =
+            urls.into_iter().partition(|url| !self.scheduler.is_avoided(&source_of(url)));
+        if preferred.is_empty() { avoided } else { preferred }
     }
 
     /// Returns how long a chunk must wait because all sources of one of its files are in backoff. Returns `None` if it
     /// need not wait.
-    pub(crate) fn rests_for(&self, chunk: &CheckedChunk) -> Option<Duration> {
-        let rest_of = |file: &FileSpec| {
-            let places = self.sought(self.places(file));
-            let rests = places.into_iter().map(|url| self.scheduler.rests_for(&source_of(&url)));
-            rests.min().flatten()
+    pub(crate) fn remaining_backoff(&self, chunk: &CheckedChunk) -> Option<Duration> {
+        let backoff_of = |file: &FileSpec| {
+            let urls = self.without_avoided(self.urls_of(file));
+            let backoffs = urls.into_iter().map(|url| self.scheduler.remaining_backoff(&source_of(&url)));
+            backoffs.min().flatten()
         };
-        chunk.files.iter().filter_map(rest_of).max()
+        chunk.files.iter().filter_map(backoff_of).max()
     }
 }
 
 /// Strips a prefix from a URL, if the prefix ends at a boundary between components. `https://data.example` is not a
 /// prefix of `https://data.example.evil/`, which is another host.
-fn below<'a>(url: &'a str, prefix: &str) -> Option<&'a str> {
+fn strip_url_prefix<'a>(url: &'a str, prefix: &str) -> Option<&'a str> {
     let rest = url.strip_prefix(prefix)?;
     let is_boundary =
         prefix.ends_with(['/', '?', '&', '=']) || rest.is_empty() || rest.starts_with(['/', '?', '&']);
@@ -99,16 +99,25 @@ mod tests {
 
     #[test]
     fn a_prefix_ends_where_a_part_of_the_url_does() {
-        let below = |url, prefix| below(url, prefix).map(str::to_string);
-        assert_eq!(below("https://data.example/a/b", "https://data.example"), Some("/a/b".to_string()));
-        assert_eq!(below("https://data.example/a/b", "https://data.example/"), Some("a/b".to_string()));
-        assert_eq!(below("https://data.example/a?v=1", "https://data.example/a"), Some("?v=1".to_string()));
-        assert_eq!(below("https://data.example/a", "https://data.example/a"), Some(String::new()));
+        let strip_url_prefix = |url, prefix| strip_url_prefix(url, prefix).map(str::to_string);
+        assert_eq!(
+            strip_url_prefix("https://data.example/a/b", "https://data.example"),
+            Some("/a/b".to_string())
+        );
+        assert_eq!(
+            strip_url_prefix("https://data.example/a/b", "https://data.example/"),
+            Some("a/b".to_string())
+        );
+        assert_eq!(
+            strip_url_prefix("https://data.example/a?v=1", "https://data.example/a"),
+            Some("?v=1".to_string())
+        );
+        assert_eq!(strip_url_prefix("https://data.example/a", "https://data.example/a"), Some(String::new()));
         for other in
             ["https://data.example.evil/a", "https://data.example:8080/a", "https://data.example@evil/a"]
         {
-            assert_eq!(below(other, "https://data.example"), None, "{other}");
+            assert_eq!(strip_url_prefix(other, "https://data.example"), None, "{other}");
         }
-        assert_eq!(below("https://data.example/ab", "https://data.example/a"), None);
+        assert_eq!(strip_url_prefix("https://data.example/ab", "https://data.example/a"), None);
     }
 }

@@ -9,11 +9,11 @@ use std::sync::Mutex;
 
 use host::{Blocks, Disk, File, if_there};
 
-use crate::cancel::Cancel;
+use crate::cancel::CancelToken;
 use crate::data_chunk::ChunkId;
 use crate::data_source::Validator;
-use crate::digest::{Algorithm, SEGMENT_BYTES, SegmentHasher, Sum, segment_count, segment_range};
-use crate::download::part_map::{Begun, PartMap, PartRecord};
+use crate::digest::{Algorithm, Checksum, SEGMENT_BYTES, SegmentHasher, segment_count, segment_range};
+use crate::download::part_map::{PartMap, PartRecord, PartialChunk};
 use crate::download::plan::FilePlan;
 use crate::file_spec::{CheckedChunk, FileSpec};
 use crate::on_disk::layout;
@@ -28,19 +28,19 @@ const SMALL_FILE_BYTES: u64 = 1 << 20;
 
 /// The buffered lines are written once they cover this many bytes of files. A crash loses the files whose lines are
 /// still buffered, just as it loses a partial segment.
-const WAITING_BYTES_MAX: u64 = SEGMENT_BYTES;
+const PENDING_BYTES_MAX: u64 = SEGMENT_BYTES;
 
 /// Bytes read at once when segments are hashed from the disk.
 const READ_BYTES: usize = 256 << 10;
 
 /// How bytes are written to a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum WriteMode {
     /// Through the page cache. The write returns quickly, and the bytes can soon be read from memory.
-    Cache,
+    Buffered,
     /// Directly to the device. This takes half the CPU time, and does not displace what queries have in the
     /// cache.
-    Device,
+    Direct,
 }
 
 /// Returns whether a file of this length is preallocated.
@@ -55,19 +55,19 @@ pub(crate) struct Staging {
     pub(crate) path: PathBuf,
     names: Vec<String>,
     /// Locked to open files, and to add a line to the part map.
-    open: Mutex<Open>,
+    open: Mutex<OpenFiles>,
 }
 
 #[derive(Debug)]
-struct Open {
+struct OpenFiles {
     files: Vec<Option<File>>,
     /// The part map. It is `None` until a line must be written, so a chunk of small files often has none.
     parts: Option<File>,
     parts_len: u64,
     /// Lines that are not written yet: the header, and lines of small files. `pending_bytes` is the size of those
     /// files.
-    waiting: Vec<u8>,
-    waiting_bytes: u64,
+    pending: Vec<u8>,
+    pending_bytes: u64,
 }
 
 impl Staging {
@@ -79,12 +79,12 @@ impl Staging {
     pub(crate) fn open(
         disk: &Disk,
         chunk: &CheckedChunk,
-        cancel: &Cancel,
+        cancel: &CancelToken,
     ) -> io::Result<(Staging, Vec<FilePlan>)> {
         let path = layout::staging_path(&chunk.id);
         if disk.ensure_dir(&path)? {
             // A new directory needs no reads, so a switch to another thread would cost more than it saves.
-            return Ok(Staging::over(disk, path, chunk, None, cancel));
+            return Ok(Staging::with_part_map(disk, path, chunk, None, cancel));
         }
         blocking(|| {
             let resumed = open_parts(disk, &path, chunk)?;
@@ -93,23 +93,23 @@ impl Staging {
                 disk.remove_tree(&path)?;
                 disk.create_dir(&path)?;
             }
-            Ok(Staging::over(disk, path, chunk, resumed, cancel))
+            Ok(Staging::with_part_map(disk, path, chunk, resumed, cancel))
         })
     }
 
-    fn over(
+    fn with_part_map(
         disk: &Disk,
         path: PathBuf,
         chunk: &CheckedChunk,
         resumed: Option<(PartMap, File)>,
-        cancel: &Cancel,
+        cancel: &CancelToken,
     ) -> (Staging, Vec<FilePlan>) {
         let names: Vec<String> = chunk.files.iter().map(|file| file.name.clone()).collect();
         let (map, parts) = resumed.unzip();
         let map = map.unwrap_or_default();
         let parts_len = map.valid_len() as u64;
-        let waiting = if parts.is_some() { Vec::new() } else { PartMap::header(chunk) };
-        let open = Open { files: vec![None; names.len()], parts, parts_len, waiting, waiting_bytes: 0 };
+        let pending = if parts.is_some() { Vec::new() } else { PartMap::header(chunk) };
+        let open = OpenFiles { files: vec![None; names.len()], parts, parts_len, pending, pending_bytes: 0 };
         let staging = Staging { disk: disk.clone(), path, names, open: Mutex::new(open) };
         let plans = chunk.files.iter().enumerate();
         let plans = plans.map(|(file, spec)| staging.resume(file, spec, &map, cancel)).collect();
@@ -118,7 +118,7 @@ impl Staging {
 
     /// Returns a file's plan with the segments that are verified on disk. Without a validator or a digest, further
     /// segments could come from another version, so the staged ones are kept only if the file is complete.
-    fn resume(&self, file: usize, spec: &FileSpec, map: &PartMap, cancel: &Cancel) -> FilePlan {
+    fn resume(&self, file: usize, spec: &FileSpec, map: &PartMap, cancel: &CancelToken) -> FilePlan {
         let mut plan = FilePlan::new(spec.size);
         let is_size = |total: &u64| spec.size.is_none_or(|size| size == *total);
         let Some(total) = map.total(file).filter(is_size) else {
@@ -134,16 +134,16 @@ impl Staging {
 
         let mut done = BTreeMap::new();
         let sum_of = |algorithm, index| self.hash_segment(file, algorithm, index, total).ok().flatten();
-        for (index, _, noted) in map.segments(file) {
+        for (index, _, recorded) in map.segments(file) {
             if cancel.is_cancelled() {
                 return plan;
             }
-            if sum_of(noted.algorithm(), index) != Some(*noted) {
+            if sum_of(recorded.algorithm(), index) != Some(*recorded) {
                 continue;
             }
             // An older program recorded BLAKE3 checksums even if no descriptor had one.
-            let is_wanted = noted.algorithm() == spec.algorithm();
-            let sum = if is_wanted { Some(*noted) } else { sum_of(spec.algorithm(), index) };
+            let is_wanted = recorded.algorithm() == spec.algorithm();
+            let sum = if is_wanted { Some(*recorded) } else { sum_of(spec.algorithm(), index) };
             if let Some(sum) = sum {
                 done.insert(index, sum);
             }
@@ -195,27 +195,27 @@ impl Staging {
 
         let validator = validator.map(|validator| validator.0.as_str());
         let record = PartRecord::Object { file, total, validator };
-        self.append(&record, if is_long(total) { WAITING_BYTES_MAX } else { 0 })
+        self.append(&record, if is_long(total) { PENDING_BYTES_MAX } else { 0 })
     }
 
     /// Truncates a file to `total` bytes if it is longer.
-    pub(crate) fn cut(&self, file: usize, total: u64) -> io::Result<()> {
+    pub(crate) fn truncate(&self, file: usize, total: u64) -> io::Result<()> {
         let staged = self.file(file)?;
         if staged.len()? > total { staged.set_len(total) } else { Ok(()) }
     }
 
     /// Writes buffered bytes at their offset in a file.
-    pub(crate) fn write(&self, file: usize, gathered: &Blocks, way: Way) -> io::Result<()> {
+    pub(crate) fn write(&self, file: usize, buffer: &Blocks, mode: WriteMode) -> io::Result<()> {
         let staged = self.file(file)?;
-        match way {
-            Way::Cache => staged.write_all_at(gathered.bytes(), gathered.offset()),
-            Way::Device => staged.write_blocks(gathered),
+        match mode {
+            WriteMode::Buffered => staged.write_all_at(buffer.bytes(), buffer.offset()),
+            WriteMode::Direct => staged.write_blocks(buffer),
         }
     }
 
     /// Records that a segment is completely written. The record is not synced, because it is checked against
     /// the bytes when it is read.
-    pub(crate) fn segment_done(&self, file: usize, segment: u64, len: u64, sum: &Sum) -> io::Result<()> {
+    pub(crate) fn segment_done(&self, file: usize, segment: u64, len: u64, sum: &Checksum) -> io::Result<()> {
         self.append(&PartRecord::Segment { file, segment, len, sum: *sum }, len)
     }
 
@@ -224,33 +224,33 @@ impl Staging {
     fn append(&self, record: &PartRecord<'_>, lost_bytes: u64) -> io::Result<()> {
         let line = PartMap::record(record);
         let mut open = lock(&self.open);
-        open.waiting.extend_from_slice(&line);
-        open.waiting_bytes += lost_bytes;
-        if open.waiting_bytes >= WAITING_BYTES_MAX { self.write_waiting(&mut open) } else { Ok(()) }
+        open.pending.extend_from_slice(&line);
+        open.pending_bytes += lost_bytes;
+        if open.pending_bytes >= PENDING_BYTES_MAX { self.write_pending(&mut open) } else { Ok(()) }
     }
 
     /// Writes the buffered lines of the part map, so that a later attempt can resume the staged files.
-    pub(crate) fn keep(&self) -> io::Result<()> {
-        self.write_waiting(&mut lock(&self.open))
+    pub(crate) fn flush_part_map(&self) -> io::Result<()> {
+        self.write_pending(&mut lock(&self.open))
     }
 
-    fn write_waiting(&self, open: &mut Open) -> io::Result<()> {
-        if open.waiting.is_empty() {
+    fn write_pending(&self, open: &mut OpenFiles) -> io::Result<()> {
+        if open.pending.is_empty() {
             return Ok(());
         }
         let parts = match open.parts.take() {
             Some(parts) => parts,
             None => self.disk.create_file(&self.path.join(layout::PARTS))?,
         };
-        open.parts.insert(parts).write_all_at(&open.waiting, open.parts_len)?;
-        open.parts_len += open.waiting.len() as u64;
-        open.waiting.clear();
-        open.waiting_bytes = 0;
+        open.parts.insert(parts).write_all_at(&open.pending, open.parts_len)?;
+        open.parts_len += open.pending.len() as u64;
+        open.pending.clear();
+        open.pending_bytes = 0;
         Ok(())
     }
 
     /// Removes the part map, because the files are complete.
-    pub(crate) fn drop_parts(&self) {
+    pub(crate) fn remove_part_map(&self) {
         if lock(&self.open).parts.is_some() {
             // If this fails, the file stays in the chunk's directory, where it does no harm.
             drop(self.disk.remove_file(&self.path.join(layout::PARTS)));
@@ -265,7 +265,7 @@ impl Staging {
         algorithm: Algorithm,
         segment: u64,
         total: u64,
-    ) -> io::Result<Option<Sum>> {
+    ) -> io::Result<Option<Checksum>> {
         let mut hasher = SegmentHasher::new(algorithm, segment, total);
         self.read(file, segment_range(segment, total), |bytes| hasher.update(bytes))?;
         Ok(hasher.finish())
@@ -278,8 +278,8 @@ impl Staging {
         file: usize,
         algorithm: Algorithm,
         total: u64,
-        stop: &Cancel,
-    ) -> io::Result<Option<Vec<Sum>>> {
+        stop: &CancelToken,
+    ) -> io::Result<Option<Vec<Checksum>>> {
         let mut sums = Vec::new();
         for index in 0..segment_count(total) {
             if stop.is_cancelled() {
@@ -321,7 +321,7 @@ impl Staging {
 /// belongs to another descriptor.
 fn open_parts(disk: &Disk, path: &Path, chunk: &CheckedChunk) -> io::Result<Option<(PartMap, File)>> {
     let Some(parts) = if_there(disk.edit_file(&path.join(layout::PARTS)))? else { return Ok(None) };
-    let Some(map) = read_parts(&parts)?.filter(|map| map.is_of(chunk)) else { return Ok(None) };
+    let Some(map) = read_parts(&parts)?.filter(|map| map.is_resumable_for(chunk)) else { return Ok(None) };
     parts.set_len(map.valid_len() as u64)?;
     Ok(Some((map, parts)))
 }
@@ -336,9 +336,9 @@ fn read_parts(parts: &File) -> io::Result<Option<PartMap>> {
 
 /// Returns how many bytes in a staging directory need not be downloaded again, and the chunk's metadata. Both come from
 /// the part map, because the files may be preallocated. The map is verified only when the download resumes.
-pub(crate) fn look(disk: &Disk, path: &Path) -> io::Result<(u64, Option<Begun>)> {
+pub(crate) fn inspect(disk: &Disk, path: &Path) -> io::Result<(u64, Option<PartialChunk>)> {
     let map = read_parts(&disk.open_file(&path.join(layout::PARTS))?)?.unwrap_or_default();
-    Ok((map.done_bytes(|name| disk.stat(&path.join(name)).map_or(0, |stat| stat.len)), map.begun()))
+    Ok((map.done_bytes(|name| disk.stat(&path.join(name)).map_or(0, |stat| stat.len)), map.partial_chunk()))
 }
 
 /// Deletes the staged parts of a chunk, if there are any.

@@ -18,33 +18,33 @@ const OUTPACED_MAX: u32 = 4;
 
 /// A slow body that cannot be resumed is restarted only after this time. The time doubles with each attempt of its
 /// chunk, up to `RESTART_DOUBLINGS_MAX` times.
-const HOPELESS_TIME: Duration = Duration::from_secs(15);
+const RESTART_TIME: Duration = Duration::from_secs(15);
 
-const HOPELESS_DOUBLED_MAX: u32 = 8;
+const RESTART_DOUBLINGS_MAX: u32 = 8;
 
 /// Measures the throughput of the response bodies of one run.
 #[derive(Debug, Default)]
 pub(crate) struct ThroughputCheck {
-    body: Part,
+    body: Sample,
     /// The bytes since the last check against `CRAWL_BYTES`.
-    of_late: Part,
+    since_crawl_check: Sample,
     /// The bytes since the last comparison with other requests.
-    since_outpaced: Part,
+    since_outpaced: Sample,
     /// How many bodies of the run were outpaced.
     pub(crate) outpaced: u32,
 }
 
 /// The bytes that have arrived, and the time spent waiting for them.
 #[derive(Debug, Default, Clone, Copy)]
-struct Part {
+struct Sample {
     bytes: u64,
     waited: Duration,
 }
 
 /// The result of a check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Pace {
-    Sound,
+pub(crate) enum Speed {
+    Normal,
     /// Others are many times as fast, so the rest is requested again.
     Outpaced,
     /// Almost nothing arrives.
@@ -63,41 +63,43 @@ impl ThroughputCheck {
     }
 
     /// Adds a piece, and checks the body's speed. `others` is the rate of other requests in bytes per second, if known.
-    pub(crate) fn on_piece(&mut self, bytes: u64, waited: Duration, others: Option<u64>) -> Pace {
-        for part in [&mut self.body, &mut self.of_late, &mut self.since_outpaced] {
-            part.bytes += bytes;
-            part.waited += waited;
+    pub(crate) fn on_piece(&mut self, bytes: u64, waited: Duration, others: Option<u64>) -> Speed {
+        for sample in [&mut self.body, &mut self.since_crawl_check, &mut self.since_outpaced] {
+            sample.bytes += bytes;
+            sample.waited += waited;
         }
 
-        if self.of_late.waited >= CRAWL_TIME && std::mem::take(&mut self.of_late).bytes < CRAWL_BYTES {
-            return Pace::Crawling;
+        if self.since_crawl_check.waited >= CRAWL_TIME
+            && std::mem::take(&mut self.since_crawl_check).bytes < CRAWL_BYTES
+        {
+            return Speed::Crawling;
         }
 
         let Some(time) = self.outpaced_time().filter(|time| self.since_outpaced.waited >= *time) else {
-            return Pace::Sound;
+            return Speed::Normal;
         };
-        let part = std::mem::take(&mut self.since_outpaced);
-        let waited_ms = u64::try_from(time.max(part.waited).as_millis()).unwrap_or(u64::MAX);
+        let sample = std::mem::take(&mut self.since_outpaced);
+        let waited_ms = u64::try_from(time.max(sample.waited).as_millis()).unwrap_or(u64::MAX);
         let usual = others.unwrap_or_default().saturating_mul(waited_ms) / 1_000;
-        if part.bytes.saturating_mul(OUTPACED_DIVISOR) >= usual {
-            return Pace::Sound;
+        if sample.bytes.saturating_mul(OUTPACED_DIVISOR) >= usual {
+            return Speed::Normal;
         }
         self.outpaced += 1;
-        Pace::Outpaced
+        Speed::Outpaced
     }
 
     /// Returns whether a body that cannot be resumed should restart, because it is much slower than the source's
     /// `median_rate`. It gets more time with each attempt of its chunk, because the object or the link may have become
     /// slow.
-    pub(crate) fn is_hopeless(&self, tries: u32, before: Option<u64>) -> bool {
-        let time = HOPELESS_TIME * (1 << tries.min(HOPELESS_DOUBLED_MAX));
+    pub(crate) fn should_restart(&self, tries: u32, median_rate: Option<u64>) -> bool {
+        let time = RESTART_TIME * (1 << tries.min(RESTART_DOUBLINGS_MAX));
         let waited_ms = u64::try_from(self.body.waited.as_millis()).unwrap_or(u64::MAX);
-        let usual = before.unwrap_or_default().saturating_mul(waited_ms) / 1_000;
+        let usual = median_rate.unwrap_or_default().saturating_mul(waited_ms) / 1_000;
         self.body.waited >= time && self.body.bytes.saturating_mul(OUTPACED_DIVISOR) < usual
     }
 
     /// Returns how long the body may stall before it is outpaced, or `None` if the comparison has stopped.
-    pub(crate) fn silence_max(&self) -> Option<Duration> {
+    pub(crate) fn stall_max(&self) -> Option<Duration> {
         Some(self.outpaced_time()?.saturating_sub(self.since_outpaced.waited))
     }
 
@@ -116,13 +118,13 @@ mod tests {
     fn a_body_is_outpaced_after_a_second_at_less_than_an_eighth_of_what_others_bring() {
         let mut throughput = ThroughputCheck::default();
         for _ in 0..9 {
-            assert_eq!(throughput.on_piece(12_000, 100 * MS, Some(1_000_000)), Pace::Sound);
+            assert_eq!(throughput.on_piece(12_000, 100 * MS, Some(1_000_000)), Speed::Normal);
         }
-        assert_eq!(throughput.silence_max(), Some(100 * MS));
-        assert_eq!(throughput.on_piece(12_000, 100 * MS, Some(1_000_000)), Pace::Outpaced);
+        assert_eq!(throughput.stall_max(), Some(100 * MS));
+        assert_eq!(throughput.on_piece(12_000, 100 * MS, Some(1_000_000)), Speed::Outpaced);
         let mut throughput = ThroughputCheck::default();
         for _ in 0..100 {
-            assert_eq!(throughput.on_piece(13_000, 100 * MS, Some(1_000_000)), Pace::Sound);
+            assert_eq!(throughput.on_piece(13_000, 100 * MS, Some(1_000_000)), Speed::Normal);
             assert_eq!(throughput.outpaced, 0);
         }
     }
@@ -132,14 +134,14 @@ mod tests {
         let mut throughput = ThroughputCheck::default();
         for seconds in [1, 2, 4, 8] {
             throughput.begin();
-            assert_eq!(throughput.silence_max(), Some(Duration::from_secs(seconds)));
-            assert_eq!(throughput.on_piece(1, 999 * MS, Some(1 << 30)), Pace::Sound);
-            assert_eq!(throughput.on_piece(1, Duration::from_secs(seconds), Some(1 << 30)), Pace::Outpaced);
+            assert_eq!(throughput.stall_max(), Some(Duration::from_secs(seconds)));
+            assert_eq!(throughput.on_piece(1, 999 * MS, Some(1 << 30)), Speed::Normal);
+            assert_eq!(throughput.on_piece(1, Duration::from_secs(seconds), Some(1 << 30)), Speed::Outpaced);
         }
-        assert_eq!(throughput.silence_max(), None);
+        assert_eq!(throughput.stall_max(), None);
         throughput.begin();
-        assert_eq!(throughput.on_piece(1, 14_999 * MS, Some(1 << 30)), Pace::Sound);
-        assert_eq!(throughput.on_piece(1, MS, Some(1 << 30)), Pace::Crawling);
+        assert_eq!(throughput.on_piece(1, 14_999 * MS, Some(1 << 30)), Speed::Normal);
+        assert_eq!(throughput.on_piece(1, MS, Some(1 << 30)), Speed::Crawling);
     }
 
     #[test]
@@ -148,11 +150,13 @@ mod tests {
             let mut throughput = ThroughputCheck::default();
             let seconds = 15 << tries.min(8);
             for second in 1..=seconds {
-                assert!(!throughput.is_hopeless(tries, Some(1_000_000)), "try {tries}, second {second}");
-                assert_eq!(throughput.on_piece(8_000, 1_000 * MS, None), Pace::Sound);
+                assert!(!throughput.should_restart(tries, Some(1_000_000)), "try {tries}, second {second}");
+                assert_eq!(throughput.on_piece(8_000, 1_000 * MS, None), Speed::Normal);
             }
-            assert!(throughput.is_hopeless(tries, Some(1_000_000)), "try {tries}");
-            assert!(!throughput.is_hopeless(tries, Some(64_000)) && !throughput.is_hopeless(tries, None));
+            assert!(throughput.should_restart(tries, Some(1_000_000)), "try {tries}");
+            assert!(
+                !throughput.should_restart(tries, Some(64_000)) && !throughput.should_restart(tries, None)
+            );
         }
     }
 
@@ -160,9 +164,9 @@ mod tests {
     fn where_nothing_is_known_of_others_a_body_may_be_slow_but_not_crawl() {
         let mut throughput = ThroughputCheck::default();
         for _ in 0..14 {
-            assert_eq!(throughput.on_piece(1_000, 1_000 * MS, None), Pace::Sound);
+            assert_eq!(throughput.on_piece(1_000, 1_000 * MS, None), Speed::Normal);
         }
-        assert_eq!(throughput.on_piece(1_000, 1_000 * MS, None), Pace::Crawling);
+        assert_eq!(throughput.on_piece(1_000, 1_000 * MS, None), Speed::Crawling);
         assert_eq!(throughput.body(), (15_000, Duration::from_secs(15)));
     }
 }

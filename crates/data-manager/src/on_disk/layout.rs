@@ -94,8 +94,8 @@ pub(crate) fn staging_path(id: &ChunkId) -> PathBuf {
 
 /// Returns the path in [`TRASH`] or [`QUARANTINE`] to which a chunk's directory is moved. The number
 /// distinguishes two copies of one id.
-pub(crate) fn aside_path(place: &str, id: &ChunkId, number: u64) -> PathBuf {
-    Path::new(place).join(format!("{}-{number}", hex_id(id)))
+pub(crate) fn aside_path(parent: &str, id: &ChunkId, number: u64) -> PathBuf {
+    Path::new(parent).join(format!("{}-{number}", hex_id(id)))
 }
 
 /// Parses the last part of an [`aside_path`].

@@ -38,7 +38,7 @@ impl Record {
 
 /// Why a chunk in the index is not visible.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Hidden {
+pub(crate) enum HideReason {
     /// The chunk was deleted, and its files are to be removed.
     Unwanted,
     /// The chunk is corrupt: its bytes differ from what was published. Its directory is to be moved to quarantine.

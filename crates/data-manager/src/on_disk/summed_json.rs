@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::text::shown;
+use crate::text::quoted;
 
 /// The bytes around the checksum, which is the last field of the document.
 const CHECK_BEFORE: &[u8] = b",\n  \"check\": \"";
@@ -31,6 +31,9 @@ pub(crate) fn check_sum(bytes: &[u8]) -> Result<(), String> {
     if found == sum.as_bytes() {
         Ok(())
     } else {
-        Err(format!("its checksum is {sum}, but its `check` says {}", shown(&String::from_utf8_lossy(found))))
+        Err(format!(
+            "its checksum is {sum}, but its `check` says {}",
+            quoted(&String::from_utf8_lossy(found))
+        ))
     }
 }

@@ -105,8 +105,8 @@ impl Connector {
         if self.versions != Versions::Any {
             builder = builder.http1_only();
         }
-        let guard = Guard { network: self.network, proxy_hosts: self.proxies.hosts() };
-        self.proxies.apply(builder.dns_resolver(guard)).build().map_err(|error| chain(&error))
+        let resolver = FilteringResolver { network: self.network, proxy_hosts: self.proxies.hosts() };
+        self.proxies.apply(builder.dns_resolver(resolver)).build().map_err(|error| chain(&error))
     }
 }
 
@@ -125,12 +125,12 @@ pub(super) fn read_authorities(files: &[PathBuf]) -> Result<CertificateAuthoriti
 ///
 /// Filtering here prevents DNS rebinding, which a separate check before the request would allow. A proxy resolves the
 /// target's name itself, so its own policy applies.
-struct Guard {
+struct FilteringResolver {
     network: Network,
     proxy_hosts: Arc<[String]>,
 }
 
-impl Resolve for Guard {
+impl Resolve for FilteringResolver {
     fn resolve(&self, name: Name) -> Resolving {
         let host = name.as_str().to_ascii_lowercase();
         let network = self.network;

@@ -17,7 +17,7 @@ use url::Url;
 use crate::data_source::{
     BoxFuture, DataSource, FetchRequest, FetchResponse, Listed, SourceError, SourceErrorKind, Validator,
 };
-use crate::sources::failure::{SourceResult, about};
+use crate::sources::failure::{SourceResult, with_url};
 use crate::sources::listing::{DEPTH_MAX, ENTRIES_MAX};
 
 /// The maximum number of bytes that are read at once.
@@ -31,14 +31,14 @@ impl DataSource for FileSource {
     fn fetch(&self, request: FetchRequest) -> BoxFuture<'_, SourceResult<FetchResponse>> {
         Box::pin(async move {
             let url = request.url.clone();
-            blocking(move || open(&request)).await.map_err(|error| about(&url, error))
+            blocking(move || open(&request)).await.map_err(|error| with_url(&url, error))
         })
     }
 
     fn list(&self, url: Url) -> BoxFuture<'_, SourceResult<Vec<Listed>>> {
         Box::pin(async move {
             let root = url.clone();
-            blocking(move || list(&root)).await.map_err(|error| about(&url, error))
+            blocking(move || list(&root)).await.map_err(|error| with_url(&url, error))
         })
     }
 }
@@ -82,7 +82,7 @@ fn open(request: &FetchRequest) -> SourceResult<FetchResponse> {
                 return Ok(None);
             }
             let piece = blocking(move || read_piece(&file, &version, at..end)).await;
-            let piece = piece.map_err(|error| about(&url, error))?;
+            let piece = piece.map_err(|error| with_url(&url, error))?;
             let next = at + piece.len() as u64;
             Ok(Some((piece, next)))
         }

@@ -16,10 +16,10 @@ use url::Url;
 use crate::data_source::{BoxFuture, DataSource, FetchRequest, FetchResponse, Listed, Sent, SourceError};
 use crate::error::Result;
 use crate::options::{Network, Options};
-use crate::sources::answer::Accepted;
 use crate::sources::client::{self, Connector, Versions};
-use crate::sources::failure::{SourceResult, about};
-use crate::sources::{address, answer, listing};
+use crate::sources::failure::{SourceResult, with_url};
+use crate::sources::response::AcceptedResponse;
+use crate::sources::{address, listing, response};
 
 const REDIRECTS_MAX: u32 = 10;
 /// Parts of at least this length are requested on connections of their own.
@@ -60,38 +60,42 @@ impl HttpSource {
     async fn get(&self, request: FetchRequest) -> SourceResult<Sent> {
         let mut url = request.url.clone();
         let get = async {
-            let (accepted, response) = self.ask(&request, &mut url).await?;
-            opened(&request.url, &url, accepted, response).await
+            let (accepted, response) = self.send_validated(&request, &mut url).await?;
+            with_body(&request.url, &url, accepted, response).await
         };
-        get.await.map_err(|error| about(&url, error))
+        get.await.map_err(|error| with_url(&url, error))
     }
 
     /// Sends a request, and validates the response. If the response may be an undeclared part, or rejects only the
     /// range, fallback requests are sent. `url` is updated to the target of the last redirect.
-    async fn ask(&self, request: &FetchRequest, url: &mut Url) -> SourceResult<(Accepted, Response)> {
-        let is_long = answer::asked_bytes(request) >= BULK_BYTES_MIN;
+    async fn send_validated(
+        &self,
+        request: &FetchRequest,
+        url: &mut Url,
+    ) -> SourceResult<(AcceptedResponse, Response)> {
+        let is_long = response::requested_bytes(request) >= BULK_BYTES_MIN;
         let mut response = self.follow(is_long, url, conditions(request)?).await?;
-        if answer::may_be_part(request, response.status(), response.headers()) {
+        if response::may_be_part(request, response.status(), response.headers()) {
             drop(response);
             let whole = FetchRequest { range: None, ..request.clone() };
             response = self.follow(is_long, url, conditions(&whole)?).await?;
-        } else if answer::may_refuse_range(request, response.status()) {
-            for instead in answer::instead_of_range(request) {
-                let other = self.follow(is_long, url, conditions(&instead)?).await?;
-                if answer::replaces_refusal(&instead, other.status(), other.headers()) {
+        } else if response::may_reject_range(request, response.status()) {
+            for fallback in response::fallback_requests(request) {
+                let other = self.follow(is_long, url, conditions(&fallback)?).await?;
+                if response::replaces_rejection(&fallback, other.status(), other.headers()) {
                     response = other;
                     break;
                 }
             }
         }
 
-        let accepted = answer::judge(request, response.status(), response.headers(), self.clock.wall())?;
+        let accepted = response::validate(request, response.status(), response.headers(), self.clock.wall())?;
         Ok((accepted, response))
     }
 
     /// Sends a request to `url`, and follows redirects, each of which changes it.
     async fn follow(&self, is_long: bool, url: &mut Url, headers: HeaderMap) -> SourceResult<Response> {
-        let mut asked = Vec::new();
+        let mut visited = Vec::new();
         for _ in 0..=REDIRECTS_MAX {
             address::check_host(url, self.network)?;
             let connector = match url.scheme() {
@@ -103,17 +107,17 @@ impl HttpSource {
             let response = sent.map_err(client::failure)?;
             match redirect(url, response.status(), response.headers())? {
                 None => return Ok(response),
-                Some(next) if next == *url || asked.contains(&next) => {
+                Some(next) if next == *url || visited.contains(&next) => {
                     return Err(SourceError::permanent("redirect loop"));
                 }
-                Some(next) => asked.push(std::mem::replace(url, next)),
+                Some(next) => visited.push(std::mem::replace(url, next)),
             }
         }
         Err(SourceError::permanent(format!("redirected more than {REDIRECTS_MAX} times")))
     }
 
     async fn list_all(&self, root: Url) -> SourceResult<Vec<Listed>> {
-        let mut tree = listing::Tree::new(root.clone()).map_err(|error| about(&root, error))?;
+        let mut tree = listing::Tree::new(root.clone()).map_err(|error| with_url(&root, error))?;
         loop {
             let directories = tree.take_unread();
             if directories.is_empty() {
@@ -123,7 +127,7 @@ impl HttpSource {
                 .map(|url| async move { self.page(url.clone()).await.map(|page| (url, page)) })
                 .buffer_unordered(LISTING_REQUESTS_MAX);
             while let Some((url, page)) = pages.try_next().await? {
-                tree.add_page(&url, &page).map_err(|error| about(&url, error))?;
+                tree.add_page(&url, &page).map_err(|error| with_url(&url, error))?;
             }
         }
     }
@@ -131,7 +135,7 @@ impl HttpSource {
     async fn page(&self, mut url: Url) -> SourceResult<Bytes> {
         let request = FetchRequest { url: url.clone(), range: None, validator: None };
         let read = async {
-            let (accepted, response) = self.ask(&request, &mut url).await?;
+            let (accepted, response) = self.send_validated(&request, &mut url).await?;
             if let Some(encoding) = accepted.sent.encoding {
                 let what =
                     format!("the source sends Content-Encoding {encoding:?} although identity was requested");
@@ -143,7 +147,7 @@ impl HttpSource {
 
         let stalled = |_| Err(SourceError::transient("the listing timed out after one minute"));
         let page = tokio::time::timeout(LISTING_PAGE_MAX, read).await.unwrap_or_else(stalled);
-        page.map_err(|error| about(&url, error))
+        page.map_err(|error| with_url(&url, error))
     }
 }
 
@@ -222,11 +226,11 @@ fn redirect(from: &Url, status: StatusCode, headers: &HeaderMap) -> SourceResult
 
 /// Checks that a response is a listing and was not redirected, because its names would then belong to another
 /// directory.
-fn check_listing(asked: &Url, answered: &Url, headers: &HeaderMap) -> SourceResult<()> {
+fn check_listing(requested: &Url, final_url: &Url, headers: &HeaderMap) -> SourceResult<()> {
     let kind = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let kinds = ["text/html", "application/json", "application/xhtml+xml", "application/xml", "text/xml"];
     let is_listing = kinds.iter().any(|name| kind.starts_with(name));
-    if asked == answered && is_listing {
+    if requested == final_url && is_listing {
         return Ok(());
     }
     Err(SourceError::permanent(format!("no directory listing (Content-Type {kind:?})")))
@@ -234,17 +238,18 @@ fn check_listing(asked: &Url, answered: &Url, headers: &HeaderMap) -> SourceResu
 
 /// Attaches the body to a validated response. If the body may be an HTML page instead of the requested file, its first
 /// piece is checked.
-pub(super) async fn opened(
-    asked: &Url,
+pub(super) async fn with_body(
+    requested: &Url,
     url: &Url,
-    Accepted { mut sent, lead_bytes }: Accepted,
+    AcceptedResponse { mut sent, lead_bytes }: AcceptedResponse,
     response: Response,
 ) -> SourceResult<Sent> {
-    let may_be_page = sent.response.offset == 0 && answer::is_odd_page(asked, response.headers());
+    let may_be_page =
+        sent.response.offset == 0 && response::is_unexpected_html(requested, response.headers());
     let mut pieces = response.bytes_stream().map_err(client::failure);
     let first = if may_be_page { pieces.try_next().await? } else { None };
     if let Some(first) = &first {
-        answer::check_beginning(first)?;
+        response::ensure_not_html(first)?;
     }
 
     let url = url.clone();
@@ -253,7 +258,7 @@ pub(super) async fn opened(
         lead -= piece.split_to(lead.min(piece.len())).len();
         future::ok((!piece.is_empty()).then_some(piece))
     });
-    let body = stream::iter(first.map(Ok)).chain(pieces).map_err(move |error| about(&url, error));
+    let body = stream::iter(first.map(Ok)).chain(pieces).map_err(move |error| with_url(&url, error));
     sent.response.body = Box::pin(body);
     Ok(sent)
 }

@@ -64,7 +64,7 @@ impl Tree {
             match path.strip_suffix('/') {
                 None => self.files.push(Listed { url, path, size: entry.size }),
                 Some(inner) if inner.split('/').count() > DEPTH_MAX => {
-                    return Err(beyond(&format!("directories more than {DEPTH_MAX} deep ({path:?})")));
+                    return Err(listing_error(&format!("directories more than {DEPTH_MAX} deep ({path:?})")));
                 }
                 Some(_) => self.unread.push(url),
             }
@@ -78,7 +78,7 @@ impl Tree {
             .map_err(|error| SourceError::permanent(format!("reading the listing: {error}")))?;
 
         let last = bucket.contents.last().map(|object| object.key.clone());
-        let mut is_news = false;
+        let mut has_new_entries = false;
         for Object { key, size } in bucket.contents {
             let mut url = self.root.clone();
             url.set_path(&format!("{}{}", self.root.path(), encoded(&key)));
@@ -88,7 +88,7 @@ impl Tree {
                 continue;
             }
 
-            is_news = true;
+            has_new_entries = true;
             if self.seen.len() > ENTRIES_MAX {
                 return Err(too_many());
             }
@@ -98,14 +98,14 @@ impl Tree {
         }
 
         match bucket.next_marker.or(last).filter(|_| bucket.is_truncated) {
-            Some(marker) if is_news => {
+            Some(marker) if has_new_entries => {
                 let mut next = self.root.clone();
                 next.query_pairs_mut().append_pair("marker", &marker);
                 self.unread.push(next);
                 Ok(())
             }
             None if !bucket.is_truncated => Ok(()),
-            _ => Err(beyond("more pages, which the server does not return")),
+            _ => Err(listing_error("more pages, which the server does not return")),
         }
     }
 
@@ -139,10 +139,10 @@ fn is_bucket(page: &[u8]) -> bool {
 }
 
 pub(super) fn too_many() -> SourceError {
-    beyond(&format!("more than {ENTRIES_MAX} entries"))
+    listing_error(&format!("more than {ENTRIES_MAX} entries"))
 }
 
-fn beyond(what: &str) -> SourceError {
+fn listing_error(what: &str) -> SourceError {
     SourceError::permanent(format!("the listing has {what}"))
 }
 

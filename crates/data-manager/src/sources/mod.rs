@@ -1,7 +1,6 @@
 //! The sources that chunks are downloaded from, by URL scheme.
 
 mod address;
-mod answer;
 mod client;
 mod failure;
 mod file;
@@ -9,6 +8,7 @@ mod http;
 mod listing;
 #[cfg(feature = "object-store")]
 mod object;
+mod response;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -24,14 +24,14 @@ use crate::data_source::{
 };
 use crate::error::Result;
 use crate::options::Options;
-use crate::sources::failure::{SourceResult, about};
-use crate::sources::{answer, client, http, listing};
+use crate::sources::failure::{SourceResult, with_url};
+use crate::sources::{client, http, listing, response};
 use crate::sync::lock;
 
 /// The maximum number of cached bucket clients. Descriptors may name any number of buckets.
 const BUCKETS_MAX: usize = 64;
 /// The size limit of a listing page, or of a credential service's response.
-const ANSWER_BYTES_MAX: usize = 16 << 20;
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
 /// How much of an error's body is read to find its code.
 const ERROR_BYTES_MAX: usize = 16 << 10;
 const ERROR_BODY_MAX: Duration = Duration::from_secs(5);
@@ -46,7 +46,7 @@ const LISTING_MAX: Duration = Duration::from_mins(10);
 /// a range has arrived.
 #[derive(Clone)]
 pub struct ObjectSource {
-    trust: Arc<BucketConnector>,
+    connector: Arc<BucketConnector>,
     clock: Clock,
     settings: Settings,
     /// By `scheme://bucket`. Locked for lookups only.
@@ -80,37 +80,37 @@ impl ObjectSource {
     }
 
     fn with_settings(options: &Options, clock: Clock, settings: Settings) -> Result<ObjectSource> {
-        let trust = BucketConnector::from(client::read_authorities(&options.ca_files)?);
+        let connector = BucketConnector::from(client::read_authorities(&options.ca_files)?);
         // Each connection reads the proxy settings again. They are also read here, to report a wrong one
         // early.
         client::read_proxies()?;
-        Ok(ObjectSource { trust: Arc::new(trust), clock, settings, stores: Arc::default() })
+        Ok(ObjectSource { connector: Arc::new(connector), clock, settings, stores: Arc::default() })
     }
 
     async fn get(&self, request: FetchRequest) -> SourceResult<Sent> {
         let url = request.url.clone();
         let get = async {
-            let (store, path) = self.place(&url)?;
-            let (sender, mut answered) = mpsc::channel(1);
+            let (store, path) = self.locate(&url)?;
+            let (sender, mut receiver) = mpsc::channel(1);
             let mut options =
                 GetOptions { range: request.range.clone().map(GetRange::Bounded), ..GetOptions::default() };
             options.if_match = request.validator.as_ref().map(|validator| validator.0.clone());
-            options.extensions.insert(Taker { request: Arc::new(request), sender });
+            options.extensions.insert(ResponseInterceptor { request: Arc::new(request), sender });
 
             // The response arrives through the channel. The result of this call matters only if no request
             // was sent, for instance because there are no credentials.
             let failed = store.get_opts(&path, options).await;
-            match (answered.try_recv(), failed) {
-                (Ok(answer), _) => answer,
+            match (receiver.try_recv(), failed) {
+                (Ok(response), _) => response,
                 (Err(_), Err(error)) => Err(failure(&error)),
                 (Err(_), Ok(_)) => Err(SourceError::transient("the store did not respond")),
             }
         };
-        get.await.map_err(|error| about(&url, error))
+        get.await.map_err(|error| with_url(&url, error))
     }
 
     async fn list_all(&self, root: &Url) -> SourceResult<Vec<Listed>> {
-        let (store, prefix) = self.place(root)?;
+        let (store, prefix) = self.locate(root)?;
         if !root.path().ends_with('/') {
             return Err(SourceError::refused("only a URL that ends in / can be listed"));
         }
@@ -130,7 +130,7 @@ impl ObjectSource {
     }
 
     /// Returns the store of a URL's bucket, and the path in that store.
-    fn place(&self, url: &Url) -> SourceResult<(Arc<dyn ObjectStore>, Path)> {
+    fn locate(&self, url: &Url) -> SourceResult<(Arc<dyn ObjectStore>, Path)> {
         let bucket = url.host_str().unwrap_or_default();
         let is_name = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
         let is_bucket = (1..=255).contains(&bucket.len()) && bucket.bytes().all(is_name);
@@ -163,7 +163,10 @@ impl ObjectSource {
             read_timeout: None,
             endpoint: None,
             retry: RetryConfig { max_retries: 0, ..RetryConfig::default() },
-            connector: Judging { trust: Arc::clone(&self.trust), clock: self.clock.clone() },
+            connector: ValidatingConnector {
+                connector: Arc::clone(&self.connector),
+                clock: self.clock.clone(),
+            },
         };
         let opened = self.settings.open(scheme, bucket, access);
         opened.map_err(|error| SourceError::permanent(error.to_string()))
@@ -190,7 +193,7 @@ impl DataSource for ObjectSource {
         Box::pin(async move {
             let stalled = || SourceError::transient("the listing timed out");
             let listed = tokio::time::timeout(LISTING_MAX, self.list_all(&url)).await;
-            listed.unwrap_or_else(|_| Err(stalled())).map_err(|error| about(&url, error))
+            listed.unwrap_or_else(|_| Err(stalled())).map_err(|error| with_url(&url, error))
         })
     }
 }
@@ -198,48 +201,52 @@ impl DataSource for ObjectSource {
 /// A request extension that passes through `object_store` to `ValidatingClient`, which sends the response back through
 /// the channel. This bypasses `object_store`'s response handling, so the body is streamed directly and validated here.
 #[derive(Clone)]
-struct Taker {
+struct ResponseInterceptor {
     request: Arc<FetchRequest>,
     sender: mpsc::Sender<SourceResult<Sent>>,
 }
 
 /// Creates a `ValidatingClient` for a bucket.
 #[derive(Debug)]
-struct Judging {
-    trust: Arc<BucketConnector>,
+struct ValidatingConnector {
+    connector: Arc<BucketConnector>,
     clock: Clock,
 }
 
 /// The HTTP client that `object_store` sends its signed requests through. It validates the responses.
 #[derive(Debug)]
-struct Judge {
+struct ValidatingClient {
     client: HttpClient,
     clock: Clock,
     is_http_allowed: bool,
 }
 
-impl HttpConnector for Judging {
+impl HttpConnector for ValidatingConnector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let client = self.trust.connect(options)?;
+        let client = self.connector.connect(options)?;
         let clock = self.clock.clone();
-        Ok(HttpClient::new(Judge { client, clock, is_http_allowed: buckets::is_http_allowed(options) }))
+        Ok(HttpClient::new(ValidatingClient {
+            client,
+            clock,
+            is_http_allowed: buckets::is_http_allowed(options),
+        }))
     }
 }
 
 #[async_trait]
-impl HttpService for Judge {
+impl HttpService for ValidatingClient {
     async fn call(&self, mut request: HttpRequest) -> std::result::Result<HttpResponse, HttpError> {
-        let Some(taker) = request.extensions_mut().remove::<Taker>() else {
-            return self.pass_on(request).await.map_err(wrapped);
+        let Some(interceptor) = request.extensions_mut().remove::<ResponseInterceptor>() else {
+            return self.forward(request).await.map_err(wrapped);
         };
-        let fetched = self.fetch(&taker.request, request).await;
+        let fetched = self.fetch(&interceptor.request, request).await;
         // This fails only if the caller has gone, and then nothing needs the response.
-        let _caller_is_gone = taker.sender.try_send(fetched);
+        let _caller_is_gone = interceptor.sender.try_send(fetched);
         Err(wrapped(SourceError::transient("the response was already consumed")))
     }
 }
 
-impl Judge {
+impl ValidatingClient {
     async fn send(&self, mut request: HttpRequest) -> SourceResult<Response> {
         if !self.is_http_allowed && request.uri().scheme_str() != Some("https") {
             let what = "the endpoint is not https; allow it with AWS_ALLOW_HTTP=true (or the equivalent for \
@@ -248,16 +255,16 @@ impl Judge {
         }
         request.headers_mut().insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
         let sent = self.client.execute(request).await;
-        let sent = sent.map(|answer| Response::from(answer.map(Body::wrap)));
+        let sent = sent.map(|response| Response::from(response.map(Body::wrap)));
         sent.map_err(|error| client::failure_of_connection(&error))
     }
 
     /// Requests an object, and checks the response.
-    async fn fetch(&self, asked: &FetchRequest, request: HttpRequest) -> SourceResult<Sent> {
+    async fn fetch(&self, requested: &FetchRequest, request: HttpRequest) -> SourceResult<Sent> {
         let response = self.send(request).await?;
         let status = response.status();
-        match answer::judge(asked, status, response.headers(), self.clock.wall()) {
-            Ok(accepted) => http::opened(&asked.url, &asked.url, accepted, response).await,
+        match response::validate(requested, status, response.headers(), self.clock.wall()) {
+            Ok(accepted) => http::with_body(&requested.url, &requested.url, accepted, response).await,
             Err(_) if status.is_redirection() => Err(SourceError::permanent(format!(
                 "the store returned {status}: is the region or endpoint in the environment right?"
             ))),
@@ -269,16 +276,16 @@ impl Judge {
     /// Passes a listing, or the response of a credential service, to `object_store`. The body is read as a
     /// whole, up to a maximum length. Temporary failures are handled here, where their headers are available.
     /// `object_store` handles the others.
-    async fn pass_on(&self, request: HttpRequest) -> SourceResult<HttpResponse> {
+    async fn forward(&self, request: HttpRequest) -> SourceResult<HttpResponse> {
         let response = self.send(request).await?;
         let status = response.status();
         if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS {
-            let error = answer::failure_of_status(status, response.headers(), self.clock.wall());
+            let error = response::failure_of_status(status, response.headers(), self.clock.wall());
             return Err(with_code(error, response).await);
         }
 
         let headers = response.headers().clone();
-        let body = http::read_bounded(response, ANSWER_BYTES_MAX).await?;
+        let body = http::read_bounded(response, RESPONSE_BYTES_MAX).await?;
         if is_cut_short(&body) {
             let what =
                 "the store truncates its listing without a continuation token: it uses an older protocol";

@@ -7,19 +7,19 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 use tokio::sync::oneshot;
 
-use crate::cancel::Cancel;
-use crate::catalogue::{HiddenCopy, Order, Removal};
+use crate::cancel::CancelToken;
+use crate::catalogue::{DownloadOrder, HiddenCopy, Removal};
 use crate::data_chunk::ChunkId;
-use crate::data_dir::publisher::{Target, Work};
+use crate::data_dir::publisher::{TargetDir, Work};
 use crate::data_dir::read_back::read_back;
 use crate::data_dir::recheck::recheck_away;
 use crate::download::download;
 use crate::download::fetch::random;
 use crate::download::job::Job;
-use crate::download::shared::Shared;
+use crate::download::shared::SharedContext;
 use crate::download::staging::{self, Staging};
 use crate::download_error::{DownloadError, DownloadErrorKind, Result};
-use crate::on_disk::record::{Hidden, Record};
+use crate::on_disk::record::{HideReason, Record};
 use crate::pool::blocking;
 
 /// Runs a task. Returns whether it panicked, and then could not report its own end.
@@ -34,7 +34,7 @@ async fn has_panicked(what: &'static str, task: impl Future<Output = ()>) -> boo
 }
 
 /// Downloads, verifies and publishes a chunk.
-pub(crate) async fn download_chunk(shared: Arc<Shared>, target: Target, order: Order) {
+pub(crate) async fn download_chunk(shared: Arc<SharedContext>, target: TargetDir, order: DownloadOrder) {
     let id = order.wanted.chunk.id;
     let task = order.task;
     let progress = Arc::clone(&order.progress);
@@ -46,7 +46,7 @@ pub(crate) async fn download_chunk(shared: Arc<Shared>, target: Target, order: O
 }
 
 /// Removes a hidden chunk: moves it to the trash and deletes it, or moves it to quarantine.
-pub(crate) async fn remove(shared: Arc<Shared>, targets: Vec<Target>, removal: Removal) {
+pub(crate) async fn remove(shared: Arc<SharedContext>, targets: Vec<TargetDir>, removal: Removal) {
     let catalogue = &shared.catalogue;
     if has_panicked("removal", run_removal(&shared, &targets, &removal)).await {
         catalogue.panicked();
@@ -55,7 +55,7 @@ pub(crate) async fn remove(shared: Arc<Shared>, targets: Vec<Target>, removal: R
 }
 
 /// Deletes staged parts that are no longer wanted.
-pub(crate) async fn discard(shared: Arc<Shared>, target: Target, task: u64, id: ChunkId) {
+pub(crate) async fn discard(shared: Arc<SharedContext>, target: TargetDir, task: u64, id: ChunkId) {
     let discard = async {
         if let Err(error) = blocking(|| staging::discard(&target.data_dir.disk, &id)) {
             tracing::warn!(%error, "staged parts could not be removed; retrying at the next start");
@@ -68,32 +68,37 @@ pub(crate) async fn discard(shared: Arc<Shared>, target: Target, task: u64, id: 
 }
 
 /// Checks whether unavailable chunks are back. Stops early if the data manager is closed.
-pub(crate) async fn look(shared: Arc<Shared>, targets: Vec<Target>, away: Vec<HiddenCopy>, stop: Cancel) {
+pub(crate) async fn recheck(
+    shared: Arc<SharedContext>,
+    targets: Vec<TargetDir>,
+    away: Vec<HiddenCopy>,
+    stop: CancelToken,
+) {
     let catalogue = Arc::clone(&shared.catalogue);
     let began = catalogue.now();
-    let look = async {
+    let recheck = async {
         tokio::select! {
             biased;
             () = stop.cancelled() => {}
             () = recheck_away(shared, targets, away) => {}
         }
     };
-    if has_panicked("look", look).await {
+    if has_panicked("look", recheck).await {
         catalogue.panicked();
-        catalogue.change(|state, effects| state.looked(began, effects));
+        catalogue.change(|state, effects| state.recheck_done(began, effects));
     }
 }
 
-async fn run_download(shared: &Arc<Shared>, target: &Target, order: Order) {
+async fn run_download(shared: &Arc<SharedContext>, target: &TargetDir, order: DownloadOrder) {
     let id = order.wanted.chunk.id;
     let task = order.task;
     let progress = Arc::clone(&order.progress);
     let is_local = shared.is_local(&order.wanted.chunk);
 
-    let (error, spread) = match stage(shared, target, order) {
+    let (error, jitter) = match stage(shared, target, order) {
         Ok(job) => {
             let Err(error) = fetch_and_publish(&job, target).await else { return };
-            if let Err(error) = job.staging.keep() {
+            if let Err(error) = job.staging.flush_part_map() {
                 tracing::debug!(%error, "small files that were staged will be fetched again");
             }
             (error, random(&job))
@@ -103,8 +108,8 @@ async fn run_download(shared: &Arc<Shared>, target: &Target, order: Order) {
 
     let mut staged_bytes = Some(progress.done_bytes());
     // If the object is missing or forbidden, no empty staging directory is left behind.
-    let is_barren = error.is_refusal() && staged_bytes == Some(0);
-    if is_barren || !error.keeps_staged() {
+    let has_nothing_staged = error.is_permanent() && staged_bytes == Some(0);
+    if has_nothing_staged || !error.keeps_staged() {
         // After a failed fsync the page cache may show data that is not on the disk.
         if let Err(error) = blocking(|| staging::discard(&target.data_dir.disk, &id)) {
             tracing::warn!(%error, "staged parts could not be removed");
@@ -115,17 +120,17 @@ async fn run_download(shared: &Arc<Shared>, target: &Target, order: Order) {
     let error = if is_local { error.of_local_files() } else { error };
     shared
         .catalogue
-        .change(|state, effects| state.not_published(id, task, staged_bytes, error, spread, effects));
+        .change(|state, effects| state.not_published(id, task, staged_bytes, error, jitter, effects));
 }
 
 /// Opens the staging directory. If all sources of a file are in backoff, returns an error without touching the disk.
-fn stage(shared: &Arc<Shared>, target: &Target, order: Order) -> Result<Arc<Job>> {
+fn stage(shared: &Arc<SharedContext>, target: &TargetDir, order: DownloadOrder) -> Result<Arc<Job>> {
     let chunk = &order.wanted.chunk;
     let is_all_staged = order.progress.total_bytes() == Some(order.progress.done_bytes());
-    if let Some(rest) = shared.rests_for(chunk)
+    if let Some(remaining) = shared.remaining_backoff(chunk)
         && !is_all_staged
     {
-        return Err(DownloadError::closed("its source", rest));
+        return Err(DownloadError::in_backoff("its source", remaining));
     }
     let opened = Staging::open(&target.data_dir.disk, chunk, &order.cancel);
     let (staging, plans) =
@@ -136,7 +141,7 @@ fn stage(shared: &Arc<Shared>, target: &Target, order: Order) -> Result<Arc<Job>
     Ok(Arc::new(Job::new(Arc::clone(shared), order, staging, plans)))
 }
 
-async fn fetch_and_publish(job: &Arc<Job>, target: &Target) -> Result<()> {
+async fn fetch_and_publish(job: &Arc<Job>, target: &TargetDir) -> Result<()> {
     download(job).await?;
     let (reply, published) = oneshot::channel();
     // From here on the download cannot be cancelled. If the chunk is deleted now, it is hidden after it was
@@ -150,18 +155,18 @@ async fn fetch_and_publish(job: &Arc<Job>, target: &Target) -> Result<()> {
     })
 }
 
-async fn run_removal(shared: &Shared, targets: &[Target], removal: &Removal) {
+async fn run_removal(shared: &SharedContext, targets: &[TargetDir], removal: &Removal) {
     let Removal { task, record, why, elsewhere } = removal;
     let catalogue = &shared.catalogue;
     let Some(home) = targets.get(usize::from(record.dir)) else { return };
-    if *why == Hidden::Damaged && read_back(&home.data_dir, record).await.is_ok() {
+    if *why == HideReason::Damaged && read_back(&home.data_dir, record).await.is_ok() {
         // Someone has restored the correct files in the meantime.
-        return catalogue.change(|state, effects| state.sound_after_all(*task, record.clone(), effects));
+        return catalogue.change(|state, effects| state.cancel_quarantine(*task, record.clone(), effects));
     }
 
     // The next startup would treat a copy in another directory as a new chunk. Copies are removed first: while the
     // chunk itself exists, the next startup knows that it is to be removed.
-    if *why == Hidden::Unwanted {
+    if *why == HideReason::Unwanted {
         for target in targets.iter().filter(|target| elsewhere.contains(&target.data_dir.dir)) {
             let copy = Record { dir: target.data_dir.dir, ..record.clone() };
             if let Err(error) = remove_from(shared, target, &copy, *why, false).await {
@@ -178,11 +183,11 @@ async fn run_removal(shared: &Shared, targets: &[Target], removal: &Removal) {
 }
 
 /// Limits how many removals use a disk at once, to leave most of the disk's capacity to downloads.
-async fn in_turn<R>(shared: &Shared, work: impl FnOnce() -> R) -> R {
+async fn with_removal_permit<R>(shared: &SharedContext, work: impl FnOnce() -> R) -> R {
     // The semaphore is never closed.
-    let turn = shared.removals.acquire().await;
+    let permit = shared.removals.acquire().await;
     let done = blocking(work);
-    drop(turn);
+    drop(permit);
     done
 }
 
@@ -191,20 +196,20 @@ async fn in_turn<R>(shared: &Shared, work: impl FnOnce() -> R) -> R {
 /// `is_indexed` says that the catalogue has the chunk in this directory. Its record is then removed even if its files
 /// no longer exist.
 async fn remove_from(
-    shared: &Shared,
-    target: &Target,
+    shared: &SharedContext,
+    target: &TargetDir,
     record: &Record,
-    why: Hidden,
-    is_known: bool,
+    why: HideReason,
+    is_indexed: bool,
 ) -> std::io::Result<()> {
-    let aside = in_turn(shared, || target.data_dir.move_away(record, why)).await?;
-    if !is_known {
+    let aside = with_removal_permit(shared, || target.data_dir.move_away(record, why)).await?;
+    if !is_indexed {
         if aside.is_none() {
             return Ok(());
         }
         // No record says that this copy is to be removed. Without the sync, a crash could undo the move, and the next
         // startup would not repeat it.
-        blocking(|| target.data_dir.sync_above(record))?;
+        blocking(|| target.data_dir.sync_parent(record))?;
     }
 
     // This must be in the journal before the id is free again, so that the record of a new publication
@@ -215,8 +220,8 @@ async fn remove_from(
 
     if let Some(aside) = aside
         && is_durable
-        && why == Hidden::Unwanted
-        && let Err(error) = in_turn(shared, || target.data_dir.disk.remove_tree(&aside)).await
+        && why == HideReason::Unwanted
+        && let Err(error) = with_removal_permit(shared, || target.data_dir.disk.remove_tree(&aside)).await
     {
         tracing::warn!(%error, "a removed chunk's files stay in the trash until the next start");
     }

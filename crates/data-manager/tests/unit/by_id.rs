@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
-use crate::catalogue::chunk_ref::tests::{places, record};
+use crate::catalogue::chunk_ref::tests::{locations, record};
 
 /// Returns a chunk whose id ends with this number. The other bytes of the id are always the same.
 fn chunk(number: u64) -> Arc<ReadyChunk> {
     let mut record = record(1, 0..1, number + 1);
     record.id = id(number);
-    let place = places().0.of(&record).expect("directory 0 is there");
+    let place = locations().0.of(&record).expect("directory 0 is there");
     ReadyChunk::new(&record, place)
 }
 
@@ -58,7 +58,7 @@ proptest! {
 
 #[test]
 fn a_quarter_of_the_room_is_free_at_most_however_many_chunks_there_are() {
-    let room = |table: &ById| table.full.capacity() + table.rest.capacity();
+    let room = |table: &ById| table.main.capacity() + table.overflow.capacity();
     let mut table = ById::default();
     for number in 0..5_000u64 {
         table.insert(chunk(number));

@@ -4,17 +4,17 @@
 use std::sync::mpsc;
 
 use super::*;
-use crate::catalogue::chunk_ref::tests::{places, record};
+use crate::catalogue::chunk_ref::tests::{locations, record};
 
 #[test]
 fn finds_do_not_wait_for_whoever_has_the_lock() {
     let wakeup = Arc::new(Wakeup::default());
-    let (mut places, _) = places();
+    let (mut locations, _) = locations();
     let record = record(1, 0..10, 1);
-    let ready = places.ready_chunk(&record).into_iter().collect();
-    let found = Found { ready, ..Found::default() };
-    let rooms = vec![Room::new("/data".into(), None, 1 << 40, 1 << 40)];
-    let catalogue = DataCatalogue::new(wakeup, places, rooms, found, 0, 4, Clock::system());
+    let ready = locations.ready_chunk(&record).into_iter().collect();
+    let found = StartupContents { ready, ..StartupContents::default() };
+    let spaces = vec![DirSpace::new("/data".into(), None, 1 << 40, 1 << 40)];
+    let catalogue = DataCatalogue::new(wakeup, locations, spaces, found, 0, 4, Clock::system());
     std::thread::scope(|scope| {
         let (reply, answer) = mpsc::sync_channel(1);
         let held = catalogue.lock();

@@ -46,14 +46,14 @@ pub(crate) fn record(dataset: u8, block_range: BlockRange, sequence: u64) -> Rec
 /// Returns a chunk that only the caller holds, with a place of its own.
 pub(crate) fn ready_chunk(dataset: u8, block_range: BlockRange, sequence: u64) -> Arc<ReadyChunk> {
     let record = record(dataset, block_range, sequence);
-    let place = places().0.of(&record).expect("directory 0 is there");
-    ReadyChunk::new(&record, place)
+    let location = locations().0.of(&record).expect("directory 0 is there");
+    ReadyChunk::new(&record, location)
 }
 
-pub(crate) fn places() -> (Places, Arc<Wakeup>) {
+pub(crate) fn locations() -> (Locations, Arc<Wakeup>) {
     let wakeup = Arc::new(Wakeup::default());
     let roots = ["/disk0", "/disk1"].map(|root| Arc::from(Path::new(root)));
-    (Places::new(roots.to_vec(), Arc::clone(&wakeup)), wakeup)
+    (Locations::new(roots.to_vec(), Arc::clone(&wakeup)), wakeup)
 }
 
 #[test]
@@ -63,9 +63,9 @@ fn a_resident_takes_72_bytes() {
 
 #[test]
 fn the_last_pin_of_a_hidden_chunk_wakes_the_loop_and_no_other_does() {
-    let (mut places, wakeup) = places();
+    let (mut locations, wakeup) = locations();
     let record = record(1, 0..10, 1);
-    let owner = ReadyChunk::new(&record, places.of(&record).unwrap());
+    let owner = ReadyChunk::new(&record, locations.of(&record).unwrap());
     let weak = Arc::downgrade(&owner);
     let pin = ChunkRef::pin(&owner, &Clock::system());
     let other = pin.clone();
@@ -120,9 +120,9 @@ fn a_clock_that_steps_back_makes_no_pin_older_than_the_world() {
 
 #[test]
 fn a_chunk_lies_where_the_layout_says() {
-    let (mut places, _) = places();
+    let (mut locations, _) = locations();
     let record = Record { dir: 1, ..record(7, 36..95, 1) };
-    let ready_chunk = ReadyChunk::new(&record, places.of(&record).unwrap());
+    let ready_chunk = ReadyChunk::new(&record, locations.of(&record).unwrap());
     let pin = ChunkRef::pin(&ready_chunk, &Clock::system());
     let below = layout::chunk_path(&record.dataset_id, &(36..95), &record.id);
     assert_eq!(pin.path(), Path::new("/disk1").join(below));
@@ -131,7 +131,7 @@ fn a_chunk_lies_where_the_layout_says() {
 
 #[test]
 fn a_chunk_of_another_layout_lies_where_it_was_found() {
-    let (mut places, _) = places();
+    let (mut locations, _) = locations();
     let paths = [
         "czM6Ly9x/0000000000/0000000000-0000000035-abc",
         "czM6Ly9x/0000000000/0000000000-0000000035-a-longer_hash",
@@ -140,7 +140,7 @@ fn a_chunk_of_another_layout_lies_where_it_was_found() {
     ];
     for path in paths {
         let record = Record { foreign_path: Some(path.into()), ..record(7, 0..36, 1) };
-        let ready_chunk = ReadyChunk::new(&record, places.of(&record).unwrap());
+        let ready_chunk = ReadyChunk::new(&record, locations.of(&record).unwrap());
         assert_eq!(ready_chunk.path(), Path::new("/disk0").join(path));
         assert_eq!(ready_chunk.record(), record);
     }
@@ -148,9 +148,9 @@ fn a_chunk_of_another_layout_lies_where_it_was_found() {
 
 #[test]
 fn a_record_survives_being_resident() {
-    let (mut places, _) = places();
+    let (mut locations, _) = locations();
     let record = Record { dir: 1, bytes: (1 << 48) - 1, ..record(9, 0..u64::MAX, (1 << 48) - 1) };
-    let ready_chunk = ReadyChunk::new(&record, places.of(&record).unwrap());
+    let ready_chunk = ReadyChunk::new(&record, locations.of(&record).unwrap());
     assert_eq!(ready_chunk.record(), record);
 }
 
@@ -172,9 +172,9 @@ fn a_pin_tells_what_it_pins() {
 
 #[test]
 fn chunks_of_one_kind_share_a_place() {
-    let (mut places, _) = places();
-    let first = places.of(&record(1, 0..1, 1)).unwrap();
-    let same = places.of(&record(1, 1..2, 2)).unwrap();
+    let (mut locations, _) = locations();
+    let first = locations.of(&record(1, 0..1, 1)).unwrap();
+    let same = locations.of(&record(1, 1..2, 2)).unwrap();
     assert!(Arc::ptr_eq(&first, &same));
     let others = [
         record(2, 0..1, 1),
@@ -183,24 +183,24 @@ fn chunks_of_one_kind_share_a_place() {
         Record { foreign_path: Some("x".into()), ..record(1, 0..1, 1) },
     ];
     for other in others {
-        assert!(!Arc::ptr_eq(&first, &places.of(&other).unwrap()), "{other:?}");
+        assert!(!Arc::ptr_eq(&first, &locations.of(&other).unwrap()), "{other:?}");
     }
 }
 
 #[test]
 fn a_record_in_an_unknown_directory_has_no_place() {
-    let (mut places, _) = places();
-    assert!(places.of(&Record { dir: 2, ..record(1, 0..1, 1) }).is_none());
+    let (mut locations, _) = locations();
+    assert!(locations.of(&Record { dir: 2, ..record(1, 0..1, 1) }).is_none());
 }
 
 #[test]
 fn places_that_nobody_uses_are_forgotten() {
-    let (mut places, _) = places();
-    let kept = places.of(&record(1, 0..1, 1)).unwrap();
+    let (mut locations, _) = locations();
+    let kept = locations.of(&record(1, 0..1, 1)).unwrap();
     for number in 0..10 * SWEEP_MIN {
         let names = format!("{number}.parquet").into();
-        assert!(places.of(&Record { names, ..record(1, 0..1, 1) }).is_some());
+        assert!(locations.of(&Record { names, ..record(1, 0..1, 1) }).is_some());
     }
-    assert!(places.known.len() <= 2 * SWEEP_MIN, "{} places are known", places.known.len());
-    assert!(Arc::ptr_eq(&kept, &places.of(&record(1, 0..1, 1)).unwrap()));
+    assert!(locations.interned.len() <= 2 * SWEEP_MIN, "{} places are known", locations.interned.len());
+    assert!(Arc::ptr_eq(&kept, &locations.of(&record(1, 0..1, 1)).unwrap()));
 }

@@ -25,7 +25,7 @@ fn by_segments(bytes: &[u8], segment_bytes: u64, piece_bytes: usize) -> [u8; 32]
                 SegmentHasher::with_segment_bytes(Algorithm::Blake3, index, file_len, segment_bytes);
             segment.chunks(piece_bytes).for_each(|piece| hasher.update(piece));
             match hasher.finish() {
-                Some(Sum::Blake3(value)) => value,
+                Some(Checksum::Blake3(value)) => value,
                 other => panic!("the segment is whole, and not {other:?}"),
             }
         })
@@ -48,12 +48,12 @@ fn segments_of_two_kib_give_the_digest_of_the_whole_at_every_edge() {
 fn segments_of_full_size_give_the_digest_of_the_whole() {
     for len in [0, 1, SEGMENT_BYTES - 1, SEGMENT_BYTES, SEGMENT_BYTES + 1, 3 * SEGMENT_BYTES + 5] {
         let bytes = bytes_of_len(len);
-        let whole = Sum::Blake3(*blake3::hash(&bytes).as_bytes());
+        let whole = Checksum::Blake3(*blake3::hash(&bytes).as_bytes());
         assert_eq!(full_sum(Algorithm::Blake3, &bytes), Some(whole), "length {len}");
     }
 }
 
-fn full_sum(algorithm: Algorithm, bytes: &[u8]) -> Option<Sum> {
+fn full_sum(algorithm: Algorithm, bytes: &[u8]) -> Option<Checksum> {
     let len = u64::try_from(bytes.len()).expect("fits");
     let segments = bytes.chunks(1 << 20).zip(0..).map(|(segment, index)| {
         let mut hasher = SegmentHasher::new(algorithm, index, len);
@@ -67,15 +67,15 @@ fn full_sum(algorithm: Algorithm, bytes: &[u8]) -> Option<Sum> {
 #[test]
 fn an_xxh3_is_that_of_the_file_or_of_its_segments_in_their_order() {
     let xxh3 = |bytes: &[u8]| xxh3_128(bytes).to_be_bytes();
-    assert_eq!(Sum::Xxh3(xxh3(b"")).to_string(), "99aa06d3014798d86001c324468d497f");
+    assert_eq!(Checksum::Xxh3(xxh3(b"")).to_string(), "99aa06d3014798d86001c324468d497f");
     for len in [0, 1, 5000, SEGMENT_BYTES] {
         let bytes = bytes_of_len(len);
-        assert_eq!(full_sum(Algorithm::Xxh3, &bytes), Some(Sum::Xxh3(xxh3(&bytes))), "length {len}");
+        assert_eq!(full_sum(Algorithm::Xxh3, &bytes), Some(Checksum::Xxh3(xxh3(&bytes))), "length {len}");
     }
     let bytes = bytes_of_len(2 * SEGMENT_BYTES + 5);
     let sums: Vec<u8> = bytes.chunks(1 << 20).flat_map(xxh3).collect();
     assert_eq!(sums.len(), 48);
-    assert_eq!(full_sum(Algorithm::Xxh3, &bytes), Some(Sum::Xxh3(xxh3(&sums))));
+    assert_eq!(full_sum(Algorithm::Xxh3, &bytes), Some(Checksum::Xxh3(xxh3(&sums))));
 }
 
 #[test]
@@ -108,7 +108,8 @@ fn a_segment_past_the_end_has_no_length_and_no_value() {
 
 #[test]
 fn a_file_of_another_number_of_segments_has_no_digest() {
-    for (sum, algorithm) in [(Sum::Blake3([1; 32]), Algorithm::Blake3), (Sum::Xxh3([1; 16]), Algorithm::Xxh3)]
+    for (sum, algorithm) in
+        [(Checksum::Blake3([1; 32]), Algorithm::Blake3), (Checksum::Xxh3([1; 16]), Algorithm::Xxh3)]
     {
         assert_eq!(file_sum(algorithm, SEGMENT_BYTES, &[]), None);
         assert_eq!(file_sum(algorithm, SEGMENT_BYTES, &[sum, sum]), None);
@@ -116,7 +117,7 @@ fn a_file_of_another_number_of_segments_has_no_digest() {
         assert_eq!(file_sum(algorithm, 0, &[sum]), None);
         assert_eq!(file_sum(algorithm, SEGMENT_BYTES, &[sum]), Some(sum));
     }
-    assert_eq!(file_sum(Algorithm::Xxh3, SEGMENT_BYTES, &[Sum::Blake3([1; 32])]), None);
+    assert_eq!(file_sum(Algorithm::Xxh3, SEGMENT_BYTES, &[Checksum::Blake3([1; 32])]), None);
 }
 
 #[test]

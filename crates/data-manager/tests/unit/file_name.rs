@@ -146,8 +146,8 @@ fn the_message_shows_at_most_64_characters_of_a_name_and_escapes_them() {
     let message = check_file_name(&"\u{1b}".repeat(10_000)).expect_err("too long");
     assert!(message.len() < 160, "{message}");
     assert!(message.contains("\\u{1b}"), "{message}");
-    assert_eq!(shown(&"a".repeat(64)), format!("\"{}\"", "a".repeat(64)));
-    assert_eq!(shown(&"a".repeat(65)), format!("\"{}...\"", "a".repeat(64)));
+    assert_eq!(quoted(&"a".repeat(64)), format!("\"{}\"", "a".repeat(64)));
+    assert_eq!(quoted(&"a".repeat(65)), format!("\"{}...\"", "a".repeat(64)));
 }
 
 #[test]

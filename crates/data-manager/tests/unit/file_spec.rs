@@ -37,7 +37,7 @@ fn the_fragment_gives_size_and_digests_in_any_order_and_leaves_the_url() {
     let spec = parse(&text).expect("all three keys");
     assert_eq!(spec.url.as_str(), "s3://bucket/key?x=1");
     assert_eq!(spec.size, Some(u64::MAX));
-    assert_eq!(spec.sum, Some(Sum::Blake3(*blake3::hash(b"").as_bytes())));
+    assert_eq!(spec.sum, Some(Checksum::Blake3(*blake3::hash(b"").as_bytes())));
     assert_eq!(spec.sha256, parse_hex_digest(SHA256));
 }
 

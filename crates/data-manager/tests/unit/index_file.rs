@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::data_dir::index::fields::PATH_BYTES_MAX;
 use crate::data_dir::index::journal::{JournalEntry, decode_journal, journal_header, journal_record};
-use crate::on_disk::record::Hidden;
+use crate::on_disk::record::HideReason;
 
 fn entry(dataset: u8, first: u64, sequence: u64) -> Record {
     let mut id = [0; 32];
@@ -101,14 +101,18 @@ fn the_documented_snapshot_is_what_is_written_and_read() {
 #[test]
 fn the_documented_journal_is_what_is_written_and_read() {
     let bytes = documented_bytes("```hexdump-journal");
-    let entries =
-        vec![JournalEntry::Publishing(documented_entry()), JournalEntry::Hiding(Hidden::Unwanted, [1; 32])];
+    let entries = vec![
+        JournalEntry::Publishing(documented_entry()),
+        JournalEntry::Hiding(HideReason::Unwanted, [1; 32]),
+    ];
     let records = entries.iter().flat_map(|entry| journal_record(3, entry));
     assert_eq!(journal_header(3).into_iter().chain(records).collect::<Vec<u8>>(), bytes);
     assert_eq!(decode_journal(&bytes, 3), (entries, bytes.len()));
     let bytes = documented_bytes("```hexdump-hidden");
-    let entries =
-        vec![JournalEntry::Hiding(Hidden::Damaged, [1; 32]), JournalEntry::Hiding(Hidden::Away, [2; 32])];
+    let entries = vec![
+        JournalEntry::Hiding(HideReason::Damaged, [1; 32]),
+        JournalEntry::Hiding(HideReason::Away, [2; 32]),
+    ];
     let records = entries.iter().flat_map(|entry| journal_record(4, entry));
     assert_eq!(journal_header(4).into_iter().chain(records).collect::<Vec<u8>>(), bytes);
     assert_eq!(decode_journal(&bytes, 4), (entries, bytes.len()));

@@ -14,7 +14,7 @@ use url::Url;
 
 use super::*;
 use crate::assignment::Priority;
-use crate::catalogue::Order;
+use crate::catalogue::DownloadOrder;
 use crate::file_spec::{CheckedChunk, FileSpec};
 use crate::sync::Mutex;
 use crate::sync::atomic::{AtomicBool, Ordering};
@@ -66,23 +66,23 @@ fn record(sequence: u64) -> Record {
     }
 }
 
-fn wanted() -> Wanted {
+fn wanted() -> WantedChunk {
     let url = Url::parse("https://data.example/a").expect("a URL");
     let file = FileSpec { name: "a.parquet".to_string(), url, size: Some(1), sha256: None, sum: None };
     let chunk = CheckedChunk { id: ID, dataset_id: DATASET, block_range: 0..10, files: vec![file] };
-    Wanted { chunk: Arc::new(chunk), priority: Priority::default() }
+    WantedChunk { chunk: Arc::new(chunk), priority: Priority::default() }
 }
 
 impl World {
     /// A hold that has the chunk as publication 1.
     fn new() -> World {
         let wakeup = Arc::new(Wakeup::default());
-        let mut places = Places::new(vec![Arc::from(Path::new("/data"))], Arc::clone(&wakeup));
-        let ready = places.ready_chunk(&record(1)).into_iter().collect();
-        let found = Found { ready, ..Found::default() };
-        let rooms = vec![Room::new("/data".into(), None, 1 << 40, 1 << 40)];
+        let mut locations = Locations::new(vec![Arc::from(Path::new("/data"))], Arc::clone(&wakeup));
+        let ready = locations.ready_chunk(&record(1)).into_iter().collect();
+        let found = StartupContents { ready, ..StartupContents::default() };
+        let spaces = vec![DirSpace::new("/data".into(), None, 1 << 40, 1 << 40)];
         let clock = Clock::custom(Arc::new(Still));
-        let catalogue = DataCatalogue::new(Arc::clone(&wakeup), places, rooms, found, 0, 4, clock);
+        let catalogue = DataCatalogue::new(Arc::clone(&wakeup), locations, spaces, found, 0, 4, clock);
         let files = Files { there: HashSet::from([1]) };
         World {
             catalogue: Arc::new(catalogue),
@@ -116,13 +116,15 @@ impl World {
 
     fn act(&self, action: Action) {
         match action {
-            Action::Note(intents) => self.catalogue.change(|state, effects| state.noted(&intents, effects)),
+            Action::WriteIntents(intents) => {
+                self.catalogue.change(|state, effects| state.intents_written(&intents, effects));
+            }
             Action::Remove(Removal { task, record, .. }) => {
                 assert!(self.files().there.remove(&record.sequence), "removed twice");
                 thread::yield_now();
                 self.catalogue.removed(ID, task);
             }
-            Action::Download(Order { task, .. }) => {
+            Action::Download(DownloadOrder { task, .. }) => {
                 let sequence = self.catalogue.change(|state, _| state.next_sequence());
                 assert!(self.files().there.is_empty(), "published over another");
                 self.files().there.insert(sequence);
@@ -131,7 +133,7 @@ impl World {
             }
             Action::Discard { task, .. } => self.catalogue.removed(ID, task),
             Action::Lease(work) => unreachable!("nobody takes a lease in these stories: {work:?}"),
-            Action::Look(away) => unreachable!("no files go away in these stories: {away:?}"),
+            Action::Recheck(away) => unreachable!("no files go away in these stories: {away:?}"),
         }
     }
 
@@ -161,7 +163,7 @@ impl World {
             teller.join().expect("it tells its story");
         }
         world.is_over.store(true, Ordering::Release);
-        world.wakeup.ring();
+        world.wakeup.notify();
         looping.join().expect("it ends");
     }
 }

@@ -32,10 +32,10 @@ fn some_entries() -> Vec<JournalEntry> {
     };
     vec![
         publishing(1),
-        JournalEntry::Hiding(Hidden::Unwanted, [2; 32]),
+        JournalEntry::Hiding(HideReason::Unwanted, [2; 32]),
         JournalEntry::Publishing(foreign),
-        JournalEntry::Hiding(Hidden::Away, [3; 32]),
-        JournalEntry::Hiding(Hidden::Damaged, [4; 32]),
+        JournalEntry::Hiding(HideReason::Away, [3; 32]),
+        JournalEntry::Hiding(HideReason::Damaged, [4; 32]),
         JournalEntry::Gone([2; 32]),
     ]
 }
@@ -107,7 +107,7 @@ fn any_flipped_bit_ends_the_reading_at_its_record() {
 
 /// Returns a record of this kind with this payload and a correct checksum.
 fn crafted(kind: u8, payload: &[u8]) -> Vec<u8> {
-    let mut record = narrow(payload.len() + 1).to_le_bytes().to_vec();
+    let mut record = to_u32(payload.len() + 1).to_le_bytes().to_vec();
     record.push(kind);
     record.extend_from_slice(payload);
     let sum = journal_sum(GENERATION, &record);
@@ -168,9 +168,9 @@ fn any_entry() -> impl Strategy<Value = JournalEntry> {
             });
     prop_oneof![
         publishing,
-        any::<[u8; 32]>().prop_map(|id| JournalEntry::Hiding(Hidden::Unwanted, id)),
-        any::<[u8; 32]>().prop_map(|id| JournalEntry::Hiding(Hidden::Damaged, id)),
-        any::<[u8; 32]>().prop_map(|id| JournalEntry::Hiding(Hidden::Away, id)),
+        any::<[u8; 32]>().prop_map(|id| JournalEntry::Hiding(HideReason::Unwanted, id)),
+        any::<[u8; 32]>().prop_map(|id| JournalEntry::Hiding(HideReason::Damaged, id)),
+        any::<[u8; 32]>().prop_map(|id| JournalEntry::Hiding(HideReason::Away, id)),
         any::<[u8; 32]>().prop_map(JournalEntry::Gone),
     ]
 }

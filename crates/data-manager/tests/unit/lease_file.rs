@@ -39,7 +39,10 @@ fn what_is_written_is_read_again_and_a_later_one_replaces_it() {
     let later = LeaseRecord { expires_ms: 1_700_000_900_000, ..record() };
     write(&disk, "spring", &encode(&later)).unwrap();
     let found = read_all(&disk, 0).unwrap();
-    assert!(matches!(&found[..], [Loaded { record, damage: None, .. }] if *record == later), "{found:?}");
+    assert!(
+        matches!(&found[..], [LoadedLease { record, damage: None, .. }] if *record == later),
+        "{found:?}"
+    );
     remove(&disk, "spring").unwrap();
     remove(&disk, "spring").unwrap();
     assert!(read_all(&disk, 0).unwrap().is_empty());
@@ -116,7 +119,7 @@ fn a_file_that_is_longer_than_any_lease_is_not_read() {
     file.set_len(BYTES_MAX + 1).unwrap();
     let found = read_all(&disk, 0).unwrap();
     assert!(
-        matches!(&found[..], [Loaded { damage: Some(reason), .. }] if reason.contains("at most")),
+        matches!(&found[..], [LoadedLease { damage: Some(reason), .. }] if reason.contains("at most")),
         "{found:?}"
     );
 }

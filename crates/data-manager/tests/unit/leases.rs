@@ -23,7 +23,7 @@ fn take(leases: &mut Leases, name: &str, moment: Moment) -> LeaseChange {
 fn settle(leases: &mut Leases, now: Duration) -> Vec<String> {
     let mut ended = Vec::new();
     while let Some(work) = leases.next_work(now) {
-        ended.extend(leases.noted(&work, Ok(()), now).map(|name| name.to_string()));
+        ended.extend(leases.record_result(&work, Ok(()), now).map(|name| name.to_string()));
     }
     ended
 }
@@ -38,11 +38,11 @@ fn a_lease_holds_from_the_call_on_and_is_promised_once_all_directories_have_it()
     let change = leases.take("a", "test", vec![ID], vec![0, 1], TEN, at(0, 0)).unwrap();
     assert!(leases.is_held(&ID, 0) && change.outcome.get().is_none());
     let first = leases.next_work(s(0)).unwrap();
-    leases.noted(&first, Ok(()), s(0));
+    leases.record_result(&first, Ok(()), s(0));
     assert!(change.outcome.get().is_none(), "one directory is missing");
     let second = leases.next_work(s(0)).unwrap();
     assert_eq!((first.dir, second.dir), (0, 1));
-    leases.noted(&second, Ok(()), s(0));
+    leases.record_result(&second, Ok(()), s(0));
     assert_eq!(change.outcome.get(), Some(&Ok(())));
 }
 
@@ -66,7 +66,7 @@ fn chunks_are_free_only_when_the_end_is_written() {
     let end = leases.release(&change.lease).unwrap();
     let work = leases.next_work(s(1)).unwrap();
     assert!(work.bytes.is_none() && leases.is_held(&ID, 0));
-    assert_eq!(leases.noted(&work, broken(), s(1)), None);
+    assert_eq!(leases.record_result(&work, broken(), s(1)), None);
     assert!(matches!(end.outcome.get(), Some(Err(_))) && leases.is_held(&ID, 0));
     assert!(leases.next_work(s(2)).is_none(), "the next try is later");
     assert_eq!(settle(&mut leases, s(1) + END_RETRY), ["a"]);
@@ -77,7 +77,7 @@ fn a_lease_that_could_not_be_written_goes_away_again() {
     let mut leases = Leases::default();
     let change = take(&mut leases, "a", at(0, 0));
     let work = leases.next_work(s(0)).unwrap();
-    leases.noted(&work, broken(), s(0));
+    leases.record_result(&work, broken(), s(0));
     assert!(matches!(change.outcome.get(), Some(Err((ErrorKind::Io, _)))));
     assert_eq!(settle(&mut leases, s(0)), ["a"]);
 }
@@ -149,7 +149,7 @@ fn what_two_directories_say_of_one_lease_is_joined_and_the_later_end_counts() {
         chunks: Arc::from([[chunk; 32]]),
     };
     let mut leases = Leases::default();
-    let loaded = |record, dir| Loaded { record, dir, damage: None };
+    let loaded = |record, dir| LoadedLease { record, dir, damage: None };
     leases.load(vec![loaded(record(20_000, 1), 0), loaded(record(10_000, 2), 1)], 5_000);
     assert!(leases.is_held(&[1; 32], 0) && leases.is_held(&[2; 32], 1));
     assert!(settle(&mut leases, s(14)).is_empty());
@@ -161,7 +161,7 @@ fn what_two_directories_say_of_one_lease_is_joined_and_the_later_end_counts() {
 fn a_lease_that_cannot_be_read_holds_all_of_its_directory_until_it_is_broken() {
     let mut leases = Leases::default();
     let record = LeaseRecord { name: "rotten".into(), ..LeaseRecord::default() };
-    leases.load(vec![Loaded { record, dir: 1, damage: Some("rotten".to_string()) }], 0);
+    leases.load(vec![LoadedLease { record, dir: 1, damage: Some("rotten".to_string()) }], 0);
     assert!(leases.is_held(&ID, 1) && !leases.is_held(&ID, 0));
     assert!(settle(&mut leases, Duration::from_hours(24 * 365)).is_empty());
     leases.break_by_name("rotten").unwrap();

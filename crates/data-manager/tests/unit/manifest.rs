@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use super::*;
 
 fn file(name: &str, size: u64) -> ManifestFile {
-    ManifestFile { name: name.to_string(), size, sum: Sum::Blake3([0xb3; 32]), sha256: None, url: None }
+    ManifestFile { name: name.to_string(), size, sum: Checksum::Blake3([0xb3; 32]), sha256: None, url: None }
 }
 
 fn manifest() -> Manifest {
@@ -69,7 +69,7 @@ fn the_document_is_what_the_format_says() {
 /// Older programs cannot read format 2. If every file has a BLAKE3 digest, the format stays the old one.
 #[test]
 fn a_file_whose_digest_nobody_named_has_an_xxh3_in_format_2() {
-    let files = vec![file("a", 5), ManifestFile { sum: Sum::Xxh3([0x33; 16]), ..file("b", 7) }];
+    let files = vec![file("a", 5), ManifestFile { sum: Checksum::Xxh3([0x33; 16]), ..file("b", 7) }];
     let manifest = Manifest { files, ..manifest() };
     let json: serde_json::Value = serde_json::from_slice(&manifest.encode()).expect("JSON");
     let expected = serde_json::json!([
@@ -197,8 +197,8 @@ fn a_kept_url_has_no_secret_and_a_bounded_length() {
     assert!(kept(&format!("https://data.example/a?{}", "a".repeat(URL_BYTES_MAX))).is_some());
 }
 
-fn any_sum() -> impl Strategy<Value = Sum> {
-    prop_oneof![any::<[u8; 32]>().prop_map(Sum::Blake3), any::<[u8; 16]>().prop_map(Sum::Xxh3)]
+fn any_sum() -> impl Strategy<Value = Checksum> {
+    prop_oneof![any::<[u8; 32]>().prop_map(Checksum::Blake3), any::<[u8; 16]>().prop_map(Checksum::Xxh3)]
 }
 
 proptest! {

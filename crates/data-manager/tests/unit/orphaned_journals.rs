@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::data_dir::index::journal::{journal_header, journal_record};
-use crate::on_disk::record::Hidden;
+use crate::on_disk::record::HideReason;
 
 fn publishing(id: u8) -> JournalEntry {
     JournalEntry::Publishing(Record {
@@ -19,7 +19,7 @@ fn publishing(id: u8) -> JournalEntry {
 }
 
 fn deleting(id: u8) -> JournalEntry {
-    JournalEntry::Hiding(Hidden::Unwanted, [id; 32])
+    JournalEntry::Hiding(HideReason::Unwanted, [id; 32])
 }
 
 fn journal(generation: u64, entries: &[JournalEntry]) -> (u64, Vec<u8>) {

@@ -8,8 +8,8 @@ use crate::data_chunk::DataChunk;
 use crate::digest::SEGMENT_BYTES;
 use crate::file_spec::{Paths, checked_chunk};
 
-const VALUE: Sum = Sum::Xxh3([0xaa; 16]);
-const OTHER: Sum = Sum::Blake3([0xbb; 32]);
+const VALUE: Checksum = Checksum::Xxh3([0xaa; 16]);
+const OTHER: Checksum = Checksum::Blake3([0xbb; 32]);
 
 fn chunk(files: &[(&str, &str)]) -> CheckedChunk {
     let files = files.iter().map(|(name, url)| ((*name).to_string(), (*url).to_string())).collect();
@@ -25,7 +25,7 @@ fn object(file: usize, total: u64, validator: Option<&str>) -> PartRecord<'_> {
     PartRecord::Object { file, total, validator }
 }
 
-fn segment(file: usize, segment: u64, len: u64, sum: Sum) -> PartRecord<'static> {
+fn segment(file: usize, segment: u64, len: u64, sum: Checksum) -> PartRecord<'static> {
     PartRecord::Segment { file, segment, len, sum }
 }
 
@@ -52,7 +52,7 @@ fn some_records() -> [PartRecord<'static>; 5] {
 fn what_was_recorded_is_read_back() {
     let text = text(&two_files(), &some_records());
     let map = PartMap::decode(&text);
-    assert!(map.is_of(&two_files()));
+    assert!(map.is_resumable_for(&two_files()));
     assert_eq!(map.valid_len(), text.len());
     assert_eq!((map.total(0), map.validator(0)), (Some(2 * SEGMENT_BYTES + 7), Some("\"v1\\\n\"")));
     assert_eq!((map.total(1), map.validator(1)), (Some(5), None));
@@ -157,7 +157,7 @@ fn a_text_cut_anywhere_gives_the_whole_lines_before_the_cut() {
         let map = PartMap::decode(&text[..len]);
         let whole = ends.iter().rev().find(|end| **end <= len).copied().unwrap_or(0);
         assert_eq!(map.valid_len(), whole, "cut at {len}");
-        assert_eq!(map.is_of(&two_files()), whole > 0);
+        assert_eq!(map.is_resumable_for(&two_files()), whole > 0);
     }
 }
 
@@ -203,7 +203,7 @@ fn a_header_that_is_missing_or_of_another_format_means_that_nothing_is_known() {
         assert_eq!(PartMap::decode(text.as_bytes()), PartMap::default(), "{json}");
     }
     assert_eq!(PartMap::decode(&PartMap::record(&some_records()[0])), PartMap::default());
-    assert!(!PartMap::default().is_of(&two_files()));
+    assert!(!PartMap::default().is_resumable_for(&two_files()));
 }
 
 #[test]
@@ -218,14 +218,19 @@ fn a_url_signed_anew_resumes_and_another_place_does_not_unless_the_digest_is_kno
     let digest = format!("#blake3={}", "ab".repeat(32));
     let of = |url: &str| PartMap::decode(&PartMap::header(&chunk(&[("a", url)])));
     let plain = of("https://data.example/a?sig=1");
-    assert!(plain.is_of(&chunk(&[("a", "https://data.example/a?sig=2")])));
-    assert!(plain.is_of(&chunk(&[("a", "https://user:new@data.example/a")])));
-    assert!(!plain.is_of(&chunk(&[("a", "https://other.example/a?sig=1")])));
-    assert!(!plain.is_of(&chunk(&[("a", &format!("https://data.example/a{digest}"))])));
+    assert!(plain.is_resumable_for(&chunk(&[("a", "https://data.example/a?sig=2")])));
+    assert!(plain.is_resumable_for(&chunk(&[("a", "https://user:new@data.example/a")])));
+    assert!(!plain.is_resumable_for(&chunk(&[("a", "https://other.example/a?sig=1")])));
+    assert!(!plain.is_resumable_for(&chunk(&[("a", &format!("https://data.example/a{digest}"))])));
 
     let known = of(&format!("https://data.example/a{digest}"));
-    assert!(known.is_of(&chunk(&[("a", &format!("https://other.example/b{digest}"))])));
-    assert!(!known.is_of(&chunk(&[("a", &format!("https://data.example/a#blake3={}", "cd".repeat(32)))])));
+    assert!(known.is_resumable_for(&chunk(&[("a", &format!("https://other.example/b{digest}"))])));
+    assert!(
+        !known.is_resumable_for(&chunk(&[(
+            "a",
+            &format!("https://data.example/a#blake3={}", "cd".repeat(32))
+        )]))
+    );
 }
 
 #[test]
@@ -239,9 +244,9 @@ fn a_map_of_another_chunk_is_not_resumed() {
         chunk(&[("a", "https://data.example/a"), ("b", "https://data.example/b#size=6")]),
         chunk(&[("a", "https://data.example/a")]),
     ];
-    assert!(map.is_of(&two_files()));
+    assert!(map.is_resumable_for(&two_files()));
     for other in others {
-        assert!(!map.is_of(&other), "{other:?}");
+        assert!(!map.is_resumable_for(&other), "{other:?}");
     }
 }
 
@@ -255,7 +260,7 @@ fn any_record() -> impl Strategy<Value = PartRecord<'static>> {
             file,
             at,
             len,
-            Sum::Blake3(value)
+            Checksum::Blake3(value)
         )),
     ]
 }

@@ -16,7 +16,7 @@ fn chunk() -> CheckedChunk {
         url,
         size: Some(LEN),
         sha256: None,
-        sum: Some(Sum::Blake3([1; 32])),
+        sum: Some(Checksum::Blake3([1; 32])),
     };
     CheckedChunk { id: [3; 32], dataset_id: [1; 32], block_range: 0..10, files: vec![file] }
 }
@@ -35,12 +35,12 @@ fn stage(staging: &Staging, algorithm: Algorithm, segments: u64) {
         let bytes = vec![7; usize::try_from(len).unwrap()];
         let mut gathered = Blocks::new(bytes.len(), index * (1 << 20));
         assert_eq!(gathered.take(&bytes), bytes.len());
-        staging.write(0, &gathered, Way::Device).unwrap();
+        staging.write(0, &gathered, WriteMode::Direct).unwrap();
         let mut hasher = SegmentHasher::new(algorithm, index, LEN);
         hasher.update(&bytes);
         staging.segment_done(0, index, len, &hasher.finish().unwrap()).unwrap();
     }
-    staging.keep().unwrap();
+    staging.flush_part_map().unwrap();
 }
 
 #[test]
@@ -50,16 +50,16 @@ fn what_is_staged_is_done_as_far_as_its_part_map_says_however_long_its_files_are
     {
         let disk = disk();
         let mut chunk = chunk();
-        chunk.files[0].sum = digest.map(Sum::Blake3);
-        let open = || Staging::open(&disk, &chunk, &Cancel::default()).unwrap();
+        chunk.files[0].sum = digest.map(Checksum::Blake3);
+        let open = || Staging::open(&disk, &chunk, &CancelToken::default()).unwrap();
         let (staging, _) = open();
         stage(&staging, chunk.files[0].algorithm(), segments);
         let path = staging.path.clone();
         assert_eq!(disk.stat(&path.join("a.parquet")).unwrap().len, LEN);
-        assert_eq!(look(&disk, &path).unwrap().0, done, "{segments} segments, digest {digest:?}");
+        assert_eq!(inspect(&disk, &path).unwrap().0, done, "{segments} segments, digest {digest:?}");
         assert_eq!(open().1[0].done_bytes(), done, "and no more is taken up");
         disk.remove_file(&path.join("a.parquet")).unwrap();
-        assert_eq!(look(&disk, &path).unwrap().0, 0, "of a file that is gone nothing is");
+        assert_eq!(inspect(&disk, &path).unwrap().0, 0, "of a file that is gone nothing is");
     }
 }
 
@@ -69,7 +69,7 @@ fn segments_are_taken_up_whichever_way_their_sums_were_made() {
     let disk = disk();
     let mut chunk = chunk();
     chunk.files[0].sum = None;
-    let open = || Staging::open(&disk, &chunk, &Cancel::default()).unwrap();
+    let open = || Staging::open(&disk, &chunk, &CancelToken::default()).unwrap();
     let sums = [Algorithm::Xxh3, Algorithm::Blake3].map(|noted| {
         let (staging, _) = open();
         stage(&staging, noted, segment_count(LEN));
@@ -85,22 +85,22 @@ fn segments_are_taken_up_whichever_way_their_sums_were_made() {
 fn a_stop_does_not_wait_until_what_is_staged_was_read_and_leaves_it() {
     let disk = disk();
     let chunk = chunk();
-    let open = |cancel: &Cancel| Staging::open(&disk, &chunk, cancel).unwrap();
-    let (staging, _) = open(&Cancel::default());
+    let open = |cancel: &CancelToken| Staging::open(&disk, &chunk, cancel).unwrap();
+    let (staging, _) = open(&CancelToken::default());
     stage(&staging, Algorithm::Blake3, segment_count(LEN));
     drop(staging);
-    let stopped = Cancel::default();
+    let stopped = CancelToken::default();
     stopped.cancel();
     assert_eq!(open(&stopped).1[0].done_bytes(), 0, "nothing is read any more");
-    assert_eq!(open(&Cancel::default()).1[0].done_bytes(), LEN, "the next try finds all of it");
+    assert_eq!(open(&CancelToken::default()).1[0].done_bytes(), LEN, "the next try finds all of it");
 }
 
 #[test]
 fn a_stop_does_not_wait_until_a_body_of_unknown_length_was_read_again() {
     let disk = disk();
-    let (staging, _) = Staging::open(&disk, &chunk(), &Cancel::default()).unwrap();
+    let (staging, _) = Staging::open(&disk, &chunk(), &CancelToken::default()).unwrap();
     stage(&staging, Algorithm::Blake3, segment_count(LEN));
-    let stop = Cancel::default();
+    let stop = CancelToken::default();
     let values = staging.hash_all(0, Algorithm::Xxh3, LEN, &stop).unwrap().expect("nobody stops it");
     assert_eq!(u64::try_from(values.len()), Ok(segment_count(LEN)));
     assert_eq!(Some(values[1]), staging.hash_segment(0, Algorithm::Xxh3, 1, LEN).unwrap());

@@ -7,11 +7,11 @@ use url::Url;
 
 use super::*;
 use crate::assignment::{Dropping, Priority};
-use crate::catalogue::chunk_ref::tests::places;
-use crate::catalogue::disks::Room;
-use crate::catalogue::{Action, Order};
+use crate::catalogue::chunk_ref::tests::locations;
+use crate::catalogue::disks::DirSpace;
+use crate::catalogue::{Action, DownloadOrder};
 use crate::data_source::{SourceError, SourceErrorKind};
-use crate::digest::Sum;
+use crate::digest::Checksum;
 use crate::download_error::{DownloadError, DownloadErrorKind};
 use crate::error::ErrorKind;
 use crate::file_spec::{CheckedChunk, FileSpec};
@@ -25,35 +25,35 @@ fn state() -> State {
 
 /// A state whose data directories have this many bytes free.
 fn state_with(free_bytes: &[u64]) -> State {
-    let rooms = free_bytes.iter().map(|&free| Room::new("/data".into(), None, free, u64::MAX)).collect();
-    State::new(ReadyChunks::new(places().0), Disks::new(rooms, 0), 0, 8)
+    let spaces = free_bytes.iter().map(|&free| DirSpace::new("/data".into(), None, free, u64::MAX)).collect();
+    State::new(ReadyChunks::new(locations().0), Disks::new(spaces, 0), 0, 8)
 }
 
 /// A wanted chunk with one file of this size.
-fn wanted_of(size: Option<u64>) -> Wanted {
+fn wanted_of(size: Option<u64>) -> WantedChunk {
     let mut chunk = CheckedChunk::clone(&wanted(10).chunk);
     chunk.files[0].size = size;
-    Wanted { chunk: Arc::new(chunk), priority: Priority::default() }
+    WantedChunk { chunk: Arc::new(chunk), priority: Priority::default() }
 }
 
 /// Staged parts in the first data directory.
-fn staged(done_bytes: u64, taken_bytes: u64) -> Staged {
-    Staged { dir: 0, done_bytes, taken_bytes }
+fn staged(done_bytes: u64, taken_bytes: u64) -> StagedParts {
+    StagedParts { dir: 0, done_bytes, taken_bytes }
 }
 
 /// The task and the data directory of the next download, if one starts now.
 fn download_dir(state: &mut State) -> Option<(u64, u16)> {
     match state.next_action(&mut Effects::default()) {
-        Some(Action::Download(Order { task, dir, .. })) => Some((task, dir)),
+        Some(Action::Download(DownloadOrder { task, dir, .. })) => Some((task, dir)),
         _ => None,
     }
 }
 
-fn wanted(end: u64) -> Wanted {
+fn wanted(end: u64) -> WantedChunk {
     let url = Url::parse("https://data.example/a").unwrap();
     let file = FileSpec { name: "a.parquet".to_string(), url, size: Some(1), sha256: None, sum: None };
     let chunk = CheckedChunk { id: ID, dataset_id: [1; 32], block_range: 0..end, files: vec![file] };
-    Wanted { chunk: Arc::new(chunk), priority: Priority::default() }
+    WantedChunk { chunk: Arc::new(chunk), priority: Priority::default() }
 }
 
 fn record(end: u64) -> Record {
@@ -73,29 +73,29 @@ fn record(end: u64) -> Record {
 fn starts_download(state: &mut State) -> bool {
     let mut effects = Effects::default();
     std::iter::from_fn(|| state.next_action(&mut effects))
-        .any(|action| matches!(action, Action::Download(Order { .. })))
+        .any(|action| matches!(action, Action::Download(DownloadOrder { .. })))
 }
 
 #[test]
 fn nothing_is_published_under_an_id_whose_directory_is_looked_at() {
     let mut state = state();
     let mut effects = Effects::default();
-    let task = state.begin_judging(ID, NOW).unwrap();
-    assert_eq!(state.begin_judging(ID, NOW), None, "one looks at a time");
+    let task = state.begin_inspection(ID, NOW).unwrap();
+    assert_eq!(state.begin_inspection(ID, NOW), None, "one looks at a time");
     state.want(wanted(10), &mut effects).unwrap();
     assert!(!starts_download(&mut state));
-    state.judged(ID, task, None, &mut effects);
+    state.end_inspection(ID, task, None, &mut effects);
     assert!(starts_download(&mut state), "what was put aside is fetched");
-    assert_eq!(state.begin_judging(ID, NOW), None, "and is no stranger from then on");
+    assert_eq!(state.begin_inspection(ID, NOW), None, "and is no stranger from then on");
 }
 
 #[test]
 fn a_whole_directory_is_ready_and_spares_the_download_of_the_same() {
     let mut state = state();
     let mut effects = Effects::default();
-    let task = state.begin_judging(ID, NOW).unwrap();
+    let task = state.begin_inspection(ID, NOW).unwrap();
     state.want(wanted(10), &mut effects).unwrap();
-    state.judged(ID, task, Some(record(10)), &mut effects);
+    state.end_inspection(ID, task, Some(record(10)), &mut effects);
     assert!(state.ready_chunks.get(&ID).is_some() && state.entries.is_empty());
     assert!(!starts_download(&mut state));
 }
@@ -104,9 +104,9 @@ fn a_whole_directory_is_ready_and_spares_the_download_of_the_same() {
 fn a_whole_directory_of_other_content_than_was_asked_for_meanwhile_is_not_shown() {
     let mut state = state();
     let mut effects = Effects::default();
-    let task = state.begin_judging(ID, NOW).unwrap();
+    let task = state.begin_inspection(ID, NOW).unwrap();
     state.want(wanted(11), &mut effects).unwrap();
-    state.judged(ID, task, Some(record(10)), &mut effects);
+    state.end_inspection(ID, task, Some(record(10)), &mut effects);
     assert!(state.ready_chunks.get(&ID).is_none() && starts_download(&mut state));
 }
 
@@ -114,10 +114,10 @@ fn a_whole_directory_of_other_content_than_was_asked_for_meanwhile_is_not_shown(
 fn an_id_that_nobody_asked_for_is_forgotten_after_the_look() {
     let mut state = state();
     let mut effects = Effects::default();
-    let task = state.begin_judging(ID, NOW).unwrap();
-    state.judged(ID, task, None, &mut effects);
+    let task = state.begin_inspection(ID, NOW).unwrap();
+    state.end_inspection(ID, task, None, &mut effects);
     assert!(state.entries.is_empty());
-    assert_ne!(state.begin_judging(ID, NOW), None);
+    assert_ne!(state.begin_inspection(ID, NOW), None);
 }
 
 #[test]
@@ -150,7 +150,8 @@ fn what_is_staged_counts_as_done_by_its_parts_and_takes_room_by_its_files() {
     state.want(wanted_of(Some(90)), &mut Effects::default()).unwrap();
     let status = state.status(NOW, &Clock::system(), &ID).unwrap();
     assert_eq!(status.bytes_done, 20);
-    let Some(Action::Download(Order { task, progress, .. })) = state.next_action(&mut Effects::default())
+    let Some(Action::Download(DownloadOrder { task, progress, .. })) =
+        state.next_action(&mut Effects::default())
     else {
         panic!("its files have the room that they need");
     };
@@ -172,7 +173,7 @@ fn a_chunk_whose_size_is_learnt_too_late_for_its_directory_starts_over_in_anothe
     let reason = state.grow(ID, task, 5 * MIB, &mut Effects::default()).unwrap_err();
     let error = DownloadError::new(DownloadErrorKind::NoRoom, reason);
     state.not_published(ID, task, Some(MIB), error, 0, &mut Effects::default());
-    state.retry_what_had_no_room(NOW);
+    state.retry_waiting_for_space(NOW);
     let Some(Action::Discard { task, .. }) = state.next_action(&mut Effects::default()) else {
         panic!("what is staged must go first");
     };
@@ -200,21 +201,22 @@ fn that_a_source_is_left_alone_does_not_replace_the_reason_why_a_chunk_failed() 
     let mut effects = Effects::default();
     state.want(wanted(10), &mut effects).unwrap();
     let refused = SourceError::new(SourceErrorKind::Transient, "connection refused");
-    for error in [DownloadError::from(refused), DownloadError::new(DownloadErrorKind::Closed, "left alone")] {
+    for error in [DownloadError::from(refused), DownloadError::new(DownloadErrorKind::Backoff, "left alone")]
+    {
         let (task, _) = download_dir(&mut state).unwrap();
         state.not_published(ID, task, None, error, 0, &mut effects);
         state.entries.get_mut(&ID).unwrap().not_before = NOW;
-        let turn = state.entries[&ID].turn(ID);
-        state.queue.push(turn, NOW, NOW);
+        let queue_key = state.entries[&ID].queue_key(ID);
+        state.queue.push(queue_key, NOW, NOW);
     }
     assert_eq!(state.entries[&ID].error.as_ref().unwrap().message, "connection refused");
 }
 
 /// The usual chunk with another URL.
-fn refreshed() -> Wanted {
+fn refreshed() -> WantedChunk {
     let mut chunk = CheckedChunk::clone(&wanted(10).chunk);
     chunk.files[0].url.set_query(Some("signature=new"));
-    Wanted { chunk: Arc::new(chunk), priority: Priority::default() }
+    WantedChunk { chunk: Arc::new(chunk), priority: Priority::default() }
 }
 
 fn refuse(state: &mut State, task: u64) {
@@ -231,7 +233,7 @@ fn a_download_that_fails_says_nothing_of_urls_that_came_meanwhile() {
     refuse(&mut state, task);
     let next =
         std::iter::from_fn(|| state.next_action(&mut Effects::default())).find_map(|action| match action {
-            Action::Download(Order { task, wanted, attempts, .. }) => Some((task, wanted, attempts)),
+            Action::Download(DownloadOrder { task, wanted, attempts, .. }) => Some((task, wanted, attempts)),
             _ => None,
         });
     let (task, wanted, attempts) = next.expect("it is tried at once");
@@ -256,17 +258,18 @@ fn another_length_or_digest_under_the_same_id_is_refused() {
     let says_more = || {
         wanted_with(|file| {
             file.sha256 = Some([1; 32]);
-            file.sum = Some(Sum::Blake3([1; 32]));
+            file.sum = Some(Checksum::Blake3([1; 32]));
         })
     };
     let others = [
         wanted_with(|file| file.size = Some(2)),
         wanted_with(|file| file.sha256 = Some([2; 32])),
-        wanted_with(|file| file.sum = Some(Sum::Blake3([2; 32]))),
+        wanted_with(|file| file.sum = Some(Checksum::Blake3([2; 32]))),
     ];
     for is_running in [false, true] {
         let mut state = state();
-        let want = |state: &mut State, asked: &Wanted| state.want(asked.clone(), &mut Effects::default());
+        let want =
+            |state: &mut State, asked: &WantedChunk| state.want(asked.clone(), &mut Effects::default());
         want(&mut state, &wanted(10)).unwrap();
         if is_running {
             download_dir(&mut state).unwrap();
@@ -293,15 +296,15 @@ fn a_download_that_would_not_check_a_new_digest_begins_anew() {
     assert!(effects.cancels.is_empty(), "another URL is for the next try");
     let mut chunk = CheckedChunk::clone(&wanted(10).chunk);
     chunk.files[0].sha256 = Some([1; 32]);
-    state.want(Wanted { chunk: Arc::new(chunk), priority: Priority::default() }, &mut effects).unwrap();
+    state.want(WantedChunk { chunk: Arc::new(chunk), priority: Priority::default() }, &mut effects).unwrap();
     assert_eq!(effects.cancels.len(), 1);
 }
 
 /// The usual chunk with a changed file.
-fn wanted_with(change: impl Fn(&mut FileSpec)) -> Wanted {
+fn wanted_with(change: impl Fn(&mut FileSpec)) -> WantedChunk {
     let mut chunk = CheckedChunk::clone(&wanted(10).chunk);
     change(&mut chunk.files[0]);
-    Wanted { chunk: Arc::new(chunk), priority: Priority::default() }
+    WantedChunk { chunk: Arc::new(chunk), priority: Priority::default() }
 }
 
 #[test]
@@ -313,7 +316,7 @@ fn descriptors_of_which_each_says_what_the_other_does_not_stop_a_download_once()
     });
     let other = wanted_with(|file| {
         file.size = None;
-        file.sum = Some(Sum::Blake3([2; 32]));
+        file.sum = Some(Checksum::Blake3([2; 32]));
     });
     state.want(one.clone(), &mut Effects::default()).unwrap();
     let mut stops = Vec::new();
@@ -330,7 +333,10 @@ fn descriptors_of_which_each_says_what_the_other_does_not_stop_a_download_once()
             continue;
         }
         let file = &state.entries[&ID].wanted.as_ref().unwrap().chunk.files[0];
-        assert_eq!((file.size, file.sha256, file.sum), (Some(1), Some([1; 32]), Some(Sum::Blake3([2; 32]))));
+        assert_eq!(
+            (file.size, file.sha256, file.sum),
+            (Some(1), Some([1; 32]), Some(Checksum::Blake3([2; 32])))
+        );
         break;
     }
     assert_eq!(stops, [1, 0]);
@@ -342,7 +348,8 @@ fn a_chunk_that_waits_is_held_to_the_digest_that_it_was_asked_for_with() {
     let digest = Some([1; 32]);
     state.want(wanted_with(|file| file.sha256 = digest), &mut Effects::default()).unwrap();
     state.want(refreshed(), &mut Effects::default()).unwrap();
-    let Some(Action::Download(Order { wanted, .. })) = state.next_action(&mut Effects::default()) else {
+    let Some(Action::Download(DownloadOrder { wanted, .. })) = state.next_action(&mut Effects::default())
+    else {
         panic!("it is fetched");
     };
     let file = &wanted.chunk.files[0];
@@ -358,7 +365,7 @@ fn an_assignment_that_is_refused_changes_nothing() {
     state.apply(assignment(&[ID]), vec![wanted(10)], &mut Effects::default()).unwrap();
     let mut first = CheckedChunk::clone(&wanted(10).chunk);
     first.id = [2; 32];
-    let first = Wanted { chunk: Arc::new(first), priority: Priority::default() };
+    let first = WantedChunk { chunk: Arc::new(first), priority: Priority::default() };
     for is_ready in [false, true] {
         if is_ready {
             let (task, _) = download_dir(&mut state).unwrap();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arrayvec::ArrayVec;
 
 use crate::catalogue::block_index::node::{
-    Bounds, Node, Orphan, SLOTS_MAX, Slot, Slots, child_at, place_of, position,
+    Bounds, DetachedNode, Node, SLOTS_MAX, Slot, Slots, child_at, insertion_point, position,
 };
 use crate::catalogue::chunk_ref::ReadyChunk;
 
@@ -17,13 +17,13 @@ const SLOTS_SPARSE: usize = SLOTS_MAX / 4;
 const SLOTS_MERGED_MAX: usize = SLOTS_MAX / 4 * 3;
 
 /// Inserts a chunk. A full node is split, and its right part is returned.
-pub(super) fn insert(node: &mut Arc<Node>, ready_chunk: Arc<ReadyChunk>) -> Option<Orphan> {
+pub(super) fn insert(node: &mut Arc<Node>, ready_chunk: Arc<ReadyChunk>) -> Option<DetachedNode> {
     match Arc::make_mut(node) {
         Node::Leaf { longest, chunks } => {
             let first = ready_chunk.first;
             let sequence = ready_chunk.sequence();
             let length = ready_chunk.end.saturating_sub(first);
-            let at = place_of(chunks, first, sequence);
+            let at = insertion_point(chunks, first, sequence);
             let slot = Slot { first, item: ready_chunk };
             *longest = length.max(*longest);
             if !chunks.is_full() {
@@ -33,20 +33,20 @@ pub(super) fn insert(node: &mut Arc<Node>, ready_chunk: Arc<ReadyChunk>) -> Opti
 
             let right = split(chunks, at, slot);
             *longest = longest_of(chunks);
-            Some(Orphan::of(Arc::new(Node::Leaf { longest: longest_of(&right), chunks: right })))
+            Some(DetachedNode::of(Arc::new(Node::Leaf { longest: longest_of(&right), chunks: right })))
         }
         Node::Inner { children, bounds } => {
-            let orphan = insert_below(children, bounds, ready_chunk)?;
-            let at = child_at(children, bounds, orphan.slot.first, orphan.bounds.sequence) + 1;
+            let detached = insert_below(children, bounds, ready_chunk)?;
+            let at = child_at(children, bounds, detached.slot.first, detached.bounds.sequence) + 1;
             if !children.is_full() {
-                children.insert(at, orphan.slot);
-                bounds.insert(at, orphan.bounds);
+                children.insert(at, detached.slot);
+                bounds.insert(at, detached.bounds);
                 return None;
             }
 
-            let children = split(children, at, orphan.slot);
-            let bounds = Box::new(split(bounds, at, orphan.bounds));
-            Some(Orphan::of(Arc::new(Node::Inner { children, bounds })))
+            let children = split(children, at, detached.slot);
+            let bounds = Box::new(split(bounds, at, detached.bounds));
+            Some(DetachedNode::of(Arc::new(Node::Inner { children, bounds })))
         }
     }
 }
@@ -55,7 +55,7 @@ fn insert_below(
     children: &mut Slots<Node>,
     bounds: &mut ArrayVec<Bounds, SLOTS_MAX>,
     ready_chunk: Arc<ReadyChunk>,
-) -> Option<Orphan> {
+) -> Option<DetachedNode> {
     let first = ready_chunk.first;
     let sequence = ready_chunk.sequence();
     let end = ready_chunk.end;
@@ -65,9 +65,9 @@ fn insert_below(
         slot.first = first;
         bounds.sequence = sequence;
     }
-    let orphan = insert(&mut slot.item, ready_chunk);
-    bounds.end = if orphan.is_some() { slot.item.end() } else { bounds.end.max(end) };
-    orphan
+    let detached = insert(&mut slot.item, ready_chunk);
+    bounds.end = if detached.is_some() { slot.item.end() } else { bounds.end.max(end) };
+    detached
 }
 
 /// Removes a chunk and returns it. The node may be empty after that, which the caller must handle.

@@ -53,7 +53,7 @@ pub(super) struct Bounds {
 }
 
 /// A node without a parent yet, with the values that a parent stores for it.
-pub(super) struct Orphan {
+pub(super) struct DetachedNode {
     pub(super) slot: Slot<Node>,
     pub(super) bounds: Bounds,
 }
@@ -66,7 +66,7 @@ impl<T> Clone for Slot<T> {
 
 impl Node {
     /// Returns an inner node with the next nodes of a level, as many as fit.
-    pub(super) fn over(nodes: impl Iterator<Item = Orphan>) -> Node {
+    pub(super) fn over(nodes: impl Iterator<Item = DetachedNode>) -> Node {
         let mut children = ArrayVec::new();
         let mut bounds = Box::new(ArrayVec::new());
         for node in nodes.take(SLOTS_MAX) {
@@ -161,10 +161,10 @@ impl Node {
     }
 }
 
-impl Orphan {
-    pub(super) fn of(node: Arc<Node>) -> Orphan {
+impl DetachedNode {
+    pub(super) fn of(node: Arc<Node>) -> DetachedNode {
         let (first, sequence) = node.least();
-        Orphan { bounds: Bounds { sequence, end: node.end() }, slot: Slot { first, item: node } }
+        DetachedNode { bounds: Bounds { sequence, end: node.end() }, slot: Slot { first, item: node } }
     }
 }
 
@@ -246,14 +246,14 @@ pub(super) fn child_at(children: &[Slot<Node>], bounds: &[Bounds], first: u64, s
 }
 
 /// Returns the position of the chunk with this key, or where it would be inserted.
-pub(super) fn place_of(chunks: &[Slot<ReadyChunk>], first: u64, sequence: u64) -> usize {
+pub(super) fn insertion_point(chunks: &[Slot<ReadyChunk>], first: u64, sequence: u64) -> usize {
     chunks.partition_point(|slot| {
         slot.first < first || (slot.first == first && slot.item.sequence() < sequence)
     })
 }
 
 pub(super) fn position(chunks: &[Slot<ReadyChunk>], first: u64, sequence: u64) -> Option<usize> {
-    let at = place_of(chunks, first, sequence);
+    let at = insertion_point(chunks, first, sequence);
     let slot = chunks.get(at)?;
     (slot.first == first && slot.item.sequence() == sequence).then_some(at)
 }

@@ -11,15 +11,15 @@ use crate::catalogue::chunk_ref::ReadyChunk;
 pub(super) struct Overlapping<'a> {
     range: Range<u64>,
     /// The stack of subtrees to visit.
-    todo: Vec<&'a Node>,
+    stack: Vec<&'a Node>,
     /// The remaining chunks of the current leaf that may overlap the range.
     leaf: slice::Iter<'a, Slot<ReadyChunk>>,
 }
 
 impl<'a> Overlapping<'a> {
     pub(super) fn new(root: Option<&'a Node>, range: Range<u64>) -> Overlapping<'a> {
-        let todo = if range.is_empty() { Vec::new() } else { root.into_iter().collect() };
-        Overlapping { range, todo, leaf: [].iter() }
+        let stack = if range.is_empty() { Vec::new() } else { root.into_iter().collect() };
+        Overlapping { range, stack, leaf: [].iter() }
     }
 }
 
@@ -32,7 +32,7 @@ impl<'a> Iterator for Overlapping<'a> {
             if let Some(slot) = self.leaf.find(|slot| slot.item.end > start) {
                 return Some(&slot.item);
             }
-            match self.todo.pop()? {
+            match self.stack.pop()? {
                 Node::Leaf { longest, chunks } => {
                     // This avoids reading chunks that begin too early to reach the range.
                     let from = chunks.partition_point(|slot| slot.first.saturating_add(*longest) <= start);
@@ -43,7 +43,7 @@ impl<'a> Iterator for Overlapping<'a> {
                     let count = children.partition_point(|child| child.first < end);
                     let both = children.iter().zip(bounds.iter()).take(count);
                     let reaching = both.filter(|(_, bounds)| bounds.end > start);
-                    self.todo.extend(reaching.map(|(child, _)| &*child.item).rev());
+                    self.stack.extend(reaching.map(|(child, _)| &*child.item).rev());
                 }
             }
         }

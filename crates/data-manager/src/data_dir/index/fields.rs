@@ -82,6 +82,6 @@ pub(crate) fn joined_text(record: &Record) -> String {
 }
 
 /// Converts a count or a length. If it does not fit, the result is a number that no reader accepts.
-pub(crate) fn narrow(len: usize) -> u32 {
+pub(crate) fn to_u32(len: usize) -> u32 {
     u32::try_from(len).unwrap_or(u32::MAX)
 }

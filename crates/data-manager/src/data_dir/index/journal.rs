@@ -4,9 +4,9 @@
 
 use crate::data_chunk::ChunkId;
 use crate::data_dir::index::fields::{
-    Fields, NameSet, TEXT_BYTES_MAX, block_range, joined_text, narrow, read_text,
+    Fields, NameSet, TEXT_BYTES_MAX, block_range, joined_text, read_text, to_u32,
 };
-use crate::on_disk::record::{Hidden, Record};
+use crate::on_disk::record::{HideReason, Record};
 
 const MAGIC: [u8; 8] = *b"LHJNL\0\0\x01";
 const HEADER_BYTES: usize = 24;
@@ -20,8 +20,8 @@ const DAMAGED: u8 = 4;
 const AWAY: u8 = 5;
 
 /// The kinds of records that hide a chunk.
-const HIDING: [(Hidden, u8); 3] =
-    [(Hidden::Unwanted, DELETING), (Hidden::Damaged, DAMAGED), (Hidden::Away, AWAY)];
+const HIDING: [(HideReason, u8); 3] =
+    [(HideReason::Unwanted, DELETING), (HideReason::Damaged, DAMAGED), (HideReason::Away, AWAY)];
 
 /// One record of the journal.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub(crate) enum JournalEntry {
     /// Announces a chunk, before the rename that publishes it. The record is void if the directory does not exist.
     Publishing(Record),
     /// Written when the chunk is hidden, before its directory is moved. After a crash, startup completes the move.
-    Hiding(Hidden, ChunkId),
+    Hiding(HideReason, ChunkId),
     /// Written after the chunk's directory was moved away.
     Gone(ChunkId),
 }
@@ -65,7 +65,7 @@ pub(crate) fn journal_record(generation: u64, entry: &JournalEntry) -> Vec<u8> {
         }
     }
 
-    let len = narrow(record.len() - 4).to_le_bytes();
+    let len = to_u32(record.len() - 4).to_le_bytes();
     record.splice(..4, len);
     let sum = journal_sum(generation, &record);
     record.extend_from_slice(&sum);
@@ -99,7 +99,7 @@ pub(crate) fn decode_journal(file: &[u8], generation: u64) -> (Vec<JournalEntry>
 
 /// Returns the maximum number of records that can belong to the journal's preamble. A new journal starts with a
 /// `Publishing` and a `Hiding` record for each hidden chunk.
-pub(crate) fn begun_len(entries: &[JournalEntry]) -> usize {
+pub(crate) fn preamble_len(entries: &[JournalEntry]) -> usize {
     let is_pair = |pair: &&[JournalEntry]| matches!(pair, [JournalEntry::Publishing(entry), JournalEntry::Hiding(_, id)] if entry.id == *id);
     entries.chunks(2).take_while(is_pair).count() * 2
 }

@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 
 use crate::data_chunk::ChunkId;
-use crate::data_dir::index::journal::{JournalEntry, begun_len, decode_journal};
-use crate::on_disk::record::{Hidden, Record};
+use crate::data_dir::index::journal::{JournalEntry, decode_journal, preamble_len};
+use crate::on_disk::record::{HideReason, Record};
 
 /// Returns the chunks that were to be removed, given the journals with their generations.
 ///
@@ -17,7 +17,7 @@ pub(crate) fn deletions(mut journals: Vec<(u64, Vec<u8>)>) -> HashSet<ChunkId> {
     let mut deleted = HashSet::new();
     follow_deletions(&entries, &mut deleted);
     // The highest journal has nothing but its preamble.
-    if begun_len(&entries) == entries.len()
+    if preamble_len(&entries) == entries.len()
         && let Some((generation, before)) = journals.pop()
     {
         follow_deletions(&decode_journal(&before, generation).0, &mut deleted);
@@ -29,7 +29,7 @@ pub(crate) fn deletions(mut journals: Vec<(u64, Vec<u8>)>) -> HashSet<ChunkId> {
 fn follow_deletions(entries: &[JournalEntry], deleted: &mut HashSet<ChunkId>) {
     for entry in entries {
         match entry {
-            JournalEntry::Hiding(Hidden::Unwanted, id) => deleted.insert(*id),
+            JournalEntry::Hiding(HideReason::Unwanted, id) => deleted.insert(*id),
             // Only deletions need the journal, because the directories show every other state. A directory that exists
             // after a `Gone` record was put there later, and is wanted.
             JournalEntry::Publishing(Record { id, .. })

@@ -8,7 +8,7 @@ use std::{io, iter};
 use hashbrown::HashMap;
 
 use crate::data_chunk::DatasetId;
-use crate::data_dir::index::fields::{Fields, NameSet, block_range, joined_text, narrow, read_text};
+use crate::data_dir::index::fields::{Fields, NameSet, block_range, joined_text, read_text, to_u32};
 use crate::on_disk::record::Record;
 
 const SNAPSHOT_MAGIC: [u8; 8] = *b"LHCAT\0\0\x01";
@@ -39,9 +39,9 @@ pub(crate) fn write_snapshot(
     measured.write_names()?;
     measured.write_page()?;
     let names_len = measured.names_at;
-    let names_at = wide(HEADER_BYTES + measured.datasets.len() * DATASET_BYTES);
+    let names_at = to_u64(HEADER_BYTES + measured.datasets.len() * DATASET_BYTES);
     let sums_at = names_at + names_len;
-    let records_at = (sums_at + wide(measured.page_sums.len())).next_multiple_of(wide(RECORD_BYTES));
+    let records_at = (sums_at + to_u64(measured.page_sums.len())).next_multiple_of(to_u64(RECORD_BYTES));
 
     let mut writer =
         SnapshotWriter { write: Some(write), names_at, page_at: records_at, ..SnapshotWriter::default() };
@@ -65,7 +65,7 @@ pub(crate) fn write_snapshot(
     file.extend_from_slice(&SNAPSHOT_MAGIC);
     file.extend_from_slice(&generation.to_le_bytes());
     file.extend_from_slice(&writer.datasets.iter().map(|(_, records)| records).sum::<u64>().to_le_bytes());
-    file.extend_from_slice(&narrow(writer.datasets.len()).to_le_bytes());
+    file.extend_from_slice(&to_u32(writer.datasets.len()).to_le_bytes());
     file.extend_from_slice(&writer.name_set_count.to_le_bytes());
     file.extend_from_slice(&names_len.to_le_bytes());
     file.extend_from_slice(&tables_sum.finalize().to_le_bytes());
@@ -136,7 +136,7 @@ impl SnapshotWriter<'_> {
             return *number;
         }
         let text = joined_text(record);
-        self.names.extend_from_slice(&narrow(text.len()).to_le_bytes());
+        self.names.extend_from_slice(&to_u32(text.len()).to_le_bytes());
         self.names.extend_from_slice(text.as_bytes());
         let number = self.name_set_count;
         self.name_set_count += 1;
@@ -149,7 +149,7 @@ impl SnapshotWriter<'_> {
     fn write_names(&mut self) -> io::Result<()> {
         put(&mut self.write, &self.names, self.names_at)?;
         self.names_sum.update(&self.names);
-        self.names_at += wide(self.names.len());
+        self.names_at += to_u64(self.names.len());
         self.names.clear();
         Ok(())
     }
@@ -160,7 +160,7 @@ impl SnapshotWriter<'_> {
         }
         put(&mut self.write, &self.page, self.page_at)?;
         self.page_sums.extend_from_slice(&crc32fast::hash(&self.page).to_le_bytes());
-        self.page_at += wide(self.page.len());
+        self.page_at += to_u64(self.page.len());
         self.page.clear();
         Ok(())
     }
@@ -213,7 +213,7 @@ impl<'a> IndexSnapshot<'a> {
     /// the range of their positions instead. The directories must then be scanned for the lost chunks.
     ///
     /// `dir` is the position of the data directory, which the file does not store.
-    pub(crate) fn for_each(&self, dir: u16, mut take: impl FnMut(Result<&Record, Range<usize>>)) {
+    pub(crate) fn for_each(&self, dir: u16, mut visit: impl FnMut(Result<&Record, Range<usize>>)) {
         let mut datasets = self.datasets.iter().flat_map(|(id, records)| iter::repeat_n(*id, *records));
         let mut last = None;
         for first in (0..self.count).step_by(PAGE_RECORDS) {
@@ -221,12 +221,12 @@ impl<'a> IndexSnapshot<'a> {
                 let end = self.count.min(first + PAGE_RECORDS);
                 datasets.nth(end - first - 1);
                 last = None;
-                take(Err(first..end));
+                visit(Err(first..end));
                 continue;
             };
             for ((number, bytes), dataset_id) in (first..).zip(page).zip(&mut datasets) {
                 last = self.record(bytes, dataset_id, dir, last.as_ref());
-                take(last.as_ref().ok_or(number..number + 1));
+                visit(last.as_ref().ok_or(number..number + 1));
             }
         }
     }
@@ -346,7 +346,7 @@ fn read_name_sets(table: &[u8]) -> Option<Vec<NameSet<'_>>> {
 }
 
 /// Converts a length. A length in memory always fits.
-fn wide(len: usize) -> u64 {
+fn to_u64(len: usize) -> u64 {
     u64::try_from(len).unwrap_or(u64::MAX)
 }
 

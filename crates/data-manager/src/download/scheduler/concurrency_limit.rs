@@ -4,19 +4,19 @@
 use std::time::Duration;
 
 /// The initial limit, and the lowest that is tried. It is enough for a fast link, and low enough for a slow disk.
-const FIRST: u32 = 8;
+const INITIAL_LIMIT: u32 = 8;
 
 /// The shortest time over which the rate is measured.
 const STEP: Duration = Duration::from_millis(100);
 
 /// The first requests speed up during this time whatever the limit is, so no increase is tried yet.
-const WARM: Duration = Duration::from_millis(250);
+const WARM_UP: Duration = Duration::from_millis(250);
 
 /// A longer gap between bytes restarts the measurement, because there were no requests or no responses.
-const PAUSE: Duration = Duration::from_millis(500);
+const GAP_MAX: Duration = Duration::from_millis(500);
 
 /// A higher limit is kept if it raises the rate by at least this much, in percent.
-const WORTH_PERCENT: u64 = 8;
+const GAIN_PERCENT_MIN: u64 = 8;
 
 /// A lower limit is kept if it has at least this much of the previous rate, in percent.
 const KEPT_PERCENT: u64 = 95;
@@ -25,11 +25,11 @@ const KEPT_PERCENT: u64 = 95;
 const BEST_DECAY_DIVISOR: u64 = 16;
 
 /// After a limit was found high enough, the time until a higher one is tried again.
-const CALM: Duration = Duration::from_secs(3);
+const INCREASE_COOLDOWN: Duration = Duration::from_secs(3);
 
 /// After a lower limit was found too low, the time until a decrease is tried again. It doubles each time.
-const DOWN_CALM_MIN: Duration = Duration::from_secs(2);
-const DOWN_CALM_MAX: Duration = Duration::from_secs(32);
+const DECREASE_COOLDOWN_MIN: Duration = Duration::from_secs(2);
+const DECREASE_COOLDOWN_MAX: Duration = Duration::from_secs(32);
 
 /// The number of requests that may receive bytes at once. It is found by trial.
 ///
@@ -47,9 +47,9 @@ pub(crate) struct ConcurrencyLimit {
     recent: [u64; 4],
     /// The best recent rate in bytes per second.
     best: u64,
-    calm_until: Duration,
-    down_calm: Duration,
-    down_calm_until: Duration,
+    increase_not_before: Duration,
+    decrease_cooldown: Duration,
+    decrease_not_before: Duration,
 }
 
 /// Measurements since the last decision.
@@ -61,7 +61,7 @@ struct Step {
     /// The number of requests that have ended.
     ended: u32,
     /// Whether a request had to wait because of the limit.
-    was_full: bool,
+    was_saturated: bool,
 }
 
 /// A new limit whose rate is not known yet.
@@ -77,9 +77,9 @@ struct Trial {
 impl ConcurrencyLimit {
     pub(crate) fn new(limit_max: u32) -> ConcurrencyLimit {
         ConcurrencyLimit {
-            limit: FIRST.min(limit_max).max(1),
+            limit: INITIAL_LIMIT.min(limit_max).max(1),
             limit_max: limit_max.max(1),
-            down_calm: DOWN_CALM_MIN,
+            decrease_cooldown: DECREASE_COOLDOWN_MIN,
             ..ConcurrencyLimit::default()
         }
     }
@@ -101,14 +101,14 @@ impl ConcurrencyLimit {
         self.limit_max = limit_max.max(1);
         // If a smaller maximum had cut the limit below `INITIAL_LIMIT`, it is restored, because no lower limit is ever
         // tried.
-        self.limit = self.limit.max(FIRST).min(self.limit_max);
+        self.limit = self.limit.max(INITIAL_LIMIT).min(self.limit_max);
         // The trial compares with a limit under the old maximum.
         self.trial = None;
     }
 
     /// Records that a request waits because of the limit.
-    pub(crate) fn is_short(&mut self) {
-        self.step.was_full = true;
+    pub(crate) fn on_saturated(&mut self) {
+        self.step.was_saturated = true;
     }
 
     /// Records that a request has ended.
@@ -117,15 +117,15 @@ impl ConcurrencyLimit {
     }
 
     /// Records bytes that arrived while `receiving` requests were active. Returns whether the limit has changed.
-    pub(crate) fn on_bytes(&mut self, now: Duration, bytes: u64, moving: u32) -> bool {
+    pub(crate) fn on_bytes(&mut self, now: Duration, bytes: u64, receiving: u32) -> bool {
         let elapsed =
-            self.step.since.map(|since| now.saturating_sub(since)).filter(|elapsed| *elapsed < PAUSE);
+            self.step.since.map(|since| now.saturating_sub(since)).filter(|elapsed| *elapsed < GAP_MAX);
         let Some(elapsed) = elapsed else {
             if self.best == 0 {
-                self.calm_until = now.saturating_add(WARM);
+                self.increase_not_before = now.saturating_add(WARM_UP);
             }
             // The time before the first bytes says nothing about the link.
-            self.step = Step { since: Some(now), was_full: self.step.was_full, ..Step::default() };
+            self.step = Step { since: Some(now), was_saturated: self.step.was_saturated, ..Step::default() };
             return false;
         };
 
@@ -143,43 +143,43 @@ impl ConcurrencyLimit {
 
         let before = self.limit;
         match self.trial {
-            Some(trial) => self.judge(now, trial, rate, &step, moving),
-            None => self.try_another(now, rate, &step, self.limit / 2),
+            Some(trial) => self.evaluate_trial(now, trial, rate, &step, receiving),
+            None => self.start_trial(now, rate, &step, self.limit / 2),
         }
         self.limit != before
     }
 
     /// Evaluates a trial: keeps the new limit, or reverts to the previous one.
-    fn judge(&mut self, now: Duration, trial: Trial, rate: u64, step: &Step, moving: u32) {
+    fn evaluate_trial(&mut self, now: Duration, trial: Trial, rate: u64, step: &Step, receiving: u32) {
         let is_up = trial.from < self.limit;
         if !trial.is_settled {
             // Small requests are replaced within one step. If the rate has already risen, it will rise
             // further.
             let are_small = step.ended >= trial.from / 2;
-            if is_up && are_small && rate >= percent(trial.rate_before, 100 + WORTH_PERCENT) {
+            if is_up && are_small && rate >= percent(trial.rate_before, 100 + GAIN_PERCENT_MIN) {
                 self.trial = None;
-                self.try_another(now, rate, step, self.limit);
-            } else if moving <= self.limit {
+                self.start_trial(now, rate, step, self.limit);
+            } else if receiving <= self.limit {
                 self.trial = Some(Trial { is_settled: true, ..trial });
             }
             return;
         }
 
         self.trial = None;
-        if is_up && rate >= percent(trial.rate_before, 100 + WORTH_PERCENT) {
-            self.try_another(now, rate, step, self.limit);
+        if is_up && rate >= percent(trial.rate_before, 100 + GAIN_PERCENT_MIN) {
+            self.start_trial(now, rate, step, self.limit);
         } else if is_up {
             self.limit = trial.from.min(self.limit_max);
-            self.calm_until = now.saturating_add(CALM);
-            self.down_calm_until = self.down_calm_until.max(now.saturating_add(STEP * 4));
-        } else if rate >= percent(trial.rate_before, KEPT_PERCENT) || !step.was_full {
-            self.down_calm = DOWN_CALM_MIN;
-            self.calm_until = now.saturating_add(CALM);
-            self.try_another(now, rate, step, self.limit / 2);
+            self.increase_not_before = now.saturating_add(INCREASE_COOLDOWN);
+            self.decrease_not_before = self.decrease_not_before.max(now.saturating_add(STEP * 4));
+        } else if rate >= percent(trial.rate_before, KEPT_PERCENT) || !step.was_saturated {
+            self.decrease_cooldown = DECREASE_COOLDOWN_MIN;
+            self.increase_not_before = now.saturating_add(INCREASE_COOLDOWN);
+            self.start_trial(now, rate, step, self.limit / 2);
         } else {
             self.limit = trial.from.min(self.limit_max);
-            self.down_calm_until = now.saturating_add(self.down_calm);
-            self.down_calm = self.down_calm.saturating_mul(2).min(DOWN_CALM_MAX);
+            self.decrease_not_before = now.saturating_add(self.decrease_cooldown);
+            self.decrease_cooldown = self.decrease_cooldown.saturating_mul(2).min(DECREASE_COOLDOWN_MAX);
         }
     }
 
@@ -187,15 +187,15 @@ impl ConcurrencyLimit {
     ///
     /// An increase adds `increase` requests: the current limit if the last increase helped, otherwise half of it. That
     /// is enough to measure a gain. If there is none, urgent requests have shared the link with only a few more.
-    fn try_another(&mut self, now: Duration, rate: u64, step: &Step, more: u32) {
-        if !step.was_full {
+    fn start_trial(&mut self, now: Duration, rate: u64, step: &Step, increase: u32) {
+        if !step.was_saturated {
             return;
         }
 
-        let limit = if now >= self.calm_until && self.limit < self.limit_max {
-            self.limit.saturating_add(more.max(1)).min(self.limit_max)
-        } else if now >= self.down_calm_until {
-            (self.limit / 2).max(FIRST.min(self.limit_max))
+        let limit = if now >= self.increase_not_before && self.limit < self.limit_max {
+            self.limit.saturating_add(increase.max(1)).min(self.limit_max)
+        } else if now >= self.decrease_not_before {
+            (self.limit / 2).max(INITIAL_LIMIT.min(self.limit_max))
         } else {
             self.limit
         };
@@ -238,18 +238,18 @@ mod tests {
             let mut carried = 0;
             for tick in 0..ticks {
                 let now = from + TICK * u32::try_from(tick).unwrap();
-                concurrency.is_short();
+                concurrency.on_saturated();
                 let lag = usize::try_from(self.first.as_millis() / TICK.as_millis()).unwrap();
                 if let Some(seen) = limits.len().checked_sub(lag + 1) {
-                    let moving: u32 = limits[seen];
-                    let bytes = (self.each * u64::from(moving)).min(self.all) / 200;
+                    let receiving: u32 = limits[seen];
+                    let bytes = (self.each * u64::from(receiving)).min(self.all) / 200;
                     let varied = bytes * (98 + tick * 7 % 5) / 100;
                     carried += varied;
                     while carried >= self.request_bytes {
                         carried -= self.request_bytes;
                         concurrency.on_end();
                     }
-                    concurrency.on_bytes(now, varied, moving.min(concurrency.limit()));
+                    concurrency.on_bytes(now, varied, receiving.min(concurrency.limit()));
                 }
                 limits.push(concurrency.limit());
             }
@@ -271,7 +271,7 @@ mod tests {
         // Eight requests fill this link, but they need 300 ms to reach their full rate.
         let mut concurrency = ConcurrencyLimit::new(256);
         for (tick, rate) in [10_u64, 25, 40, 60, 60, 61, 60].into_iter().enumerate() {
-            concurrency.is_short();
+            concurrency.on_saturated();
             (0..8).for_each(|_| concurrency.on_end());
             let now = STEP * u32::try_from(tick + 1).unwrap();
             concurrency.on_bytes(now, rate * 100_000, concurrency.limit());
@@ -305,7 +305,7 @@ mod tests {
         small.run(&mut concurrency, Duration::ZERO, 400);
         assert!(concurrency.limit() >= 64, "{}", concurrency.limit());
         let limits = LARGE.run(&mut concurrency, Duration::from_secs(2), 1_000);
-        assert_eq!(limits.iter().min(), Some(&FIRST));
+        assert_eq!(limits.iter().min(), Some(&INITIAL_LIMIT));
         assert!(concurrency.limit() <= 16, "{}", concurrency.limit());
     }
 
@@ -322,9 +322,9 @@ mod tests {
     fn without_bytes_nothing_changes() {
         let mut concurrency = ConcurrencyLimit::new(256);
         for second in 1..100 {
-            concurrency.is_short();
+            concurrency.on_saturated();
             concurrency.on_bytes(Duration::from_secs(second), 1, 8);
-            assert_eq!(concurrency.limit(), FIRST);
+            assert_eq!(concurrency.limit(), INITIAL_LIMIT);
         }
     }
 
@@ -333,7 +333,7 @@ mod tests {
         let mut concurrency = ConcurrencyLimit::new(256);
         for step in 1..100 {
             concurrency.on_bytes(STEP * step, u64::from(step) * 1_000_000, 8);
-            assert_eq!(concurrency.limit(), FIRST);
+            assert_eq!(concurrency.limit(), INITIAL_LIMIT);
         }
     }
 
@@ -341,7 +341,7 @@ mod tests {
     fn it_never_leaves_its_bounds() {
         let mut concurrency = ConcurrencyLimit::new(1);
         for step in 1..100 {
-            concurrency.is_short();
+            concurrency.on_saturated();
             concurrency.on_bytes(Duration::from_millis(step * 150), step * 1_000_000, 1);
             assert_eq!(concurrency.limit(), 1);
         }

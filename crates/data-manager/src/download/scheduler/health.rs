@@ -3,21 +3,21 @@
 
 use std::time::Duration;
 
-use crate::backoff::{doubled, share};
+use crate::backoff::{doubled, jitter};
 use crate::data_source::SourceErrorKind;
+use crate::download::scheduler::latency_histogram::{COUNT_MIN, LatencyHistogram};
 use crate::download::scheduler::source_stats::{LONG_BYTES_MIN, SourceStats};
-use crate::download::scheduler::times::{COUNT_MIN, Times};
 use crate::download_error::{DownloadError, DownloadErrorKind};
 
 /// The circuit breaker opens after this many consecutive failures.
 const FAILURES_TO_OPEN: u32 = 8;
 /// The limit of the first backoff, before jitter. It doubles with each backoff after which the source still fails.
-const REST_MIN: Duration = Duration::from_millis(500);
-const REST_MAX: Duration = Duration::from_mins(1);
+const BACKOFF_MIN: Duration = Duration::from_millis(500);
+const BACKOFF_MAX: Duration = Duration::from_mins(1);
 /// If the probe has no result after this time, another one is sent. The first may have been cancelled.
 const PROBE_MAX: Duration = Duration::from_secs(30);
 /// While a probe is open, other requests check again after this time. Most probes get a response within a second.
-const PROBE_LOOK: Duration = Duration::from_secs(1);
+const PROBE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Shorter bodies say little about the transfer rate.
 const BODY_BYTES_MIN: u64 = 64 << 10;
 /// The transfer rate is known after this many bodies.
@@ -25,7 +25,7 @@ const BODIES_MIN: u16 = 8;
 
 /// Whether a request to a source may start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum Admission {
     /// The request may start.
     Yes,
     /// The request may start as the only one. Its result closes or reopens the circuit breaker.
@@ -39,19 +39,19 @@ pub(crate) enum Verdict {
 pub(crate) struct Health {
     state: State,
     failures_in_row: u32,
-    rests_in_row: u32,
-    silences_in_row: u32,
+    backoffs_in_row: u32,
+    timeouts_in_row: u32,
     /// Other sources are preferred until this time, if there are any.
-    shunned_until: Duration,
+    avoided_until: Duration,
     pub(crate) success_count: u64,
     pub(crate) failure_count: u64,
     /// The message of the last failure.
     pub(crate) last_error: Option<String>,
-    first_bytes: Times,
+    first_bytes: LatencyHistogram,
     /// The times to the first byte of long bodies only.
-    long_waits: Times,
+    long_waits: LatencyHistogram,
     /// The time that bodies took per MiB.
-    bodies: Times,
+    bodies: LatencyHistogram,
 }
 
 #[derive(Debug, Default, Clone, Copy)]
@@ -68,18 +68,18 @@ enum State {
 }
 
 impl Health {
-    /// Returns whether a request may start now. [`Verdict::Probe`] is given to one caller, which must report
-    /// the result.
-    pub(crate) fn may_start(&mut self, now: Duration) -> Verdict {
+    /// Returns whether a request may start now. [`Admission::Probe`] is given to one caller, which must report the
+    /// result.
+    pub(crate) fn may_start(&mut self, now: Duration) -> Admission {
         match self.state {
-            State::Closed => Verdict::Yes,
-            State::Open { until } if now < until => Verdict::NotBefore(until),
+            State::Closed => Admission::Yes,
+            State::Open { until } if now < until => Admission::NotBefore(until),
             State::Probing { until } if now < until => {
-                Verdict::NotBefore(until.min(now.saturating_add(PROBE_LOOK)))
+                Admission::NotBefore(until.min(now.saturating_add(PROBE_POLL_INTERVAL)))
             }
             State::Open { .. } | State::Probing { .. } => {
                 self.state = State::Probing { until: now.saturating_add(PROBE_MAX) };
-                Verdict::Probe
+                Admission::Probe
             }
         }
     }
@@ -98,7 +98,7 @@ impl Health {
         match error.kind {
             DownloadErrorKind::Source(SourceErrorKind::Transient | SourceErrorKind::Busy) => {
                 self.failures_in_row += 1;
-                self.rest_if_due(now, error.asked_pause(), random);
+                self.open_if_due(now, error.retry_after_capped(), random);
             }
             // The source has responded, so the object is the problem.
             DownloadErrorKind::Source(
@@ -118,19 +118,19 @@ impl Health {
 
     /// Records a timeout. The object may be the cause, so the circuit breaker stays closed. But after several
     /// consecutive timeouts, mirrors are preferred for as long as a backoff would take.
-    pub(crate) fn on_silence(&mut self, now: Duration, error: &DownloadError, random: u64) {
+    pub(crate) fn on_timeout(&mut self, now: Duration, error: &DownloadError, random: u64) {
         self.on_known_failure(now, error);
-        self.silences_in_row += 1;
-        if let Some(times) = self.silences_in_row.checked_sub(FAILURES_TO_OPEN)
-            && self.shunned_until <= now
+        self.timeouts_in_row += 1;
+        if let Some(times) = self.timeouts_in_row.checked_sub(FAILURES_TO_OPEN)
+            && self.avoided_until <= now
         {
-            self.shunned_until = now.saturating_add(share(doubled(REST_MIN, times, REST_MAX), random));
+            self.avoided_until = now.saturating_add(jitter(doubled(BACKOFF_MIN, times, BACKOFF_MAX), random));
         }
     }
 
     /// Returns whether mirrors should be preferred to this source.
-    pub(crate) fn is_shunned(&self, now: Duration) -> bool {
-        self.shunned_until > now || self.rests_until().is_some_and(|until| until > now)
+    pub(crate) fn is_avoided(&self, now: Duration) -> bool {
+        self.avoided_until > now || self.backoff_until().is_some_and(|until| until > now)
     }
 
     /// Records that a request ended without a result. If it was the probe, the next caller gets the probe.
@@ -141,11 +141,13 @@ impl Health {
     }
 
     /// Returns when the source's backoff ends, unless the circuit breaker is closed.
-    pub(crate) fn rests_until(&self) -> Option<Duration> {
+    pub(crate) fn backoff_until(&self) -> Option<Duration> {
         match self.state {
             State::Closed => None,
             State::Open { until } => Some(until),
-            State::Probing { until } => Some(until.saturating_sub(PROBE_MAX).saturating_add(PROBE_LOOK)),
+            State::Probing { until } => {
+                Some(until.saturating_sub(PROBE_MAX).saturating_add(PROBE_POLL_INTERVAL))
+            }
         }
     }
 
@@ -155,12 +157,12 @@ impl Health {
     }
 
     /// Like `first_byte_p95`, but a single sample is enough.
-    pub(crate) fn first_byte_usual(&self) -> Option<Duration> {
+    pub(crate) fn first_byte_estimate(&self) -> Option<Duration> {
         self.first_bytes.percentile(95, 1)
     }
 
     /// Returns the source's median latencies. A single sample is enough.
-    pub(crate) fn usual(&self) -> SourceStats {
+    pub(crate) fn stats(&self) -> SourceStats {
         SourceStats {
             wait: self.first_bytes.percentile(50, 1),
             wait_long: self.long_waits.percentile(50, 1),
@@ -188,23 +190,24 @@ impl Health {
     fn close(&mut self) {
         self.state = State::Closed;
         self.failures_in_row = 0;
-        self.rests_in_row = 0;
-        self.silences_in_row = 0;
-        self.shunned_until = Duration::ZERO;
+        self.backoffs_in_row = 0;
+        self.timeouts_in_row = 0;
+        self.avoided_until = Duration::ZERO;
     }
 
-    fn rest_if_due(&mut self, now: Duration, asked: Duration, random: u64) {
+    fn open_if_due(&mut self, now: Duration, retry_after: Duration, random: u64) {
         match self.state {
             State::Closed if self.failures_in_row < FAILURES_TO_OPEN => {}
             // Requests that were in flight when the breaker opened fail one by one. They extend the backoff only by
             // their `Retry-After`.
             State::Open { until } => {
-                self.state = State::Open { until: until.max(now.saturating_add(asked)) };
+                self.state = State::Open { until: until.max(now.saturating_add(retry_after)) };
             }
             State::Closed | State::Probing { .. } => {
-                let rest = share(doubled(REST_MIN, self.rests_in_row, REST_MAX), random).max(asked);
-                self.rests_in_row += 1;
-                self.state = State::Open { until: now.saturating_add(rest) };
+                let backoff =
+                    jitter(doubled(BACKOFF_MIN, self.backoffs_in_row, BACKOFF_MAX), random).max(retry_after);
+                self.backoffs_in_row += 1;
+                self.state = State::Open { until: now.saturating_add(backoff) };
             }
         }
     }
@@ -228,7 +231,7 @@ mod tests {
     fn opened() -> Health {
         let mut health = Health::default();
         for _ in 0..FAILURES_TO_OPEN {
-            assert_eq!(health.may_start(at(0)), Verdict::Yes);
+            assert_eq!(health.may_start(at(0)), Admission::Yes);
             health.on_failure(at(0), &failure(SourceErrorKind::Transient), u64::MAX);
         }
         health
@@ -237,42 +240,42 @@ mod tests {
     #[test]
     fn eight_failures_in_a_row_rest_the_source_and_seven_do_not() {
         let mut health = opened();
-        assert!(matches!(health.may_start(at(0)), Verdict::NotBefore(until) if until <= at(500)));
+        assert!(matches!(health.may_start(at(0)), Admission::NotBefore(until) if until <= at(500)));
         let mut health = Health::default();
         for _ in 0..4 {
             for _ in 0..7 {
                 health.on_failure(at(0), &failure(SourceErrorKind::Busy), u64::MAX);
-                assert_eq!(health.may_start(at(0)), Verdict::Yes);
+                assert_eq!(health.may_start(at(0)), Admission::Yes);
             }
             health.on_success(at(5));
         }
-        assert_eq!(health.may_start(at(0)), Verdict::Yes);
+        assert_eq!(health.may_start(at(0)), Admission::Yes);
         assert_eq!((health.success_count, health.failure_count), (4, 28));
     }
 
     #[test]
     fn one_probe_goes_out_after_the_rest_and_its_end_decides() {
         let mut health = opened();
-        assert_eq!(health.may_start(at(500)), Verdict::Probe);
-        assert_eq!(health.may_start(at(500)), Verdict::NotBefore(at(500) + PROBE_LOOK));
+        assert_eq!(health.may_start(at(500)), Admission::Probe);
+        assert_eq!(health.may_start(at(500)), Admission::NotBefore(at(500) + PROBE_POLL_INTERVAL));
         health.on_failure(at(600), &failure(SourceErrorKind::Transient), u64::MAX);
-        let Verdict::NotBefore(until) = health.may_start(at(600)) else { panic!("the source rests again") };
+        let Admission::NotBefore(until) = health.may_start(at(600)) else { panic!("the source rests again") };
         assert!(until > at(1_500) && until <= at(1_600), "the second rest is twice the first: {until:?}");
-        assert_eq!(health.may_start(until), Verdict::Probe);
+        assert_eq!(health.may_start(until), Admission::Probe);
         health.on_success(at(5));
-        assert_eq!(health.may_start(until), Verdict::Yes);
+        assert_eq!(health.may_start(until), Admission::Yes);
         for _ in 0..FAILURES_TO_OPEN {
             health.on_failure(until, &failure(SourceErrorKind::Transient), u64::MAX);
         }
-        assert!(health.rests_until() <= Some(until + REST_MIN), "after a success the rests begin anew");
+        assert!(health.backoff_until() <= Some(until + BACKOFF_MIN), "after a success the rests begin anew");
     }
 
     #[test]
     fn a_failure_that_says_nothing_new_gives_the_probe_to_another() {
         let mut health = opened();
-        assert_eq!(health.may_start(at(500)), Verdict::Probe);
+        assert_eq!(health.may_start(at(500)), Admission::Probe);
         health.on_known_failure(at(600), &failure(SourceErrorKind::Transient));
-        assert_eq!(health.may_start(at(600)), Verdict::Probe);
+        assert_eq!(health.may_start(at(600)), Admission::Probe);
         assert_eq!(health.failure_count, u64::from(FAILURES_TO_OPEN) + 1);
     }
 
@@ -280,24 +283,24 @@ mod tests {
     fn a_silent_source_is_shunned_but_never_closed() {
         let mut health = Health::default();
         for _ in 0..FAILURES_TO_OPEN {
-            assert!(!health.is_shunned(at(0)));
-            health.on_silence(at(0), &failure(SourceErrorKind::Transient), u64::MAX);
+            assert!(!health.is_avoided(at(0)));
+            health.on_timeout(at(0), &failure(SourceErrorKind::Transient), u64::MAX);
         }
-        assert!(health.is_shunned(at(400)) && !health.is_shunned(at(500)));
-        assert_eq!(health.may_start(at(0)), Verdict::Yes);
-        health.on_silence(at(500), &failure(SourceErrorKind::Transient), u64::MAX);
-        assert!(health.is_shunned(at(1_400)), "the second time is twice the first");
+        assert!(health.is_avoided(at(400)) && !health.is_avoided(at(500)));
+        assert_eq!(health.may_start(at(0)), Admission::Yes);
+        health.on_timeout(at(500), &failure(SourceErrorKind::Transient), u64::MAX);
+        assert!(health.is_avoided(at(1_400)), "the second time is twice the first");
         health.on_success(at(5));
-        assert!(!health.is_shunned(at(1_400)));
+        assert!(!health.is_avoided(at(1_400)));
     }
 
     #[test]
     fn a_lost_probe_is_given_to_another() {
         let mut health = opened();
-        assert_eq!(health.may_start(at(500)), Verdict::Probe);
-        assert_eq!(health.may_start(at(500) + PROBE_MAX), Verdict::Probe);
+        assert_eq!(health.may_start(at(500)), Admission::Probe);
+        assert_eq!(health.may_start(at(500) + PROBE_MAX), Admission::Probe);
         health.on_cancelled(at(31_000));
-        assert_eq!(health.may_start(at(31_000)), Verdict::Probe);
+        assert_eq!(health.may_start(at(31_000)), Admission::Probe);
     }
 
     #[test]
@@ -306,22 +309,22 @@ mod tests {
         for _ in 0..100 {
             health.on_failure(at(0), &failure(SourceErrorKind::Permanent), 0);
         }
-        assert_eq!(health.may_start(at(0)), Verdict::Yes);
+        assert_eq!(health.may_start(at(0)), Admission::Yes);
         assert_eq!(health.last_error.as_deref(), Some("the source said no"));
     }
 
     #[test]
     fn failures_during_the_rest_do_not_lengthen_it_unless_the_source_asks() {
         let mut health = opened();
-        let until = health.rests_until();
+        let until = health.backoff_until();
         for _ in 0..200 {
             health.on_failure(at(1), &failure(SourceErrorKind::Transient), u64::MAX);
         }
-        assert_eq!(health.rests_until(), until);
+        assert_eq!(health.backoff_until(), until);
         let mut busy = failure(SourceErrorKind::Busy);
         busy.retry_after = Some(Duration::from_secs(1 << 40));
         health.on_failure(at(1), &busy, 0);
-        assert_eq!(health.rests_until(), Some(at(1) + Duration::from_mins(5)));
+        assert_eq!(health.backoff_until(), Some(at(1) + Duration::from_mins(5)));
     }
 
     proptest! {

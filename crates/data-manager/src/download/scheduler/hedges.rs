@@ -4,7 +4,7 @@
 const HEDGE_PERCENT: u64 = 3;
 
 /// An overdraft on the budget, which allows hedges before much has been received. It is the length of a long run.
-const LENT_BYTES: u64 = 16 << 20;
+const OVERDRAFT_BYTES: u64 = 16 << 20;
 
 /// The hedges so far, and what they have cost.
 #[derive(Debug, Default)]
@@ -13,7 +13,7 @@ pub(super) struct Hedges {
     open_same: u32,
     /// The bytes that all hedges have requested. A hedge to another source is refunded if it replaces the stalled
     /// request, because no bytes were then fetched twice.
-    asked_bytes: u64,
+    requested_bytes: u64,
 }
 
 /// One hedge.
@@ -28,27 +28,28 @@ impl Hedges {
     /// Returns whether the budget allows one more hedge, given all bytes received. Of the hedges to the same source,
     /// only one at a time may use the overdraft.
     pub(super) fn may_open(&self, hedge: Hedge, fetched_bytes: u64) -> bool {
-        let paid_bytes = fetched_bytes.saturating_mul(HEDGE_PERCENT) / 100;
-        let asked_bytes = self.asked_bytes.saturating_add(hedge.bytes);
+        let budget_bytes = fetched_bytes.saturating_mul(HEDGE_PERCENT) / 100;
+        let requested_bytes = self.requested_bytes.saturating_add(hedge.bytes);
         // The first hedge may have any length.
-        let is_lent = self.asked_bytes == 0 || asked_bytes <= paid_bytes.saturating_add(LENT_BYTES);
+        let fits_overdraft =
+            self.requested_bytes == 0 || requested_bytes <= budget_bytes.saturating_add(OVERDRAFT_BYTES);
         if hedge.is_same {
-            self.asked_bytes <= paid_bytes || (self.open_same == 0 && is_lent)
+            self.requested_bytes <= budget_bytes || (self.open_same == 0 && fits_overdraft)
         } else {
-            is_lent
+            fits_overdraft
         }
     }
 
     pub(super) fn open(&mut self, hedge: Hedge) {
         self.open_same += u32::from(hedge.is_same);
-        self.asked_bytes = self.asked_bytes.saturating_add(hedge.bytes);
+        self.requested_bytes = self.requested_bytes.saturating_add(hedge.bytes);
     }
 
     /// Records that a hedge has replaced the stalled request.
-    pub(super) fn took_over(&mut self, hedge: Hedge) {
+    pub(super) fn on_won(&mut self, hedge: Hedge) {
         self.close(hedge);
         if !hedge.is_same {
-            self.asked_bytes = self.asked_bytes.saturating_sub(hedge.bytes);
+            self.requested_bytes = self.requested_bytes.saturating_sub(hedge.bytes);
         }
     }
 

@@ -16,9 +16,9 @@ impl RequestPermit {
             let mut inner = self.scheduler.lock();
             inner.counted -= 1;
             inner.load -= self.load;
-            inner.moving -= u32::from(self.is_answered);
+            inner.receiving -= u32::from(self.has_response);
             let state = inner.source(&self.source, now);
-            if !self.is_answered {
+            if !self.has_response {
                 state.overdue.insert((self.started, self.number));
             }
             // If this is the probe, another one may be sent now, because this one takes too long.
@@ -28,56 +28,54 @@ impl RequestPermit {
     }
 
     /// Makes the overdue request preemptible, and waits until it is preempted, because others wait for its connection.
-    pub(crate) async fn give_way(&mut self) {
+    pub(crate) async fn wait_preempted(&mut self) {
         // Discards a late notification from an earlier call.
-        self.asked_to_leave = Arc::default();
+        self.preemption = Arc::default();
         {
             let mut inner = self.scheduler.lock();
-            let request = PreemptibleRequest {
-                source: self.source.clone(),
-                asked_to_leave: Arc::clone(&self.asked_to_leave),
-            };
-            inner.yielding.insert(self.number, request);
+            let request =
+                PreemptibleRequest { source: self.source.clone(), preemption: Arc::clone(&self.preemption) };
+            inner.preemptible.insert(self.number, request);
             self.scheduler.grant(inner);
         }
-        self.asked_to_leave.notified().await;
+        self.preemption.notified().await;
     }
 
     /// Records that the first byte has arrived.
-    pub(crate) fn answered(&mut self) {
-        self.moves();
+    pub(crate) fn on_response(&mut self) {
+        self.on_progress();
         self.is_reported = true;
         let now = self.scheduler.clock.monotonic();
         self.first_byte = now.saturating_sub(self.started);
         let mut inner = self.scheduler.lock();
-        let is_first = !std::mem::replace(&mut self.is_answered, true);
-        inner.moving += u32::from(is_first);
+        let is_first = !std::mem::replace(&mut self.has_response, true);
+        inner.receiving += u32::from(is_first);
         let state = inner.source(&self.source, now);
         state.answered += usize::from(is_first);
         state.answered_at = Some(now);
-        state.outrun_before = state.outrun_before.max(self.started);
+        state.last_served_sent_at = state.last_served_sent_at.max(self.started);
         state.health.on_success(self.first_byte);
     }
 
     /// Records that bytes arrive, for the first time or again.
-    pub(crate) fn moves(&mut self) {
+    pub(crate) fn on_progress(&mut self) {
         let now = self.scheduler.clock.monotonic();
         let mut inner = self.scheduler.lock();
         if !std::mem::replace(&mut self.is_counted, true) {
             inner.counted += 1;
             inner.load += self.load;
-            inner.moving += u32::from(self.is_answered);
+            inner.receiving += u32::from(self.has_response);
             inner.source(&self.source, now).overdue.remove(&(self.started, self.number));
         }
-        inner.forget_silent(self.number);
+        inner.clear_preemptible(self.number);
         // Another request may have to be preempted instead.
         self.scheduler.grant(inner);
     }
 
     /// Records that this hedge has replaced the stalled request.
-    pub(crate) fn takes_over(&mut self) {
+    pub(crate) fn on_hedge_won(&mut self) {
         if let Some(hedge) = self.hedge.take() {
-            self.scheduler.lock().hedges.took_over(hedge);
+            self.scheduler.lock().hedges.on_won(hedge);
         }
     }
 
@@ -88,13 +86,13 @@ impl RequestPermit {
         inner.fetched_bytes += bytes;
         // Long bodies may saturate the limit for minutes without any new call for a permit, so saturation is detected
         // here.
-        if inner.is_limit_short() {
-            inner.concurrency.is_short();
+        if inner.is_limit_saturated() {
+            inner.concurrency.on_saturated();
         }
         // The load is rounded down to whole requests, because the last one may exceed the limit by a fraction. If that
         // counted, the trial of a new limit would never settle.
-        let moving = inner.load / FULL_LOAD;
-        if inner.concurrency.on_bytes(now, bytes, moving) {
+        let receiving = inner.load / FULL_LOAD;
+        if inner.concurrency.on_bytes(now, bytes, receiving) {
             self.scheduler.grant(inner);
         }
     }
@@ -119,7 +117,7 @@ impl RequestPermit {
         let state = inner.source(&self.source, now);
         let answered_others = state.answered_at.is_some_and(|at| at > self.started);
         match error.kind {
-            DownloadErrorKind::TooSlow => state.health.on_silence(now, error, random),
+            DownloadErrorKind::TooSlow => state.health.on_timeout(now, error, random),
             DownloadErrorKind::Source(SourceErrorKind::Transient) if answered_others || !is_first => {
                 state.health.on_known_failure(now, error);
             }
@@ -136,17 +134,17 @@ impl Drop for RequestPermit {
         if self.is_counted {
             inner.counted -= 1;
             inner.load -= self.load;
-            inner.moving -= u32::from(self.is_answered);
+            inner.receiving -= u32::from(self.has_response);
             inner.concurrency.on_end();
         }
         if let Some(hedge) = self.hedge {
             inner.hedges.close(hedge);
         }
-        inner.forget_silent(self.number);
+        inner.clear_preemptible(self.number);
 
         let state = inner.source(&self.source, now);
         state.open -= 1;
-        state.answered -= usize::from(self.is_answered);
+        state.answered -= usize::from(self.has_response);
         state.overdue.remove(&(self.started, self.number));
         if !self.is_reported {
             state.health.on_cancelled(now);

@@ -19,7 +19,7 @@ const RUN_BYTES_MIN: u64 = 1 << 20;
 const RUN_BYTES_MAX: u64 = 16 << 20;
 
 /// A source is distant if the time to first byte of its long responses is at least this.
-const FAR: Duration = Duration::from_millis(10);
+const DISTANT_LATENCY_MIN: Duration = Duration::from_millis(10);
 
 /// To amortize the time to first byte, a request's transfer should take this many times as long. Only the server's part
 /// of that latency counts: some servers read the whole object before they send a range of it.
@@ -27,7 +27,7 @@ const RUN_WAITS: u64 = 10;
 
 /// The part of the time to first byte that is attributed to the network. It costs nothing while other requests receive
 /// bytes.
-const WAY_MS: u64 = 50;
+const NETWORK_LATENCY_MS: u64 = 50;
 
 /// If connections would otherwise be idle, requests are shorter, but their transfer still takes this many times the
 /// whole time to first byte.
@@ -66,11 +66,11 @@ impl SourceStats {
     pub(crate) fn run_bytes(&self, rest: u64, idle: u32) -> u64 {
         let wait_ms = self.wait_ms(rest).unwrap_or(0);
         let in_time = |ms: u64| self.bytes_in(ms).unwrap_or(RUN_BYTES_MAX);
-        let is_far = self.wait_long.is_some_and(|wait| wait >= FAR);
+        let is_distant = self.wait_long.is_some_and(|wait| wait >= DISTANT_LATENCY_MIN);
         let run =
-            if is_far { in_time(RUN_TIME_MS).clamp(RUN_BYTES_MIN, RUN_BYTES_MAX) } else { RUN_BYTES_MAX };
+            if is_distant { in_time(RUN_TIME_MS).clamp(RUN_BYTES_MIN, RUN_BYTES_MAX) } else { RUN_BYTES_MAX };
         let least = run.max(in_time(RUN_WAITS_IDLE * wait_ms));
-        let most = least.max(in_time(RUN_WAITS * wait_ms.saturating_sub(WAY_MS)));
+        let most = least.max(in_time(RUN_WAITS * wait_ms.saturating_sub(NETWORK_LATENCY_MS)));
         let bytes = (rest / u64::from(idle.max(1))).clamp(least, most);
         // If the remainder is too short for a request of its own, it is included.
         if rest.saturating_sub(bytes) < least { rest } else { bytes }

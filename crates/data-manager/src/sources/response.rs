@@ -36,7 +36,7 @@ const ROUND_BYTES: [u64; 2] = [1 << 20, 1_000_000];
 const SHORT_RANGE_BYTES: u64 = 1 << 20;
 
 /// A response that has passed the checks.
-pub(super) struct Accepted {
+pub(super) struct AcceptedResponse {
     /// The response, with an empty body.
     pub(super) sent: Sent,
     /// How many bytes of the body come before the response's offset.
@@ -45,12 +45,12 @@ pub(super) struct Accepted {
 
 /// Checks a response, which must have the beginning of the requested range, or the whole object. `now` is the
 /// wall clock, which is used for a `Retry-After` date if the server sends no `Date`.
-pub(super) fn judge(
+pub(super) fn validate(
     request: &FetchRequest,
     status: StatusCode,
     headers: &HeaderMap,
     now: SystemTime,
-) -> SourceResult<Accepted> {
+) -> SourceResult<AcceptedResponse> {
     match status {
         StatusCode::OK | StatusCode::PARTIAL_CONTENT => {}
         // A condition has failed, although the request had none.
@@ -83,7 +83,7 @@ pub(super) fn judge(
     // A server that compresses on the fly reports the range of the uncompressed bytes.
     let length = length.filter(|_| encoding.is_none() || declared.is_some());
     let response = FetchResponse { offset, total, length, validator, body: Box::pin(stream::empty()) };
-    Ok(Accepted { sent: Sent { response, encoding }, lead_bytes })
+    Ok(AcceptedResponse { sent: Sent { response, encoding }, lead_bytes })
 }
 
 /// Returns whether a response to a range request claims to be the whole object, but may be only a part: its length is
@@ -92,26 +92,26 @@ pub(super) fn judge(
 /// Some servers honour a range without saying so, and only a request without a range reveals that. Short responses are
 /// exempt: they are mostly whole small files, whose known size is checked anyway.
 pub(super) fn may_be_part(request: &FetchRequest, status: StatusCode, headers: &HeaderMap) -> bool {
-    let asked = asked_bytes(request);
+    let requested = requested_bytes(request);
     let declared = content_length(headers);
     let is_bare = status == StatusCode::OK && content_range(content_range_text(headers), declared).is_none();
     // Some servers are off by one in the length of a range.
     let is_round = |length: u64| ROUND_BYTES.iter().any(|round| length.saturating_add(1) % round <= 2);
-    let is_cut = |length| length == asked || (length < asked && is_round(length));
+    let is_cut = |length| length == requested || (length < requested && is_round(length));
     is_bare && declared.is_some_and(|length| length >= PART_BYTES_MIN && is_cut(length))
 }
 
 /// Returns whether a status may reject only the range of a request, and not the object. Firewalls and proxies use these
 /// statuses to forbid ranges, or long ranges.
-pub(super) fn may_refuse_range(request: &FetchRequest, status: StatusCode) -> bool {
-    request.range.is_some() && refuses(status)
+pub(super) fn may_reject_range(request: &FetchRequest, status: StatusCode) -> bool {
+    request.range.is_some() && is_rejection(status)
 }
 
 /// Returns the fallback requests after a range was rejected: one for the whole object, and one for a short range. In
 /// the middle of an object the short range comes first, because it keeps the bytes received so far.
-pub(super) fn instead_of_range(request: &FetchRequest) -> Vec<FetchRequest> {
+pub(super) fn fallback_requests(request: &FetchRequest) -> Vec<FetchRequest> {
     let mut ranges = vec![None];
-    if let Some(range) = request.range.as_ref().filter(|_| asked_bytes(request) > SHORT_RANGE_BYTES) {
+    if let Some(range) = request.range.as_ref().filter(|_| requested_bytes(request) > SHORT_RANGE_BYTES) {
         ranges.insert(usize::from(range.start == 0), Some(range.start..range.start + SHORT_RANGE_BYTES));
     }
     ranges.into_iter().map(|range| FetchRequest { range, ..request.clone() }).collect()
@@ -119,20 +119,20 @@ pub(super) fn instead_of_range(request: &FetchRequest) -> Vec<FetchRequest> {
 
 /// Returns whether the response to a fallback request should be used instead of the rejection. The response to a short
 /// range must not look like the whole object, because the caller does not know that less was requested.
-pub(super) fn replaces_refusal(instead: &FetchRequest, status: StatusCode, headers: &HeaderMap) -> bool {
+pub(super) fn replaces_rejection(fallback: &FetchRequest, status: StatusCode, headers: &HeaderMap) -> bool {
     if !status.is_success() {
-        return !refuses(status);
+        return !is_rejection(status);
     }
-    instead.range.is_none()
+    fallback.range.is_none()
         || matches!(extent(status, content_length(headers), headers), Ok(Extent::Part(..)))
 }
 
-fn refuses(status: StatusCode) -> bool {
+fn is_rejection(status: StatusCode) -> bool {
     matches!(status.as_u16(), 400 | 403 | 413 | 501)
 }
 
 /// Returns the length of the requested range, or 0 if there is none.
-pub(super) fn asked_bytes(request: &FetchRequest) -> u64 {
+pub(super) fn requested_bytes(request: &FetchRequest) -> u64 {
     request.range.as_ref().map_or(0, |range| range.end.saturating_sub(range.start))
 }
 
@@ -259,7 +259,7 @@ fn encoding(headers: &HeaderMap) -> Option<String> {
 
 /// Returns whether a response is declared as an HTML page, although none was requested. A URL that ends in
 /// `/` is a listing, which is a page.
-pub(super) fn is_odd_page(url: &Url, headers: &HeaderMap) -> bool {
+pub(super) fn is_unexpected_html(url: &Url, headers: &HeaderMap) -> bool {
     let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     let is_page = kind.get(..9).is_some_and(|kind| kind.eq_ignore_ascii_case("text/html"));
     let name = url.path_segments().and_then(|mut segments| segments.next_back()).unwrap_or_default();
@@ -272,7 +272,7 @@ pub(super) fn is_odd_page(url: &Url, headers: &HeaderMap) -> bool {
 /// Returns an error if an HTML page was sent instead of the file. Networks send sign-in pages and proxies
 /// send error pages with status 200. These begin with a tag. A file that its server wrongly declares as a
 /// page does not.
-pub(super) fn check_beginning(bytes: &[u8]) -> SourceResult<()> {
+pub(super) fn ensure_not_html(bytes: &[u8]) -> SourceResult<()> {
     if bytes.trim_ascii_start().starts_with(b"<") {
         return Err(SourceError::transient(
             "an HTML page was sent in place of the file: a login or error page?",

@@ -15,22 +15,22 @@ use crate::on_disk::layout;
 /// A marker is an empty file named by the chunk's id. It is created before the deletion is recorded, and removed after
 /// the chunk's directory. Markers are never synced, because each startup reconciles them with the index.
 #[derive(Debug)]
-pub(crate) struct HiddenNames {
+pub(crate) struct HiddenMarkers {
     disk: Disk,
     hidden: BTreeSet<ChunkId>,
     /// Markers that could not be created or removed yet, for instance because the disk is full.
-    late: BTreeSet<ChunkId>,
+    failed: BTreeSet<ChunkId>,
 }
 
-impl HiddenNames {
+impl HiddenMarkers {
     /// Creates and removes files until the directory has exactly these ids.
-    pub(crate) fn begin(disk: &Disk, hidden: BTreeSet<ChunkId>) -> HiddenNames {
+    pub(crate) fn begin(disk: &Disk, hidden: BTreeSet<ChunkId>) -> HiddenMarkers {
         let entries = disk.list(Path::new(layout::HIDDEN)).unwrap_or_default();
-        let there = entries.iter().filter_map(|entry| layout::parse_id(entry.name.to_str()?));
-        let late = there.collect::<BTreeSet<_>>().symmetric_difference(&hidden).copied().collect();
-        let mut names = HiddenNames { disk: disk.clone(), hidden, late };
-        names.catch_up();
-        names
+        let existing = entries.iter().filter_map(|entry| layout::parse_id(entry.name.to_str()?));
+        let failed = existing.collect::<BTreeSet<_>>().symmetric_difference(&hidden).copied().collect();
+        let mut markers = HiddenMarkers { disk: disk.clone(), hidden, failed };
+        markers.retry_failed();
+        markers
     }
 
     /// Makes query engines skip a chunk from now on, or read it again.
@@ -42,8 +42,8 @@ impl HiddenNames {
     }
 
     /// Retries the failed creations and removals.
-    pub(crate) fn catch_up(&mut self) {
-        for id in std::mem::take(&mut self.late) {
+    pub(crate) fn retry_failed(&mut self) {
+        for id in std::mem::take(&mut self.failed) {
             self.write(id);
         }
     }
@@ -55,12 +55,12 @@ impl HiddenNames {
         } else {
             (self.disk.remove_file(&path), io::ErrorKind::NotFound)
         };
-        self.late.remove(&id);
+        self.failed.remove(&id);
         if let Err(error) = written
             && error.kind() != done_before
         {
             tracing::warn!(chunk = hex_id(&id), %error, "cannot yet update whether query engines see a chunk");
-            self.late.insert(id);
+            self.failed.insert(id);
         }
     }
 }

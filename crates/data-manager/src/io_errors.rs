@@ -3,13 +3,13 @@
 use std::io;
 
 /// Returns whether an error proves that a chunk is corrupt: its contents or lengths differ from what was published.
-pub(crate) fn is_proof(error: &io::Error) -> bool {
+pub(crate) fn proves_corruption(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
 }
 
 /// Returns whether an error is caused by the path: a file there is missing, corrupt or unreachable. Other errors come
 /// from the process or the machine, and say nothing about the chunk.
-pub(crate) fn is_damage(error: &io::Error) -> bool {
+pub(crate) fn is_path_error(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidData, InvalidInput, IsADirectory, NotADirectory, NotFound, UnexpectedEof};
     // `InvalidInput` means that there is a symbolic link on the path. Chunks are never behind symbolic links.
     matches!(

@@ -3,29 +3,29 @@
 use std::sync::Arc;
 
 use crate::catalogue::chunk_ref::ReadyChunk;
-use crate::catalogue::entry::Staged;
-use crate::catalogue::leases::Loaded;
+use crate::catalogue::entry::StagedParts;
+use crate::catalogue::leases::LoadedLease;
 use crate::data_chunk::ChunkId;
-use crate::on_disk::record::{Hidden, Record};
+use crate::on_disk::record::{HideReason, Record};
 
 /// The contents of the data directories at startup.
 #[derive(Debug, Default)]
-pub(crate) struct Found {
+pub(crate) struct StartupContents {
     /// Ready chunks. They load fastest if most are sorted by dataset, first block and sequence.
     pub(crate) ready: Vec<Arc<ReadyChunk>>,
     /// Chunks that must not be visible.
-    pub(crate) hidden: Vec<(Record, Hidden)>,
+    pub(crate) hidden: Vec<(Record, HideReason)>,
     /// Hidden chunks that are to be removed, but could not be checked. They may be gone already.
-    pub(crate) unseen: Vec<ChunkId>,
+    pub(crate) unverified: Vec<ChunkId>,
     /// Chunks that are in the index but not on disk.
     pub(crate) absent: Vec<Record>,
     /// Staged parts of chunks.
-    pub(crate) staged: Vec<(ChunkId, Staged)>,
+    pub(crate) staged: Vec<(ChunkId, StagedParts)>,
     /// The leases in each data directory.
-    pub(crate) leases: Vec<Loaded>,
+    pub(crate) leases: Vec<LoadedLease>,
 }
 
-impl Found {
+impl StartupContents {
     /// Returns the highest sequence number of all published chunks.
     pub(crate) fn last_sequence(&self) -> u64 {
         let ready = self.ready.iter().map(|ready_chunk| ready_chunk.sequence());

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 /// A histogram with logarithmic buckets, from 1 ms to about a minute.
 #[derive(Debug, Default)]
-pub(super) struct Times {
+pub(super) struct LatencyHistogram {
     /// Four buckets for each power of two.
-    counts: [[u16; 4]; STEPS / 4],
+    counts: [[u16; 4]; BUCKETS / 4],
     total: u16,
 }
 
-const STEPS: usize = 64;
+const BUCKETS: usize = 64;
 
 /// At this number of samples, all counts are halved, so that recent samples weigh more.
 const COUNT_MAX: u16 = 512;
@@ -18,13 +18,13 @@ const COUNT_MAX: u16 = 512;
 /// The number of samples needed for a reliable 95th percentile.
 pub(super) const COUNT_MIN: u16 = 20;
 
-impl Times {
+impl LatencyHistogram {
     pub(super) fn add(&mut self, time: Duration) {
         if self.total >= COUNT_MAX {
             self.counts.as_flattened_mut().iter_mut().for_each(|count| *count /= 2);
             self.total = self.counts.as_flattened().iter().sum();
         }
-        if let Some(count) = self.counts.as_flattened_mut().get_mut(step_of(time)) {
+        if let Some(count) = self.counts.as_flattened_mut().get_mut(bucket_of(time)) {
             *count += 1;
             self.total += 1;
         }
@@ -36,26 +36,26 @@ impl Times {
         }
         let wanted = u32::from(self.total) * percent / 100;
         let mut seen = 0;
-        let step = self.counts.as_flattened().iter().position(|count| {
+        let bucket = self.counts.as_flattened().iter().position(|count| {
             seen += u32::from(*count);
             seen > wanted
         });
-        step.map(step_end)
+        bucket.map(bucket_end)
     }
 }
 
 /// Returns the bucket of a duration. Below 4 ms, only the first bucket of each power of two is used.
-fn step_of(time: Duration) -> usize {
+fn bucket_of(time: Duration) -> usize {
     let ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX).max(1);
     let octave = ms.ilog2();
     let quarter = if octave < 2 { 0 } else { (ms >> (octave - 2)) & 3 };
-    let step = u64::from(octave) * 4 + quarter;
-    usize::try_from(step).map_or(STEPS - 1, |step| step.min(STEPS - 1))
+    let bucket = u64::from(octave) * 4 + quarter;
+    usize::try_from(bucket).map_or(BUCKETS - 1, |bucket| bucket.min(BUCKETS - 1))
 }
 
-fn step_end(step: usize) -> Duration {
-    let octave = step / 4;
-    let quarter = step % 4;
+fn bucket_end(bucket: usize) -> Duration {
+    let octave = bucket / 4;
+    let quarter = bucket % 4;
     let quarters = if octave < 2 { 8 } else { 5 + quarter as u64 };
     Duration::from_millis((quarters << octave) / 4)
 }

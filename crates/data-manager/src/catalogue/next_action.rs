@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cancel::Cancel;
-use crate::catalogue::action::{Action, Intent, Order, Removal};
+use crate::cancel::CancelToken;
+use crate::catalogue::action::{Action, DownloadOrder, Intent, Removal};
 use crate::catalogue::assignment_progress::AssignmentProgress;
-use crate::catalogue::away::is_held;
 use crate::catalogue::effects::Effects;
-use crate::catalogue::entry::{Actual, Entry, Staged};
+use crate::catalogue::entry::{ActualState, Entry, StagedParts};
 use crate::catalogue::progress::StagingProgress;
 use crate::catalogue::state::State;
+use crate::catalogue::unavailable::is_held;
 use crate::data_chunk::ChunkId;
 use crate::download_error::{DownloadError, DownloadErrorKind};
 use crate::event::Event;
@@ -21,13 +21,13 @@ const REMOVING_MAX: usize = 128;
 
 /// The maximum number of concurrent downloads, including idle ones that wait for their sources, as a multiple of
 /// `chunks_in_flight_max`.
-const IDLE_SHARE_MAX: usize = 8;
+const WITH_IDLE_FACTOR_MAX: usize = 8;
 
 /// Staged parts that no call has requested are removed after this time.
 const LEFTOVER_AGE: Duration = Duration::from_hours(1);
 
 /// The space reserved for a download until its size is known.
-const FIRST_ROOM_BYTES: u64 = 1 << 20;
+const INITIAL_RESERVATION_BYTES: u64 = 1 << 20;
 
 impl State {
     /// Returns the next task to start, if there is one.
@@ -35,7 +35,7 @@ impl State {
         self.check_assignment(effects);
         self.retry_intents(effects.now);
         if !self.intents.is_empty() {
-            return Some(Action::Note(self.intents.drain(..).collect()));
+            return Some(Action::WriteIntents(self.intents.drain(..).collect()));
         }
         if let Some(work) = self.leases.next_work(effects.now) {
             return Some(Action::Lease(work));
@@ -45,7 +45,7 @@ impl State {
         {
             return Some(action);
         }
-        if let Some(action) = self.next_look(effects.now) {
+        if let Some(action) = self.next_recheck(effects.now) {
             return Some(action);
         }
         self.next_download(effects)
@@ -92,10 +92,13 @@ impl State {
         for id in sorted(self.removals.iter().copied()) {
             let task = self.next_task();
             if let Some(Entry {
-                actual: actual @ Actual::Nothing, wanted: None, staged: Some(staged), ..
+                actual: actual @ ActualState::Nothing,
+                wanted: None,
+                staged: Some(staged),
+                ..
             }) = self.entries.get_mut(&id)
             {
-                *actual = Actual::Removing { task, why: None };
+                *actual = ActualState::Removing { task, why: None };
                 self.removing += 1;
                 actions.push(Action::Discard { task, id, dir: staged.dir });
             }
@@ -115,28 +118,28 @@ impl State {
             let task = self.next_task();
             let Some(entry) = self.entries.get_mut(&id) else { continue };
             let (action, why) = match (&entry.actual, &entry.copy) {
-                (Actual::Retired { .. }, Some(copy)) if self.leases.is_held(&id, copy.record.dir) => {
+                (ActualState::Retired { .. }, Some(copy)) if self.leases.is_held(&id, copy.record.dir) => {
                     // The chunk stays until the lease ends. Then all retired chunks are checked again.
                     self.retired.insert(id);
                     continue;
                 }
                 // The chunk may have been requested, pinned and deleted again since it was queued.
-                (&Actual::Retired { why, is_recorded: true }, Some(copy))
-                    if copy.held.strong_count() == 0 =>
+                (&ActualState::Retired { why, is_recorded: true }, Some(copy))
+                    if copy.pinned.strong_count() == 0 =>
                 {
                     let record = copy.record.clone();
                     let leases = &self.leases;
-                    let may_go = |dir: &u16| *dir != record.dir && !leases.is_held(&id, *dir);
-                    let elsewhere = self.disks.writable().filter(may_go).collect();
+                    let is_removable = |dir: &u16| *dir != record.dir && !leases.is_held(&id, *dir);
+                    let elsewhere = self.disks.writable().filter(is_removable).collect();
                     (Action::Remove(Removal { task, record, why, elsewhere }), Some(why))
                 }
-                (Actual::Nothing, _) if entry.wanted.is_none() => {
+                (ActualState::Nothing, _) if entry.wanted.is_none() => {
                     (Action::Discard { task, id, dir: entry.staged.map_or(0, |staged| staged.dir) }, None)
                 }
                 _ => continue,
             };
 
-            entry.actual = Actual::Removing { task, why };
+            entry.actual = ActualState::Removing { task, why };
             self.retired.remove(&id);
             self.removing += 1;
             return Some(action);
@@ -147,11 +150,11 @@ impl State {
     /// Queues the removal of hidden chunks that are no longer in use. Must be called after a pin was dropped
     /// or a lease has ended.
     pub(crate) fn collect_unpinned(&mut self) {
-        self.give_way();
+        self.retire_unused_damaged();
         let entries = &self.entries;
         let leases = &self.leases;
         let is_free = |id: &ChunkId| match entries.get(id) {
-            Some(Entry { actual: Actual::Retired { is_recorded, .. }, copy: Some(copy), .. }) => {
+            Some(Entry { actual: ActualState::Retired { is_recorded, .. }, copy: Some(copy), .. }) => {
                 *is_recorded && !is_held(leases, copy)
             }
             _ => false,
@@ -166,7 +169,7 @@ impl State {
     /// Returns whether the next download must wait until a running one ends or starts to wait for its source.
     fn is_full(&self) -> bool {
         self.staging >= self.idle + self.chunks_in_flight_max
-            || self.staging >= self.chunks_in_flight_max.saturating_mul(IDLE_SHARE_MAX)
+            || self.staging >= self.chunks_in_flight_max.saturating_mul(WITH_IDLE_FACTOR_MAX)
     }
 
     fn next_download(&mut self, effects: &mut Effects) -> Option<Action> {
@@ -178,9 +181,9 @@ impl State {
             let task = self.next_task();
             let Some(entry) = self.entries.get_mut(&id) else { continue };
             let Some(wanted) = entry.wanted.clone() else { continue };
-            let bytes = wanted.bytes().or(entry.needed_bytes).unwrap_or(FIRST_ROOM_BYTES);
+            let bytes = wanted.bytes().or(entry.needed_bytes).unwrap_or(INITIAL_RESERVATION_BYTES);
 
-            if let Some(Staged { dir, taken_bytes, .. }) = entry.staged
+            if let Some(StagedParts { dir, taken_bytes, .. }) = entry.staged
                 && self.disks.is_poisoned(dir)
             {
                 // That directory accepts no more writes, so the download restarts in another one. The next startup
@@ -190,14 +193,14 @@ impl State {
             }
 
             // If a reader still uses paths into the old copy, the new copy must go to the same directory.
-            let home = entry.copy.as_ref().filter(|copy| is_held(&self.leases, copy));
-            let home = home.map(|copy| copy.record.dir);
+            let required_dir = entry.copy.as_ref().filter(|copy| is_held(&self.leases, copy));
+            let required_dir = required_dir.map(|copy| copy.record.dir);
             let staged_dir = entry.staged.map(|staged| staged.dir);
             let done_bytes = entry.staged.map_or(0, |staged| staged.done_bytes);
             let taken_bytes = entry.staged.map_or(0, |staged| staged.taken_bytes);
             let more_bytes = bytes.saturating_sub(taken_bytes);
-            let must_move_from = |dir: u16| match home {
-                Some(home) => home != dir,
+            let must_move_from = |dir: u16| match required_dir {
+                Some(required_dir) => required_dir != dir,
                 None => self.disks.is_better_elsewhere(dir, more_bytes, bytes),
             };
             if let Some(dir) = staged_dir
@@ -205,12 +208,12 @@ impl State {
             {
                 // The staged parts are discarded. After that, the download starts over in a directory with
                 // enough space.
-                entry.actual = Actual::Removing { task, why: None };
+                entry.actual = ActualState::Removing { task, why: None };
                 self.removing += 1;
                 return Some(Action::Discard { task, id, dir });
             }
 
-            let dir = match self.disks.choose(home.or(staged_dir), more_bytes, effects) {
+            let dir = match self.disks.choose(required_dir.or(staged_dir), more_bytes, effects) {
                 Ok(dir) => dir,
                 Err(reason) => {
                     let error = DownloadError::new(DownloadErrorKind::NoRoom, reason);
@@ -219,12 +222,12 @@ impl State {
                 }
             };
 
-            entry.staged = Some(Staged { dir, done_bytes, taken_bytes });
+            entry.staged = Some(StagedParts { dir, done_bytes, taken_bytes });
             entry.is_refreshed = false;
-            let cancel = Cancel::default();
+            let cancel = CancelToken::default();
             let progress = Arc::new(StagingProgress::default());
             progress.set(done_bytes, wanted.bytes());
-            entry.actual = Actual::Staging {
+            entry.actual = ActualState::Staging {
                 task,
                 cancel: cancel.clone(),
                 progress: Arc::clone(&progress),
@@ -235,7 +238,7 @@ impl State {
             self.disks.reserve(dir, task, more_bytes);
             effects.events.push(Event::Started(id));
             let attempts = entry.attempts;
-            return Some(Action::Download(Order { task, wanted, dir, attempts, cancel, progress }));
+            return Some(Action::Download(DownloadOrder { task, wanted, dir, attempts, cancel, progress }));
         }
         None
     }
@@ -259,8 +262,8 @@ impl State {
         let removals = self.removals_later.first().filter(|_| can_remove).map(|&(at, _)| at);
         let intents = self.intents_later.front().map(|(at, _)| *at);
         let leases = self.leases.next_time();
-        let looks = self.next_look_time();
-        [downloads, leftovers, drops, removals, intents, leases, looks].into_iter().flatten().min()
+        let rechecks = self.next_recheck_time();
+        [downloads, leftovers, drops, removals, intents, leases, rechecks].into_iter().flatten().min()
     }
 
     fn drop_old_leftovers(&mut self, now: Duration) {
