@@ -141,8 +141,8 @@ impl DataManagerImpl {
     /// - A relative path is resolved against the working directory when the chunk is requested.
     /// - The source must be a regular file, or a symbolic link to one. It is copied in the background, so keep it
     ///   unchanged until the chunk is ready. It is never modified.
-    /// - If a chunk has only local files and one of them is missing or not readable, the download fails without a retry,
-    ///   and [`DataManagerImpl::wait_chunk`] returns the reason at once. Request the chunk again to retry.
+    /// - If a chunk has only local files and one of them is missing or not readable, the download fails without a
+    ///   retry, and [`DataManagerImpl::wait_chunk`] returns the reason at once. Request the chunk again to retry.
     ///
     /// This is [`DataManagerImpl::open`] with [`Options::local_files`] and [`Network::Private`].
     ///
@@ -327,9 +327,9 @@ impl DataManagerImpl {
     /// deleted according to [`Assignment::drop`]. If one chunk is rejected, nothing changes.
     ///
     /// # Errors
-    /// Same as [`DataManagerImpl::download_chunk`]. An assignment is also rejected if it exceeds the size limit, and with
-    /// `Conflict` if it lists one id with two descriptors. If an fsync has failed in every data directory, every assignment
-    /// is rejected with `Io`.
+    /// Same as [`DataManagerImpl::download_chunk`]. An assignment is also rejected if it exceeds the size limit, and
+    /// with `Conflict` if it lists one id with two descriptors. If an fsync has failed in every data directory, every
+    /// assignment is rejected with `Io`.
     pub fn apply(&self, assignment: Assignment) -> Result<()> {
         self.ensure_writable()?;
         check_size(assignment.chunks.iter().map(|(chunk, _)| chunk.files.len()))?;

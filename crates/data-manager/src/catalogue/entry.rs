@@ -88,7 +88,7 @@ pub(crate) struct HiddenCopy {
     pub(crate) defect: Option<Defect>,
 }
 
-/// What is, or may be, wrong with a published chunk.
+/// A known or suspected defect of a published chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Defect {
     /// Files were missing.
@@ -128,8 +128,8 @@ pub(crate) enum ActualState {
     Retired { why: HideReason, is_recorded: bool },
     /// `Entry::copy` was missing or corrupt, and will be checked again.
     Away,
-    /// Files are being moved away and deleted: those of `Entry::copy`, and `why` it is hidden, or staged parts if
-    /// `why` is `None`.
+    /// Files are being removed. If `why` is set, they are those of `Entry::copy`, which is hidden for that reason.
+    /// Otherwise they are staged parts.
     Removing { task: u64, why: Option<HideReason> },
 }
 

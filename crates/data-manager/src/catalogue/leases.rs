@@ -76,7 +76,7 @@ pub(super) struct LeaseEntry {
 #[derive(Debug)]
 enum Phase {
     Active,
-    /// Its file is being written, for the first time if `is_new`.
+    /// The lease file is being written, for the first time if `is_new`.
     Writing {
         pending: Pending,
         is_new: bool,

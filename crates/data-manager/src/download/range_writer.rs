@@ -191,7 +191,7 @@ impl<'a> RangeWriter<'a> {
 
         let is_joinable = total.is_some() && (validator.is_some() || spec.has_digest());
         if !is_joinable && !is_whole {
-            // Two responses could be of different versions without any sign of it.
+            // Two responses could come from different versions, and nothing would reveal that.
             return Err(self.whole_only("it has no strong ETag, so ranges cannot be combined"));
         }
         let requested_end = self.end.unwrap_or(FIRST_REQUEST_BYTES);

@@ -311,7 +311,7 @@ impl Staging {
         (0..self.names.len()).map(|file| self.file(file)).collect()
     }
 
-    /// Returns whether the space of every file is allocated.
+    /// Returns whether every file has been opened, which the caller takes to mean that its space is allocated.
     pub(crate) fn is_allocated(&self) -> bool {
         lock(&self.open).files.iter().all(Option::is_some)
     }

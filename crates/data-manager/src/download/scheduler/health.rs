@@ -34,7 +34,7 @@ pub(crate) enum Admission {
     NotBefore(Duration),
 }
 
-/// What is known about one source (a scheme, host and port).
+/// The circuit breaker and the statistics of one source (a scheme, host and port).
 #[derive(Debug, Default)]
 pub(crate) struct Health {
     state: State,

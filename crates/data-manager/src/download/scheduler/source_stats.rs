@@ -42,7 +42,7 @@ pub(crate) const LONG_BYTES_MIN: u64 = 1 << 20;
 pub(crate) struct SourceStats {
     /// The time until the first byte.
     pub(crate) wait: Option<Duration>,
-    /// The same, but only for long responses.
+    /// The time until the first byte, for long responses only.
     pub(crate) wait_long: Option<Duration>,
     /// The time per MiB after the first byte, from bodies that are long enough.
     pub(crate) per_mib: Option<Duration>,
