@@ -23,12 +23,11 @@ use clap_complete::Shell;
 use serde::{Deserialize, Serialize};
 
 use crate::args::dir::dir_parser;
-use crate::import::detect::ImportFormat;
-use crate::import::peer_id::PeerId;
 use crate::process::exit::EXIT_CODES;
 use crate::text::block_range::{parse_block, parse_block_range};
 use crate::text::id_prefix::IdPrefix;
 use crate::text::mirror::parse_mirror;
+use crate::text::peer_id::PeerId;
 use data_manager::dataset::Dataset;
 use data_manager::options::Mirror;
 use quantity::{parse_bytes, parse_duration, parse_rate};
@@ -358,6 +357,19 @@ pub(crate) struct ListArguments {
     /// Only chunks in this state; repeatable
     #[arg(long, value_enum)]
     pub(crate) state: Vec<StateName>,
+}
+
+/// The formats that descriptors are made from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum ImportFormat {
+    /// Detect it from the URL and the first bytes.
+    Auto,
+    /// A listing in SQD's layout: `<top>/<first>-<last>-<hash>/<table>.parquet`.
+    Sqd,
+    /// SQD's network assignment: a flat buffer, version 1, plain or gzipped.
+    Assignment,
+    /// A data portal manifest: JSON with `files`.
+    Manifest,
 }
 
 /// The states of a chunk, as they are typed and shown.

@@ -9,6 +9,7 @@ use crate::args::lease::{SqlEngine, SqlInitArguments};
 use crate::args::settings::Settings;
 use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::terminal::output::print;
+use crate::text::sql::sql_literal;
 
 const DUCKDB: &str = include_str!("sql_init/duckdb.sql");
 const POLARS: &str = include_str!("sql_init/polars.py");
@@ -86,10 +87,6 @@ fn sql_list(items: &[String]) -> String {
         [item] => item.clone(),
         items => format!("[{}]", items.join(",\n       ")),
     }
-}
-
-pub(crate) fn sql_literal(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "''"))
 }
 
 fn python_list(dirs: &[String]) -> String {

@@ -12,8 +12,8 @@ use url::Url;
 
 use super::descriptor;
 use super::flatbuffer::{ReadResult, Table, Vector, root};
-use super::peer_id::PeerId;
 use super::sqd::parse_chunk_path;
+use crate::text::peer_id::PeerId;
 use data_manager::dataset::Dataset;
 use data_manager::descriptor::{Descriptor, FILES_MAX, check_file_name};
 

@@ -1,17 +1,6 @@
 //! Detects the format of a file by its first bytes.
 
-/// The formats that descriptors are made from.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum ImportFormat {
-    /// Detect it from the URL and the first bytes.
-    Auto,
-    /// A listing in SQD's layout: `<top>/<first>-<last>-<hash>/<table>.parquet`.
-    Sqd,
-    /// SQD's network assignment: a flat buffer, version 1, plain or gzipped.
-    Assignment,
-    /// A data portal manifest: JSON with `files`.
-    Manifest,
-}
+use crate::args::ImportFormat;
 
 /// An uncompressed SQD assignment (a `FlatBuffers` list of each worker's chunks) begins with offsets, so it has a zero
 /// byte within this many bytes. Text has none.

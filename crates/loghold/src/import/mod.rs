@@ -5,7 +5,6 @@ pub(crate) mod assignment;
 pub(crate) mod detect;
 mod flatbuffer;
 pub(crate) mod manifest;
-pub(crate) mod peer_id;
 pub(crate) mod sqd;
 
 use std::collections::BTreeMap;

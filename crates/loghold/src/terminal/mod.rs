@@ -3,6 +3,7 @@
 pub(crate) mod confirm;
 pub(crate) mod ipc;
 pub(crate) mod logs;
+pub(crate) mod meter;
 pub(crate) mod notes;
 pub(crate) mod output;
 pub(crate) mod progress;

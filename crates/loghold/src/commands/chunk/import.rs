@@ -8,12 +8,12 @@ use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 use url::Url;
 
-use crate::args::{ImportArguments, OutputFormat};
+use crate::args::{ImportArguments, ImportFormat, OutputFormat};
 use crate::commands::chunk::remote::{fetch, is_directory, list};
 use crate::import::assignment::{
     ASSIGNMENT_BYTES_MAX, Assignment, ChunkFilter, decompress, verify_digest_in_name,
 };
-use crate::import::detect::{ImportFormat, detect};
+use crate::import::detect::detect;
 use crate::import::manifest::read_manifest;
 use crate::import::sqd::read_listing;
 use crate::operations::context::Context;

@@ -12,13 +12,13 @@ use serde::Serialize;
 
 use crate::args::OutputFormat;
 use crate::args::log::AppendArguments;
-use crate::commands::log::meter::ProgressMeter;
 use crate::commands::log::records_in::for_each_record;
 use crate::commands::log::retention::start_retention;
 use crate::commands::log::{LogContext, append_remote, open_options};
 use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::process::runtime::spawn_detached;
 use crate::process::stop::StopFlag;
+use crate::terminal::meter::ProgressMeter;
 use crate::terminal::notes::Notes;
 use crate::terminal::output::OutputWriter;
 

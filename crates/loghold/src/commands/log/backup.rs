@@ -7,10 +7,10 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use crate::commands::log::meter::{ProgressMeter, run_with_progress};
 use crate::commands::log::{LogContext, check};
 use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::reports::path::PathReport;
+use crate::terminal::meter::{ProgressMeter, run_with_progress};
 use crate::terminal::output::{or_none, print_object};
 use quantity::show_bytes;
 

@@ -4,8 +4,8 @@ use rtrans::{CheckProgress, Finding, FindingKind, Findings, Severity, check_watc
 use serde::Serialize;
 
 use crate::commands::log::LogContext;
-use crate::commands::log::meter::ProgressMeter;
 use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::terminal::meter::ProgressMeter;
 use crate::terminal::output::print_rows;
 use quantity::{counted, show_bytes};
 

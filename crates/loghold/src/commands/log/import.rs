@@ -8,11 +8,11 @@ use rtrans::{Error, Log, Options, Reader, TransId, resume_import};
 use serde::Serialize;
 
 use crate::args::log::ImportLogArguments;
-use crate::commands::log::meter::{ProgressMeter, run_with_progress};
 use crate::commands::log::{LogContext, open_options};
 use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::process::input::read_if_exists;
 use crate::process::stop::StopFlag;
+use crate::terminal::meter::{ProgressMeter, run_with_progress};
 use crate::terminal::output::{or_none, print_object};
 use quantity::counted;
 

@@ -9,7 +9,6 @@ mod consumers;
 mod doctor;
 mod import;
 mod ls;
-pub(crate) mod meter;
 mod read;
 mod records_in;
 pub(crate) mod records_out;

@@ -13,12 +13,12 @@ use streams::Damage;
 
 use crate::args::sealing::{CompactArguments, ContinueArguments, StoreCommand};
 use crate::args::settings::Settings;
-use crate::commands::log::meter::ProgressMeter;
 use crate::commands::sealing::{loss, note_if_no_table, open_store_to_read};
 use crate::operations::store_dir::{ensure_not_data_dir, ensure_store_exists};
 use crate::plans::file::read_plan;
 use crate::plans::messages::{CHUNK_HEADINGS, SealedChunkReport};
 use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::terminal::meter::ProgressMeter;
 use crate::terminal::notes::Notes;
 use crate::terminal::output::{print_object, print_rows};
 

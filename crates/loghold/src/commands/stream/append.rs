@@ -17,7 +17,6 @@ use serde::de::DeserializeOwned;
 use crate::args::OutputFormat;
 use crate::args::settings::Settings;
 use crate::args::stream::{AppendArguments, InputFormat};
-use crate::commands::log::meter::ProgressMeter;
 use crate::commands::stream::batches::{BatchQueue, Origin};
 use crate::commands::stream::client::{ApiClient, RESPONSE_TIMEOUT};
 use crate::commands::stream::load::{Load, LoadOptions, copy_progress};
@@ -28,6 +27,7 @@ use crate::process::runtime::{current_thread_runtime, run_until_stopped, spawn_d
 use crate::process::stop_signal::Cancellation;
 use crate::reports::protocol::{Appended, FRAMES};
 use crate::reports::sources::{SOURCES_HEADER, SourcesReport, format_parts};
+use crate::terminal::meter::ProgressMeter;
 use crate::terminal::notes::Notes;
 use crate::terminal::output::{escape_control, print, print_object};
 

@@ -11,7 +11,6 @@ use streams::ERASED_MAX;
 
 use crate::args::settings::Settings;
 use crate::args::stream::EraseArguments;
-use crate::commands::log::meter::ProgressMeter;
 use crate::commands::stream::client::{ApiClient, RETRY_DELAY};
 use crate::commands::stream::erase_selection::{self, Preview};
 use crate::commands::stream::record_set::RecordSet;
@@ -19,6 +18,7 @@ use crate::commands::stream::report::{ErasureStatus, WithJson};
 use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::process::runtime::current_thread_runtime;
 use crate::terminal::confirm::{confirm, confirm_after_input};
+use crate::terminal::meter::ProgressMeter;
 use crate::terminal::output::{print_message, print_object};
 
 pub(super) fn run(arguments: &EraseArguments, settings: &Settings) -> CommandResult<Exit> {

@@ -9,7 +9,6 @@ use serde::Deserialize;
 use crate::args::OutputFormat;
 use crate::args::settings::Settings;
 use crate::args::stream::ServerArguments;
-use crate::commands::log::meter::ProgressMeter;
 use crate::commands::stream::client::ApiClient;
 use crate::commands::stream::dependent_views::warn_of_broken_views;
 use crate::commands::stream::parsed_rows::NewestRows;
@@ -17,6 +16,7 @@ use crate::commands::stream::report::{StreamDetails, WithJson};
 use crate::commands::stream::show::print_report;
 use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::process::runtime::current_thread_runtime;
+use crate::terminal::meter::ProgressMeter;
 use crate::terminal::output::print_object;
 
 /// How often the progress line is updated while the request is pending.

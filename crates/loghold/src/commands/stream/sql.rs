@@ -9,11 +9,11 @@ use url::Url;
 use crate::args::OutputFormat;
 use crate::args::settings::Settings;
 use crate::args::stream::SqlArguments;
-use crate::commands::sql_init::sql_literal;
 use crate::commands::stream::client::ApiClient;
 use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::process::runtime::current_thread_runtime;
 use crate::reports::table::StreamsReport;
+use crate::text::sql::sql_literal;
 
 const DUCKDB: &str = "duckdb";
 

@@ -6,12 +6,18 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::import::chunk_id;
-use crate::import::peer_id::tests::peer_of;
 
 /// An SQD assignment file with two datasets and three workers, generated from SQD's schema with Google's `FlatBuffers`
 /// library for Python.
 const SAMPLE: &[u8] = include_bytes!("../../../tests/fixtures/assignment-v1.fb");
 const FIRST: &str = "0002720101/0004031655-0004045270-8304ceb8";
+
+/// Returns the id of the worker whose ed25519 public key is `byte` repeated.
+fn peer_of(byte: u8) -> PeerId {
+    let mut bytes = [byte; 38];
+    bytes[..6].copy_from_slice(&[0x00, 0x24, 0x08, 0x01, 0x12, 0x20]);
+    PeerId(bytes)
+}
 
 fn read_chunks(bytes: &[u8], selection: &ChunkFilter) -> ReadResult<Vec<Descriptor>> {
     let mut chunks = Vec::new();

@@ -10,7 +10,6 @@ use quantity::counted;
 use rtrans::Sources;
 use tokio::runtime::Handle;
 
-use crate::commands::log::meter::ProgressMeter;
 use crate::commands::stream::client::ApiClient;
 use crate::commands::stream::load::columns::Columns;
 use crate::commands::stream::load::files::{expand, is_named_parquet};
@@ -25,6 +24,7 @@ use crate::commands::stream::load::{Load, pipe};
 use crate::commands::stream::parquet::ParquetLoad;
 use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::reports::sources::{LabelRequest, SourcesReport};
+use crate::terminal::meter::ProgressMeter;
 use crate::terminal::notes::Notes;
 
 pub(super) struct Plan {

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use intake::raw_json::entries;
 use intake::{ColumnTypes, Format};
 
-use crate::commands::log::meter::ProgressMeter;
 use crate::commands::stream::load::columns::Columns;
 use crate::commands::stream::load::files::is_named_parquet;
 use crate::commands::stream::load::identity::{RecordHasher, Split};
@@ -18,6 +17,7 @@ use crate::commands::stream::parquet::ParquetLoad;
 use crate::process::exit::{CommandError, CommandResult};
 use crate::reports::column_plan::csv_header;
 use crate::reports::columns::DECLARED_COLUMNS_MAX;
+use crate::terminal::meter::ProgressMeter;
 use crate::terminal::notes::Notes;
 
 #[derive(Debug)]

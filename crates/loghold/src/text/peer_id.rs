@@ -29,11 +29,11 @@ impl PeerId {
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
+mod tests {
     use super::*;
 
     /// Returns a peer id for tests, whose public key is `byte` repeated.
-    pub(crate) fn peer_of(byte: u8) -> PeerId {
+    fn peer_of(byte: u8) -> PeerId {
         let mut bytes = [byte; 38];
         bytes[..6].copy_from_slice(&PREFIX);
         PeerId(bytes)
