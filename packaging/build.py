@@ -16,7 +16,7 @@ import zipfile
 from collections.abc import Callable
 
 ROOT = pathlib.Path(__file__).parents[1]
-UPLOT_LICENSE = ROOT / "crates/loghold/src/server/http/page/vendor/uPlot.LICENSE"
+UPLOT_LICENSE = ROOT / "crates/server/ui/vendor/uPlot.LICENSE"
 SUMMARY = "Stores event streams, and serves them at once in SQL and as Iceberg tables"
 
 # The optional packages of the Python client.

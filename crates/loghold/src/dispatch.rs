@@ -3,14 +3,15 @@
 use std::io::{IsTerminal, stdin};
 use std::process::ExitCode;
 
-use crate::args::log::LogCommand;
-use crate::args::settings::Settings;
-use crate::args::{Arguments, ChunkCommand, Command, DebugCommand, Output, OutputFormat};
+use cli::args::log::LogCommand;
+use cli::args::settings::Settings;
+use cli::args::{Arguments, ChunkCommand, Command, DebugCommand, Output, OutputFormat};
+use cli::config;
+use cli::process::exit::{CommandError, CommandResult};
+
 use crate::commands::{
-    apply, backup, chunk, debug, demo, fleet, lease, log, man, sealing, sql_init, status, stream, with,
+    apply, backup, chunk, debug, demo, fleet, lease, log, man, sealing, sql_init, status, with,
 };
-use crate::process::exit::{CommandError, CommandResult};
-use crate::{config, server};
 
 /// Runs a command to its end.
 pub(crate) fn run(arguments: Arguments) -> CommandResult<ExitCode> {
@@ -41,16 +42,16 @@ pub(crate) fn run(arguments: Arguments) -> CommandResult<ExitCode> {
         host::allow_handles();
     }
     let exit = match arguments.command {
-        Command::Append(arguments) => stream::append::run(&arguments, &settings),
+        Command::Append(arguments) => client::append::run(&arguments, &settings),
         Command::Query(arguments) if arguments.sql.is_none() && stdin().is_terminal() => {
-            stream::prompt::run(&arguments, &settings)
+            client::prompt::run(&arguments, &settings)
         }
-        Command::Query(arguments) => stream::query::run(&arguments, &settings),
-        Command::Sql(arguments) => stream::sql::run(&arguments, &settings),
-        Command::Tail(arguments) => stream::tail::run(&arguments, &settings),
-        Command::Streams(server) => stream::list::run(&server, &settings),
-        Command::Stream(command) => stream::run(&command, &settings),
-        Command::View(command) => stream::view::run(&command, &settings),
+        Command::Query(arguments) => client::query::run(&arguments, &settings),
+        Command::Sql(arguments) => client::sql::run(&arguments, &settings),
+        Command::Tail(arguments) => client::tail::run(&arguments, &settings),
+        Command::Streams(server) => client::list::run(&server, &settings),
+        Command::Stream(command) => client::run(&command, &settings),
+        Command::View(command) => client::view::run(&command, &settings),
         Command::Backup(arguments) => backup::run(&arguments, &settings),
         Command::Chunk(command) => chunk::run(command, settings),
         Command::Apply(arguments) => apply::run(arguments, &settings),
@@ -68,7 +69,7 @@ pub(crate) fn run(arguments: Arguments) -> CommandResult<ExitCode> {
         Command::Top { interval, watched } => status::top::run(interval, &watched, settings),
         Command::Serve(arguments) => {
             if arguments.json_messages || arguments.json_log {
-                crate::terminal::output::enable_json_logs();
+                cli::terminal::output::enable_json_logs();
             }
             server::run()
         }

@@ -1,26 +1,17 @@
 //! The `loghold` program: parses the command line, runs the command, and ends with its exit code.
 
-mod args;
 mod commands;
-mod config;
 mod dispatch;
-mod health;
 mod import;
-mod operations;
-mod plans;
-mod process;
 #[cfg(feature = "nats")]
 mod relay;
-mod reports;
-mod server;
-mod terminal;
-mod text;
 
 use std::process::ExitCode;
 
-use crate::process::exit::CommandResult;
-use crate::process::size_limit;
-use crate::terminal::{logs, output};
+use cli::process::exit::CommandResult;
+use cli::process::size_limit;
+use cli::terminal::{logs, output};
+use cli::{args, config};
 
 fn main() -> ExitCode {
     host::survive_size_limit();

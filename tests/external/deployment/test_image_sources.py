@@ -17,7 +17,7 @@ IGNORE_RULES = [line for line in (ROOT / ".dockerignore").read_text().splitlines
 
 # An inline test module ends its file. An attribute such as `#[cfg(doctest)]` also covers the attribute after it.
 TEST_CODE = re.compile(r"^#\[cfg\(test\)\]\nmod \w+ \{.*|^#\[cfg\([^\n]*test\b[^\n]*\n#\[[^\n]*", re.M | re.S)
-INCLUDED_PATH = re.compile(r'(?:\binclude(?:_str|_bytes)?!\((?!concat!\("page/")|#\[path =|rerun-if-changed=(?="?[\w.]))\s*"?([^"\s]+)')
+INCLUDED_PATH = re.compile(r'(?:\binclude(?:_str|_bytes)?!\((?!concat!\("../../ui/")|#\[path =|rerun-if-changed=(?="?[\w.]))\s*"?([^"\s]+)')
 # The web UI includes its files from a list.
 PAGE_FILES = re.compile(r"embedded!\[([^]]*)\]")
 
@@ -84,7 +84,7 @@ def test_every_file_that_the_build_includes_is_copied(source: pathlib.Path, pack
         for file in scripts + modules:
             code = TEST_CODE.sub("", file.read_text())
             included += [file.parent / path for path in INCLUDED_PATH.findall(code)]
-            included += [file.parent / "page" / name for names in PAGE_FILES.findall(code) for name in re.findall(r'"([^"]+)"', names)]
+            included += [folder / "ui" / name for names in PAGE_FILES.findall(code) for name in re.findall(r'"([^"]+)"', names)]
     assert {"index.html", "uPlot.iife.min.js"} <= {path.name for path in included}, "the search finds the web UI"
     assert [path for path in included if not (path.exists() and path.resolve().is_relative_to(source))] == []
 

@@ -147,7 +147,7 @@ def test_a_band_of_a_hundred_thousand_ranges_is_drawn_at_once(browser, story):
 
 
 def test_each_file_of_the_page_is_in_the_program():
-    root = pathlib.Path(__file__).parents[3] / "crates/loghold/src/server/http"
-    there = {str(path.relative_to(root / "page")) for path in (root / "page").rglob("*.*")}
+    root = pathlib.Path(__file__).parents[3] / "crates/server"
+    there = {str(path.relative_to(root / "ui")) for path in (root / "ui").rglob("*.*")}
     only_for_types = {"jsconfig.json", "vendor/uPlot.d.ts"}
-    assert there - only_for_types == {"index.html", *re.findall(r'^    "([\w./]+)",$', (root / "page.rs").read_text(), re.M)}
+    assert there - only_for_types == {"index.html", *re.findall(r'^    "([\w./]+)",$', (root / "src/http/ui.rs").read_text(), re.M)}

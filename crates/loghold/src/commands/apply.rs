@@ -1,12 +1,12 @@
 //! `loghold apply`: downloads the sealed chunks of a store into the hold (the local chunk cache), as its desired state.
 //! It can also follow the store and download new chunks as they are sealed.
 
-use crate::args::apply::ApplyArguments;
-use crate::args::settings::Settings;
-use crate::operations::apply::{open, print};
-use crate::operations::context::Context;
-use crate::process::exit::{CommandResult, Exit};
-use crate::terminal::output::OutputWriter;
+use api::chunk_operations::apply::{open, print};
+use api::chunk_operations::context::Context;
+use cli::args::apply::ApplyArguments;
+use cli::args::settings::Settings;
+use cli::process::exit::{CommandResult, Exit};
+use cli::terminal::output::OutputWriter;
 
 pub(crate) fn run(mut arguments: ApplyArguments, settings: &Settings) -> CommandResult<Exit> {
     // The log path is made absolute, because the command may be forwarded to a running server, which has a different

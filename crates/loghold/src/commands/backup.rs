@@ -1,15 +1,14 @@
 //! `loghold backup`: backs up the streams in a server's directory. The server may keep running.
 
+use cli::args::sealing::directory_url;
+use cli::args::settings::Settings;
+use cli::args::stream::BackupArguments;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::terminal::notes::Notes;
+use cli::terminal::output::print_rows;
 use quantity::{shell_word, show_bytes};
 use serde::Serialize;
 use streams::{BackupReport, Identity, NodeConfig, back_up};
-
-use crate::args::sealing::directory_url;
-use crate::args::settings::Settings;
-use crate::args::stream::BackupArguments;
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::terminal::notes::Notes;
-use crate::terminal::output::print_rows;
 
 /// The result for one stream. The JSON field names are a stable interface.
 #[derive(Debug, Serialize)]

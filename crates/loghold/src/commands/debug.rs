@@ -1,13 +1,14 @@
 //! `loghold debug bundle`: prints a diagnostic document for bug reports. It contains no secrets: environment variables
 //! appear by name only, and URLs without credentials.
 
-use crate::args::OutputFormat;
-use crate::args::settings::Settings;
-use crate::args::stream::WatchedArguments;
+use api::chunk_operations::context::Context;
+use cli::args::OutputFormat;
+use cli::args::settings::Settings;
+use cli::args::stream::WatchedArguments;
+use cli::process::exit::{CommandResult, Exit};
+use cli::terminal::output::print_object;
+
 use crate::commands::status::source::StatusSource;
-use crate::operations::context::Context;
-use crate::process::exit::{CommandResult, Exit};
-use crate::terminal::output::print_object;
 
 pub(crate) fn bundle(watched: &WatchedArguments, settings: Settings) -> CommandResult<Exit> {
     let context = Context::new(settings);

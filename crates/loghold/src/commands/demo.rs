@@ -2,18 +2,17 @@
 
 use std::path::{Path, PathBuf};
 
+use api::reports::path::PathReport;
+use cli::args::settings::Settings;
+use cli::args::{DemoArguments, OutputFormat};
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::process::input::read_text;
+use cli::process::stop::StopFlag;
+use cli::terminal::notes::Notes;
+use cli::terminal::output::OutputWriter;
 use demo::{DemoChunk, Step};
 use host::Disk;
 use serde::Serialize;
-
-use crate::args::settings::Settings;
-use crate::args::{DemoArguments, OutputFormat};
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::process::input::read_text;
-use crate::process::stop::StopFlag;
-use crate::reports::path::PathReport;
-use crate::terminal::notes::Notes;
-use crate::terminal::output::OutputWriter;
 
 /// The size limit of the input file.
 const INPUT_BYTES_MAX: usize = 512 << 20;

@@ -2,12 +2,12 @@
 //!
 //! Unlike chunk ids, lease names cannot be abbreviated.
 
-use crate::args::lease::LeaseCommand;
-use crate::args::settings::Settings;
-use crate::operations::context::Context;
-use crate::operations::lease::cells;
-use crate::process::exit::{CommandResult, Exit};
-use crate::terminal::output::print_rows;
+use api::chunk_operations::context::Context;
+use api::chunk_operations::lease::cells;
+use cli::args::lease::LeaseCommand;
+use cli::args::settings::Settings;
+use cli::process::exit::{CommandResult, Exit};
+use cli::terminal::output::print_rows;
 
 const HEADINGS: [&str; 6] = ["NAME", "AGE", "ENDS IN", "CHUNKS", "HOLDS BACK", "OWNER"];
 

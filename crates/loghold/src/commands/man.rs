@@ -3,11 +3,10 @@
 
 use clap_complete::Shell;
 use clap_mangen::Man;
-
-use crate::args;
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::terminal::output::print;
-use crate::text::destructive::nearest_harmless;
+use cli::args;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::terminal::output::print;
+use cli::text::destructive::nearest_harmless;
 
 pub(crate) fn completions(shell: Shell) -> CommandResult<Exit> {
     // `clap_complete::generate` cannot return a write error, so generate the script in memory and print it afterwards.

@@ -12,5 +12,4 @@ pub(crate) mod man;
 pub(crate) mod sealing;
 pub(crate) mod sql_init;
 pub(crate) mod status;
-pub(crate) mod stream;
 pub(crate) mod with;

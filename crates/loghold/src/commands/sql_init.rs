@@ -5,11 +5,11 @@
 
 use std::path::PathBuf;
 
-use crate::args::lease::{SqlEngine, SqlInitArguments};
-use crate::args::settings::Settings;
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::terminal::output::print;
-use crate::text::sql::sql_literal;
+use cli::args::lease::{SqlEngine, SqlInitArguments};
+use cli::args::settings::Settings;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::terminal::output::print;
+use cli::text::sql::sql_literal;
 
 const DUCKDB: &str = include_str!("sql_init/duckdb.sql");
 const POLARS: &str = include_str!("sql_init/polars.py");

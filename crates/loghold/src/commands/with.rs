@@ -4,30 +4,32 @@
 
 mod child;
 
-use crate::args::lease::{
+use std::future::pending;
+use std::process::ExitCode;
+use std::time::{Duration, UNIX_EPOCH};
+
+use api::chunk_operations::acquire_lease::AcquireLeaseOperation;
+use api::chunk_operations::context::Context;
+use api::chunk_operations::file_list::FileList;
+use api::chunk_operations::lease::{AcquiredLease, LeaseReport};
+use api::chunk_operations::operation::Operation;
+use api::chunk_operations::selection::{FileReport, generate_lease_name, sanitize_owner};
+use cli::args::lease::{
     LeaseBreakArguments, LeaseCommand, LeaseNewArguments, LeaseRenewArguments, WithArguments,
 };
-use crate::args::settings::Settings;
-use crate::commands::with::child::{Child, TERMINATION_SIGNALS};
-use crate::operations::acquire_lease::AcquireLeaseOperation;
-use crate::operations::context::Context;
-use crate::operations::file_list::FileList;
-use crate::operations::lease::{AcquiredLease, LeaseReport};
-use crate::operations::operation::Operation;
-use crate::operations::selection::{FileReport, generate_lease_name, sanitize_owner};
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::process::runtime::current_thread_runtime;
-use crate::process::stop_signal::{Signals, exit_for_signal};
-use crate::terminal::notes::{Notes, WarningDeduplicator};
+use cli::args::settings::Settings;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::process::runtime::current_thread_runtime;
+use cli::process::stop_signal::{Signals, exit_for_signal};
+use cli::terminal::notes::{Notes, WarningDeduplicator};
 use data_manager::Hold;
 use host::Clock;
 use quantity::show_duration;
 use rustix::process::Signal;
-use std::future::pending;
-use std::process::ExitCode;
-use std::time::{Duration, UNIX_EPOCH};
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};
+
+use crate::commands::with::child::{Child, TERMINATION_SIGNALS};
 
 /// How long to wait for the data directory's lock in order to release the lease. After that, the lease is left to
 /// expire.

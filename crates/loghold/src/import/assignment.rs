@@ -7,15 +7,15 @@ use std::collections::{BTreeMap, HashSet};
 use std::io::Read as _;
 use std::ops::Range;
 
+use cli::text::peer_id::PeerId;
+use data_manager::dataset::Dataset;
+use data_manager::descriptor::{Descriptor, FILES_MAX, check_file_name};
 use sha2::{Digest, Sha256};
 use url::Url;
 
 use super::descriptor;
 use super::flatbuffer::{ReadResult, Table, Vector, root};
 use super::sqd::parse_chunk_path;
-use crate::text::peer_id::PeerId;
-use data_manager::dataset::Dataset;
-use data_manager::descriptor::{Descriptor, FILES_MAX, check_file_name};
 
 /// The size limit of a decompressed assignment, the SQD network's file that maps chunks to workers. One with 500,000
 /// chunks has 80 MB.

@@ -1,6 +1,6 @@
 //! Detects the format of a file by its first bytes.
 
-use crate::args::ImportFormat;
+use cli::args::ImportFormat;
 
 /// An uncompressed SQD assignment (a `FlatBuffers` list of each worker's chunks) begins with offsets, so it has a zero
 /// byte within this many bytes. Text has none.

@@ -13,6 +13,7 @@ use async_nats::jetstream::stream::{
 };
 use async_nats::jetstream::{self, Context, ErrorCode};
 use async_nats::{ConnectErrorKind, ConnectOptions, ServerAddr};
+use cli::terminal::notes::Notes;
 use rtrans::{Likeness, Place, Reader, TransId};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -20,7 +21,6 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::relay::error::Error;
-use crate::terminal::notes::Notes;
 
 /// The oldest supported NATS server. Earlier versions can lose acknowledged records.
 const VERSION_MIN: [u64; 3] = [2, 15, 1];

@@ -3,10 +3,10 @@
 //!
 //! If blocks are missing, it prints the available files and reports the gap in its exit code.
 
-use crate::args::FilesArguments;
-use crate::operations::context::Context;
-use crate::process::exit::{CommandResult, Exit};
-use crate::terminal::output::print_lines;
+use api::chunk_operations::context::Context;
+use cli::args::FilesArguments;
+use cli::process::exit::{CommandResult, Exit};
+use cli::terminal::output::print_lines;
 
 pub(crate) fn run(context: &Context, arguments: &FilesArguments) -> CommandResult<Exit> {
     let open = if arguments.lease.is_some() { Context::open_hold } else { Context::open_for_reading };

@@ -1,14 +1,15 @@
 //! `loghold chunk get`: downloads the chunks listed in descriptor files, and waits until they are ready.
 
-use crate::args::GetArguments;
-use crate::operations::context::Context;
-use crate::operations::get::GetOperation;
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::process::input::{display_name, read_text};
-use crate::reports::chunk::print_chunks;
+use std::collections::HashMap;
+
+use api::chunk_operations::context::Context;
+use api::chunk_operations::get::GetOperation;
+use api::reports::chunk::print_chunks;
+use cli::args::GetArguments;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::process::input::{display_name, read_text};
 use data_manager::data_chunk::hex_id;
 use data_manager::descriptor::{Descriptor, INPUT_BYTES_MAX, parse_descriptors};
-use std::collections::HashMap;
 
 pub(crate) fn run(context: &Context, arguments: &GetArguments) -> CommandResult<Exit> {
     let operation = GetOperation {

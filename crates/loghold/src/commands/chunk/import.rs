@@ -3,12 +3,20 @@
 
 use std::path::Path;
 
+use api::chunk_operations::context::Context;
+use cli::args::{ImportArguments, ImportFormat, OutputFormat};
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::process::input::{as_utf8, display_name, read_input};
+use cli::terminal::output::OutputWriter;
+use cli::text::block_range::format_block_ranges;
 use data_manager::data_source::redacted;
+use data_manager::dataset::Dataset;
+use data_manager::descriptor::Descriptor;
+use quantity::counted;
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 use url::Url;
 
-use crate::args::{ImportArguments, ImportFormat, OutputFormat};
 use crate::commands::chunk::remote::{fetch, is_directory, list};
 use crate::import::assignment::{
     ASSIGNMENT_BYTES_MAX, Assignment, ChunkFilter, decompress, verify_digest_in_name,
@@ -16,14 +24,6 @@ use crate::import::assignment::{
 use crate::import::detect::detect;
 use crate::import::manifest::read_manifest;
 use crate::import::sqd::read_listing;
-use crate::operations::context::Context;
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::process::input::{as_utf8, display_name, read_input};
-use crate::terminal::output::OutputWriter;
-use crate::text::block_range::format_block_ranges;
-use data_manager::dataset::Dataset;
-use data_manager::descriptor::Descriptor;
-use quantity::counted;
 
 /// The SHA-256 digest of a chunk list, used to detect changes between polls.
 pub(crate) type Digest = [u8; 32];

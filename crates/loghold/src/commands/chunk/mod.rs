@@ -7,12 +7,12 @@ mod remote;
 pub(crate) mod verify;
 pub(crate) mod why;
 
-use crate::args::ChunkCommand;
-use crate::args::settings::Settings;
-use crate::operations::context::Context;
-use crate::process::exit::{CommandResult, Exit};
-use crate::reports::chunk::print_chunks;
-use crate::terminal::output::print_lines;
+use api::chunk_operations::context::Context;
+use api::reports::chunk::print_chunks;
+use cli::args::ChunkCommand;
+use cli::args::settings::Settings;
+use cli::process::exit::{CommandResult, Exit};
+use cli::terminal::output::print_lines;
 
 pub(crate) fn run(command: ChunkCommand, settings: Settings) -> CommandResult<Exit> {
     let context = Context::new(settings);

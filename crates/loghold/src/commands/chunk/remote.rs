@@ -4,14 +4,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cli::args::settings::Settings;
+use cli::process::exit::{CommandError, CommandResult};
+use cli::process::runtime::current_thread_runtime;
 use data_manager::data_source::{DataSource, FetchRequest, Listed, SourceError, SourceErrorKind, redacted};
 use data_manager::sources::{FileSource, Sources};
 use futures_util::StreamExt;
 use url::Url;
-
-use crate::args::settings::Settings;
-use crate::process::exit::{CommandError, CommandResult};
-use crate::process::runtime::current_thread_runtime;
 
 /// The maximum number of attempts per request.
 const ATTEMPTS_MAX: u32 = 4;

@@ -1,10 +1,10 @@
 //! `loghold chunk verify`: verifies the local chunks, and downloads corrupt ones again.
 
-use crate::args::VerifyArguments;
-use crate::operations::context::Context;
-use crate::operations::verify::VerifyOutcome;
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::terminal::output::print_rows;
+use api::chunk_operations::context::Context;
+use api::chunk_operations::verify::VerifyOutcome;
+use cli::args::VerifyArguments;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::terminal::output::print_rows;
 use quantity::counted;
 
 const HEADINGS: [&str; 4] = ["CHUNK", "STATE", "DAMAGE", "ERROR"];

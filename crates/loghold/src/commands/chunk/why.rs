@@ -1,14 +1,15 @@
 //! `loghold chunk why`: shows the detailed state of a chunk, selected by its id or by a block.
 
-use crate::args::WhyArguments;
-use crate::operations::context::Context;
-use crate::operations::why::Subject;
-use crate::process::exit::{CommandResult, Exit};
-use crate::reports::chunk::ChunkReport;
-use crate::terminal::output::{escape_control, print_lines};
-use crate::text::block_range::format_block_range;
-use quantity::{show_bytes, show_duration};
 use std::time::Duration;
+
+use api::chunk_operations::context::Context;
+use api::chunk_operations::why::Subject;
+use api::reports::chunk::ChunkReport;
+use cli::args::WhyArguments;
+use cli::process::exit::{CommandResult, Exit};
+use cli::terminal::output::{escape_control, print_lines};
+use cli::text::block_range::format_block_range;
+use quantity::{show_bytes, show_duration};
 
 pub(crate) fn run(context: &Context, arguments: &WhyArguments) -> CommandResult<Exit> {
     // Validate the arguments before opening the hold (the local chunk cache).

@@ -1,20 +1,22 @@
 //! `loghold fleet follow`: polls a published chunk list, and keeps the hold (the local chunk cache) in sync with it.
 
-use crate::args::fleet::FollowArguments;
-use crate::args::settings::Settings;
-use crate::commands::chunk::import::{Digest, import};
-use crate::operations::assign::AssignOperation;
-use crate::operations::context::Context;
-use crate::operations::operation::HoldAccess;
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::process::stop::StopFlag;
-use crate::terminal::notes::WarningDeduplicator;
-use crate::terminal::output::OutputWriter;
+use std::sync::mpsc::{RecvTimeoutError, sync_channel};
+use std::time::Duration;
+
+use api::chunk_operations::assign::AssignOperation;
+use api::chunk_operations::context::Context;
+use api::chunk_operations::operation::HoldAccess;
+use cli::args::fleet::FollowArguments;
+use cli::args::settings::Settings;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::process::stop::StopFlag;
+use cli::terminal::notes::WarningDeduplicator;
+use cli::terminal::output::OutputWriter;
 use host::Clock;
 use quantity::counted;
 use serde::Serialize;
-use std::sync::mpsc::{RecvTimeoutError, sync_channel};
-use std::time::Duration;
+
+use crate::commands::chunk::import::{Digest, import};
 
 /// How often the download progress is polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

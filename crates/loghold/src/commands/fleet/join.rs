@@ -1,12 +1,12 @@
 //! `loghold fleet join`: runs a worker that keeps local copies of the chunks that its fleet assigns to it.
 
-use crate::args::fleet::JoinArguments;
-use crate::args::settings::Settings;
-use crate::operations::context::Context;
-use crate::operations::join::open_fleet_store;
-use crate::operations::join::print;
-use crate::process::exit::{CommandResult, Exit};
-use crate::terminal::output::OutputWriter;
+use api::chunk_operations::context::Context;
+use api::chunk_operations::join::open_fleet_store;
+use api::chunk_operations::join::print;
+use cli::args::fleet::JoinArguments;
+use cli::args::settings::Settings;
+use cli::process::exit::{CommandResult, Exit};
+use cli::terminal::output::OutputWriter;
 
 pub(super) fn run(arguments: &JoinArguments, settings: &Settings) -> CommandResult<Exit> {
     open_fleet_store(&arguments.meeting, settings)?;

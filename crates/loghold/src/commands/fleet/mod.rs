@@ -6,11 +6,11 @@ mod operators;
 mod planning;
 pub(crate) mod report;
 
-use crate::args::fleet::{FleetCommand, Meeting};
-use crate::args::settings::Settings;
-use crate::operations::join::open_fleet_store;
-use crate::process::exit::{CommandResult, Exit};
 use ::fleet::Board;
+use api::chunk_operations::join::open_fleet_store;
+use cli::args::fleet::{FleetCommand, Meeting};
+use cli::args::settings::Settings;
+use cli::process::exit::{CommandResult, Exit};
 
 pub(crate) fn run(command: &FleetCommand, settings: &Settings) -> CommandResult<Exit> {
     match command {

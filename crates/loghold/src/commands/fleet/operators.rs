@@ -3,17 +3,17 @@
 
 use std::time::Duration;
 
+use cli::args::fleet::{DrainArguments, Meeting, PauseArguments};
+use cli::args::settings::Settings;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::process::runtime::{current_thread_runtime, run_until_stopped};
+use cli::process::stop_signal::Cancellation;
+use cli::terminal::notes::Notes;
+use cli::terminal::output::print_rows;
 use fleet::{Board, Rule, Want};
 use serde::Serialize;
 
-use crate::args::fleet::{DrainArguments, Meeting, PauseArguments};
-use crate::args::settings::Settings;
 use crate::commands::fleet::open_board;
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::process::runtime::{current_thread_runtime, run_until_stopped};
-use crate::process::stop_signal::Cancellation;
-use crate::terminal::notes::Notes;
-use crate::terminal::output::print_rows;
 
 /// How often `drain --wait` checks whether the worker can be shut down.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);

@@ -1,20 +1,20 @@
 //! `loghold fleet run` and `loghold fleet place`: run the planner, which assigns chunks to workers.
 
+use api::chunk_operations::join::open_fleet_store;
 use chunk_store::Store;
+use cli::args::fleet::{PlanArguments, PlanningArguments, RunArguments};
+use cli::args::settings::Settings;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::process::runtime::{current_thread_runtime, run_until_stopped};
+use cli::process::stop_signal::Cancellation;
+use cli::terminal::notes::{Notes, WarningDeduplicator};
+use cli::terminal::output::OutputWriter;
 use fleet::{Board, Patience, Plan, Planner, Round, State};
 use host::Clock;
 use quantity::{counted, show_bytes};
 use serde::Serialize;
 
-use crate::args::fleet::{PlanArguments, PlanningArguments, RunArguments};
-use crate::args::settings::Settings;
 use crate::commands::fleet::open_board;
-use crate::operations::join::open_fleet_store;
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::process::runtime::{current_thread_runtime, run_until_stopped};
-use crate::process::stop_signal::Cancellation;
-use crate::terminal::notes::{Notes, WarningDeduplicator};
-use crate::terminal::output::OutputWriter;
 
 /// A summary of a placement plan. The JSON field names are a stable interface.
 #[derive(Debug, Serialize)]

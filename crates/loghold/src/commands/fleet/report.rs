@@ -1,19 +1,21 @@
 //! `loghold fleet status`, `route` and `why`: show the latest placement plan and the workers' heartbeats.
 
-use crate::args::fleet::{BlockArguments, Meeting};
-use crate::args::settings::Settings;
-use crate::commands::fleet::open_board;
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::reports::fleet::{read_snapshot, report};
-use crate::terminal::notes::Notes;
-use crate::terminal::output::print_rows;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::reports::fleet::{read_snapshot, report};
 use chunk_store::ManifestChain;
+use cli::args::fleet::{BlockArguments, Meeting};
+use cli::args::settings::Settings;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::terminal::notes::Notes;
+use cli::terminal::output::print_rows;
 use data_manager::data_chunk::{dataset_id, parse_hex_id};
 use fleet::{Seat, Share};
 use quantity::{show_bytes, show_duration};
 use serde::Serialize;
-use std::sync::Arc;
-use std::time::Duration;
+
+use crate::commands::fleet::open_board;
 
 const HEADINGS: [&str; 11] =
     ["WORKER", "STATE", "LAST SIGN", "CHUNKS", "MISSING", "HAS", "FREE", "PLAN", "RACK", "ADDRESS", "CARE"];

@@ -7,20 +7,20 @@ use std::io::{self, IsTerminal};
 use std::ops::Range;
 use std::sync::mpsc::{Receiver, sync_channel};
 
+use cli::args::OutputFormat;
+use cli::args::log::AppendArguments;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::process::runtime::spawn_detached;
+use cli::process::stop::StopFlag;
+use cli::terminal::meter::ProgressMeter;
+use cli::terminal::notes::Notes;
+use cli::terminal::output::OutputWriter;
 use rtrans::{Batch, Options, Ticket, TransId, TypeNo};
 use serde::Serialize;
 
-use crate::args::OutputFormat;
-use crate::args::log::AppendArguments;
 use crate::commands::log::records_in::for_each_record;
 use crate::commands::log::retention::start_retention;
 use crate::commands::log::{LogContext, append_remote, open_options};
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::process::runtime::spawn_detached;
-use crate::process::stop::StopFlag;
-use crate::terminal::meter::ProgressMeter;
-use crate::terminal::notes::Notes;
-use crate::terminal::output::OutputWriter;
 
 /// The maximum number of appends in flight, whose ids are not printed yet. The log itself limits their total size.
 const IN_FLIGHT_MAX: usize = 1 << 16;

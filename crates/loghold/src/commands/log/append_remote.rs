@@ -8,16 +8,16 @@ use std::time::UNIX_EPOCH;
 use bytes::Bytes;
 use clap::ValueEnum;
 use clap::builder::PossibleValue;
+use cli::args::log::AppendArguments;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::process::runtime::spawn_detached;
+use cli::process::stop::StopFlag;
 use host::{Clock, locked};
 
-use crate::args::log::AppendArguments;
 use crate::commands::log::LogContext;
 use crate::commands::log::append::IdPrinter;
 use crate::commands::log::client::LogClient;
 use crate::commands::log::records_in::for_each_record;
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::process::runtime::spawn_detached;
-use crate::process::stop::StopFlag;
 
 /// Backpressure limit: reading pauses while this many bytes are buffered.
 const BUFFER_BYTES_MAX: usize = 4 << 20;

@@ -5,14 +5,14 @@
 
 use std::path::Path;
 
+use api::reports::path::PathReport;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::terminal::meter::{ProgressMeter, run_with_progress};
+use cli::terminal::output::{or_none, print_object};
+use quantity::show_bytes;
 use serde::Serialize;
 
 use crate::commands::log::{LogContext, check};
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::reports::path::PathReport;
-use crate::terminal::meter::{ProgressMeter, run_with_progress};
-use crate::terminal::output::{or_none, print_object};
-use quantity::show_bytes;
 
 /// A summary of the backup.
 #[derive(Debug, Serialize)]

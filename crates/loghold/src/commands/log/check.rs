@@ -1,13 +1,13 @@
 //! `loghold log check`: reads a whole log, and reports all corruption and inconsistencies.
 
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::terminal::meter::ProgressMeter;
+use cli::terminal::output::print_rows;
+use quantity::{counted, show_bytes};
 use rtrans::{CheckProgress, Finding, FindingKind, Findings, Severity, check_watched};
 use serde::Serialize;
 
 use crate::commands::log::LogContext;
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::terminal::meter::ProgressMeter;
-use crate::terminal::output::print_rows;
-use quantity::{counted, show_bytes};
 
 /// One problem that `loghold log check` has found, in the form in which it is printed.
 #[derive(Debug, Serialize)]

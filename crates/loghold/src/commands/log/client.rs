@@ -1,23 +1,24 @@
 //! The client for a log that a running server has open for writing. Commands that modify such a log send `/v1/log`
 //! requests to the server over a Unix socket.
 
-use crate::args::log::{TrimArguments, TruncateArguments};
-use crate::operations::client::send;
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::process::runtime::current_thread_runtime;
-use crate::reports::protocol::{Appended, FRAMES, ProblemResponse, Trimmed};
-use crate::reports::served_log::{LOG_ID_HEADER, directory_id, socket_address};
-use bytes::Bytes;
-use http_body_util::{BodyExt, Full};
-use hyper::header::{CONTENT_TYPE, HOST};
-use hyper::{Request, StatusCode};
-use rustix::process::geteuid;
-use serde::de::DeserializeOwned;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixStream as Socket;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+
+use api::chunk_operations::client::send;
+use api::reports::protocol::{Appended, FRAMES, ProblemResponse, Trimmed};
+use api::reports::served_log::{LOG_ID_HEADER, directory_id, socket_address};
+use bytes::Bytes;
+use cli::args::log::{TrimArguments, TruncateArguments};
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::process::runtime::current_thread_runtime;
+use http_body_util::{BodyExt, Full};
+use hyper::header::{CONTENT_TYPE, HOST};
+use hyper::{Request, StatusCode};
+use rustix::process::geteuid;
+use serde::de::DeserializeOwned;
 use tokio::runtime::Runtime;
 use url::form_urlencoded::Serializer;
 

@@ -1,13 +1,13 @@
 //! `loghold log consumers`, `consumers rm` and `loghold log commit`: list, remove and reposition consumers.
 
+use api::chunk_operations::apply::consumer_error;
+use cli::args::log::ConsumersCommand;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::terminal::output::{or_none, print_rows};
+use data_manager::suggestion::nearest;
 use rtrans::{ConsumerStatus, TransId};
 
-use crate::args::log::ConsumersCommand;
 use crate::commands::log::LogContext;
-use crate::operations::apply::consumer_error;
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::terminal::output::{or_none, print_rows};
-use data_manager::suggestion::nearest;
 
 pub(crate) fn run(context: &LogContext, command: Option<ConsumersCommand>) -> CommandResult<Exit> {
     let reader = context.reader()?;

@@ -3,14 +3,14 @@
 use std::path::Path;
 use std::time::Duration;
 
+use api::reports::path::PathReport;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::terminal::output::print_object;
 use rtrans::Error;
 use rtrans::doctor::{Sample, measure};
 use serde::Serialize;
 
 use crate::commands::log::LogContext;
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::reports::path::PathReport;
-use crate::terminal::output::print_object;
 
 /// The measured latencies, in microseconds.
 #[derive(Debug, Serialize)]

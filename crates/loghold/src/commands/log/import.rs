@@ -3,18 +3,18 @@
 use std::io;
 use std::path::Path;
 
+use cli::args::log::ImportLogArguments;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::process::input::read_if_exists;
+use cli::process::stop::StopFlag;
+use cli::terminal::meter::{ProgressMeter, run_with_progress};
+use cli::terminal::output::{or_none, print_object};
 use host::Disk;
+use quantity::counted;
 use rtrans::{Error, Log, Options, Reader, TransId, resume_import};
 use serde::Serialize;
 
-use crate::args::log::ImportLogArguments;
 use crate::commands::log::{LogContext, open_options};
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::process::input::read_if_exists;
-use crate::process::stop::StopFlag;
-use crate::terminal::meter::{ProgressMeter, run_with_progress};
-use crate::terminal::output::{or_none, print_object};
-use quantity::counted;
 
 /// The name of the marker file in the target log's directory. It exists while an import is unfinished.
 const MARKER_FILE: &str = "importing";

@@ -5,16 +5,16 @@
 
 use std::path::Path;
 
+use api::reports::path::PathReport;
+use cli::args::log::ParametersArguments;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::terminal::output::{or_none, print_object};
 use host::{Disk, Kind};
+use quantity::show_bytes;
 use rtrans::{Create, Options, Parameters, TransId};
 use serde::Serialize;
 
-use crate::args::log::ParametersArguments;
 use crate::commands::log::LogContext;
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::reports::path::PathReport;
-use crate::terminal::output::{or_none, print_object};
-use quantity::show_bytes;
 
 /// The output of the command.
 #[derive(Debug, Serialize)]

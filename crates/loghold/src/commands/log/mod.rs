@@ -20,16 +20,18 @@ mod tail;
 pub(crate) mod trim;
 pub(crate) mod truncate;
 
-use crate::args::OutputFormat;
-use crate::args::log::{LogArguments, LogCommand, ParametersArguments};
-use crate::args::settings::Settings;
-use crate::commands::log::client::LogClient;
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::reports::served_log::RECORD_BYTES_MAX;
-use crate::terminal::notes::Notes;
+use std::path::{Path, PathBuf};
+
+use api::reports::served_log::RECORD_BYTES_MAX;
+use cli::args::OutputFormat;
+use cli::args::log::{LogArguments, LogCommand, ParametersArguments};
+use cli::args::settings::Settings;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::terminal::notes::Notes;
 use host::Disk;
 use rtrans::{Create, Error, Log, Options, Reader, Scheduling};
-use std::path::{Path, PathBuf};
+
+use crate::commands::log::client::LogClient;
 
 /// The settings that all `loghold log` subcommands share.
 #[derive(Debug)]

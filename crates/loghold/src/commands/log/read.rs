@@ -4,18 +4,18 @@
 
 use std::ops::Range;
 
+use cli::args::log::ReadArguments;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::terminal::notes::Notes;
+use cli::terminal::output::OutputWriter;
+use cli::text::record_range::RecordRange;
+use cli::text::timestamp::{TimeSpec, format_timestamp};
 use host::Clock;
+use quantity::counted;
 use rtrans::{Error, Reader, Record, TransId, TypeNo};
 
-use crate::args::log::ReadArguments;
 use crate::commands::log::LogContext;
 use crate::commands::log::records_out::{print_record, record_writer};
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::terminal::notes::Notes;
-use crate::terminal::output::OutputWriter;
-use crate::text::record_range::RecordRange;
-use crate::text::timestamp::{TimeSpec, format_timestamp};
-use quantity::counted;
 
 pub(crate) fn run(context: &LogContext, arguments: &ReadArguments) -> CommandResult<Exit> {
     let out = record_writer(context.format, arguments.print)?;

@@ -4,11 +4,11 @@
 
 use std::io::{self, BufRead, ErrorKind, Read};
 
-use crate::args::log::AppendArguments;
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::process::input::read_input;
-use crate::reports::served_log::RECORD_BYTES_MAX;
-use crate::terminal::notes::Notes;
+use api::reports::served_log::RECORD_BYTES_MAX;
+use cli::args::log::AppendArguments;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::process::input::read_input;
+use cli::terminal::notes::Notes;
 
 /// Calls `on_record` with each input record as soon as it is read, until the input ends or `on_record` returns `false`.
 ///

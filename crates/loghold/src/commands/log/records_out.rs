@@ -1,14 +1,15 @@
 //! Writes records to stdout as a table, as JSON, or as raw bytes.
 
-use crate::args::OutputFormat;
-use crate::args::log::PrintArguments;
-use crate::process::exit::{CommandError, CommandResult};
-use crate::reports::record::report;
-use crate::terminal::output::{OutputWriter, escape_control};
-use crate::text::timestamp::format_timestamp;
+use std::io::{self, Write};
+
+use api::reports::record::report;
+use cli::args::OutputFormat;
+use cli::args::log::PrintArguments;
+use cli::process::exit::{CommandError, CommandResult};
+use cli::terminal::output::{OutputWriter, escape_control};
+use cli::text::timestamp::format_timestamp;
 use rtrans::Record;
 use sealer::Envelope;
-use std::io::{self, Write};
 
 /// How many characters of a record the table shows.
 const PREVIEW_CHARS_MAX: usize = 120;

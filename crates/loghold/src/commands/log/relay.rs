@@ -3,19 +3,19 @@
 
 use std::path::Path;
 
+use api::chunk_operations::apply::consumer_error;
+use api::reports::served_log::RECORD_BYTES_MAX;
 use chunk_store::{Role, open_consumer};
+use cli::args::relay::{DEFAULT_RELAY_CONSUMER, RelayArguments, StreamArguments};
+use cli::args::settings::Settings;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::process::runtime::{multi_thread_runtime, run_until_stopped};
+use cli::process::stop_signal::Cancellation;
+use cli::terminal::notes::Notes;
 use rtrans::{Create, Log, Options, TransId};
 
-use crate::args::relay::{DEFAULT_RELAY_CONSUMER, RelayArguments, StreamArguments};
-use crate::args::settings::Settings;
 use crate::commands::log::LogContext;
-use crate::operations::apply::consumer_error;
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::process::runtime::{multi_thread_runtime, run_until_stopped};
-use crate::process::stop_signal::Cancellation;
 use crate::relay::{Cluster, Error, Relay, Replica};
-use crate::reports::served_log::RECORD_BYTES_MAX;
-use crate::terminal::notes::Notes;
 
 pub(super) fn run(
     context: &LogContext,

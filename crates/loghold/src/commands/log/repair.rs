@@ -1,12 +1,12 @@
 //! `loghold log repair`: shows what can be repaired, and repairs it if requested.
 
+use cli::args::log::RepairArguments;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::terminal::output::print_rows;
 use rtrans::{check_on, plan_repair, repair};
 use serde::Serialize;
 
-use crate::args::log::RepairArguments;
 use crate::commands::log::{LogContext, check};
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::terminal::output::print_rows;
 
 /// A step of the repair, or damage that no step can repair.
 #[derive(Debug, Serialize)]

@@ -2,12 +2,11 @@
 
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 
+use cli::process::exit::CommandResult;
+use cli::process::runtime::spawn_detached;
+use cli::terminal::notes::{Notes, WarningDeduplicator};
 use rtrans::{Error, Log};
 use streams::LogRetention;
-
-use crate::process::exit::CommandResult;
-use crate::process::runtime::spawn_detached;
-use crate::terminal::notes::{Notes, WarningDeduplicator};
 
 /// Applies the retention rules now, and then periodically in a background thread until the returned sender is dropped.
 pub(super) fn start_retention(

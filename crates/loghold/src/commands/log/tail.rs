@@ -7,19 +7,19 @@ use std::ops::Range;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use api::chunk_operations::apply::consumer_error;
+use cli::args::OutputFormat;
+use cli::args::log::{PrintArguments, TailArguments};
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::process::stop::StopFlag;
+use cli::terminal::output::OutputWriter;
 use host::Clock;
 use quantity::show_duration;
 use rtrans::{Consumer, Error, Follow, Reader, Record, TransId, TypeNo};
 
-use crate::args::OutputFormat;
-use crate::args::log::{PrintArguments, TailArguments};
 use crate::commands::log::LogContext;
 use crate::commands::log::read::{SkippedRecords, last_records_range};
 use crate::commands::log::records_out::{print_record, record_writer};
-use crate::operations::apply::consumer_error;
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::process::stop::StopFlag;
-use crate::terminal::output::OutputWriter;
 
 /// The maximum number of records that a consumer commits at once.
 const BATCH_RECORDS_MAX: usize = 1000;

@@ -1,13 +1,13 @@
 //! `loghold log trim`: removes records from the beginning of a log.
 
+use api::reports::protocol::Trimmed;
+use cli::args::log::TrimArguments;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::terminal::output::{or_none, print_object};
 use rtrans::{Create, Options};
 use streams::trim;
 
-use crate::args::log::TrimArguments;
 use crate::commands::log::LogContext;
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::reports::protocol::Trimmed;
-use crate::terminal::output::{or_none, print_object};
 
 pub(crate) fn run(context: &LogContext, arguments: &TrimArguments) -> CommandResult<Exit> {
     if arguments.before == Some(0) {

@@ -1,12 +1,12 @@
 //! `loghold log truncate`: removes records from the end of a log.
 
+use cli::args::log::TruncateArguments;
+use cli::process::exit::{CommandError, CommandResult, Exit};
 use rtrans::{Create, Log, Options};
 use streams::{Truncate, truncate};
 
-use crate::args::log::TruncateArguments;
 use crate::commands::log::LogContext;
 use crate::commands::log::trim::print_trimmed;
-use crate::process::exit::{CommandError, CommandResult, Exit};
 
 pub(crate) fn run(context: &LogContext, arguments: TruncateArguments) -> CommandResult<Exit> {
     let options = Options { create: Create::Never, ..Options::default() };

@@ -3,11 +3,10 @@
 
 use std::path::Path;
 
+use cli::process::exit::{CommandError, CommandResult};
 use rtrans::{Error, Reader, Record};
 use sealer::Proposal;
 use url::Url;
-
-use crate::process::exit::{CommandError, CommandResult};
 
 /// How many of the log's records are sampled to propose a sealing plan.
 const SAMPLE_RECORDS: usize = 4;

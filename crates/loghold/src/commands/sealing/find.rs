@@ -3,19 +3,19 @@
 
 use std::time::Duration;
 
+use api::chunk_operations::store_dir::ensure_store_exists;
+use api::plans::file::read_plan;
 use chunk_store::Origin;
+use cli::args::sealing::FindArguments;
+use cli::args::settings::Settings;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::terminal::output::print_rows;
+use cli::text::block_range::parse_block;
 use rtrans::{Reader, TransId};
 use sealer::{Line, ManifestChain, Plan, Reading, Store};
 use serde::Serialize;
 
-use crate::args::sealing::FindArguments;
-use crate::args::settings::Settings;
 use crate::commands::sealing::{open_source_log, open_store_to_read, split_positionals};
-use crate::operations::store_dir::ensure_store_exists;
-use crate::plans::file::read_plan;
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::terminal::output::print_rows;
-use crate::text::block_range::parse_block;
 
 const HEADINGS: [&str; 4] = ["BLOCK", "PLACE", "RECORDS", "PATH"];
 

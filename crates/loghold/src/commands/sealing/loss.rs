@@ -1,16 +1,16 @@
 //! `loghold store accept-loss` and `store accept-clock`: let an operator acknowledge data loss in a store, or a forward
 //! jump of the clock.
 
+use api::chunk_operations::store_dir::ensure_store_exists;
+use api::reports::loss::LossReport;
+use cli::args::settings::Settings;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::terminal::output::print_object;
 use host::Clock;
 use sealer::{Error, Loss, accept_clock, accept_loss};
 use serde::Serialize;
 
-use crate::args::settings::Settings;
 use crate::commands::sealing::note_if_no_table;
-use crate::operations::store_dir::ensure_store_exists;
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::reports::loss::LossReport;
-use crate::terminal::output::print_object;
 
 /// The output of `accept-clock`. The JSON field names are a stable interface.
 #[derive(Debug, Serialize)]

@@ -1,14 +1,15 @@
 //! Runs the keeper (the compactor, which also enforces retention) for `loghold seal`, if the plan has an `[upkeep]`
 //! section.
 
-use crate::plans::messages::maintenance_failed_message;
-use crate::process::exit::CommandResult;
-use crate::process::runtime::spawn_detached;
-use crate::terminal::notes::{Notes, WarningDeduplicator};
-use quantity::show_duration;
-use sealer::{Error, Keeper};
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
+
+use api::plans::messages::maintenance_failed_message;
+use cli::process::exit::CommandResult;
+use cli::process::runtime::spawn_detached;
+use cli::terminal::notes::{Notes, WarningDeduplicator};
+use quantity::show_duration;
+use sealer::{Error, Keeper};
 use streams::catch_panic;
 
 /// The delay before a failed maintenance step is retried.

@@ -9,14 +9,15 @@ pub(crate) mod seal;
 pub(crate) mod store;
 pub(crate) mod why;
 
-use crate::args::settings::Settings;
-use crate::plans::file::log_dir_from_env;
-use crate::process::exit::{CommandError, CommandResult};
-use crate::terminal::notes::Notes;
+use std::path::PathBuf;
+
+use api::plans::file::log_dir_from_env;
 use chunk_store::missing_dir;
+use cli::args::settings::Settings;
+use cli::process::exit::{CommandError, CommandResult};
+use cli::terminal::notes::Notes;
 use rtrans::Reader;
 use sealer::{Error, Plan, Store};
-use std::path::PathBuf;
 
 /// Opens the log that the chunks are sealed from: the one in `--log`, or else the one in `LOGHOLD_LOG` if there is a
 /// plan.

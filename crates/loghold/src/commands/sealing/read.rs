@@ -4,23 +4,23 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::chunk_operations::context::ensure_data_dirs;
+use api::chunk_operations::store_dir::ensure_store_exists;
+use api::plans::file::read_plan;
+use cli::args::OutputFormat;
+use cli::args::sealing::ReadLineArguments;
+use cli::args::settings::Settings;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::process::stop::StopFlag;
+use cli::terminal::notes::Notes;
+use cli::terminal::output::OutputWriter;
+use cli::text::block_range::{format_block_ranges, parse_open_block_range};
 use data_manager::Hold;
 use sealer::{Covered, Line, Reading, Store};
 use serde_json::{Value, json};
 use service::HeldCopies;
 
-use crate::args::OutputFormat;
-use crate::args::sealing::ReadLineArguments;
-use crate::args::settings::Settings;
 use crate::commands::sealing::{open_source_log, open_store_to_read, split_positionals};
-use crate::operations::context::ensure_data_dirs;
-use crate::operations::store_dir::ensure_store_exists;
-use crate::plans::file::read_plan;
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::process::stop::StopFlag;
-use crate::terminal::notes::Notes;
-use crate::terminal::output::OutputWriter;
-use crate::text::block_range::{format_block_ranges, parse_open_block_range};
 
 /// The longest that a read blocks before the command checks for a stop signal. A new record ends the wait immediately.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -126,7 +126,7 @@ fn print_line(out: &mut OutputWriter, line: &Line) -> CommandResult<()> {
 fn line_to_json(line: &Line) -> Value {
     match line {
         Line::Record { block, record } => {
-            let mut report = json!(crate::reports::record::report(record));
+            let mut report = json!(api::reports::record::report(record));
             if let Some(fields) = report.as_object_mut() {
                 fields.remove("bytes");
                 fields.insert("block".to_owned(), json!(block));

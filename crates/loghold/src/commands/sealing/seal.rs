@@ -3,24 +3,26 @@
 //!
 //! The command is crash-safe: it can be killed at any time.
 
-use super::example::example_plan;
-use crate::args::sealing::SealArguments;
-use crate::args::settings::Settings;
-use crate::commands::sealing::{maintenance, why};
-use crate::plans::file::read_plan_with_maintenance;
-use crate::plans::messages::unconfirmed_message;
-use crate::plans::messages::{
+use std::path::Path;
+
+use api::plans::file::read_plan_with_maintenance;
+use api::plans::messages::unconfirmed_message;
+use api::plans::messages::{
     LOST_RACE, UNPLACED, print_sealed, report_dropped_values, report_misfits, warn_if_lossy,
 };
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::process::stop::StopFlag;
-use crate::terminal::notes::{Notes, WarningDeduplicator};
-use crate::terminal::output::{OutputWriter, print};
 use chunk_store::{Role, register};
+use cli::args::sealing::SealArguments;
+use cli::args::settings::Settings;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::process::stop::StopFlag;
+use cli::terminal::notes::{Notes, WarningDeduplicator};
+use cli::terminal::output::{OutputWriter, print};
 use host::Clock;
 use rtrans::{Create, Log, Options, Reader};
 use sealer::{Error, Keeper, Plan, Sealer, Source, Step, Upkeep};
-use std::path::Path;
+
+use super::example::example_plan;
+use crate::commands::sealing::{maintenance, why};
 
 pub(crate) fn run(arguments: &SealArguments, settings: &Settings) -> CommandResult<Exit> {
     if arguments.example {

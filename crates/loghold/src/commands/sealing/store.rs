@@ -1,7 +1,16 @@
 //! `loghold store`: checks and repairs a store, attaches a different log to it, compacts its chunks, and writes its
 //! Iceberg metadata.
 
+use api::chunk_operations::store_dir::{ensure_not_data_dir, ensure_store_exists};
+use api::plans::file::read_plan;
+use api::plans::messages::{CHUNK_HEADINGS, SealedChunkReport};
 use chunk_store::Begun;
+use cli::args::sealing::{CompactArguments, ContinueArguments, StoreCommand};
+use cli::args::settings::Settings;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::terminal::meter::ProgressMeter;
+use cli::terminal::notes::Notes;
+use cli::terminal::output::{print_object, print_rows};
 use quantity::counted;
 use rtrans::{Reader, TransId};
 use sealer::{
@@ -11,16 +20,7 @@ use sealer::{
 use serde::Serialize;
 use streams::Damage;
 
-use crate::args::sealing::{CompactArguments, ContinueArguments, StoreCommand};
-use crate::args::settings::Settings;
 use crate::commands::sealing::{loss, note_if_no_table, open_store_to_read};
-use crate::operations::store_dir::{ensure_not_data_dir, ensure_store_exists};
-use crate::plans::file::read_plan;
-use crate::plans::messages::{CHUNK_HEADINGS, SealedChunkReport};
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::terminal::meter::ProgressMeter;
-use crate::terminal::notes::Notes;
-use crate::terminal::output::{print_object, print_rows};
 
 /// The result of `store check`. The JSON field names are a stable interface.
 #[derive(Debug, Serialize)]

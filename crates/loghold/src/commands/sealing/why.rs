@@ -2,14 +2,16 @@
 //!
 //! It is safe to run while a sealer is running.
 
-use crate::args::settings::Settings;
-use crate::commands::sealing::open_store_to_read;
-use crate::plans::progress::{SealProgressReport, seal_progress};
-use crate::process::exit::{CommandResult, Exit};
-use crate::terminal::output::print_rows;
+use std::path::Path;
+
+use api::plans::progress::{SealProgressReport, seal_progress};
+use cli::args::settings::Settings;
+use cli::process::exit::{CommandResult, Exit};
+use cli::terminal::output::print_rows;
 use rtrans::Reader;
 use sealer::Plan;
-use std::path::Path;
+
+use crate::commands::sealing::open_store_to_read;
 
 const HEADINGS: [&str; 6] = ["STATE", "SEALED TO BLOCK", "RECORD", "UNSEALED", "FINAL", "REASON"];
 

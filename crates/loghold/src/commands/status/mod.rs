@@ -4,13 +4,14 @@ pub(crate) mod source;
 mod text;
 pub(crate) mod top;
 
-use crate::args::settings::Settings;
-use crate::args::stream::WatchedArguments;
+use api::chunk_operations::context::Context;
+use api::chunk_operations::inspect::StatusOperation;
+use cli::args::settings::Settings;
+use cli::args::stream::WatchedArguments;
+use cli::process::exit::{CommandResult, Exit};
+
 use crate::commands::status::source::StatusSource;
 use crate::commands::status::text::print_status;
-use crate::operations::context::Context;
-use crate::operations::inspect::StatusOperation;
-use crate::process::exit::{CommandResult, Exit};
 
 pub(crate) fn run(watched: &WatchedArguments, settings: Settings, is_check: bool) -> CommandResult<Exit> {
     let context = Context::new(settings);

@@ -1,17 +1,18 @@
 //! Fetches the data for `status`, `top` and `debug bundle`, from local data directories or from a server's HTTP API.
 
-use crate::args::stream::WatchedArguments;
-use crate::commands::stream::client::ApiClient;
-use crate::operations::bundle::{Bundle, BundleOperation};
-use crate::operations::context::Context;
-use crate::operations::inspect::{StatusOperation, StatusSnapshot};
-use crate::process::exit::{CommandError, CommandResult};
-use crate::process::runtime::current_thread_runtime;
+use std::time::Duration;
+
+use api::chunk_operations::bundle::{Bundle, BundleOperation};
+use api::chunk_operations::context::Context;
+use api::chunk_operations::inspect::{StatusOperation, StatusSnapshot};
+use cli::args::stream::WatchedArguments;
+use cli::process::exit::{CommandError, CommandResult};
+use cli::process::runtime::current_thread_runtime;
+use client::client::ApiClient;
 use data_manager::Hold;
 use reqwest::Method;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use std::time::Duration;
 
 /// The timeout for each HTTP request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);

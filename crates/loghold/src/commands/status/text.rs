@@ -3,18 +3,17 @@
 
 use std::time::Duration;
 
+use api::chunk_operations::inspect::StatusSnapshot;
+use api::chunk_operations::status::{DatasetCoverage, StatusReport};
+use api::reports::alerts::AlertRuleReport;
+use api::reports::chunk::{BlocksReport, ChunkReport};
+use api::reports::table::{PlannedTable, StreamRow, StreamsReport};
+use cli::args::OutputFormat;
+use cli::process::exit::{CommandResult, Exit};
+use cli::terminal::output::{print, print_compact_rows, print_object};
+use cli::text::block_range::{format_block_range, format_block_ranges};
+use client::list::{HEADINGS, cells};
 use quantity::{counted, show_bytes, show_duration};
-
-use crate::args::OutputFormat;
-use crate::commands::stream::list::{HEADINGS, cells};
-use crate::operations::inspect::StatusSnapshot;
-use crate::operations::status::{DatasetCoverage, StatusReport};
-use crate::process::exit::{CommandResult, Exit};
-use crate::reports::alerts::AlertRuleReport;
-use crate::reports::chunk::{BlocksReport, ChunkReport};
-use crate::reports::table::{PlannedTable, StreamRow, StreamsReport};
-use crate::terminal::output::{print, print_compact_rows, print_object};
-use crate::text::block_range::{format_block_range, format_block_ranges};
 
 /// How many missing chunks, streams, and alerts of one rule are listed at most.
 const FIRING_SHOWN_MAX: usize = 5;

@@ -3,20 +3,20 @@
 use std::io::{IsTerminal, Write, stdout};
 use std::time::Duration;
 
+use api::chunk_operations::context::Context;
+use api::chunk_operations::inspect::StatusOperation;
+use cli::args::OutputFormat;
+use cli::args::settings::Settings;
+use cli::args::stream::WatchedArguments;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::process::runtime::current_thread_runtime;
+use cli::process::stop_signal::StopSignal;
 use host::Clock;
 use quantity::show_bytes;
 use tokio::time::timeout;
 
-use crate::args::OutputFormat;
-use crate::args::settings::Settings;
-use crate::args::stream::WatchedArguments;
 use crate::commands::status::source::StatusSource;
 use crate::commands::status::text::print_status;
-use crate::operations::context::Context;
-use crate::operations::inspect::StatusOperation;
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::process::runtime::current_thread_runtime;
-use crate::process::stop_signal::StopSignal;
 
 /// The ANSI sequence that clears the screen and moves the cursor to the top left.
 const CLEAR_SCREEN: &[u8] = b"\x1b[H\x1b[2J";

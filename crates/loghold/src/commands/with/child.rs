@@ -5,11 +5,10 @@
 use std::io::{self, IsTerminal};
 use std::os::unix::process::ExitStatusExt;
 
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::process::stop_signal::is_keyboard_signal;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Command;
-
-use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::process::stop_signal::is_keyboard_signal;
 
 /// The signals with which a user or a service manager terminates a process.
 pub(crate) const TERMINATION_SIGNALS: [Signal; 4] = [Signal::INT, Signal::TERM, Signal::HUP, Signal::QUIT];

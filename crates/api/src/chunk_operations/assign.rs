@@ -1,0 +1,48 @@
+//! The operation of `loghold fleet follow`: sets the desired chunks of the hold (chunk cache) to a published list.
+
+use std::time::Duration;
+
+use cli::process::exit::CommandResult;
+use data_manager::assignment::{Assignment, Dropping, Priority};
+use data_manager::descriptor::Descriptor;
+use quantity::counted;
+use serde::{Deserialize, Serialize};
+
+use crate::chunk_operations::operation::{Operation, OperationContext, RowSink};
+
+#[derive(Debug, Serialize, Deserialize)]
+pub enum AssignOperation {
+    /// Makes `descriptors` the exact set of desired chunks. All other chunks are dropped once these have been
+    /// downloaded and the delay `drain` has passed.
+    All { descriptors: Vec<Descriptor>, drain: Duration },
+    /// Changes nothing, and only counts the missing chunks.
+    Missing,
+}
+
+impl Operation for AssignOperation {
+    const NAME: &'static str = "assign";
+    type Row = ();
+    /// The number of desired chunks that are not ready yet.
+    type Report = usize;
+
+    fn describe_removal(&self) -> Option<String> {
+        let AssignOperation::All { descriptors, .. } = self else { return None };
+        Some(format!("an assignment of {} and no others", counted(descriptors.len(), "chunk")))
+    }
+
+    fn run(
+        &self,
+        OperationContext { hold, .. }: &OperationContext,
+        _: &mut RowSink<'_, ()>,
+    ) -> CommandResult<usize> {
+        if let AssignOperation::All { descriptors, drain } = self {
+            let chunks = descriptors.iter().map(|descriptor| {
+                hold.note_dataset(descriptor.dataset.text());
+                (descriptor.chunk(), Priority(descriptor.priority))
+            });
+            let drop = Dropping::AfterApplied(*drain);
+            hold.apply(Assignment { id: String::new(), chunks: chunks.collect(), drop })?;
+        }
+        Ok(hold.statuses_unready().iter().filter(|status| status.is_wanted).count())
+    }
+}

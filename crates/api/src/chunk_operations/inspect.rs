@@ -1,0 +1,84 @@
+//! The operation behind `loghold status` and `loghold top`.
+
+use std::time::Duration;
+
+use cli::process::exit::CommandResult;
+use serde::{Deserialize, Serialize};
+
+use crate::chunk_operations::operation::{Operation, OperationContext, RowSink};
+use crate::chunk_operations::scan::{RESCAN_CHUNKS_MAX, SCAN_TIMEOUT, wait_for_scan_within};
+use crate::chunk_operations::status::StatusReport;
+use crate::reports::alerts::AlertRuleReport;
+use crate::reports::table::{PlannedTable, StreamRow, StreamsReport};
+
+/// How long `status` waits for a large hold (chunk cache) to finish the startup scan of its data directories. The scan
+/// ends this quickly if the hold opened without a chunk index, because it has then just read the directories anyway.
+const LARGE_SCAN_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// Everything that `status` and `top` show. `/v1/overview` has the same fields, except for the streams.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct StatusSnapshot {
+    pub status: StatusReport,
+    pub fetched_bytes: u64,
+    #[serde(default)]
+    pub streams: Option<StreamsReport>,
+    #[serde(default)]
+    pub tables: Vec<PlannedTable>,
+    #[serde(default)]
+    pub alerts: Vec<AlertRuleReport>,
+}
+
+/// The output of `status -o json`. The field names are a stable interface.
+#[derive(Debug, Serialize)]
+pub struct StatusJson<'a> {
+    #[serde(flatten)]
+    status: &'a StatusReport,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    streams: Option<&'a [StreamRow]>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    tables: &'a [PlannedTable],
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    alerts: &'a [AlertRuleReport],
+}
+
+/// The status operation, and how thoroughly it examines the hold.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum StatusOperation {
+    /// Waits for the hold's startup scan of its data directories before reporting, but only briefly if there are many
+    /// chunks.
+    Through,
+    /// Reports the hold's in-memory state, without waiting for the startup scan of its data directories.
+    Quickly,
+}
+
+impl StatusSnapshot {
+    pub fn as_json(&self) -> StatusJson<'_> {
+        StatusJson {
+            status: &self.status,
+            streams: self.streams.as_ref().map(|report| &*report.streams),
+            tables: &self.tables,
+            alerts: &self.alerts,
+        }
+    }
+}
+
+impl Operation for StatusOperation {
+    const NAME: &'static str = "status";
+    type Row = ();
+    type Report = StatusSnapshot;
+
+    fn run(&self, work: &OperationContext, _: &mut RowSink<'_, ()>) -> CommandResult<StatusSnapshot> {
+        if matches!(self, StatusOperation::Through) {
+            let has_many = work.hold.totals().ready > RESCAN_CHUNKS_MAX as u64;
+            wait_for_scan_within(work, if has_many { LARGE_SCAN_TIMEOUT } else { SCAN_TIMEOUT });
+        }
+        let components = work.health.components();
+        Ok(StatusSnapshot {
+            status: StatusReport::collect(&work.hold, &work.health),
+            fetched_bytes: work.hold.totals().fetched_bytes,
+            streams: components.as_ref().and_then(|components| components.streams()),
+            alerts: components.as_ref().map(|components| components.alert_rules()).unwrap_or_default(),
+            tables: components.map(|components| components.tables()).unwrap_or_default(),
+        })
+    }
+}

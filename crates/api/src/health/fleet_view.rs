@@ -1,0 +1,115 @@
+//! The fleet state as last seen by this process's worker, for the status and the metrics.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use fleet::{Outlook, Plan};
+use host::locked;
+use quantity::show_duration;
+
+use crate::health::condition::HealthCondition;
+
+/// The codes of fleet-wide conditions. Every worker reports them, but they are not specific to any worker.
+pub(crate) const FLEET_WIDE_CODES: [&str; 4] =
+    ["planner_stopped", "planner_frozen", "workers_lost", "copies_missing"];
+
+/// The fleet state that this process's worker read in the last iteration of its loop.
+#[derive(Debug, Default)]
+pub(crate) struct FleetObservation {
+    /// The summary of the fleet's state that a planner last published, and its age.
+    pub(crate) outlook: Option<Outlook>,
+    pub(crate) newest_plan: Option<Arc<Plan>>,
+    /// The store that this worker follows, if it has lost the manifests of the worker's chunks.
+    pub(crate) lost_store: Option<String>,
+}
+
+/// The worker's latest [`FleetObservation`], which is empty unless a worker is running. Cloning is cheap.
+#[derive(Clone, Debug, Default)]
+pub struct FleetView(Arc<Mutex<FleetObservation>>);
+
+/// A guard that clears the fleet state shown in the status and the metrics when this process's worker exits.
+pub(crate) struct FleetViewGuard(pub(crate) FleetView);
+
+impl FleetView {
+    pub(crate) fn publish(&self, observation: FleetObservation) {
+        *locked(&self.0) = observation;
+    }
+
+    pub fn outlook(&self) -> Option<Outlook> {
+        locked(&self.0).outlook.clone()
+    }
+
+    pub(crate) fn lost_store_condition(&self) -> Option<HealthCondition> {
+        let message = format!(
+            "the store {} has lost the manifests of this worker's chunks",
+            locked(&self.0).lost_store.as_ref()?
+        );
+        let advice = "If the stream was removed, stop this worker and delete its data directory. Otherwise, \
+            restore the store.";
+        Some(HealthCondition::new("fleet_store_gone", message, advice))
+    }
+
+    /// Returns the newest placement (which worker holds which chunks) that this process's worker has read.
+    pub fn newest_plan(&self) -> Option<Arc<Plan>> {
+        locked(&self.0).newest_plan.clone()
+    }
+}
+
+impl Drop for FleetViewGuard {
+    fn drop(&mut self) {
+        self.0.publish(FleetObservation::default());
+    }
+}
+
+pub(crate) fn fleet_conditions(outlook: &Outlook) -> Vec<HealthCondition> {
+    let mut conditions = Vec::new();
+    let mut add = |code, message, advice| conditions.push(HealthCondition::new(code, message, advice));
+    let survey = &outlook.survey;
+    if outlook.is_stopped() {
+        // Truncate the planner's idle time to whole seconds, so that the health message changes less often.
+        let quiet = show_duration(Duration::from_secs(outlook.quiet_for.as_secs()));
+        let message = format!("no planner has checked the fleet for {quiet}");
+        add(
+            "planner_stopped",
+            message,
+            "Start `loghold fleet run` on any machine. Until then, no worker gets new chunks.",
+        );
+    } else if survey.is_frozen {
+        let message =
+            format!("the placement is frozen, because {} workers are silent", survey.workers_silent);
+        let advice = "Restart the workers. Remove those that will not return with `loghold fleet drain`.";
+        add("planner_frozen", message, advice);
+    }
+    if survey.workers_lost > 0 {
+        let message = format!("lost workers in the fleet: {}", survey.workers_lost);
+        add("workers_lost", message, "Restart the workers, or remove them with `loghold fleet drain`.");
+    }
+    if survey.copies_overdue > 0 {
+        let message = format!("missing chunk copies in the fleet: {}", survey.copies_overdue);
+        add("copies_missing", message, "`loghold fleet status` shows which workers lack them, and why.");
+    }
+    conditions
+}
+
+#[cfg(test)]
+mod tests {
+    use fleet::Survey;
+
+    use super::*;
+
+    #[test]
+    fn each_fleet_condition_has_its_code() {
+        let codes = |outlook: &Outlook| {
+            fleet_conditions(outlook).into_iter().map(|condition| condition.code).collect::<Vec<_>>()
+        };
+        let survey = Survey { look: 1, silent_after_ms: 9, ..Survey::default() };
+        let mut outlook = Outlook::of(survey, Duration::ZERO);
+        assert!(codes(&outlook).is_empty());
+        outlook.survey.is_frozen = true;
+        outlook.survey.workers_lost = 1;
+        outlook.survey.copies_overdue = 2;
+        assert_eq!(codes(&outlook), FLEET_WIDE_CODES[1..]);
+        outlook.quiet_for = Duration::from_millis(10);
+        assert_eq!(codes(&outlook), [FLEET_WIDE_CODES[0], FLEET_WIDE_CODES[2], FLEET_WIDE_CODES[3]]);
+    }
+}

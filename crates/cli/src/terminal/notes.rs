@@ -1,0 +1,137 @@
+//! Informational messages for the user, as opposed to a command's results and errors.
+
+use std::io::{self, IsTerminal, Write, stderr};
+use std::sync::Arc;
+
+use serde_json::Map;
+
+use crate::args::settings::Settings;
+use crate::process::exit::CommandError;
+use crate::terminal::ipc::{OperationMessage, OperationRequest, ResponseWriter};
+use crate::terminal::output::{json_line, json_logs_enabled, note_line, print_error, print_message};
+
+/// Prints informational messages. It knows the verbosity and the destination, which is usually stderr.
+#[derive(Debug, Clone)]
+pub struct Notes {
+    is_quiet: bool,
+    is_verbose: bool,
+    destination: Destination,
+}
+
+#[derive(Debug, Clone)]
+enum Destination {
+    Stderr,
+    /// Messages go to the server's log. In JSON format, each line names the job (a command that runs inside the server)
+    /// that wrote it.
+    ServerLog(Arc<str>),
+    /// Messages go to the CLI process on whose behalf the server runs an operation.
+    Client(ResponseWriter),
+}
+
+impl Notes {
+    pub fn new(settings: &Settings) -> Notes {
+        Notes {
+            is_quiet: settings.global.quiet,
+            is_verbose: settings.global.verbose,
+            destination: Destination::Stderr,
+        }
+    }
+
+    /// Returns an instance that suppresses all notes, for callers that only need an operation's result.
+    pub fn quiet() -> Notes {
+        Notes { is_quiet: true, is_verbose: false, destination: Destination::Stderr }
+    }
+
+    /// Returns an instance for a job, which is a command that runs inside the server.
+    pub fn for_job(name: &str, settings: &Settings) -> Notes {
+        Notes { destination: Destination::ServerLog(name.into()), ..Notes::new(settings) }
+    }
+
+    /// Returns an instance for an operation that the server runs on behalf of a CLI process. It forwards messages to
+    /// that process, at that process's verbosity.
+    pub fn for_client<O>(request: &OperationRequest<O>, response: &ResponseWriter) -> Notes {
+        Notes {
+            is_quiet: request.is_quiet,
+            is_verbose: request.is_verbose,
+            destination: Destination::Client(response.clone()),
+        }
+    }
+
+    pub fn is_quiet(&self) -> bool {
+        self.is_quiet
+    }
+
+    pub fn is_verbose(&self) -> bool {
+        self.is_verbose
+    }
+
+    /// Returns whether progress bars can be shown on stderr.
+    pub(crate) fn has_terminal(&self) -> bool {
+        matches!(self.destination, Destination::Stderr) && stderr().is_terminal()
+    }
+
+    /// Prints a message with the prefix `note:`, unless `--quiet` is set.
+    pub fn note(&self, text: &str) {
+        match &self.destination {
+            _ if self.is_quiet => {}
+            Destination::Client(response) => drop(response.send(&OperationMessage::Note(text.to_owned()))),
+            _ => print_message(&self.to_json_line("info", text).unwrap_or_else(|| note_line(text))),
+        }
+    }
+
+    /// Prints a line without a prefix, such as progress, even if `--quiet` is set.
+    pub fn print_line(&self, line: &str) {
+        match &self.destination {
+            Destination::Client(response) => drop(response.send(&OperationMessage::Line(line.to_owned()))),
+            _ => print_message(&self.to_json_line("info", line).unwrap_or_else(|| line.to_owned())),
+        }
+    }
+
+    /// Logs the error of a job that runs inside the server.
+    pub fn print_error(&self, failure: &CommandError) {
+        match self.to_json_line("error", &failure.message) {
+            Some(line) => print_message(&line),
+            None => print_error(failure),
+        }
+    }
+
+    /// Formats a message as a JSON line. Returns `None` unless JSON logging is enabled.
+    fn to_json_line(&self, level: &str, text: &str) -> Option<String> {
+        let mut fields = Map::new();
+        if let Destination::ServerLog(name) = &self.destination {
+            fields.insert("command".to_owned(), (&**name).into());
+        }
+        json_logs_enabled().then(|| json_line(level, text, fields))
+    }
+}
+
+/// Lets a job (a command that runs inside the server) write its regular output to the server's log, line by line and
+/// without the `note:` prefix.
+impl Write for Notes {
+    fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
+        for line in String::from_utf8_lossy(lines).lines() {
+            self.print_line(line);
+        }
+        Ok(lines.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Deduplicates the warnings of a retry or polling loop, by remembering the last one.
+#[derive(Debug, Default)]
+pub struct WarningDeduplicator(Option<String>);
+
+impl WarningDeduplicator {
+    /// Prints `problem`, unless the previous call had the same one. `None` means that the problem is resolved.
+    pub fn report(&mut self, notes: &Notes, problem: Option<String>) {
+        if problem != self.0
+            && let Some(problem) = &problem
+        {
+            notes.note(problem);
+        }
+        self.0 = problem;
+    }
+}

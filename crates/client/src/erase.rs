@@ -1,0 +1,267 @@
+//! `loghold stream erase`: erases selected records, and waits until their rows are deleted from the table.
+
+use std::time::Duration;
+
+use cli::args::settings::Settings;
+use cli::args::stream::EraseArguments;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::process::runtime::current_thread_runtime;
+use cli::terminal::confirm::{confirm, confirm_after_input};
+use cli::terminal::meter::ProgressMeter;
+use cli::terminal::output::{print_message, print_object};
+use quantity::{counted, show_duration};
+use reqwest::Method;
+use reqwest::header::CONTENT_TYPE;
+use rtrans::Place;
+use serde::de::DeserializeOwned;
+use streams::ERASED_MAX;
+
+use crate::client::{ApiClient, RETRY_DELAY};
+use crate::erase_selection::{self, Preview};
+use crate::record_set::RecordSet;
+use crate::report::{ErasureStatus, WithJson};
+
+pub(crate) fn run(arguments: &EraseArguments, settings: &Settings) -> CommandResult<Exit> {
+    let EraseArguments { stream, condition, yes, dry_run, server } = arguments;
+    let name = stream.name.as_str();
+    // The confirmation prompt or stdin may block for minutes, so each step of the erasure uses a new API client with
+    // new connections.
+    let connect = || ApiClient::new(server, settings);
+    // A failover or rollback can reassign record ids. So that the server detects this, erasure requests carry the log
+    // position (a `Place`) as of which their ids are valid: `before`, read before the ids are selected, for the dry
+    // runs, and `as_of`, which the dry runs return, for the real erasure.
+    let before = current_thread_runtime()?
+        .block_on(dry_run_erasure(&connect()?, name, &[], None))?
+        .and_then(|response| response.as_of_position());
+    let records = match condition {
+        Some(condition) => {
+            current_thread_runtime()?.block_on(erase_selection::by_condition(&connect()?, name, condition))?
+        }
+        None => erase_selection::from_stdin()?,
+    };
+    let as_of = current_thread_runtime()?.block_on(validate_ids(&connect()?, name, &records, before))?;
+    // With `--yes`, skip the preview of the rows to erase, because the output of a script may be logged.
+    if *dry_run || !yes {
+        let preview = current_thread_runtime()?.block_on(Preview::fetch(
+            &connect()?,
+            name,
+            &records,
+            condition.as_deref().unwrap_or_default(),
+        ))?;
+        if *dry_run {
+            return print_object(settings.format, &preview, || preview.lines());
+        }
+        for (label, value) in preview.lines() {
+            print_message(&format!("{label:9} {value}"));
+        }
+        let action = format!(
+            "permanently erase {} from the table {}",
+            counted(records.len(), "record"),
+            preview.table
+        );
+        if condition.is_some() { confirm(&action) } else { confirm_after_input(&action) }?;
+    }
+    current_thread_runtime()?.block_on(erase(&connect()?, name, &records, as_of, settings))
+}
+
+/// Validates the record ids to erase with dry runs, and warns about side effects on the log. Returns the log position
+/// as of which the ids are valid.
+async fn validate_ids(
+    client: &ApiClient,
+    name: &str,
+    records: &RecordSet,
+    before: Option<Place>,
+) -> CommandResult<Option<Place>> {
+    let mut as_of = before;
+    let mut others_leaving = 0;
+    let mut keys_reverted = 0;
+    let mut are_keys_checked = true;
+    for (index, batch) in records.batches(ERASED_MAX).enumerate() {
+        let Some(response) = dry_run_erasure(client, name, &batch, before).await? else { break };
+        as_of = response.as_of_position().or(before);
+        others_leaving = response.others_leaving_log.unwrap_or(0).saturating_sub((index * ERASED_MAX) as u64);
+        keys_reverted += response.keys_reverted.unwrap_or(0);
+        are_keys_checked &= response.keys_reverted.is_some();
+    }
+    // The server detects reassigned record ids only up to `before`, the log's end before the records to erase were
+    // selected. If a failover or rollback has since started a new timeline (a branch of the log's history), higher ids
+    // may name other records.
+    if let Some((before, after)) = before.zip(as_of)
+        && before.timeline() != after.timeline()
+        && records.last() > Some(before.id.get())
+    {
+        let message = format!(
+            "the newest records of {name} may have been renumbered in the meantime: select them again"
+        );
+        return Err(CommandError::new(Exit::Error, message));
+    }
+    if let Some(last) = as_of.map(|place| place.id.get())
+        && let Some(unknown_id) = records.first_outside(last)
+    {
+        return Err(CommandError::usage(format!(
+            "the stream {name} has no record {unknown_id}: its last one is {last}"
+        )));
+    }
+    if keys_reverted > 0 {
+        print_message(&format!(
+            "warning: {name} has keyed records, and for {} an older value becomes the latest. \
+             Erase all records of a key, or produce a tombstone for it",
+            counted(keys_reverted, "key")
+        ));
+    }
+    if !are_keys_checked {
+        client.notes.note("the server could not check whether an older record of a key becomes the latest");
+    }
+    if others_leaving > 0 {
+        let others = counted(others_leaving, "other record");
+        client.notes.note(&format!(
+            "the log deletes whole files, so new consumers will also miss {others}. The table keeps all \
+             other rows"
+        ));
+    }
+    Ok(as_of)
+}
+
+/// Posts record ids to the stream's `erasures` route.
+async fn post_erasure<T: DeserializeOwned>(
+    client: &ApiClient,
+    name: &str,
+    records: &[u64],
+    as_of: Option<Place>,
+    flags: &[(&str, &str)],
+) -> CommandResult<T> {
+    let body = serde_json::to_vec(records).unwrap_or_default();
+    let as_of = as_of.map(|place| place.to_string());
+    let mut query = Vec::new();
+    if let Some(as_of) = &as_of {
+        query.push(("as-of", as_of.as_str()));
+    }
+    query.extend_from_slice(flags);
+    let request = || client.stream_request(Method::POST, &[name, "erasures"], &query);
+    client.fetch_json(|| request().header(CONTENT_TYPE, "application/json").body(body.clone())).await
+}
+
+/// Asks what erasing `records` would do. Returns `None` if the server does not support dry runs.
+async fn dry_run_erasure(
+    client: &ApiClient,
+    name: &str,
+    records: &[u64],
+    as_of: Option<Place>,
+) -> CommandResult<Option<ErasureStatus>> {
+    match post_erasure(client, name, records, as_of, &[("dry-run", "true")]).await {
+        // Older servers reject `dry-run` with a usage error. Ignoring all usage errors here is safe, because any other
+        // one will occur again in the real erasure request.
+        Err(failure) if failure.exit == Exit::Usage => Ok(None),
+        response => response.map(Some),
+    }
+}
+
+/// Erases the records batch by batch, and stops at the first batch that fails.
+async fn erase(
+    client: &ApiClient,
+    name: &str,
+    records: &RecordSet,
+    as_of: Option<Place>,
+    settings: &Settings,
+) -> CommandResult<Exit> {
+    let mut batches = records.batches(ERASED_MAX);
+    let mut report = erase_batch(client, name, &batches.next().unwrap_or_default(), as_of).await?;
+    for batch in batches {
+        if let Some(reason) = &report.parsed.failure {
+            let message = format!("only some of the rows were erased: {reason}");
+            return Err(
+                CommandError::new(Exit::Incomplete, message).hint("fix the cause, and run the command again")
+            );
+        }
+        report = erase_batch(client, name, &batch, as_of).await?;
+    }
+    print_report(name, records, &report, settings)
+}
+
+async fn erase_batch(
+    client: &ApiClient,
+    name: &str,
+    records: &[u64],
+    as_of: Option<Place>,
+) -> CommandResult<WithJson<ErasureStatus>> {
+    let mut meter = ProgressMeter::new(&client.notes, "erasing");
+    loop {
+        let mut report: WithJson<ErasureStatus> = post_erasure(client, name, records, as_of, &[]).await?;
+        let opened_ms = report.parsed.opened_ms;
+        // Poll until the erased records have left the table and also the log, which usually drops them right
+        // afterwards.
+        while report.parsed.failure.is_none()
+            && (report.parsed.in_table > 0 || report.parsed.is_leaving_log())
+        {
+            meter.show(0, None, String::new);
+            tokio::time::sleep(RETRY_DELAY).await;
+            report = client.get(&[name, "erasures"]).await?;
+        }
+        // A changed `opened_ms` means a restart or failover. The new server may never have received this erasure, and
+        // would then also report no pending rows, so the loop submits the erasure again.
+        if report.parsed.opened_ms == opened_ms || report.parsed.in_table > 0 {
+            return Ok(report);
+        }
+    }
+}
+
+fn print_report(
+    name: &str,
+    records: &RecordSet,
+    report: &WithJson<ErasureStatus>,
+    settings: &Settings,
+) -> CommandResult<Exit> {
+    let status = &report.parsed;
+    let exit = print_object(settings.format, report, || {
+        let mut lines = Vec::new();
+        if status.in_table == 0 {
+            lines.push(("erased", format!("{} from the table", counted(records.len(), "record"))));
+        }
+        lines.extend(status.pending_lines().into_iter().map(|pending| ("waiting", pending)));
+        lines.extend(status.beyond_reach.iter().map(|location| ("not reached", location.clone())));
+        lines
+    })?;
+    if let Some(reason) = &status.failure {
+        return Err(CommandError::new(Exit::Incomplete, format!("the erasure is not finished: {reason}"))
+            .hint(format!(
+                "the server has recorded the erasure, and keeps retrying; `loghold stream show {name}` \
+                 shows the progress"
+            )));
+    }
+    Ok(exit)
+}
+
+impl ErasureStatus {
+    fn as_of_position(&self) -> Option<Place> {
+        self.as_of.as_ref()?.parse().ok()
+    }
+
+    fn is_leaving_log(&self) -> bool {
+        self.in_log > 0 && self.log_waits_for.is_none()
+    }
+
+    /// Returns a line for each location (table, replaced files, log) that still has data of erased records.
+    pub(crate) fn pending_lines(&self) -> Vec<String> {
+        let describe = |count: u64, location: String| {
+            (count > 0).then(|| format!("{} {location}", counted(count, "record")))
+        };
+        let remaining = show_duration(Duration::from_secs(self.files_stay_ms.unwrap_or(0).div_ceil(1000)));
+        let stay = match self.files_stay_ms {
+            Some(0) => "which are due to be removed".to_owned(),
+            _ => format!("for the remaining {remaining} of the grace period"),
+        };
+        let until = self.log_waits_for.as_ref().map(|names| {
+            if self.is_log_kept {
+                ", which has cleanup-policy compact".to_owned()
+            } else {
+                format!(", until these consumers have read past them: {names}")
+            }
+        });
+        let locations = [
+            describe(self.in_table, "in the table".to_owned()),
+            describe(self.in_files, format!("in replaced files and their copies, {stay}")),
+            describe(self.in_log, format!("still in the log{}", until.unwrap_or_default())),
+        ];
+        locations.into_iter().flatten().collect()
+    }
+}

@@ -1,0 +1,250 @@
+//! `Load`: everything that `loghold append` decides before it sends the first record.
+//!
+//! It hashes the files and matches them with those that the stream knows, parses the ones that have new records, and
+//! compares their columns with the table's. Only then does it change the stream: first the columns, then the labels.
+
+mod blocks;
+mod columns;
+mod files;
+mod findings;
+mod identity;
+mod input;
+mod known;
+mod labels;
+mod matching;
+mod options;
+mod path_values;
+mod pipe;
+mod plan;
+mod progress;
+mod rotation;
+mod survey;
+mod table_formats;
+mod trial;
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+
+use api::reports::sources::SourcesReport;
+use cli::args::OutputFormat;
+use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::terminal::notes::Notes;
+use host::locked;
+use rtrans::Sources;
+use streams::SourcePart;
+use tokio::runtime::Handle;
+
+use crate::client::ApiClient;
+use crate::load::columns::Columns;
+use crate::load::findings::{ensure_none_refused, print_findings};
+use crate::load::input::Input;
+use crate::load::known::KnownFiles;
+use crate::load::progress::Step;
+use crate::load::trial::Trial;
+
+pub(crate) use labels::copy_progress;
+pub(crate) use options::LoadOptions;
+
+/// How often a load is planned. It starts again if another load has stored the same labels or columns meanwhile.
+const ATTEMPTS_MAX: usize = 10;
+
+#[derive(Debug)]
+pub(crate) struct Load {
+    options: LoadOptions,
+    notes: Notes,
+    planned: Vec<(Input, Step)>,
+    /// A pipe adds to them when its turn comes.
+    columns: Mutex<Columns>,
+}
+
+impl Load {
+    /// Plans a load, and prepares the stream for it. Returns `None` after it has printed a dry run. It blocks, and must not
+    /// be called on the runtime's thread.
+    pub(crate) fn prepare(
+        client: &ApiClient,
+        runtime: &Handle,
+        options: &LoadOptions,
+        format: OutputFormat,
+    ) -> CommandResult<Option<Load>> {
+        let mut spools = BTreeMap::new();
+        for _ in 0..ATTEMPTS_MAX {
+            let plan::Plan { load, labels, keys, is_incomplete } =
+                plan::plan(client, runtime, options, &mut spools)?;
+            let may_widen = !locked(&load.columns).plan.widenings().is_empty();
+            let trial = if options.needs_trial() || may_widen { Trial::run(&load, &keys)? } else { None };
+            if options.needs_trial() {
+                let outdated =
+                    || CommandError::new(Exit::Error, "--strict and --dry-run need a server of this version");
+                let trial = trial.as_ref().ok_or_else(outdated)?;
+                if options.is_dry_run {
+                    print_findings(&load.planned, options, &load.notes);
+                    trial.print(&load, format)?;
+                }
+                if options.is_strict {
+                    trial.ensure_all_fit(&load)?;
+                }
+            }
+            if options.is_dry_run {
+                return load.ensure_none_refused().map(|()| None);
+            }
+            let mut columns = locked(&load.columns);
+            columns.widen(&trial.map(|trial| trial.widenings).unwrap_or_default())?;
+            if !(columns.declare()? && runtime.block_on(labels::store(client, &options.stream, &labels))?) {
+                continue;
+            }
+            drop(columns);
+            print_findings(&load.planned, options, &load.notes);
+            if is_incomplete && options.resumes() && load.sent_files().next().is_some() {
+                load.notes.print_line(
+                    "warning: the stream may contain records from files that it no longer tracks, and these \
+                     would be duplicated: its log was corrupt or is older than its table, or it has received \
+                     too many files",
+                );
+            }
+            return Ok(Some(load));
+        }
+        Err(CommandError::new(Exit::Locked, "other loads of the same files keep overtaking this one"))
+    }
+
+    /// Calls `on_record` with each record to send, the index of its input, and a part that has only this record.
+    pub(crate) fn read_all(
+        &self,
+        bytes_read: &Cell<u64>,
+        mut on_record: impl FnMut(&[u8], usize, Option<SourcePart>),
+    ) -> CommandResult<()> {
+        for (index, (input, step)) in self.planned.iter().enumerate() {
+            // The next run finds a file that was rotated or removed since it was checked.
+            if self.options.resumes() && step.sends() && input.has_changed() {
+                self.notes.print_line(&format!(
+                    "warning: {} has changed, and is left for the next run",
+                    input.name()
+                ));
+                input.postpone();
+                continue;
+            }
+            self.read(input, step, bytes_read, |record, part| on_record(record, index, part))?;
+        }
+        Ok(())
+    }
+
+    fn read(
+        &self,
+        input: &Input,
+        step: &Step,
+        bytes_read: &Cell<u64>,
+        mut on_record: impl FnMut(&[u8], Option<SourcePart>),
+    ) -> CommandResult<()> {
+        let Some(parsed) = input.parsed.as_ref().filter(|_| step.sends()) else {
+            if step.sends() {
+                let on_record = |record: &[u8]| on_record(record, None);
+                return pipe::read(input, &self.options, &self.columns, &self.notes, bytes_read, on_record);
+            }
+            bytes_read.set(bytes_read.get() + input.bytes().unwrap_or(0));
+            return Ok(());
+        };
+        let (numbers, part) = match step {
+            Step::Send { key, numbers, mode, .. } => (
+                numbers.clone(),
+                Some(SourcePart { key: *key, start: 0, count: 1, mode: *mode, earlier: None }),
+            ),
+            _ => (0..parsed.records, None),
+        };
+        let mut number = 0;
+        let mut count_record = |record: &[u8]| {
+            if numbers.contains(&number) {
+                on_record(record, part.map(|part| SourcePart { start: number, ..part }));
+            }
+            number += 1;
+        };
+        let parse_error = |error| input.parse_error(&error);
+        if let Some(parquet) = &parsed.parquet {
+            let (mut additions, bytes_before) =
+                (locked(&self.columns).additions(input, None)?, bytes_read.get());
+            parquet.read(input.open_unchanged()?, |record, bytes| {
+                bytes_read.set(bytes_before + bytes);
+                additions
+                    .add_to(record)
+                    .map(&mut count_record)
+                    .map_err(|error| CommandError::usage(error.to_string()))
+            })?;
+        } else {
+            let records =
+                input.records(input.hashed_bytes(bytes_read)?, &self.options).map_err(parse_error)?;
+            let mut additions = locked(&self.columns).additions(input, Some(records.format()))?;
+            let mut records = records.with_column_types(locked(&self.columns).csv_types(parsed.csv_group));
+            for _ in 0..numbers.start {
+                records.check_record().map_err(parse_error)?.ok_or_else(|| input.changed_error())?;
+                count_record(&[]);
+            }
+            while let Some(record) = records.next_record().map_err(parse_error)? {
+                count_record(additions.add_to(record).map_err(parse_error)?);
+            }
+        }
+        if number == parsed.records { Ok(()) } else { Err(input.changed_error()) }
+    }
+
+    /// Returns the name of each input. Stdin has none.
+    pub(crate) fn names(&self) -> Vec<Option<String>> {
+        self.planned.iter().map(|(input, _)| (!input.is_stdin()).then(|| input.name())).collect()
+    }
+
+    /// Returns the size of all inputs, or `None` if one is a pipe.
+    pub(crate) fn bytes(&self) -> Option<u64> {
+        self.planned.iter().map(|(input, _)| input.bytes()).sum()
+    }
+
+    /// Returns the records that `--resume` leaves out, because the stream has them.
+    pub(crate) fn skipped(&self) -> u64 {
+        let skipped =
+            |(_, step): &(Input, Step)| if let Step::Send { numbers, .. } = step { numbers.start } else { 0 };
+        self.planned.iter().map(skipped).sum()
+    }
+
+    /// Returns the files that end with something that waits for a later run.
+    pub(crate) fn waiting(&self) -> Vec<String> {
+        let waits = |(input, step): &&(Input, Step)| {
+            input.has_open_record || input.is_postponed() || matches!(step, Step::Wait)
+        };
+        self.planned.iter().filter(waits).map(|(input, _)| input.name()).collect()
+    }
+
+    /// Returns whether `--resume` could continue this load.
+    pub(crate) fn is_resumable(&self) -> bool {
+        !self.planned.iter().any(|(input, step)| matches!(step, Step::Untracked) || input.is_spooled())
+    }
+
+    fn sent_files(&self) -> impl Iterator<Item = &Step> {
+        let sent = self.planned.iter().filter(|(input, step)| step.sends() && !input.is_postponed());
+        sent.map(|(_, step)| step).filter(|step| matches!(step, Step::Send { .. }))
+    }
+
+    /// Returns whether the records of several files are sent. The server notices a gap within one file, but not that an
+    /// earlier file has lost its end.
+    pub(crate) fn needs_final_check(&self) -> bool {
+        self.sent_files().count() > 1
+    }
+
+    /// Fails if the stream lacks acknowledged records after the load, as after a failover with `--ack disk`.
+    pub(crate) fn ensure_stored(&self, report: SourcesReport) -> CommandResult<()> {
+        let known = KnownFiles::from(report);
+        let stored: BTreeMap<_, _> =
+            known.oldest_first().map(|(_, entry)| (entry.key, entry.progress.records)).collect();
+        let may_be_evicted = stored.len() >= Sources::REMEMBERED;
+        let is_stored = |step: &Step| match step {
+            Step::Send { key, numbers, .. } => {
+                stored.get(key).map_or(may_be_evicted, |records| *records >= numbers.end)
+            }
+            _ => true,
+        };
+        if self.sent_files().all(is_stored) {
+            return Ok(());
+        }
+        Err(CommandError::new(Exit::Incomplete, "the stream has lost acknowledged records during the load"))
+    }
+
+    /// Prints why each refused file is refused, and fails if there is one.
+    pub(crate) fn ensure_none_refused(&self) -> CommandResult<()> {
+        ensure_none_refused(&self.planned, &self.options, &self.notes)
+    }
+}

@@ -1,0 +1,199 @@
+//! Parquet input for `loghold append`. Each row becomes a JSON record, and the files' types are declared as guesses.
+//!
+//! Like every file, a Parquet file is read twice: first to validate all its values, then to append them.
+
+mod annotations;
+mod caveats;
+mod decoder;
+mod export;
+mod header;
+mod records;
+mod scalars;
+mod schema;
+mod types;
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use api::reports::columns::ColumnType;
+use cli::process::exit::{CommandError, CommandResult};
+use cli::process::input::display_name;
+use cli::terminal::notes::Notes;
+
+use crate::client::ApiClient;
+use crate::parquet::caveats::Caveats;
+use crate::parquet::decoder::Decoder;
+use crate::parquet::export::{Export, Origin};
+use crate::parquet::header::Targets;
+use crate::parquet::records::RecordBuilder;
+use crate::parquet::schema::{Column, SourceColumns, file_columns};
+use crate::parquet::types::{Fields, TableTypes, fields_of};
+use crate::report::StreamDetails;
+
+pub(crate) use caveats::listed;
+pub(crate) use decoder::is_parquet;
+pub(crate) use types::conflict_notes;
+
+/// Returns the table's column for each path of a header.
+type MatchHeader<'a> = &'a mut dyn FnMut(Vec<String>) -> CommandResult<Vec<ColumnType>>;
+
+/// What the Parquet files of one command have in common.
+#[derive(Debug, Default)]
+pub(crate) struct ParquetLoad {
+    source: Option<Arc<SourceColumns>>,
+    types: TableTypes,
+    /// The unit of each column of durations, as the digits after the second.
+    units: BTreeMap<String, u32>,
+    caveats: Caveats,
+    has_export: bool,
+}
+
+/// A validated file. It keeps neither the footer nor a file descriptor, because a command may have thousands of files.
+#[derive(Debug)]
+pub(crate) struct ParquetFile {
+    path: PathBuf,
+    source: Option<Arc<SourceColumns>>,
+    targets: Targets,
+    /// The keys of its records with their types, until the load takes them.
+    fields: Fields,
+    record_bytes_max: usize,
+    records: u64,
+}
+
+/// Returns the names of a file's top-level columns.
+pub(crate) fn column_names(file: File) -> CommandResult<Vec<String>> {
+    Ok(Decoder::open(file)?.fields().iter().map(|field| field.name().clone()).collect())
+}
+
+impl ParquetLoad {
+    /// `source` names the stream from which the files were exported.
+    pub(crate) async fn new(client: &ApiClient, source: Option<&str>) -> CommandResult<ParquetLoad> {
+        let mut load = ParquetLoad::default();
+        if let Some(name) = source {
+            let stream: StreamDetails = client.get(&[name]).await?;
+            load.source = Some(Arc::new(SourceColumns::new(&stream)));
+        }
+        Ok(load)
+    }
+
+    /// Converts all rows of a file without keeping them. `on_record` also gets the number of bytes read so far.
+    pub(crate) fn validate(
+        &mut self,
+        path: &Path,
+        file: File,
+        record_bytes_max: usize,
+        match_header: MatchHeader<'_>,
+        mut on_record: impl FnMut(&[u8], u64),
+    ) -> CommandResult<ParquetFile> {
+        let (targets, fields, records) = Default::default();
+        let source = self.source.clone();
+        let mut validated =
+            ParquetFile { path: path.to_owned(), source, targets, fields, record_bytes_max, records };
+        let (decoder, mut columns, export) = validated.open(file, &mut self.caveats)?;
+        validated.targets = Targets::find(&columns, &mut self.units, match_header)?;
+        validated.targets.apply(&mut columns, &mut self.caveats);
+        validated.fields = fields_of(&columns);
+        self.has_export |= export.is_some();
+        let builder = RecordBuilder::new(columns, export, self.source.clone(), record_bytes_max);
+        validated.records = validated.convert(&decoder, builder, &mut self.caveats, |record, bytes| {
+            on_record(record, bytes);
+            Ok(())
+        })?;
+        Ok(validated)
+    }
+
+    /// Adds the columns of a file that is sent.
+    pub(crate) fn add(&mut self, file: &mut ParquetFile) {
+        self.types.add(std::mem::take(&mut file.fields), &mut self.caveats);
+    }
+
+    /// Prints what the conversion of the validated files changes.
+    pub(crate) fn finish_validation(&mut self, notes: &Notes) {
+        if self.has_export && self.source.is_none() {
+            notes.note(
+                "an export does not include the stream's original keys or JSON types, so keys such as \
+                 @timestamp become their SQL names, and JSON becomes text; `--like STREAM` restores both",
+            );
+        }
+        self.types.settle(&mut self.caveats);
+        for note in self.caveats.notes() {
+            notes.note(&note);
+        }
+    }
+
+    /// Returns the columns that the files need, in order.
+    pub(crate) fn columns(&self) -> Vec<ColumnType> {
+        let mut columns = self.types.columns();
+        for column in &mut columns {
+            column.unit = self.units.get(&column.path).and_then(|digits| header::unit_name(*digits));
+            if let Some(source) = &self.source {
+                source.restore_format(column);
+            }
+        }
+        columns
+    }
+}
+
+impl ParquetFile {
+    /// Returns the top-level keys of its records.
+    pub(crate) fn keys(&self) -> Vec<String> {
+        self.fields.iter().map(|(key, _)| key.clone()).collect()
+    }
+
+    /// Calls `on_record` with each record, and with the number of bytes read so far.
+    pub(crate) fn read(
+        &self,
+        file: File,
+        on_record: impl FnMut(&[u8], u64) -> CommandResult<()>,
+    ) -> CommandResult<()> {
+        // The validation has already reported them.
+        let mut caveats = Caveats::default();
+        let (decoder, mut columns, export) = self.open(file, &mut caveats)?;
+        if decoder.rows() != self.records {
+            return Err(self.error(CommandError::usage("the file has changed since it was validated")));
+        }
+        self.targets.apply(&mut columns, &mut caveats);
+        let builder = RecordBuilder::new(columns, export, self.source.clone(), self.record_bytes_max);
+        self.convert(&decoder, builder, &mut caveats, on_record).map(drop)
+    }
+
+    fn open(
+        &self,
+        file: File,
+        caveats: &mut Caveats,
+    ) -> CommandResult<(Decoder, Vec<Column>, Option<Export>)> {
+        let decoder = Decoder::open(file).map_err(|failure| self.error(failure))?;
+        decoder.ensure_rows_may_fit(self.record_bytes_max).map_err(|failure| self.error(failure))?;
+        let source = self.source.as_deref();
+        let mut columns = file_columns(decoder.fields(), decoder.scalar_types(), source, caveats);
+        let origin = Origin { source, may_be_from_loghold: decoder.may_be_from_loghold() };
+        let export = Export::extract(&mut columns, origin, caveats);
+        Ok((decoder, columns, export))
+    }
+
+    /// Returns the number of records.
+    fn convert(
+        &self,
+        decoder: &Decoder,
+        mut builder: RecordBuilder,
+        caveats: &mut Caveats,
+        mut on_record: impl FnMut(&[u8], u64) -> CommandResult<()>,
+    ) -> CommandResult<u64> {
+        let mut records = 0;
+        let result = decoder.each_batch(|batch, bytes_read| {
+            for row in 0..batch.num_rows() {
+                records += 1;
+                let row_error = |reason| CommandError::usage(format!("row {records}: {reason}"));
+                on_record(builder.build(batch, row, caveats).map_err(row_error)?, bytes_read)?;
+            }
+            Ok(())
+        });
+        result.map(|()| records).map_err(|failure| self.error(failure))
+    }
+
+    fn error(&self, failure: CommandError) -> CommandError {
+        CommandError { message: format!("{}: {}", display_name(&self.path), failure.message), ..failure }
+    }
+}

@@ -1,0 +1,61 @@
+//! Builds the command line that continues an interrupted `loghold append`.
+
+use std::ffi::OsString;
+
+use cli::args::stream::DEFAULT_SERVER;
+use cli::text::shell::quote;
+use url::Url;
+
+/// A longer command, as from a pattern that matched thousands of files, would push the error off the screen.
+const COMMAND_BYTES_MAX: usize = 4096;
+
+/// Returns the hint for the command that `words` were. `reads_stdin` says that a file was redirected to it.
+pub(crate) fn resume_hint(mut words: Vec<OsString>, server: &Url, reads_stdin: bool) -> String {
+    let options_end = words.iter().position(|word| word == "--").unwrap_or(words.len());
+    let has = |option: &str| {
+        let is_option = |word: &OsString| word.to_string_lossy().split('=').next() == Some(option);
+        words.iter().take(options_end).any(is_option)
+    };
+    let mut added: Vec<OsString> = Vec::new();
+    // The address may come from a variable that was set for this one command.
+    if !has("--server") && server.as_str().trim_end_matches('/') != DEFAULT_SERVER {
+        added.extend(["--server".into(), server.as_str().into()]);
+    }
+    if !has("--resume") {
+        added.push("--resume".into());
+    }
+    words.splice(options_end..options_end, added);
+    let command = words.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" ");
+    if command.len() > COMMAND_BYTES_MAX {
+        "to continue, run the same command with --resume".to_owned()
+    } else if reads_stdin {
+        format!("to continue, run this with the same file as stdin: {command}")
+    } else {
+        format!("to continue, run: {command}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hint(words: &[&str], server: &str) -> String {
+        resume_hint(words.iter().map(OsString::from).collect(), &server.parse().unwrap(), false)
+    }
+
+    #[test]
+    fn the_option_is_added_once_and_before_the_end_of_options() {
+        assert_eq!(
+            hint(&["loghold", "append", "s", "--", "--resume", "a b"], DEFAULT_SERVER),
+            "to continue, run: loghold append s --resume -- --resume 'a b'"
+        );
+        assert_eq!(
+            hint(&["loghold", "append", "--resume", "s", "a"], "http://db:1"),
+            "to continue, run: loghold append --resume s a --server http://db:1/"
+        );
+        assert_eq!(
+            hint(&["loghold", "append", "s", "a", "--server=db:1"], "http://db:1"),
+            "to continue, run: loghold append s a --server=db:1 --resume"
+        );
+    }
+}

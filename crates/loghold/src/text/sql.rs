@@ -1,6 +1,0 @@
-//! Quotes values for SQL that a command generates.
-
-/// Returns `text` as a string literal of SQL.
-pub(crate) fn sql_literal(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "''"))
-}

@@ -1,0 +1,143 @@
+//! A standby's liveness probes of the owner. Their results decide whether the proxy forwards clients or keeps them
+//! waiting.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use streams::{Endpoints, Owner};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::config::ServerConfig;
+use crate::proxy::client::Upstream;
+use crate::proxy::peer::{self, Message};
+use crate::proxy::{OwnerPorts, Port, ProxyRoute};
+
+/// The probe interval. On average, half of it is added to the failover time of a rolling update.
+const PROBE_INTERVAL: Duration = Duration::from_millis(100);
+/// The timeout of one probe.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The delay before a failed step is repeated if it needs the store, where every request costs money.
+const STORE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Within this time, a live owner's heartbeat is seen in the bucket.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// Whether the owner responded to the last probe, and uses this standby's store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reachability {
+    Unknown,
+    Reachable,
+    Unreachable,
+}
+
+/// Closes all proxy connections to an owner when dropped.
+struct DisconnectGuard(Arc<OwnerPorts>);
+
+impl Drop for DisconnectGuard {
+    fn drop(&mut self) {
+        self.0.disconnect();
+    }
+}
+
+/// The probes of one owner.
+pub(super) struct Probes {
+    pub(super) owner: Owner,
+    pub(super) config: Arc<ServerConfig>,
+    /// This standby's own endpoints.
+    pub(super) local: Endpoints,
+    pub(super) route: watch::Sender<ProxyRoute>,
+    pub(super) reachability: watch::Sender<Reachability>,
+    /// Whether the owner's writes have been seen in this standby's bucket.
+    pub(super) has_seen_writes: watch::Receiver<bool>,
+    /// The error of the last poll of the bucket, if it failed.
+    pub(super) bucket_error: watch::Receiver<Option<String>>,
+}
+
+impl Probes {
+    /// Fails unless the owner uses this standby's store. Requests for a copy must not reach the original's owner.
+    async fn ensure_same_store(&self, peer: &Upstream) -> io::Result<()> {
+        if self.owner.secret.is_some() {
+            let namespace = self.config.location.as_ref().map_or("", |location| &location.namespace);
+            return peer::ensure_same_store(&self.owner, peer, namespace).await;
+        }
+        // An owner of an earlier version answers no challenge, so its heartbeats have to do.
+        let mut has_seen_writes = self.has_seen_writes.clone();
+        let is_seen = timeout(HEARTBEAT_TIMEOUT, has_seen_writes.wait_for(|is_seen| *is_seen)).await.is_ok();
+        if is_seen { Ok(()) } else { Err(peer::other_store_error()) }
+    }
+}
+
+/// Probes the owner until cancelled, and publishes each result to `route` and `reachability`. Returns at once if the
+/// owner advertises no HTTP API port.
+pub(super) async fn probe(probes: Probes) {
+    let Probes { owner, config, local, route, reachability, .. } = &probes;
+    let endpoints = owner.endpoints.clone().unwrap_or_default();
+    let guard = DisconnectGuard(Arc::new(OwnerPorts::new(&endpoints, config)));
+    let ports = &guard.0;
+    let location = &owner.location;
+    let pause = |reason: String| {
+        route.send_modify(|route| {
+            let since = match route {
+                ProxyRoute::Forward(_) => Some(Instant::now()),
+                ProxyRoute::Wait { since, .. } => *since,
+            };
+            *route = ProxyRoute::Wait { reason, since };
+        });
+    };
+    pause(format!("the server at {location} has not responded yet"));
+    let Some(peer) = ports.get(Port::Http) else {
+        reachability.send_replace(Reachability::Unreachable);
+        return;
+    };
+    let mut uses_same_store = false;
+    let mut certificate_read_at: Option<Instant> = None;
+    loop {
+        let is_failing = probes.bucket_error.borrow().is_some();
+        let message = Message::StandbyFailing.encode(owner).filter(|_| is_failing && uses_same_store);
+        let mut result = timeout(PROBE_TIMEOUT, peer.probe_owner(&owner.id, message))
+            .await
+            .unwrap_or_else(|elapsed| Err(elapsed.into()));
+        let is_certificate_rejected =
+            result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::InvalidData);
+        if is_certificate_rejected
+            && certificate_read_at.is_none_or(|at| at.elapsed() >= STORE_RETRY_INTERVAL)
+        {
+            peer::load_renewed_certificate(owner, peer).await;
+            certificate_read_at = Some(Instant::now());
+            continue;
+        }
+        let mut interval = PROBE_INTERVAL;
+        if result.is_ok() && !uses_same_store {
+            result = probes.ensure_same_store(peer).await;
+            uses_same_store = result.is_ok();
+            interval = if uses_same_store { PROBE_INTERVAL } else { STORE_RETRY_INTERVAL };
+        }
+        match (&result, proxy_incompatibility(local, &endpoints)) {
+            (Ok(()), None) => drop(route.send_replace(ProxyRoute::Forward(Arc::clone(ports)))),
+            (Ok(()), Some(reason)) => {
+                pause(format!("requests are not proxied to the server at {location}, because {reason}"));
+            }
+            (Err(error), _) => {
+                pause(format!("the server at {location} does not respond on {}: {error}", peer.address));
+            }
+        }
+        let current = if result.is_ok() { Reachability::Reachable } else { Reachability::Unreachable };
+        reachability.send_if_modified(|previous| std::mem::replace(previous, current) != current);
+        sleep(interval).await;
+    }
+}
+
+/// Returns why this standby must not proxy to the owner, if so. Only the owner performs authentication, so it must be
+/// at least as strict. All ports but the HTTP API pass TLS through, so both servers must use TLS or neither.
+pub(super) fn proxy_incompatibility(local: &Endpoints, owner: &Endpoints) -> Option<&'static str> {
+    if local.has_tokens && !owner.has_tokens {
+        Some("the owner requires no token, and this server has --http-token")
+    } else if local.has_keys && !owner.has_keys {
+        Some("the owner requires no access key, and this server has --keys")
+    } else {
+        (local.certificate.is_some() != owner.certificate.is_some())
+            .then_some("only one of the two servers has --tls-cert")
+    }
+}
