@@ -1,7 +1,7 @@
 //! Places chunks by hashes alone, without looking at which worker already has which chunk. Other systems do
 //! this, so it is what ours is compared with.
 
-use fleet::placement::{Chunk, Replica, Replicas, Site, Standing};
+use fleet::placement::{Chunk, Replica, Replicas, WorkerSpec, Availability};
 
 use crate::Placer;
 
@@ -36,8 +36,8 @@ impl Placer for Hashing {
         }
     }
 
-    fn place(&self, chunks: &[Chunk], sites: &[Site], _: Replicas) -> Replicas {
-        let here: Vec<usize> = (0..sites.len()).filter(|at| sites[*at].standing == Standing::Here).collect();
+    fn place(&self, chunks: &[Chunk], sites: &[WorkerSpec], _: Replicas) -> Replicas {
+        let here: Vec<usize> = (0..sites.len()).filter(|at| sites[*at].availability == Availability::Available).collect();
         let capacity: u64 = here.iter().map(|at| sites[*at].capacity).sum();
         let bytes: u64 = chunks.iter().map(|chunk| chunk.bytes * u64::from(chunk.copies)).sum();
         let limit = match self.0 {
@@ -89,7 +89,7 @@ impl Placer for Hashing {
 
 /// Returns the workers with the best scores, best first. There are ten times as many as wanted, because some
 /// may be full or share a rack.
-fn by_score(chunk: u64, copies: u32, here: &[usize], sites: &[Site]) -> Vec<usize> {
+fn by_score(chunk: u64, copies: u32, here: &[usize], sites: &[WorkerSpec]) -> Vec<usize> {
     let key = mix(chunk);
     let chance = |at: usize| mix(key ^ (at as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15));
     // Logarithms are slow, so only the workers that can be among the best get one.

@@ -17,7 +17,7 @@ use std::time::Instant;
 use bench_kit::args::Shared;
 use bench_kit::report::{Bound, Sheet};
 use bench_kit::{Outcome, machine};
-use fleet::placement::{Chunk, Fleet, Replica, Replicas, Site, Standing};
+use fleet::placement::{Chunk, Fleet, Replica, Replicas, WorkerSpec, Availability};
 
 use cap::Cap;
 
@@ -34,7 +34,7 @@ static MEMORY: Cap<System> = Cap::new(System, usize::MAX);
 /// A way to place chunks on workers, given where they are now.
 trait Placer {
     fn name(&self) -> &'static str;
-    fn place(&self, chunks: &[Chunk], sites: &[Site], now: Replicas) -> Replicas;
+    fn place(&self, chunks: &[Chunk], sites: &[WorkerSpec], now: Replicas) -> Replicas;
 }
 
 struct Ours;
@@ -44,9 +44,9 @@ impl Placer for Ours {
         OURS
     }
 
-    fn place(&self, chunks: &[Chunk], sites: &[Site], now: Replicas) -> Replicas {
+    fn place(&self, chunks: &[Chunk], sites: &[WorkerSpec], now: Replicas) -> Replicas {
         let successors = BTreeMap::new();
-        let fleet = Fleet { chunks, successors: &successors, sites, moves_bytes_max: u64::MAX };
+        let fleet = Fleet { chunks, successors: &successors, workers: sites, moves_bytes_max: u64::MAX };
         fleet::placement::place(fleet, now).replicas
     }
 }
@@ -92,14 +92,14 @@ fn story(options: &Shared, placer: &dyn Placer, round: usize, sheet: &mut Sheet)
     let mut chunks: Vec<Chunk> = (0..options.scaled(1_000_000, 1_000)).map(chunk).collect();
     let workers = options.scaled(2_000, 20);
     let all = bytes(&chunks);
-    let mut sites: Vec<Site> = (0..workers).map(|number| site(number, all * 10 / 9 / workers)).collect();
+    let mut sites: Vec<WorkerSpec> = (0..workers).map(|number| site(number, all * 10 / 9 / workers)).collect();
     let mut now = held(placer.place(&chunks, &sites, Replicas::gather(chunks.len(), |_| {})));
     for what in ["a loss", "a join", "growth"] {
         let before = stored(&chunks, &sites, &now);
         let least = match what {
             "a loss" => {
                 let lost = workers / 100;
-                sites.iter_mut().take(lost as usize).for_each(|site| site.standing = Standing::Gone);
+                sites.iter_mut().take(lost as usize).for_each(|site| site.availability = Availability::Lost);
                 before.iter().take(lost as usize).sum()
             }
             "a join" => {
@@ -127,7 +127,7 @@ fn story(options: &Shared, placer: &dyn Placer, round: usize, sheet: &mut Sheet)
         sheet.put(round, &format!("moved after {what}, beside the least"), placer.name(), "x", beside);
         let after = stored(&chunks, &sites, &now);
         let mean = after.iter().sum::<u64>() as f64 / capacity(&sites) as f64;
-        let here = sites.iter().zip(&after).filter(|(site, _)| site.standing == Standing::Here);
+        let here = sites.iter().zip(&after).filter(|(site, _)| site.availability == Availability::Available);
         let fullest = here.map(|(site, stored)| *stored as f64 / site.capacity as f64).fold(0.0, f64::max);
         sheet.put(
             round,
@@ -140,7 +140,7 @@ fn story(options: &Shared, placer: &dyn Placer, round: usize, sheet: &mut Sheet)
     sheet.put(round, "memory at most", placer.name(), "MB", memory_max());
 }
 
-fn placer_end(placer: &dyn Placer, chunks: &[Chunk], sites: &[Site], planned: Replicas) -> Replicas {
+fn placer_end(placer: &dyn Placer, chunks: &[Chunk], sites: &[WorkerSpec], planned: Replicas) -> Replicas {
     if placer.name() == OURS { placer.place(chunks, sites, held(planned)) } else { planned }
 }
 
@@ -152,17 +152,17 @@ fn chunk(number: u64) -> Chunk {
     Chunk { bytes: (140e6 * factor) as u64, copies: 3 + (mix(dataset) % 8) as u32 }
 }
 
-fn site(number: u64, mean: u64) -> Site {
+fn site(number: u64, mean: u64) -> WorkerSpec {
     let capacity = mean / 1000 * (500 + mix(number ^ 0xca9a) % 1000);
-    Site { capacity, rack: (number % 50) as u32, standing: Standing::Here }
+    WorkerSpec { capacity, rack: (number % 50) as u32, availability: Availability::Available }
 }
 
 fn bytes(chunks: &[Chunk]) -> u64 {
     chunks.iter().map(|chunk| chunk.bytes * u64::from(chunk.copies)).sum()
 }
 
-fn capacity(sites: &[Site]) -> u64 {
-    sites.iter().filter(|site| site.standing == Standing::Here).map(|site| site.capacity).sum()
+fn capacity(sites: &[WorkerSpec]) -> u64 {
+    sites.iter().filter(|site| site.availability == Availability::Available).map(|site| site.capacity).sum()
 }
 
 fn again(chunks: usize, replicas: &Replicas, change: impl Fn(Replica) -> Replica) -> Replicas {
@@ -178,7 +178,7 @@ fn held(planned: Replicas) -> Replicas {
     again(planned.chunks(), &planned, Replica::held)
 }
 
-fn stored(chunks: &[Chunk], sites: &[Site], replicas: &Replicas) -> Vec<u64> {
+fn stored(chunks: &[Chunk], sites: &[WorkerSpec], replicas: &Replicas) -> Vec<u64> {
     let mut stored = vec![0; sites.len()];
     for (number, chunk) in chunks.iter().enumerate() {
         replicas.of(number).iter().for_each(|replica| stored[replica.worker()] += chunk.bytes);

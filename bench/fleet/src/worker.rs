@@ -23,17 +23,17 @@ pub(crate) fn measure(options: &Shared, sheet: &mut Sheet) -> Outcome<()> {
         machine::fresh_dir(&dir)?;
         let mut fleet = SimulatedFleet::new(&dir, workers, chunks)?;
         for _ in 0..ROUNDS_BEFORE {
-            fleet.play()?;
+            fleet.simulate_interval()?;
         }
-        fleet.learn_holders()?;
+        fleet.update_locator()?;
         let (mut idle, mut asked, mut asked_to_serve) = (0, 0, 0);
         for _ in 0..PLANS {
-            idle += fleet.play()?;
+            idle += fleet.simulate_interval()?;
         }
         for _ in 0..PLANS {
             fleet.seal()?;
-            asked += fleet.play()?;
-            asked_to_serve += fleet.learn_holders()?;
+            asked += fleet.simulate_interval()?;
+            asked_to_serve += fleet.update_locator()?;
         }
         let held = fleet.hold.list_chunks().len();
         let who = format!("{workers} workers, {chunks} chunks");
@@ -43,7 +43,7 @@ pub(crate) fn measure(options: &Shared, sheet: &mut Sheet) -> Outcome<()> {
         sheet.put(0, "requests of a worker that serves a bucket", &who, "", serving);
         sheet.put(0, "chunks of the worker", &who, "", held as f64);
         let with_holders = MEMORY.allocated();
-        fleet.forget_holders();
+        fleet.reset_locator();
         let before = MEMORY.allocated();
         let holders = with_holders.saturating_sub(before);
         sheet.put(0, "further memory if it serves a bucket", &who, "MB", holders as f64 / 1e6);

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Mutex;
 
 use bytes::Bytes;
-use host::{Disk, File, Kind, OwnNames, if_there, is_unpublished, locked};
+use host::{Disk, File, Kind, OwnNames, if_exists, is_unpublished, locked};
 
 use crate::error::Error;
 use crate::place::{Created, Dated, Place};
@@ -63,7 +63,7 @@ impl DiskPlace {
 
     /// Returns a file with its length.
     fn open(&self, name: &str, bytes_max: u64) -> Result<Option<(File, u64)>, Error> {
-        let opened = if_there(self.current().open_file(Path::new(name)));
+        let opened = if_exists(self.current().open_file(Path::new(name)));
         let Some(file) = opened.map_err(|error| store_error(&error))? else { return Ok(None) };
         match file.len().map_err(|error| store_error(&error))? {
             len if len <= bytes_max => Ok(Some((file, len))),
@@ -145,7 +145,7 @@ impl Place for DiskPlace {
 
     fn list(&self, directory: &str, after: &str) -> Result<Vec<String>, Error> {
         let entries =
-            if_there(self.current().list(Path::new(directory))).map_err(|error| store_error(&error))?;
+            if_exists(self.current().list(Path::new(directory))).map_err(|error| store_error(&error))?;
         let files = entries
             .unwrap_or_default()
             .into_iter()
@@ -165,12 +165,12 @@ impl Place for DiskPlace {
 
     fn remove(&self, name: &str) -> Result<(), Error> {
         let removed = self.writable().and_then(|disk| disk.remove_file(Path::new(name)));
-        if_there(removed).map(drop).map_err(|error| store_error(&error))
+        if_exists(removed).map(drop).map_err(|error| store_error(&error))
     }
 
     fn folders(&self, directory: &str) -> Result<Vec<String>, Error> {
         let entries =
-            if_there(self.current().list(Path::new(directory))).map_err(|error| store_error(&error))?;
+            if_exists(self.current().list(Path::new(directory))).map_err(|error| store_error(&error))?;
         let folders = entries.unwrap_or_default().into_iter().filter(|entry| entry.kind == Kind::Dir);
         Ok(folders.filter_map(|entry| entry.name.into_string().ok()).collect())
     }
@@ -186,7 +186,7 @@ impl Place for DiskPlace {
                 disk.sync_tree(directory)?;
             }
             // A power failure must not bring the directory back after its name was reused.
-            if_there(disk.sync_dir(directory.parent().unwrap_or(Path::new(""))))
+            if_exists(disk.sync_dir(directory.parent().unwrap_or(Path::new(""))))
         });
         removed.map(drop).map_err(|error| store_error(&error))
     }

@@ -126,7 +126,7 @@ pub fn inspect(store: &Store, problems: &mut Problems) -> Result<Inspection, Err
     }
 
     if problems.note(refreshed)?.is_some() {
-        problems.note(Origin::of(&mut chain).and_then(|origin| origin.expect_whole()))?;
+        problems.note(Origin::of(&mut chain).and_then(|origin| origin.ensure_complete()))?;
         if let Some(head) = chain.head() {
             problems.note(TimelineNote::ensure_intact(store, head))?;
         }
@@ -140,7 +140,7 @@ pub fn inspect(store: &Store, problems: &mut Problems) -> Result<Inspection, Err
 
 /// What to do about an unfinished repair of another process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Begun {
+pub enum UnfinishedRepair {
     /// Fail, because the other process may still be running.
     Refuse,
     /// Finish it. The operator has made sure that the other process has ended.
@@ -154,7 +154,7 @@ pub enum Begun {
 ///
 /// # Errors
 /// [`Error::Damaged`] for any other damage, which is left as it is; [`Error::Store`].
-pub fn repair(store: &Store, begun: Begun) -> Result<Option<String>, Error> {
+pub fn repair(store: &Store, unfinished: UnfinishedRepair) -> Result<Option<String>, Error> {
     let mut chain = ManifestChain::of(store);
     let damage = match chain.refresh() {
         Err(damage @ Error::Damaged { .. }) => damage,
@@ -172,7 +172,9 @@ pub fn repair(store: &Store, begun: Begun) -> Result<Option<String>, Error> {
     let bytes = manifest.encode();
     let aside = format!("set-aside/{sequence:020}-{}.json", manifest.digest());
     // Only one repair may delete the manifest. A second one could delete a new manifest with the same number.
-    if store.place().put_new(&aside, bytes.clone().into())? == Created::Before && begun == Begun::Refuse {
+    if store.place().put_new(&aside, bytes.clone().into())? == Created::Before
+        && unfinished == UnfinishedRepair::Refuse
+    {
         let what = format!("{aside} shows that another repair is running, or was interrupted");
         return Err(Error::Store { what, is_transient: true });
     }

@@ -60,7 +60,7 @@ mod timeouts;
 pub use chain::ManifestChain;
 pub use epoch::Epoch;
 pub use error::{Error, Halt};
-pub use inspection::{Begun, Inspection, Problem, Problems, inspect, repair};
+pub use inspection::{Inspection, Problem, Problems, UnfinishedRepair, inspect, repair};
 pub use log_identity::{compare_log, is_given_up, record_digest};
 pub use manifest::{ChunkId, FileEntry, FileKind, Manifest, chunk_folder};
 /// The library whose clients [`Store::of_client`] takes.

@@ -93,21 +93,21 @@ impl Origin {
     ///
     /// # Errors
     /// [`Error::Damaged`].
-    pub fn expect_whole(&self) -> Result<(), Error> {
+    pub fn ensure_complete(&self) -> Result<(), Error> {
         let Some(sequence) = self.missing else { return Ok(()) };
         let what = "it is missing: a file in timelines/ shows that the store had more chunks";
         Err(Error::damaged(manifest_name(sequence), what))
     }
 
-    /// Like [`Origin::expect_whole`], for a reader that has only the store and no log. This may read new manifests.
+    /// Like [`Origin::ensure_complete`], for a reader that has only the store and no log. This may read new manifests.
     ///
     /// # Errors
     /// [`Error::Damaged`], or a transient [`Error::Store`].
-    pub fn expect_all_manifests(chain: &mut ManifestChain) -> Result<(), Error> {
+    pub fn ensure_all_manifests(chain: &mut ManifestChain) -> Result<(), Error> {
         match Origin::of(chain) {
             // A reader's credentials may not permit reading the notes.
             Err(Error::Store { is_transient: false, .. }) => Ok(()),
-            origin => origin?.expect_whole(),
+            origin => origin?.ensure_complete(),
         }
     }
 

@@ -110,7 +110,7 @@ impl Salvage {
     ///
     /// # Errors
     /// [`Error::Store`].
-    pub fn unnamed(&self, store: &Store) -> Result<Vec<String>, Error> {
+    pub fn uncovered_directories(&self, store: &Store) -> Result<Vec<String>, Error> {
         let ends: BTreeMap<u64, u64> =
             self.chunks().map(|chunk| (chunk.first_block, chunk.last_block)).collect();
         let lacks_blocks = |name: &String| {

@@ -480,7 +480,7 @@ fn lock_and_prepare(disk: &Disk, shown: &str) -> Result<DirLock> {
 /// Protects a user's files: fails if a directory that was never a data directory has entries at paths that the data
 /// manager deletes or overwrites.
 fn ensure_no_foreign_entries(disk: &Disk) -> io::Result<()> {
-    let kind = |name: &str| host::if_there(disk.stat(Path::new(name))).map(|stat| Some(stat?.kind));
+    let kind = |name: &str| host::if_exists(disk.stat(Path::new(name))).map(|stat| Some(stat?.kind));
     if kind(layout::QUARANTINE)?.is_some() {
         return Ok(());
     }

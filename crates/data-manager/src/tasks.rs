@@ -63,9 +63,9 @@ impl TasksManager {
     /// Starts a runtime with threads of its own.
     pub(crate) fn new() -> Result<TasksManager> {
         let failed = |error| Error::io("starting the threads of the tasks manager", error);
-        host::expect_handles(host::RUNTIME_HANDLES).map_err(failed)?;
+        host::ensure_handles(host::RUNTIME_HANDLES).map_err(failed)?;
         let workers = std::thread::available_parallelism().map_or(1, NonZero::get);
-        host::expect_threads(workers.saturating_add(host::RUNTIME_THREADS)).map_err(failed)?;
+        host::ensure_threads(workers.saturating_add(host::RUNTIME_THREADS)).map_err(failed)?;
 
         keep_freed_memory();
         let runtime = Builder::new_multi_thread()

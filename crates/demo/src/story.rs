@@ -139,9 +139,9 @@ pub fn tell(data_dir: &Path, chunks: Vec<DemoChunk>, listener: &mut dyn FnMut(&S
 /// Returns a runtime that works while the caller waits for something else.
 fn runtime() -> Result<Runtime> {
     let failed = |error| Error::Io("starting the runtime", error);
-    host::expect_handles(host::RUNTIME_HANDLES).map_err(failed)?;
+    host::ensure_handles(host::RUNTIME_HANDLES).map_err(failed)?;
     // tokio panics if it cannot start a thread.
-    host::expect_threads(1 + host::RUNTIME_THREADS).map_err(failed)?;
+    host::ensure_threads(1 + host::RUNTIME_THREADS).map_err(failed)?;
     Builder::new_multi_thread().worker_threads(1).thread_name("demo").enable_all().build().map_err(failed)
 }
 

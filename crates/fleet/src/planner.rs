@@ -140,7 +140,7 @@ impl Planner {
         self.stores.iter_mut().try_for_each(ManifestChain::refresh)?;
         if self.manifest_history.is_empty() {
             // If the store has lost manifests, a plan would evict their chunks, and workers may have the last copies.
-            self.stores.iter_mut().try_for_each(Origin::expect_all_manifests)?;
+            self.stores.iter_mut().try_for_each(Origin::ensure_all_manifests)?;
         }
         self.read_rules()?;
 

@@ -61,7 +61,7 @@ pub fn is_name_collision(error: &io::Error) -> bool {
 }
 
 /// Turns a `NotFound` error into `None`, for files and directories that are optional.
-pub fn if_there<T>(done: io::Result<T>) -> io::Result<Option<T>> {
+pub fn if_exists<T>(done: io::Result<T>) -> io::Result<Option<T>> {
     match done {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         done => done.map(Some),

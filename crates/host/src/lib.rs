@@ -10,7 +10,7 @@
 //! | [`Map`], [`Watch`] | memory-mapped reads; notification when another process writes a file |
 //! | [`Sendable`], [`send_file`], [`send_parts`] | zero-copy writes from a file to a socket |
 //! | [`Scheduling`], [`request_long_slice`] | thread priorities and time slices |
-//! | [`allow_handles`], [`spare_handles`], [`expect_handles`], [`expect_threads`] | descriptor and thread limits |
+//! | [`allow_handles`], [`spare_handles`], [`ensure_handles`], [`ensure_threads`] | descriptor and thread limits |
 //! | [`memory_limits`], [`tune_allocator`] | the memory limit of the machine and the cgroup; `malloc` settings |
 //! | [`OwnNames`] | tells a program's files from foreign ones |
 //! | [`make_private`] | keeps other users out of a directory |
@@ -38,10 +38,10 @@ pub use allocator::tune_allocator;
 pub use blocks::Blocks;
 pub use clock::{Clock, TimeSource};
 pub use disk::{Disk, Entry, Kind, Space, Stat};
-pub use errors::{if_there, is_name_collision, is_unreachable, lacks_handles};
+pub use errors::{if_exists, is_name_collision, is_unreachable, lacks_handles};
 pub use file::{File, Identity, Map};
 pub use limits::{
-    RUNTIME_HANDLES, RUNTIME_THREADS, allow_handles, expect_handles, expect_threads, mount_point,
+    RUNTIME_HANDLES, RUNTIME_THREADS, allow_handles, ensure_handles, ensure_threads, mount_point,
     spare_handles,
 };
 pub use lock::{DirLock, LockError, Lost, name_of_owner};
@@ -52,7 +52,7 @@ pub use paths::may_collide;
 pub use platform::{PORTABLE_VARIABLE, ProcessCalls, is_portable, process_calls};
 pub use private::{make_private, restrict_like};
 pub use publish::is_unpublished;
-pub use real::is_of_stranger;
+pub use real::is_foreign_owner;
 pub use scheduling::{Scheduling, request_long_slice};
 pub use sendfile::{Sendable, is_sendable, send_file, send_parts};
 pub use size_limit::{file_bytes_max, survive_size_limit};

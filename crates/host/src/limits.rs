@@ -40,7 +40,7 @@ pub fn spare_handles() -> usize {
 ///
 /// # Errors
 /// The same operating system error that opening a file would return.
-pub fn expect_handles(count: usize) -> io::Result<()> {
+pub fn ensure_handles(count: usize) -> io::Result<()> {
     let pairs: io::Result<Vec<_>> = (0..count.div_ceil(2)).map(|_| UnixStream::pair()).collect();
     pairs.map(drop)
 }
@@ -58,7 +58,7 @@ const STACK_BYTES: usize = 64 << 10;
 ///
 /// # Errors
 /// The operating system's error, with a hint on how to raise the limit.
-pub fn expect_threads(count: usize) -> io::Result<()> {
+pub fn ensure_threads(count: usize) -> io::Result<()> {
     let gate = Mutex::new(());
     let started = std::thread::scope(|scope| {
         // The lock is held until all threads exist, so that none has ended by then.

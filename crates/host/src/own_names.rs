@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::{Disk, Kind, if_there, is_unpublished};
+use crate::{Disk, Kind, if_exists, is_unpublished};
 
 /// The paths of the files that a program creates below one directory. Everything else there is *foreign*.
 ///
@@ -86,10 +86,10 @@ impl Disk {
     pub fn remove_own(&self, dir: &Path, names: OwnNames) -> io::Result<bool> {
         let listing = self.classify(dir, names)?;
         for (path, kind) in &listing.own {
-            if_there(if *kind == Kind::Dir { self.remove_tree(path) } else { self.remove_file(path) })?;
+            if_exists(if *kind == Kind::Dir { self.remove_tree(path) } else { self.remove_file(path) })?;
         }
         for path in listing.own_dirs.iter().filter(|path| !path.as_os_str().is_empty()) {
-            if_there(self.remove_dir(path))?;
+            if_exists(self.remove_dir(path))?;
         }
         Ok(listing.foreign.is_empty())
     }
@@ -97,7 +97,7 @@ impl Disk {
     /// Returns whether [`Disk::lock`] would overwrite a file of somebody else. A lock file begins with a process id, and
     /// may be empty or zeroed after a crash.
     pub fn is_foreign_lock(&self, path: &Path) -> io::Result<bool> {
-        if if_there(self.stat(path))?.is_none_or(|stat| stat.kind != Kind::File || stat.len == 0) {
+        if if_exists(self.stat(path))?.is_none_or(|stat| stat.kind != Kind::File || stat.len == 0) {
             return Ok(false);
         }
         let mut start = [0; 32];
@@ -108,7 +108,7 @@ impl Disk {
 
     fn classify(&self, dir: &Path, names: OwnNames) -> io::Result<Listing> {
         let mut listing = Listing::default();
-        match if_there(self.stat(dir))? {
+        match if_exists(self.stat(dir))? {
             Some(stat) if stat.kind == Kind::Dir => self.classify_below(dir, "", names, &mut listing)?,
             Some(_) => listing.foreign.push(dir.to_owned()),
             None => {}
@@ -124,7 +124,7 @@ impl Disk {
         listing: &mut Listing,
     ) -> io::Result<()> {
         let foreign_before = listing.foreign.len();
-        for entry in if_there(self.list(dir))?.unwrap_or_default() {
+        for entry in if_exists(self.list(dir))?.unwrap_or_default() {
             let path = dir.join(&entry.name);
             let relative = format!("{prefix}{}", entry.name.display());
             match entry.kind {

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::disk::{Disk, Kind};
-use crate::errors::{failed, if_there, invalid};
+use crate::errors::{failed, if_exists, invalid};
 use crate::paths::{checked_relative, split};
 
 /// The largest depth of a tree that can be removed. The program's own trees are five deep, and a hostile one
@@ -39,7 +39,7 @@ impl Disk {
                 Kind::File => self.open_file(&path).map(|file| file.sync()),
                 Kind::Dir => self.list(&path).map(|entries| {
                     pending.extend(entries.into_iter().map(|entry| (path.join(entry.name), entry.kind)));
-                    if_there(self.sync_dir(&path)).map(drop)
+                    if_exists(self.sync_dir(&path)).map(drop)
                 }),
                 Kind::Other => continue,
             };
@@ -131,7 +131,7 @@ impl Disk {
 
     /// Moves the files of an unfinished [`Disk::move_through`] back, and removes `transit`.
     pub fn undo_transit(&self, transit: &Path) -> io::Result<()> {
-        let Some(entries) = if_there(self.list(transit))? else { return Ok(()) };
+        let Some(entries) = if_exists(self.list(transit))? else { return Ok(()) };
         for entry in entries {
             self.merge(&transit.join(&entry.name), Path::new(&entry.name), 0)?;
         }

@@ -222,7 +222,7 @@ impl Cache {
                 Err(error) => return Err(error),
             };
             if identity.store == store && is_unwanted(&identity.key) {
-                host::if_there(self.shared.remove(&mut self.shared.entries(), &name))?;
+                host::if_exists(self.shared.remove(&mut self.shared.entries(), &name))?;
             }
         }
         Ok(())

@@ -137,7 +137,7 @@ impl Journal {
     pub(crate) fn open(disk: &Disk, bytes_max: u64, now_s: u64) -> io::Result<Journal> {
         let path = Path::new(NAME);
         let file = disk.edit_file(path).or_else(|_| {
-            host::if_there(disk.remove_file(path))?;
+            host::if_exists(disk.remove_file(path))?;
             disk.create_file(path)
         })?;
         let journal = Journal { file, end: Mutex::new(AppendState { at: 0, buffered: None }) };

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use host::{Clock, File, if_there};
+use host::{Clock, File, if_exists};
 
 use crate::error::Error;
 use crate::read::read_only::open_dir;
@@ -69,11 +69,11 @@ pub fn measure(dir: impl AsRef<Path>) -> Result<Report, Error> {
     let disk = open_dir(dir.as_ref())?;
     let trial = Path::new(TEST_FILE);
     // A run that was killed may have left the file behind.
-    if_there(disk.remove_file(trial))?;
+    if_exists(disk.remove_file(trial))?;
     let file = disk.create_file(trial)?;
     let measured = measure_file(&file, &Clock::system());
     drop(file);
-    if_there(disk.remove_file(trial))?;
+    if_exists(disk.remove_file(trial))?;
     let Latencies { overwrite, extend, large } = measured?;
 
     let file_system = disk.file_system()?.to_owned();

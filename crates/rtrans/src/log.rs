@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, PoisonError};
 use std::time::SystemTime;
 
-use host::{Clock, Disk, if_there};
+use host::{Clock, Disk, if_exists};
 
 use crate::append::{Ack, Appended, Batch};
 use crate::append_key::KeyedAppend;
@@ -546,7 +546,7 @@ impl Drop for Inner {
 
 /// Fails if a directory that has never been a log has a file that a new log would overwrite.
 fn ensure_no_foreign_files(disk: &Disk) -> Result<(), Error> {
-    let exists = |name: &str| if_there(disk.stat(Path::new(name))).map(|stat| stat.is_some());
+    let exists = |name: &str| if_exists(disk.stat(Path::new(name))).map(|stat| stat.is_some());
     // A new log creates this directory before any of these files has content.
     if exists("transid")? || !matches!(read_parameters(disk), Err(Error::NotALog { .. })) {
         return Ok(());
@@ -593,13 +593,13 @@ fn open_parameters(disk: &Disk, options: &Options) -> Result<Parameters, Error> 
 
 /// Returns true if the file `metadata` is missing, and the data files were written with these parameters.
 fn is_written_under(disk: &Disk, parameters: &Parameters) -> Result<bool, Error> {
-    let is_missing = if_there(disk.stat(Path::new(METADATA))).is_ok_and(|there| there.is_none());
+    let is_missing = if_exists(disk.stat(Path::new(METADATA))).is_ok_and(|there| there.is_none());
     Ok(is_missing && format2::metadata_crc(disk)? == Some(parameters.checksum()))
 }
 
 fn remove_unpublished(disk: &Disk) -> Result<(), Error> {
     for entry in disk.list(Path::new(""))?.iter().filter(|entry| host::is_unpublished(&entry.name)) {
-        if_there(disk.remove_file(Path::new(&entry.name)))?;
+        if_exists(disk.remove_file(Path::new(&entry.name)))?;
     }
     Ok(())
 }

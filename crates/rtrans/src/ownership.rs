@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use host::{DirLock, Disk, LockError, Lost, if_there};
+use host::{DirLock, Disk, LockError, Lost, if_exists};
 
 use crate::error::Error;
 use crate::parameters::{METADATA, METADATA_BYTES};
@@ -70,7 +70,7 @@ impl Ownership {
         }
         // No record can be read without the parameters.
         let path = Path::new(METADATA);
-        let there = if_there(self.disk.identify(path))?.filter(|there| there.len >= METADATA_BYTES as u64);
+        let there = if_exists(self.disk.identify(path))?.filter(|there| there.len >= METADATA_BYTES as u64);
         there.map(|_| CheckLevel::Full).ok_or_else(|| replaced(&self.disk, path))
     }
 
@@ -120,7 +120,7 @@ pub(crate) fn lock(disk: &Disk) -> Result<DirLock, Error> {
 }
 
 pub(crate) fn is_follower(disk: &Disk) -> Result<bool, Error> {
-    Ok(if_there(disk.stat(Path::new(FOLLOWS)))?.is_some())
+    Ok(if_exists(disk.stat(Path::new(FOLLOWS)))?.is_some())
 }
 
 /// Demotes the log to a follower. The marker file is written first, because it keeps out the next writer. The current
@@ -137,6 +137,6 @@ pub(crate) fn hand_over(disk: &Disk) -> Result<(), Error> {
 }
 
 pub(crate) fn take_back(disk: &Disk) -> Result<(), Error> {
-    if_there(disk.remove_file(Path::new(FOLLOWS)))?;
+    if_exists(disk.remove_file(Path::new(FOLLOWS)))?;
     Ok(disk.sync_dir(Path::new(""))?)
 }

@@ -13,7 +13,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use host::{Disk, File, Kind, if_there};
+use host::{Disk, File, Kind, if_exists};
 
 use crate::bytes::{has_crc, u64_at, with_crc};
 use crate::consumer_name::ConsumerName;
@@ -54,7 +54,7 @@ const FILE_BYTES: usize = 2 * SLOT_BYTES;
 /// A retryable error leaves no file behind. A failed fsync is never retryable.
 pub(crate) fn open(disk: &Disk, name: &ConsumerName) -> Result<File, Error> {
     let path = checked_path(disk, name)?;
-    let file = if let Some(file) = if_there(disk.edit_file(&path))? {
+    let file = if let Some(file) = if_exists(disk.edit_file(&path))? {
         file
     } else {
         write(disk, name, Position::default())?;
@@ -83,7 +83,7 @@ pub(crate) fn write_to(file: &File, position: Position) -> Result<(), Error> {
 /// file syncs its directory entry.
 pub(crate) fn write(disk: &Disk, name: &ConsumerName, position: Position) -> Result<(), Error> {
     let path = checked_path(disk, name)?;
-    let (file, is_new) = if let Some(file) = if_there(disk.edit_file(&path))? {
+    let (file, is_new) = if let Some(file) = if_exists(disk.edit_file(&path))? {
         (file, false)
     } else {
         ensure_dir(disk)?;
@@ -106,7 +106,7 @@ pub(crate) fn write(disk: &Disk, name: &ConsumerName, position: Position) -> Res
 
 /// Reads a position. Returns `None` if there is no file, or nothing valid in it.
 pub(crate) fn read(disk: &Disk, name: &ConsumerName) -> Result<Option<Position>, Error> {
-    let Some(file) = if_there(disk.open_file(&checked_path(disk, name)?))? else { return Ok(None) };
+    let Some(file) = if_exists(disk.open_file(&checked_path(disk, name)?))? else { return Ok(None) };
     read_from(&file)
 }
 
@@ -114,7 +114,7 @@ pub(crate) fn read(disk: &Disk, name: &ConsumerName) -> Result<Option<Position>,
 /// it was observed. Its writer may have been killed before the fsync, or the fsync may have failed. No other process
 /// may write the file during this call.
 pub(crate) fn read_durably(disk: &Disk, name: &ConsumerName) -> Result<Option<Position>, Error> {
-    let Some(file) = if_there(disk.edit_file(&checked_path(disk, name)?))? else { return Ok(None) };
+    let Some(file) = if_exists(disk.edit_file(&checked_path(disk, name)?))? else { return Ok(None) };
     rewrite::rewrite(&file, 0)?;
     read_from(&file)
 }
@@ -137,7 +137,7 @@ pub(crate) fn is_half_damaged(disk: &Disk, name: &ConsumerName) -> Result<bool, 
 /// Fsyncs the directory of the position files. Call this before the first write: a killed process may have left a
 /// directory entry unsynced, and a write to an existing file syncs only its contents.
 pub(crate) fn sync_all(disk: &Disk) -> Result<(), Error> {
-    if_there(disk.sync_dir(Path::new(TRANSID)))?;
+    if_exists(disk.sync_dir(Path::new(TRANSID)))?;
     Ok(())
 }
 
@@ -149,7 +149,7 @@ pub(crate) fn forget(disk: &Disk, name: &ConsumerName) -> Result<(), Error> {
 
 /// Returns the consumers that have a file, in order.
 pub(crate) fn list(disk: &Disk) -> Result<Vec<ConsumerName>, Error> {
-    let entries = if_there(disk.list(Path::new(TRANSID)))?.unwrap_or_default();
+    let entries = if_exists(disk.list(Path::new(TRANSID)))?.unwrap_or_default();
     let files = entries.iter().filter(|entry| entry.kind == Kind::File);
     Ok(files.filter_map(|entry| ConsumerName::new(entry.name.to_str()?).ok()).collect())
 }

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use host::{Disk, File, Identity, if_there, locked};
+use host::{Disk, File, Identity, if_exists, locked};
 
 use crate::bytes::{has_crc, on_disk, with_crc};
 use crate::error::Error;
@@ -98,7 +98,7 @@ pub(crate) fn read(disk: &Disk) -> Option<Tail> {
 
 /// Like [`read`], but returns I/O errors. Returns `None` if the file is missing or incomplete.
 pub(crate) fn try_read(disk: &Disk) -> io::Result<Option<Tail>> {
-    let Some(file) = if_there(disk.open_file(Path::new(TAIL)))? else { return Ok(None) };
+    let Some(file) = if_exists(disk.open_file(Path::new(TAIL)))? else { return Ok(None) };
     read_from(&file)
 }
 
@@ -123,7 +123,7 @@ pub(crate) struct TailFile {
 impl TailFile {
     pub(crate) fn open(disk: &Disk) -> Result<TailFile, Error> {
         let path = Path::new(TAIL);
-        let file = if let Some(file) = if_there(disk.edit_file(path))? {
+        let file = if let Some(file) = if_exists(disk.edit_file(path))? {
             file
         } else {
             let file = disk.create_file(path)?;
@@ -184,7 +184,7 @@ impl TailFile {
     pub(crate) fn ensure_intact(&self, written: &Tail) -> Result<(), Error> {
         let path = Path::new(TAIL);
         let is_in_place =
-            if_there(self.disk.identify(path))?.is_some_and(|there| there.inode == self.identity.inode);
+            if_exists(self.disk.identify(path))?.is_some_and(|there| there.inode == self.identity.inode);
         let is_known = self.is_current.load(Ordering::Relaxed);
         if is_in_place && (!is_known || read_from(&self.file()?)? == Some(*written)) {
             return Ok(());

@@ -6,7 +6,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use host::{Disk, File, Identity, if_there};
+use host::{Disk, File, Identity, if_exists};
 
 use crate::error::Error;
 
@@ -118,7 +118,7 @@ impl WatchedFile {
     }
 
     fn is_in_place(&self, disk: &Disk) -> Result<bool, Error> {
-        let there = if_there(disk.identify(&self.path))?;
+        let there = if_exists(disk.identify(&self.path))?;
         Ok(there.is_some_and(|there| there.inode == self.expected.inode && there.len >= self.expected.len))
     }
 
@@ -131,7 +131,7 @@ impl WatchedFile {
 
 /// Reopens a file for writing. Returns [`Error::Replaced`] unless it still has the inode of `expected`.
 pub(crate) fn reopen(disk: &Disk, path: &Path, expected: Identity) -> Result<File, Error> {
-    match if_there(disk.edit_file(path))? {
+    match if_exists(disk.edit_file(path))? {
         Some(file) if file.identify()?.inode == expected.inode => Ok(file),
         _ => Err(replaced(disk, path)),
     }

@@ -64,13 +64,13 @@
 
 mod files;
 mod iceberg;
+mod inference;
 mod maintain;
 mod plan;
 mod proposal;
 mod read;
 mod rows;
 mod seal;
-mod shape;
 mod sharing;
 mod values;
 
@@ -94,6 +94,9 @@ pub use iceberg::footers::{Footers, ReadFooters};
 pub use iceberg::listing::TableFile;
 pub use iceberg::static_files::{IcebergFiles, write_iceberg};
 pub use iceberg::table::{IcebergManifests, IcebergTable};
+pub use inference::{
+    Declared, DropEffect, Drops, DryRun, Kind, PastDrop, Pin, RecordCells, Shape, ShapedColumn, WholeRecord,
+};
 pub use maintain::audit::{Audit, Depth, audit};
 pub use maintain::compact::{Compacted, Compaction, compact, compact_each};
 pub use maintain::copy::copy_table;
@@ -115,15 +118,12 @@ pub use read::newest::NewestRows;
 pub use read::objects::Objects;
 pub use read::reading::{Covered, Line, Reading};
 pub use rows::trial::{FIRST_CHUNK, MisfitKind, Misfits, Trial};
-pub use rows::untaken::{Untaken, UntakenCount};
+pub use rows::unmapped_values::{Untaken, UntakenCount};
 pub use seal::async_sealer::AsyncSealer;
 pub use seal::continuation::{Continuation, Continued, continue_store};
 pub use seal::pinning::{PinGuard, abandon_pin};
 pub use seal::sealer::{Sealer, Source, Step};
 pub use seal::why::{SealState, Why, trial, trial_with_untaken, unplaced, why};
-pub use shape::{
-    Declared, DropEffect, Drops, DryRun, Kind, PastDrop, Pin, RecordCells, Shape, ShapedColumn, WholeRecord,
-};
 pub use sharing::SharedChain;
 pub use values::column::{Column, ColumnKind, Decimal};
 pub use values::envelope::{Envelope, Stamp};

@@ -8,8 +8,8 @@ use std::time::{Duration, SystemTime};
 
 use chunk_store::Error;
 
+use crate::inference::{PastDrop, Pin, Shape};
 use crate::plan::upkeep::Upkeep;
-use crate::shape::{PastDrop, Pin, Shape};
 use crate::values::column::{Column, ColumnKind};
 use crate::values::json::Json;
 use crate::values::json_path::JsonPath;

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use chunk_store::{ManifestChain, Origin};
 use host::locked;
 
-use crate::files::shaped::Shaped;
+use crate::files::stored_shape::StoredShape;
 
 /// The newest state of a store that this process has written or read. Use it if no other process normally writes the
 /// store, and call [`LiveTables::refresh`](crate::LiveTables::refresh) now and then to notice one that does.
@@ -33,7 +33,7 @@ struct State {
 pub(crate) struct SealedChunk {
     pub(crate) id: String,
     pub(crate) origin: Origin,
-    pub(crate) shaped: Option<Shaped>,
+    pub(crate) stored_shape: Option<StoredShape>,
 }
 
 impl SharedChain {

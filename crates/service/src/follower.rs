@@ -290,7 +290,7 @@ impl<'a> Follower<'a> {
                 return Ok(PollResult { chain: newer, manifests, is_recreated: true });
             }
             let checked = if is_first {
-                chain.refresh().and_then(|()| Origin::expect_all_manifests(&mut chain))
+                chain.refresh().and_then(|()| Origin::ensure_all_manifests(&mut chain))
             } else {
                 Ok(())
             };
@@ -543,7 +543,7 @@ impl<'a> Follower<'a> {
 fn reopen_if_recreated(chain: &mut ManifestChain) -> Option<ManifestChain> {
     let is_recreated = chain.last()?.version > 1 && !chain.is_intact().ok()?;
     let mut newer = is_recreated.then(|| ManifestChain::of(chain.store()))?;
-    newer.refresh().and_then(|()| Origin::expect_all_manifests(&mut newer)).ok()?;
+    newer.refresh().and_then(|()| Origin::ensure_all_manifests(&mut newer)).ok()?;
     newer.last().is_some().then_some(newer)
 }
 

@@ -13,7 +13,9 @@ use data_manager::data_chunk::hex_id;
 use data_manager::status::ChunkProgress;
 use quantity::counted;
 use serde::{Deserialize, Serialize};
-use service::{Error, Follower, Following, HotCopy, Lag, Listener, Notice, Overall, Stuck};
+use service::{
+    Error, Follower, FollowerConfig, Lag, Listener, Notice, OverallProgress, RetentionGuard, StuckReason,
+};
 use tokio::sync::watch;
 
 use crate::chunk_operations::get::is_in_bucket;
@@ -60,19 +62,20 @@ impl Operation for ApplyArguments {
 
     fn run(&self, work: &OperationContext, emit: &mut RowSink<'_, DownloadedChunk>) -> CommandResult<Exit> {
         let chain = open(self, &work.settings)?;
-        let hot_copy = match &self.log {
+        let retention_guard = match &self.log {
             Some(log) => Some(
-                HotCopy::open(log, &self.consumer).map_err(|error| consumer_error(&self.consumer, error))?,
+                RetentionGuard::open(log, &self.consumer)
+                    .map_err(|error| consumer_error(&self.consumer, error))?,
             ),
             None => None,
         };
-        let following = Following {
+        let config = FollowerConfig {
             store: self.from.to_string(),
             blocks: self.blocks.clone(),
-            patience: self.patience,
-            is_endless: self.follow,
+            retry_timeout: self.patience,
+            is_continuous: self.follow,
         };
-        let mut follower = Follower::new(&work.hold, following, chain, hot_copy);
+        let mut follower = Follower::new(&work.hold, config, chain, retention_guard);
         let progress = DownloadProgress::new(&work.notes);
         let mut printer = Printer { emit, progress, lag: &work.lag, emit_error: None };
         let result = run_until_stopped(current_thread_runtime()?, work.cancellation.clone(), async {
@@ -119,7 +122,12 @@ impl Listener for Printer<'_, '_> {
         self.progress.notice(notice);
     }
 
-    fn progress(&mut self, elapsed: std::time::Duration, overall: &Overall, in_flight: &[ChunkProgress]) {
+    fn progress(
+        &mut self,
+        elapsed: std::time::Duration,
+        overall: &OverallProgress,
+        in_flight: &[ChunkProgress],
+    ) {
         self.progress.progress(elapsed, overall, in_flight);
     }
 
@@ -139,7 +147,7 @@ impl Listener for Printer<'_, '_> {
         let emitted = self.progress.suspend(|| emit(arrived));
         emitted.map_err(|error| {
             self.emit_error = Some(error);
-            Error::Unheard
+            Error::ListenerStopped
         })
     }
 }
@@ -148,14 +156,14 @@ fn follower_error(error: Error) -> CommandError {
     match error {
         Error::Stuck { stuck, chunks_left } => {
             let (exit, advice) = match stuck {
-                Stuck::NoRoom(_) => (Exit::DiskFull, "free some disk space"),
-                Stuck::DiskFailed(_) => (Exit::Error, "check the disk"),
+                StuckReason::DiskFull(_) => (Exit::DiskFull, "free some disk space"),
+                StuckReason::DiskFailed(_) => (Exit::Error, "check the disk"),
             };
             let left = counted(chunks_left, "chunk");
             CommandError::new(exit, format!("{stuck}; {left} not downloaded"))
                 .hint(format!("{advice}; {RESUME_HINT}"))
         }
-        Error::OtherLog(_) => CommandError::new(Exit::Error, error.to_string())
+        Error::LogMismatch(_) => CommandError::new(Exit::Error, error.to_string())
             .hint("set --log to the log that is sealed into this store"),
         Error::Dataset(_) => CommandError::usage(error.to_string()),
         other => other.into(),

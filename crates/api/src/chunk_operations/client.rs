@@ -133,7 +133,7 @@ pub fn listen(dir: &Path) -> io::Result<UnixListener> {
     for name in [SOCKET, LEGACY_SOCKET] {
         remove_socket(&disk, name)?;
     }
-    let was_free = host::if_there(disk.stat(Path::new(SOCKET)))?.is_none();
+    let was_free = host::if_exists(disk.stat(Path::new(SOCKET)))?.is_none();
     let listener = with_short_path(dir, |path| UnixListener::bind(path));
     if was_free && listener.is_err() {
         // exFAT creates a regular file and then fails. That file would block the name on any file system.
@@ -144,7 +144,7 @@ pub fn listen(dir: &Path) -> io::Result<UnixListener> {
 
 /// Removes a stale socket. A regular file of the same name is not Loghold's, and is left alone.
 pub fn remove_socket(disk: &host::Disk, name: &str) -> io::Result<()> {
-    match host::if_there(disk.stat(Path::new(name)))? {
+    match host::if_exists(disk.stat(Path::new(name)))? {
         Some(stat) if stat.kind == host::Kind::Other => disk.remove_file(Path::new(name)),
         _ => Ok(()),
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use cli::process::exit::{CommandResult, Exit};
 use cli::process::runtime::current_thread_runtime;
 use cli::terminal::progress::DownloadProgress;
-use service::{Settling, Waiting, Wanted};
+use service::{DownloadTracker, DownloadWaiter, WantedChunks};
 
 use crate::chunk_operations::operation::OperationContext;
 
@@ -13,7 +13,7 @@ use crate::chunk_operations::operation::OperationContext;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum DownloadEnd {
     /// All chunks are ready or given up, or no download can continue.
-    Finished(service::End),
+    Finished(service::WaitOutcome),
     /// A signal arrived. Holds the matching exit code.
     Stopped(Exit),
     TimedOut,
@@ -22,24 +22,24 @@ pub(crate) enum DownloadEnd {
 /// Calls `start` to request the downloads, and waits for the `wanted` chunks while showing progress.
 pub(crate) fn wait_for_downloads(
     work: &OperationContext,
-    wanted: Wanted,
+    wanted: WantedChunks,
     timeout: Option<Duration>,
     start: impl FnOnce() -> CommandResult<()>,
-) -> CommandResult<(Settling, DownloadEnd)> {
+) -> CommandResult<(DownloadTracker, DownloadEnd)> {
     let runtime = current_thread_runtime()?;
     let runtime_guard = runtime.enter();
     let mut stop = work.stop_signal()?;
     drop(runtime_guard);
-    let mut waiting = Waiting::new(&work.hold, wanted);
+    let mut waiter = DownloadWaiter::new(&work.hold, wanted);
     start()?;
     let mut progress = DownloadProgress::new(&work.notes);
     let end = runtime.block_on(async {
         tokio::select! {
-            end = waiting.run(&mut progress) => DownloadEnd::Finished(end),
+            end = waiter.run(&mut progress) => DownloadEnd::Finished(end),
             exit = stop.received() => DownloadEnd::Stopped(exit),
             () = tokio::time::sleep(timeout.unwrap_or(Duration::MAX)) => DownloadEnd::TimedOut,
         }
     });
     progress.finish();
-    Ok((waiting.settling, end))
+    Ok((waiter.tracker, end))
 }

@@ -4,7 +4,7 @@ use cli::args::FilesArguments;
 use cli::process::exit::{CommandError, CommandResult};
 use quantity::show_duration;
 use serde::{Deserialize, Serialize};
-use service::{chunks_of, look};
+use service::{chunks_of, verify_chunks};
 
 use crate::chunk_operations::operation::{Operation, OperationContext, RowSink};
 use crate::chunk_operations::selection::{FileQuery, FileReport, FileSelection, generate_lease_name};
@@ -27,7 +27,7 @@ impl Operation for FilesArguments {
         _: &mut RowSink<'_, ()>,
     ) -> CommandResult<FilesFound> {
         let query = FileQuery { dataset: &self.dataset, blocks: self.blocks.as_ref(), tables: &self.table };
-        look(hold, chunks_of(hold, query.dataset.id, query.blocks))?;
+        verify_chunks(hold, chunks_of(hold, query.dataset.id, query.blocks))?;
         let mut selection = FileSelection::find(hold, query)?;
         if let Some(lifetime) = self.lease
             && !selection.chunks.is_empty()

@@ -7,7 +7,7 @@ use data_manager::dataset::Dataset;
 use data_manager::{ChunkRef, Hold};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use service::sound_chunk;
+use service::find_verified_chunk;
 
 use crate::chunk_operations::operation::{Operation, OperationContext, RowSink};
 use crate::chunk_operations::scan::wait_for_scan;
@@ -34,7 +34,7 @@ impl Operation for FindArguments {
 
     fn run(&self, work: &OperationContext, _: &mut RowSink<'_, ()>) -> CommandResult<FoundChunk> {
         let hold = &work.hold;
-        if let Some(chunk) = sound_chunk(hold, self.dataset.id, self.block)? {
+        if let Some(chunk) = find_verified_chunk(hold, self.dataset.id, self.block)? {
             return Ok(FoundChunk::new(&chunk));
         }
         wait_for_scan(work);
@@ -44,7 +44,7 @@ impl Operation for FindArguments {
 
 /// Finds the chunk that contains a block, without waiting for the startup scan of the data directories.
 pub fn find_chunk(hold: &Hold, dataset: &Dataset, block: u64) -> CommandResult<FoundChunk> {
-    match sound_chunk(hold, dataset.id, block)? {
+    match find_verified_chunk(hold, dataset.id, block)? {
         Some(chunk) => Ok(FoundChunk::new(&chunk)),
         None => Err(block_not_found(hold, dataset, block)),
     }

@@ -10,7 +10,7 @@ use data_manager::descriptor::Descriptor;
 use data_manager::error::Error;
 use quantity::{counted, show_bytes};
 use serde::{Deserialize, Serialize};
-use service::{Patience, Settling, Stuck, Wanted, look};
+use service::{DownloadTracker, RetryLimit, StuckReason, WantedChunks, verify_chunks};
 use url::Url;
 
 use crate::chunk_operations::download::{DownloadEnd, wait_for_downloads};
@@ -51,25 +51,25 @@ impl Operation for GetOperation {
         if work.pending_downloads.is_some() && !self.allows_files {
             ensure_no_local_files(descriptors)?;
         }
-        let wanted = Wanted {
+        let wanted = WantedChunks {
             chunks: descriptors.iter().map(|descriptor| (descriptor.id, descriptor.bytes())).collect(),
-            patience: self.give_up_after.map_or(Patience::Time(self.patience), Patience::Tries),
+            retry_limit: self.give_up_after.map_or(RetryLimit::Timeout(self.patience), RetryLimit::Attempts),
         };
         // Recheck the files of chunks that are already cached, so that only intact ones count as ready.
-        look(hold, descriptors.iter().map(|descriptor| descriptor.id).collect())?;
+        verify_chunks(hold, descriptors.iter().map(|descriptor| descriptor.id).collect())?;
         if let Some(pending) = &work.pending_downloads {
             pending
                 .add(descriptors)
                 .map_err(|error| CommandError::io("recording the requested chunks", &error))?;
         }
-        let (settling, end) =
+        let (tracker, end) =
             wait_for_downloads(work, wanted, self.timeout, || request_downloads(hold, descriptors))?;
         // Closing the hold (chunk cache) stops the downloads, and keeps their partial files for the next run. Close it
         // before building the reports, so that the sizes of those files are final.
         work.close();
         let statuses = descriptors.iter().filter_map(|descriptor| hold.status(descriptor.id));
         let chunks: Vec<ChunkReport> = statuses.map(|status| ChunkReport::new(&status)).collect();
-        let failure = ensure_all_ready(&settling, end, &chunks, work.notes.is_quiet()).err();
+        let failure = ensure_all_ready(&tracker, end, &chunks, work.notes.is_quiet()).err();
         Ok(GetReport { chunks, failure })
     }
 }
@@ -125,15 +125,15 @@ fn chunk_error(descriptor: &Descriptor, error: Error) -> CommandError {
 
 /// Fails if chunks are missing, with an exit code and a message that say why.
 fn ensure_all_ready(
-    settling: &Settling,
+    tracker: &DownloadTracker,
     end: DownloadEnd,
     reports: &[ChunkReport],
     is_quiet: bool,
 ) -> CommandResult<()> {
-    // Count the ready chunks from `reports`, which are newer than the download tracker `settling`: downloads may have
+    // Count the ready chunks from `reports`, which are newer than `tracker`: downloads may have
     // finished after the last event that it saw.
     let ready = reports.iter().filter(|report| report.state == "ready").count();
-    let total = settling.wanted_len();
+    let total = tracker.wanted_len();
     let staged: u64 =
         reports.iter().filter(|report| report.state != "ready").map(|report| report.bytes).sum();
     let is = if total == 1 { "is" } else { "are" };
@@ -146,11 +146,11 @@ fn ensure_all_ready(
         DownloadEnd::TimedOut if ready == total => return Ok(()),
         DownloadEnd::TimedOut => (Exit::TimedOut, format!("timed out: {so_far}"), kept),
         DownloadEnd::Stopped(exit) => (exit, format!("stopped: {so_far}"), kept),
-        DownloadEnd::Finished(service::End::Settled) => {
-            let Some((id, reason)) = settling.given_up().first_key_value() else { return Ok(()) };
+        DownloadEnd::Finished(service::WaitOutcome::Settled) => {
+            let Some((id, reason)) = tracker.given_up().first_key_value() else { return Ok(()) };
             if !reports.iter().any(|report| report.last_failure.as_deref() == Some(DISK_FULL_FAILURE)) {
                 let exit = if ready > 0 { Exit::Incomplete } else { Exit::SourceFails };
-                let message = format!("{so_far}; {} could not be downloaded", settling.given_up().len());
+                let message = format!("{so_far}; {} could not be downloaded", tracker.given_up().len());
                 // Name a failed chunk only if the command is quiet. Otherwise each download failure was printed when it
                 // happened.
                 let hint = is_quiet.then(|| format!("chunk {}: {reason}", hex_id(id)));
@@ -162,14 +162,14 @@ fn ensure_all_ready(
                 format!("{reason}; free some disk space; {kept}"),
             )
         }
-        DownloadEnd::Finished(service::End::Stuck(Stuck::NoRoom(reason))) => {
+        DownloadEnd::Finished(service::WaitOutcome::Stuck(StuckReason::DiskFull(reason))) => {
             let hint = format!("free some disk space, or lower --keep-free; {kept}");
             (Exit::DiskFull, format!("not enough disk space: {reason}; {so_far}"), hint)
         }
-        DownloadEnd::Finished(service::End::Stuck(Stuck::DiskFailed(reason))) => {
+        DownloadEnd::Finished(service::WaitOutcome::Stuck(StuckReason::DiskFailed(reason))) => {
             (Exit::Error, format!("{reason}; {so_far}"), format!("check the disk; {kept}"))
         }
-        DownloadEnd::Finished(service::End::Closed) => {
+        DownloadEnd::Finished(service::WaitOutcome::Closed) => {
             (Exit::Error, format!("the data manager was closed: {so_far}"), kept)
         }
     };

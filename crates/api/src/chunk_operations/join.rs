@@ -10,9 +10,9 @@ use cli::process::runtime::{current_thread_runtime, run_until_stopped};
 use cli::terminal::notes::WarningDeduplicator;
 use cli::terminal::output::OutputWriter;
 use data_manager::Hold;
-use fleet::{Beat, Board};
+use fleet::{FleetStore, Heartbeat};
 use quantity::counted;
-use service::{Error, FleetWorker, Membership, ShareProgress};
+use service::{Error, FleetWorker, ShareProgress, WorkerConfig};
 
 use crate::chunk_operations::get::is_in_bucket;
 use crate::chunk_operations::operation::{Operation, OperationContext, RowSink};
@@ -49,9 +49,10 @@ impl Operation for JoinArguments {
         let OperationContext { hold, settings, .. } = work;
         let store = open_fleet_store(&self.meeting, settings)?;
         let store_settings = settings.clone();
-        let membership = membership(self, hold, settings);
-        let worker =
-            FleetWorker::new(hold, Board::of(&store), membership, move |url| store_settings.open_store(url));
+        let worker_config = worker_config(self, hold, settings);
+        let worker = FleetWorker::new(hold, FleetStore::new(&store), worker_config, move |url| {
+            store_settings.open_store(url)
+        });
         let result = run_until_stopped(
             current_thread_runtime()?,
             work.cancellation.clone(),
@@ -71,16 +72,16 @@ async fn run_worker(
     let mut last_progress = None;
     let mut last_problem = WarningDeduplicator::default();
     loop {
-        let pause = worker.pause();
+        let pause = worker.step_interval();
         let step_hold = hold.clone();
         let step_health = health.clone();
         let step;
         (step, worker) = streams::blocking(move || {
-            CommandResult::Ok((worker.turn(condition_codes(&step_hold, &step_health)), worker))
+            CommandResult::Ok((worker.step(condition_codes(&step_hold, &step_health)), worker))
         })
         .await?;
         health.fleet.publish(FleetObservation {
-            outlook: worker.outlook().cloned(),
+            fleet_health: worker.fleet_health().cloned(),
             newest_plan: worker.newest_plan().cloned(),
             lost_store: worker.lost_store().map(str::to_owned),
         });
@@ -121,7 +122,7 @@ pub fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
-fn membership(arguments: &JoinArguments, hold: &Hold, settings: &Settings) -> Membership {
+fn worker_config(arguments: &JoinArguments, hold: &Hold, settings: &Settings) -> WorkerConfig {
     let machine = host_name();
     let dirs = hold.data_dirs();
     let usable_bytes = dirs.iter().map(|dir| {
@@ -134,16 +135,20 @@ fn membership(arguments: &JoinArguments, hold: &Hold, settings: &Settings) -> Me
         .iter()
         .map(|dir| std::path::absolute(dir).unwrap_or_default().display().to_string())
         .collect();
-    let heartbeat = Beat {
+    let heartbeat = Heartbeat {
         version: 1,
         home: format!("{machine}:{}", paths.join(":")),
         name: arguments.name.clone().unwrap_or(machine),
         rack: arguments.rack.clone(),
         address: arguments.address.as_ref().map(|url| url.as_str().trim_end_matches('/').to_owned()),
         capacity: arguments.capacity.unwrap_or_else(|| usable_bytes.fold(0, u64::saturating_add)),
-        ..Beat::default()
+        ..Heartbeat::default()
     };
-    Membership { sign: heartbeat, sign_every: arguments.every, drain: arguments.drain }
+    WorkerConfig {
+        heartbeat_template: heartbeat,
+        heartbeat_interval: arguments.every,
+        drain_delay: arguments.drain,
+    }
 }
 
 /// Opens the fleet's store. Fails if the store is a missing directory.

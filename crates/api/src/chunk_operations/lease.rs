@@ -12,7 +12,7 @@ use data_manager::lease::{LEASE_CHUNKS_MAX, LeaseStatus};
 use quantity::{counted, milliseconds, show_bytes, show_duration};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use service::{chunks_of, look};
+use service::{chunks_of, verify_chunks};
 
 use crate::chunk_operations::operation::{Operation, OperationContext, RowSink};
 use crate::chunk_operations::selection::{
@@ -77,7 +77,7 @@ pub(crate) fn acquire(
 ) -> CommandResult<AcquiredLease> {
     let LeaseNewArguments { dataset, blocks, name, owner, lifetime, allow_gaps } = arguments;
     let query = FileQuery { dataset, blocks: Some(blocks), tables };
-    look(hold, chunks_to_lease(hold, query)?)?;
+    verify_chunks(hold, chunks_to_lease(hold, query)?)?;
     let mut selection = FileSelection::find(hold, query)?;
     // Even with `--allow-gaps`, a range without any chunk is an error, because there is nothing to lease.
     if !allow_gaps || selection.chunks.is_empty() {

@@ -17,7 +17,7 @@ use host::{Clock, Disk};
 use quantity::{counted, show_bytes};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use service::{Overall, PATIENCE, Patience, Settling, Wanted};
+use service::{DownloadTracker, OverallProgress, RETRY_TIMEOUT, RetryLimit, WantedChunks};
 
 use crate::chunk_operations::download::{DownloadEnd, wait_for_downloads};
 use crate::chunk_operations::operation::{Operation, OperationContext, RowSink};
@@ -71,10 +71,10 @@ impl Operation for VerifyArguments {
             .collect::<CommandResult<Vec<ChunkId>>>()?;
         let options = Verify { chunks, bytes_per_second_max: self.rate, ..Verify::default() };
         let report = wait_for_verification(work, hold.verify(options)?)?;
-        let (settling, end) = wait_for_repairs(work, &report)?;
+        let (tracker, end) = wait_for_repairs(work, &report)?;
         warn_unreachable_chunks(&hold.statuses(), notes);
         print_summary(notes, &report);
-        let damaged = damaged_chunks(hold, &report, &settling);
+        let damaged = damaged_chunks(hold, &report, &tracker);
         work.close();
         warn_quarantined_chunks(work);
         let stopped = if let DownloadEnd::Stopped(exit) = end { Some(exit) } else { None };
@@ -113,9 +113,9 @@ fn wait_for_verification(
     })
 }
 
-fn overall_progress(verified: VerifyProgress) -> Overall {
+fn overall_progress(verified: VerifyProgress) -> OverallProgress {
     let count = |number| usize::try_from(number).unwrap_or(usize::MAX);
-    Overall {
+    OverallProgress {
         chunks_ready: count(verified.chunks_done),
         chunks_given_up: 0,
         chunks_all: count(verified.chunks_total),
@@ -130,19 +130,21 @@ fn overall_progress(verified: VerifyProgress) -> Overall {
 fn wait_for_repairs(
     work: &OperationContext,
     report: &VerifyReport,
-) -> CommandResult<(Settling, DownloadEnd)> {
+) -> CommandResult<(DownloadTracker, DownloadEnd)> {
     let hold = &work.hold;
     let is_fetched = |id: &ChunkId| hold.status(*id).is_some_and(|status| status.is_wanted);
     let ids: Vec<ChunkId> = report.damaged.iter().map(|&(id, _)| id).filter(is_fetched).collect();
     loop {
-        let wanted =
-            Wanted { chunks: ids.iter().map(|id| (*id, None)).collect(), patience: Patience::Time(PATIENCE) };
+        let wanted = WantedChunks {
+            chunks: ids.iter().map(|id| (*id, None)).collect(),
+            retry_limit: RetryLimit::Timeout(RETRY_TIMEOUT),
+        };
         let fetched_bytes = hold.totals().fetched_bytes;
-        let (settling, end) = wait_for_downloads(work, wanted, Some(PATIENCE), || Ok(()))?;
+        let (tracker, end) = wait_for_downloads(work, wanted, Some(RETRY_TIMEOUT), || Ok(()))?;
         // On a disk that accepts no more writes, downloads neither fail nor finish. So stop waiting for them once a
         // whole timeout has passed without any downloaded bytes.
         if end != DownloadEnd::TimedOut || hold.totals().fetched_bytes == fetched_bytes {
-            return Ok((settling, end));
+            return Ok((tracker, end));
         }
     }
 }
@@ -186,16 +188,20 @@ fn quarantined_ids(data_dir: &Path) -> Vec<ChunkId> {
     names.filter_map(|name| parse_hex_id(name.rsplit_once('-')?.0)).collect()
 }
 
-pub(crate) fn damaged_chunks(hold: &Hold, report: &VerifyReport, settling: &Settling) -> Vec<DamagedChunk> {
+pub(crate) fn damaged_chunks(
+    hold: &Hold,
+    report: &VerifyReport,
+    tracker: &DownloadTracker,
+) -> Vec<DamagedChunk> {
     let is_remote = |id: &ChunkId| {
         let source = hold.status(*id).and_then(|status| status.source);
         source.is_some_and(|source| !source.starts_with("file:"))
     };
-    let repair_error = |id: &ChunkId| match settling.given_up().get(id) {
-        _ if settling.is_ready(id) => None,
+    let repair_error = |id: &ChunkId| match tracker.given_up().get(id) {
+        _ if tracker.is_ready(id) => None,
         Some(error) if is_remote(id) => Some(format!("{error}; {PRESIGNED_URL_HINT}")),
         Some(error) => Some(error.clone()),
-        None if settling.is_wanted(id) => Some("its download has not finished".to_owned()),
+        None if tracker.is_wanted(id) => Some("its download has not finished".to_owned()),
         None => Some("its source is unknown, so it cannot be downloaded again".to_owned()),
     };
     report
@@ -204,7 +210,7 @@ pub(crate) fn damaged_chunks(hold: &Hold, report: &VerifyReport, settling: &Sett
         .map(|(id, reason)| DamagedChunk {
             id: hex_id(id),
             reason: reason.clone(),
-            is_healed: settling.is_ready(id),
+            is_healed: tracker.is_ready(id),
             error: repair_error(id),
         })
         .collect()

@@ -10,7 +10,7 @@ use data_manager::Hold;
 use data_manager::data_chunk::ChunkId;
 use data_manager::status::{ChunkState, ChunkStatus};
 use quantity::counted;
-use service::{PATIENCE, Patience, Wanted, chunks_of, look};
+use service::{RETRY_TIMEOUT, RetryLimit, WantedChunks, chunks_of, verify_chunks};
 
 use crate::chunk_operations::download::{DownloadEnd, wait_for_downloads};
 use crate::chunk_operations::operation::{Operation, OperationContext, RowSink};
@@ -24,7 +24,7 @@ impl Operation for WaitArguments {
         let hold = &work.hold;
         let dataset = &self.dataset;
         let blocks = &self.blocks;
-        look(hold, chunks_of(hold, dataset.id, Some(blocks)))?;
+        verify_chunks(hold, chunks_of(hold, dataset.id, Some(blocks)))?;
         let gaps = hold.find_range(dataset.id, blocks.clone()).gaps;
         let downloading = downloads_in_gaps(hold, self, &gaps);
         let is_downloading =
@@ -70,8 +70,8 @@ fn wait_for(
 ) -> CommandResult<()> {
     let chunks: HashMap<ChunkId, Option<u64>> =
         downloading.into_iter().map(|status| (status.id, status.bytes_total)).collect();
-    let wanted = Wanted { chunks, patience: Patience::Time(PATIENCE) };
-    let (settling, end) = wait_for_downloads(work, wanted, arguments.timeout, || Ok(()))?;
+    let wanted = WantedChunks { chunks, retry_limit: RetryLimit::Timeout(RETRY_TIMEOUT) };
+    let (tracker, end) = wait_for_downloads(work, wanted, arguments.timeout, || Ok(()))?;
     let gaps = work.hold.find_range(arguments.dataset.id, arguments.blocks.clone()).gaps;
     if gaps.is_empty() {
         return Ok(());
@@ -83,7 +83,7 @@ fn wait_for(
         DownloadEnd::TimedOut => CommandError::new(Exit::TimedOut, format!("timed out: {missing}")),
         DownloadEnd::Finished(_) => CommandError::new(Exit::Incomplete, missing),
     };
-    Err(match settling.given_up().first_key_value() {
+    Err(match tracker.given_up().first_key_value() {
         Some((_, reason)) => failure.hint(reason.as_str()),
         None => failure,
     })

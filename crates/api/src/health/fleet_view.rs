@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use fleet::{Outlook, Plan};
+use fleet::{FleetHealth, Plan};
 use host::locked;
 use quantity::show_duration;
 
@@ -17,7 +17,7 @@ pub(crate) const FLEET_WIDE_CODES: [&str; 4] =
 #[derive(Debug, Default)]
 pub(crate) struct FleetObservation {
     /// The summary of the fleet's state that a planner last published, and its age.
-    pub(crate) outlook: Option<Outlook>,
+    pub(crate) fleet_health: Option<FleetHealth>,
     pub(crate) newest_plan: Option<Arc<Plan>>,
     /// The store that this worker follows, if it has lost the manifests of the worker's chunks.
     pub(crate) lost_store: Option<String>,
@@ -35,8 +35,8 @@ impl FleetView {
         *locked(&self.0) = observation;
     }
 
-    pub fn outlook(&self) -> Option<Outlook> {
-        locked(&self.0).outlook.clone()
+    pub fn fleet_health(&self) -> Option<FleetHealth> {
+        locked(&self.0).fleet_health.clone()
     }
 
     pub(crate) fn lost_store_condition(&self) -> Option<HealthCondition> {
@@ -61,31 +61,31 @@ impl Drop for FleetViewGuard {
     }
 }
 
-pub(crate) fn fleet_conditions(outlook: &Outlook) -> Vec<HealthCondition> {
+pub(crate) fn fleet_conditions(fleet_health: &FleetHealth) -> Vec<HealthCondition> {
     let mut conditions = Vec::new();
     let mut add = |code, message, advice| conditions.push(HealthCondition::new(code, message, advice));
-    let survey = &outlook.survey;
-    if outlook.is_stopped() {
+    let planner_status = &fleet_health.planner_status;
+    if fleet_health.is_planner_stopped() {
         // Truncate the planner's idle time to whole seconds, so that the health message changes less often.
-        let quiet = show_duration(Duration::from_secs(outlook.quiet_for.as_secs()));
+        let quiet = show_duration(Duration::from_secs(fleet_health.planner_idle_for.as_secs()));
         let message = format!("no planner has checked the fleet for {quiet}");
         add(
             "planner_stopped",
             message,
             "Start `loghold fleet run` on any machine. Until then, no worker gets new chunks.",
         );
-    } else if survey.is_frozen {
+    } else if planner_status.is_frozen {
         let message =
-            format!("the placement is frozen, because {} workers are silent", survey.workers_silent);
+            format!("the placement is frozen, because {} workers are silent", planner_status.workers_silent);
         let advice = "Restart the workers. Remove those that will not return with `loghold fleet drain`.";
         add("planner_frozen", message, advice);
     }
-    if survey.workers_lost > 0 {
-        let message = format!("lost workers in the fleet: {}", survey.workers_lost);
+    if planner_status.workers_lost > 0 {
+        let message = format!("lost workers in the fleet: {}", planner_status.workers_lost);
         add("workers_lost", message, "Restart the workers, or remove them with `loghold fleet drain`.");
     }
-    if survey.copies_overdue > 0 {
-        let message = format!("missing chunk copies in the fleet: {}", survey.copies_overdue);
+    if planner_status.copies_overdue > 0 {
+        let message = format!("missing chunk copies in the fleet: {}", planner_status.copies_overdue);
         add("copies_missing", message, "`loghold fleet status` shows which workers lack them, and why.");
     }
     conditions
@@ -93,23 +93,23 @@ pub(crate) fn fleet_conditions(outlook: &Outlook) -> Vec<HealthCondition> {
 
 #[cfg(test)]
 mod tests {
-    use fleet::Survey;
+    use fleet::PlannerStatus;
 
     use super::*;
 
     #[test]
     fn each_fleet_condition_has_its_code() {
-        let codes = |outlook: &Outlook| {
-            fleet_conditions(outlook).into_iter().map(|condition| condition.code).collect::<Vec<_>>()
+        let codes = |fleet_health: &FleetHealth| {
+            fleet_conditions(fleet_health).into_iter().map(|condition| condition.code).collect::<Vec<_>>()
         };
-        let survey = Survey { look: 1, silent_after_ms: 9, ..Survey::default() };
-        let mut outlook = Outlook::of(survey, Duration::ZERO);
-        assert!(codes(&outlook).is_empty());
-        outlook.survey.is_frozen = true;
-        outlook.survey.workers_lost = 1;
-        outlook.survey.copies_overdue = 2;
-        assert_eq!(codes(&outlook), FLEET_WIDE_CODES[1..]);
-        outlook.quiet_for = Duration::from_millis(10);
-        assert_eq!(codes(&outlook), [FLEET_WIDE_CODES[0], FLEET_WIDE_CODES[2], FLEET_WIDE_CODES[3]]);
+        let planner_status = PlannerStatus { poll_id: 1, silent_after_ms: 9, ..PlannerStatus::default() };
+        let mut fleet_health = FleetHealth::new(planner_status, Duration::ZERO);
+        assert!(codes(&fleet_health).is_empty());
+        fleet_health.planner_status.is_frozen = true;
+        fleet_health.planner_status.workers_lost = 1;
+        fleet_health.planner_status.copies_overdue = 2;
+        assert_eq!(codes(&fleet_health), FLEET_WIDE_CODES[1..]);
+        fleet_health.planner_idle_for = Duration::from_millis(10);
+        assert_eq!(codes(&fleet_health), [FLEET_WIDE_CODES[0], FLEET_WIDE_CODES[2], FLEET_WIDE_CODES[3]]);
     }
 }

@@ -60,8 +60,8 @@ impl Health {
     /// Returns the current health conditions. In a server, each also says how long it has lasted.
     pub fn conditions(&self, hold: &Hold) -> Vec<HealthCondition> {
         let mut conditions = hold_conditions(&hold.totals(), &hold.data_dirs(), &hold.sources());
-        if let Some(outlook) = self.fleet.outlook() {
-            conditions.extend(fleet_view::fleet_conditions(&outlook));
+        if let Some(fleet_health) = self.fleet.fleet_health() {
+            conditions.extend(fleet_view::fleet_conditions(&fleet_health));
         }
         conditions.extend(self.fleet.lost_store_condition());
         let Some(components) = self.components() else { return conditions };

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cli::process::exit::CommandResult;
-use fleet::{Beat, Board, Outlook, Patience, Plan, Seat, Sign, State, copies_missing};
+use fleet::{
+    FleetHealth, FleetStore, Heartbeat, Plan, PlannedWorker, Timeouts, WorkerState, WorkerStatus,
+    copies_missing,
+};
 use host::Clock;
 use quantity::milliseconds;
 use schemars::JsonSchema;
@@ -64,53 +67,63 @@ pub struct WorkerReport {
 
 /// The state of a fleet as read from its store: the latest placement plan, and the heartbeats of workers and planners.
 pub struct FleetSnapshot {
-    pub board: Board,
+    pub fleet_store: FleetStore,
     pub plan: Plan,
-    pub heartbeats: BTreeMap<String, Sign>,
+    pub heartbeats: BTreeMap<String, WorkerStatus>,
     /// The fleet's health as a planner (the process that assigns chunks to workers) last reported it. `None` if no
     /// planner has reported yet.
-    outlook: Option<Outlook>,
+    fleet_health: Option<FleetHealth>,
     /// The heartbeat age at which a worker counts as silent.
     silent_after: Duration,
 }
 
-pub fn read_snapshot(board: Board) -> CommandResult<FleetSnapshot> {
+pub fn read_snapshot(fleet_store: FleetStore) -> CommandResult<FleetSnapshot> {
     let now = Clock::system().wall();
-    let signs = board.signs(now)?.into_iter().map(|sign| (sign.beat.name.clone(), sign)).collect();
-    let plan = board.newer_plan(0)?.unwrap_or_else(|| Plan { version: 1, ..Plan::default() });
-    let outlook = match board.survey()? {
-        Some(survey) => Some(Outlook::of(survey, board.survey_age(now)?)),
+    let statuses = fleet_store
+        .worker_statuses(now)?
+        .into_iter()
+        .map(|status| (status.heartbeat.name.clone(), status))
+        .collect();
+    let plan = fleet_store.newer_plan(0)?.unwrap_or_else(|| Plan { version: 1, ..Plan::default() });
+    let fleet_health = match fleet_store.planner_status()? {
+        Some(planner_status) => Some(FleetHealth::new(planner_status, fleet_store.planner_status_age(now)?)),
         None => None,
     };
-    let silent_after = outlook.as_ref().map(|outlook| Duration::from_millis(outlook.survey.silent_after_ms));
-    let silent_after = silent_after.unwrap_or(Patience::default().silent);
-    Ok(FleetSnapshot { board, plan, heartbeats: signs, outlook, silent_after })
+    let silent_after = fleet_health
+        .as_ref()
+        .map(|fleet_health| Duration::from_millis(fleet_health.planner_status.silent_after_ms));
+    let silent_after = silent_after.unwrap_or(Timeouts::default().silent);
+    Ok(FleetSnapshot { fleet_store, plan, heartbeats: statuses, fleet_health, silent_after })
 }
 
 impl FleetSnapshot {
     /// Returns the codes of a worker's health conditions: those in its heartbeat, plus `stalled` if the planner (the
     /// process that assigns chunks to workers) sees no download progress.
-    pub fn conditions(&self, heartbeat: &Beat) -> Vec<String> {
+    pub fn conditions(&self, heartbeat: &Heartbeat) -> Vec<String> {
         let mut codes = heartbeat.conditions.clone();
-        if let Some(outlook) = &self.outlook
-            && outlook.survey.stalled.contains(&heartbeat.name)
+        if let Some(fleet_health) = &self.fleet_health
+            && fleet_health.planner_status.stalled.contains(&heartbeat.name)
         {
             codes.push("stalled".to_owned());
         }
         codes
     }
 
-    pub fn is_silent(&self, sign: &Sign) -> bool {
-        sign.age >= self.silent_after
+    pub fn is_silent(&self, status: &WorkerStatus) -> bool {
+        status.age >= self.silent_after
     }
 
     /// Returns the name of a worker's state. The age of its heartbeat takes precedence over its state in the placement
     /// plan, which is stale if the planner has stopped.
-    pub fn state(&self, sign: &Sign, seat: Option<&Seat>) -> &'static str {
-        match (seat.map(|seat| seat.state), self.is_silent(sign)) {
-            (Some(State::Leaving), _) => "leaving",
-            (Some(State::Here | State::Silent), _) if seat.is_some_and(|seat| seat.is_paused) => "paused",
-            (Some(State::Lost), true) => "lost",
+    pub fn state(&self, status: &WorkerStatus, worker: Option<&PlannedWorker>) -> &'static str {
+        match (worker.map(|worker| worker.state), self.is_silent(status)) {
+            (Some(WorkerState::Leaving), _) => "leaving",
+            (Some(WorkerState::Here | WorkerState::Silent), _)
+                if worker.is_some_and(|worker| worker.is_paused) =>
+            {
+                "paused"
+            }
+            (Some(WorkerState::Lost), true) => "lost",
             (_, true) => "silent",
             (None, false) => "new",
             (Some(_), false) => "here",
@@ -119,22 +132,22 @@ impl FleetSnapshot {
 }
 
 /// Reads the state of a fleet from its store, and builds the report.
-pub fn report(board: &Board) -> CommandResult<FleetReport> {
-    let snapshot = read_snapshot(board.clone())?;
+pub fn report(fleet_store: &FleetStore) -> CommandResult<FleetReport> {
+    let snapshot = read_snapshot(fleet_store.clone())?;
     let plan = &snapshot.plan;
     let mut rows = Vec::new();
-    let shares = snapshot.board.shares(plan)?;
-    for sign in snapshot.heartbeats.values() {
-        let heartbeat = &sign.beat;
-        let seat = plan.workers.iter().zip(&shares).find(|(seat, _)| seat.name == heartbeat.name);
+    let shares = snapshot.fleet_store.shares(plan)?;
+    for status in snapshot.heartbeats.values() {
+        let heartbeat = &status.heartbeat;
+        let worker = plan.workers.iter().zip(&shares).find(|(worker, _)| worker.name == heartbeat.name);
         rows.push(WorkerReport {
             name: heartbeat.name.clone(),
-            state: snapshot.state(sign, seat.map(|(seat, _)| seat)),
-            chunks: seat.map_or(0, |(_, share)| share.len()),
-            chunks_missing: seat.map_or(0, |(_, share)| share.missing_at(heartbeat, &plan.stores)),
+            state: snapshot.state(status, worker.map(|(worker, _)| worker)),
+            chunks: worker.map_or(0, |(_, share)| share.len()),
+            chunks_missing: worker.map_or(0, |(_, share)| share.missing_at(heartbeat, &plan.stores)),
             plan: heartbeat.plan,
             capacity: heartbeat.capacity,
-            last_sign_ms: milliseconds(sign.age),
+            last_sign_ms: milliseconds(status.age),
             stored_bytes: heartbeat.stored,
             free_bytes: heartbeat.free,
             conditions: snapshot.conditions(heartbeat),
@@ -142,18 +155,24 @@ pub fn report(board: &Board) -> CommandResult<FleetReport> {
             address: heartbeat.address.clone(),
         });
     }
-    let present =
-        snapshot.heartbeats.values().filter(|sign| !snapshot.is_silent(sign)).map(|sign| &sign.beat);
+    let present = snapshot
+        .heartbeats
+        .values()
+        .filter(|status| !snapshot.is_silent(status))
+        .map(|status| &status.heartbeat);
     let missing = copies_missing(&plan.stores, &shares, &present.collect::<Vec<_>>());
     Ok(FleetReport {
         plan: plan.number,
-        copies_short: plan.short,
-        copies_missing: plan.short + missing,
-        copies_sharing: snapshot.outlook.as_ref().map_or(0, |outlook| outlook.survey.copies_sharing),
-        planner: snapshot.outlook.as_ref().map(|outlook| PlannerReport {
-            last_look_ms: milliseconds(outlook.quiet_for),
-            is_stopped: outlook.is_stopped(),
-            is_frozen: outlook.survey.is_frozen,
+        copies_short: plan.copies_short,
+        copies_missing: plan.copies_short + missing,
+        copies_sharing: snapshot
+            .fleet_health
+            .as_ref()
+            .map_or(0, |fleet_health| fleet_health.planner_status.copies_sharing),
+        planner: snapshot.fleet_health.as_ref().map(|fleet_health| PlannerReport {
+            last_look_ms: milliseconds(fleet_health.planner_idle_for),
+            is_stopped: fleet_health.is_planner_stopped(),
+            is_frozen: fleet_health.planner_status.is_frozen,
         }),
         workers: rows,
     })

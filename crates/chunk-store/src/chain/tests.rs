@@ -380,7 +380,7 @@ fn a_salvage_names_only_directories_whose_rows_it_lacks() {
     let [_, _, lost, _] = [(); 4].map(|()| seal(&mut chain));
     store.place().put("chunks/0-19-0123456789abcdef/records.parquet", "merged".into()).unwrap();
     store.place().remove(&manifest_name(lost.sequence)).unwrap();
-    assert_eq!(crate::Salvage::of(&store).unwrap().unnamed(&store).unwrap(), [lost.path]);
+    assert_eq!(crate::Salvage::of(&store).unwrap().uncovered_directories(&store).unwrap(), [lost.path]);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use data_manager::dataset::Dataset;
-use fleet::{Rule, Wish};
+use fleet::{ReplicaRange, ReplicationRule};
 use quantity::{parse_bytes, parse_duration};
 use serde::{Deserialize, Serialize};
 use url::Url;
@@ -78,7 +78,7 @@ pub enum FleetCommand {
         meeting: Meeting,
         /// The number of copies; if omitted, the current rules are printed
         #[arg(value_name = "[WHAT=]N", value_parser = parse_copies)]
-        copies: Vec<Rule>,
+        copies: Vec<ReplicationRule>,
     },
     /// Move all chunks off a worker, so that it can be decommissioned
     Drain(DrainArguments),
@@ -157,7 +157,7 @@ pub struct PlanningArguments {
     pub store: Vec<Url>,
     /// The replication factor, unless `fleet copies` has set it; repeatable [default: as in the last placement, or 1]
     #[arg(long, value_name = "[WHAT=]N", value_parser = parse_copies)]
-    pub copies: Vec<Rule>,
+    pub copies: Vec<ReplicationRule>,
     /// The maximum data in transit during rebalancing, such as 1TiB [default: no limit]
     #[arg(long, value_name = "SIZE", value_parser = parse_bytes)]
     pub moves_max: Option<u64>,
@@ -225,7 +225,7 @@ pub struct PauseArguments {
 }
 
 /// Parses `N`, `RANGE=N`, `DATASET=N` or `DATASET:RANGE=N`. A range may end in `=LAST`.
-fn parse_copies(text: &str) -> Result<Rule, String> {
+fn parse_copies(text: &str) -> Result<ReplicationRule, String> {
     let text = text.trim();
     let (scope, copies) = text.rsplit_once('=').unwrap_or(("", text));
     let copies = copies.trim().parse().ok().filter(|copies| (0..=100).contains(copies));
@@ -241,7 +241,10 @@ fn parse_copies(text: &str) -> Result<Rule, String> {
         },
     };
     let before = (blocks.end < u64::MAX).then_some(blocks.end);
-    Ok(Rule { dataset: dataset.map(str::to_owned), wish: Wish { from: blocks.start, before, copies } })
+    Ok(ReplicationRule {
+        dataset: dataset.map(str::to_owned),
+        range: ReplicaRange { from: blocks.start, before, copies },
+    })
 }
 
 #[cfg(test)]
@@ -258,8 +261,8 @@ mod tests {
             ("5..=9=4", None, 5, Some(10), 4),
             ("eth:7..=3", Some("eth"), 7, None, 3),
         ] {
-            let wish = Wish { from, before, copies };
-            let rule = Rule { dataset: dataset.map(str::to_owned), wish };
+            let range = ReplicaRange { from, before, copies };
+            let rule = ReplicationRule { dataset: dataset.map(str::to_owned), range };
             assert_eq!(parse_copies(text).unwrap(), rule, "{text}");
         }
         for text in ["", "x", "eth=", "eth=-1", "101", "eth:9..5=2"] {

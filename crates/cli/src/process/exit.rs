@@ -6,7 +6,7 @@ use std::{fmt, io};
 
 use data_manager::data_source::{SourceError, SourceErrorKind};
 use data_manager::error::{Error, ErrorKind};
-use host::{is_of_stranger, lacks_handles};
+use host::{is_foreign_owner, lacks_handles};
 use serde::{Deserialize, Serialize};
 
 /// The meaning of the exit codes, for the help and the man page.
@@ -137,7 +137,7 @@ fn data_dir_hint(error: &io::Error) -> Option<&'static str> {
     match error.kind() {
         // Another user has created files in the data directory. The message already names that user and the remedy, so
         // no hint is needed.
-        io::ErrorKind::PermissionDenied if is_of_stranger(error) => None,
+        io::ErrorKind::PermissionDenied if is_foreign_owner(error) => None,
         io::ErrorKind::PermissionDenied => {
             Some("run as the user who owns the data directory: only its owner may read it")
         }
@@ -259,7 +259,7 @@ impl From<rtrans::Error> for CommandError {
                 io::ErrorKind::NotFound => (Exit::NotFound, None),
                 // Another user has created files in the log's directory. The message already names that user and the
                 // remedy, so no hint is needed.
-                io::ErrorKind::PermissionDenied if is_of_stranger(error) => (Exit::Error, None),
+                io::ErrorKind::PermissionDenied if is_foreign_owner(error) => (Exit::Error, None),
                 io::ErrorKind::PermissionDenied => (
                     Exit::Error,
                     Some(

@@ -3,7 +3,7 @@
 use std::io::{self, Read};
 use std::path::Path;
 
-use host::{Disk, if_there};
+use host::{Disk, if_exists};
 
 use crate::process::exit::{CommandError, CommandResult};
 
@@ -41,7 +41,7 @@ pub fn read_secrets(path: &Path, bytes_max: usize) -> CommandResult<Vec<u8>> {
 
 /// Reads up to `bytes_max` bytes of a file. Returns `None` if the file does not exist.
 pub fn read_if_exists(disk: &Disk, path: &Path, bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
-    let Some(file) = if_there(disk.open_file(path))? else { return Ok(None) };
+    let Some(file) = if_exists(disk.open_file(path))? else { return Ok(None) };
     file.read_all(bytes_max as u64).map(Some)
 }
 

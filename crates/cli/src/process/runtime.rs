@@ -2,7 +2,7 @@
 
 use std::{io, thread};
 
-use host::{RUNTIME_HANDLES, RUNTIME_THREADS, expect_handles, expect_threads};
+use host::{RUNTIME_HANDLES, RUNTIME_THREADS, ensure_handles, ensure_threads};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::process::exit::{CommandError, CommandResult, Exit};
@@ -14,9 +14,9 @@ const BLOCKING_THREADS_MAX: usize = 16 << 10;
 
 /// Builds a multi-threaded runtime, whose tasks keep running while the caller blocks on something else.
 pub fn multi_thread_runtime(threads: usize, name: &str) -> CommandResult<Runtime> {
-    expect_handles(RUNTIME_HANDLES).map_err(|error| runtime_error(&error))?;
+    ensure_handles(RUNTIME_HANDLES).map_err(|error| runtime_error(&error))?;
     // Check first that enough threads can be started, because tokio panics if it cannot start one.
-    expect_threads(threads + RUNTIME_THREADS).map_err(|error| runtime_error(&error))?;
+    ensure_threads(threads + RUNTIME_THREADS).map_err(|error| runtime_error(&error))?;
     let mut builder = Builder::new_multi_thread();
     builder
         .worker_threads(threads)
@@ -34,7 +34,7 @@ pub fn server_runtime() -> CommandResult<Runtime> {
 
 /// Builds a current-thread runtime, whose tasks run only during `block_on`.
 pub fn current_thread_runtime() -> CommandResult<Runtime> {
-    expect_handles(RUNTIME_HANDLES).map_err(|error| runtime_error(&error))?;
+    ensure_handles(RUNTIME_HANDLES).map_err(|error| runtime_error(&error))?;
     Builder::new_current_thread().enable_all().build().map_err(|error| runtime_error(&error))
 }
 

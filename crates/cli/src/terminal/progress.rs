@@ -8,7 +8,7 @@ use std::time::Duration;
 use data_manager::data_chunk::{ChunkId, hex_id};
 use data_manager::status::ChunkProgress;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
-use service::{Listener, Notice, Overall};
+use service::{Listener, Notice, OverallProgress};
 
 use crate::terminal::notes::Notes;
 use crate::terminal::output::note_line;
@@ -65,7 +65,7 @@ impl DownloadProgress {
     }
 
     /// Updates the display. `elapsed` is the time since the downloads began.
-    pub fn show(&mut self, elapsed: Duration, overall: &Overall, chunks: &[ChunkProgress]) {
+    pub fn show(&mut self, elapsed: Duration, overall: &OverallProgress, chunks: &[ChunkProgress]) {
         let line = progress_line(overall, chunks.len(), self.rate.at(elapsed, overall.bytes_fetched));
         if !self.bars.is_hidden() {
             let (position, length) = match overall.bytes_all {
@@ -152,7 +152,7 @@ impl Listener for DownloadProgress {
         }
     }
 
-    fn progress(&mut self, elapsed: Duration, overall: &Overall, in_flight: &[ChunkProgress]) {
+    fn progress(&mut self, elapsed: Duration, overall: &OverallProgress, in_flight: &[ChunkProgress]) {
         self.show(elapsed, overall, in_flight);
     }
 }
@@ -164,7 +164,7 @@ fn style(template: &str) -> ProgressStyle {
 }
 
 /// Returns the progress in a line: `12 of 40 chunks, 1.20 GiB of 3.40 GiB, 35.0 MiB/s, 1m 04s left`.
-fn progress_line(overall: &Overall, in_flight: usize, rate: u64) -> String {
+fn progress_line(overall: &OverallProgress, in_flight: usize, rate: u64) -> String {
     let mut line = format!("{} of {} chunks", overall.chunks_ready, overall.chunks_all);
     let mut add = |text: String| {
         let _cannot_fail = write!(line, ", {text}");
@@ -224,7 +224,7 @@ impl SmoothedRate {
 mod tests {
     use super::*;
 
-    const OVERALL: Overall = Overall {
+    const OVERALL: OverallProgress = OverallProgress {
         chunks_ready: 12,
         chunks_given_up: 0,
         chunks_all: 40,
@@ -243,7 +243,7 @@ mod tests {
 
     #[test]
     fn what_is_not_known_is_not_said() {
-        let unknown = Overall { bytes_all: None, chunks_given_up: 2, ..OVERALL };
+        let unknown = OverallProgress { bytes_all: None, chunks_given_up: 2, ..OVERALL };
         assert_eq!(progress_line(&unknown, 0, 0), "12 of 40 chunks, 2 given up, 1.00 GiB, 0 B/s");
         assert!(!progress_line(&OVERALL, 0, 0).contains("left"));
     }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use cli::process::exit::{CommandError, CommandResult};
 use cli::terminal::notes::Notes;
-use host::if_there;
+use host::if_exists;
 use quantity::counted;
 
 use crate::load::options::LoadOptions;
@@ -125,7 +125,7 @@ fn walk(dir: &Path, files: &mut Vec<(PathBuf, bool)>, skipped: &mut Vec<String>)
             }
             walk(&path, files, skipped)?;
         } else if !describes_data(&entry.file_name())
-            && if_there(path.metadata())
+            && if_exists(path.metadata())
                 .map_err(|error| read_error(&path, error))?
                 .is_some_and(|file| file.is_file())
         {

@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Mutex;
 
-use host::{Disk, if_there};
+use host::{Disk, if_exists};
 
 use crate::data_chunk::{DatasetId, dataset_id};
 use crate::data_dir::reading::read_text;
@@ -57,7 +57,7 @@ impl DatasetNames {
 /// Appends a name to the file. A crash may leave a partial line, which is harmless, because it matches no dataset's id.
 fn append(disk: &Disk, name: &str) -> io::Result<()> {
     let path = Path::new(layout::NAMES);
-    let file = match if_there(disk.edit_file(path))? {
+    let file = match if_exists(disk.edit_file(path))? {
         Some(file) => file,
         None => disk.create_file(path)?,
     };

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use hashbrown::HashMap;
-use host::{Disk, File, Kind, if_there};
+use host::{Disk, File, Kind, if_exists};
 
 use crate::catalogue::chunk_ref::{Locations, ReadyChunk};
 use crate::data_chunk::ChunkId;
@@ -101,7 +101,7 @@ fn journal_path(generation: u64) -> PathBuf {
 ///
 /// A failed read is retried once. A transient failure must not lose the deletions, which only the journal records.
 fn read_index_file(disk: &Disk, path: &Path) -> io::Result<Result<Option<Vec<u8>>, String>> {
-    let read = || if_there(read_uncached(disk, path, FILE_BYTES_MAX));
+    let read = || if_exists(read_uncached(disk, path, FILE_BYTES_MAX));
     match read().or_else(|_| read()) {
         Ok(bytes) => Ok(Ok(bytes)),
         Err(error) if io_errors::is_path_error(&error) || is_no_file(disk, path) => {
@@ -144,7 +144,7 @@ pub(crate) fn read(disk: &Disk, dir: u16, locations: &mut Locations) -> io::Resu
 fn without_snapshot(disk: &Disk, rebuild_reason: String) -> io::Result<Contents> {
     let mut journals = Vec::new();
     // The directory of another program has no catalogue.
-    let entries = if_there(disk.list(Path::new(layout::CATALOGUE)))?;
+    let entries = if_exists(disk.list(Path::new(layout::CATALOGUE)))?;
     for entry in entries.unwrap_or_default() {
         let Some(generation) = generation_of(&entry.name) else { continue };
         if let Ok(Some(journal)) = read_index_file(disk, &journal_path(generation))?

@@ -5,7 +5,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use host::{Disk, Kind, if_there};
+use host::{Disk, Kind, if_exists};
 
 use crate::catalogue::LoadedLease;
 use crate::data_dir::reading::read_uncached;
@@ -37,7 +37,7 @@ pub(crate) enum LeaseFileError {
 pub(crate) fn read_all(disk: &Disk, dir: u16) -> io::Result<Vec<LoadedLease>> {
     let mut names = Vec::new();
     // The directory of another program has no leases.
-    let entries = if_there(disk.list(Path::new(layout::LEASES)))?;
+    let entries = if_exists(disk.list(Path::new(layout::LEASES)))?;
     for entry in entries.unwrap_or_default() {
         let name = entry.name.to_str().and_then(|name| name.strip_suffix(SUFFIX));
         if let Some(name) = name.filter(|name| entry.kind == Kind::File && check_name(name).is_ok()) {
@@ -97,7 +97,7 @@ pub(crate) fn write(disk: &Disk, name: &str, bytes: &[u8]) -> Result<(), LeaseFi
 
 /// Removes a lease's file durably. It is not an error if the file does not exist.
 pub(crate) fn remove(disk: &Disk, name: &str) -> Result<(), LeaseFileError> {
-    if_there(disk.remove_file(&path_of(name))).map_err(LeaseFileError::Refused)?;
+    if_exists(disk.remove_file(&path_of(name))).map_err(LeaseFileError::Refused)?;
     disk.sync_dir(Path::new(layout::LEASES)).map_err(LeaseFileError::Sync)
 }
 

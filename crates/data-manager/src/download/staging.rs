@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-use host::{Blocks, Disk, File, if_there};
+use host::{Blocks, Disk, File, if_exists};
 
 use crate::cancel::CancelToken;
 use crate::data_chunk::ChunkId;
@@ -320,7 +320,7 @@ impl Staging {
 /// Opens the part map of a staging directory, and truncates it to its valid lines. Returns `None` if it is missing, or
 /// belongs to another descriptor.
 fn open_parts(disk: &Disk, path: &Path, chunk: &CheckedChunk) -> io::Result<Option<(PartMap, File)>> {
-    let Some(parts) = if_there(disk.edit_file(&path.join(layout::PARTS)))? else { return Ok(None) };
+    let Some(parts) = if_exists(disk.edit_file(&path.join(layout::PARTS)))? else { return Ok(None) };
     let Some(map) = read_parts(&parts)?.filter(|map| map.is_resumable_for(chunk)) else { return Ok(None) };
     parts.set_len(map.valid_len() as u64)?;
     Ok(Some((map, parts)))
@@ -343,7 +343,7 @@ pub(crate) fn inspect(disk: &Disk, path: &Path) -> io::Result<(u64, Option<Parti
 
 /// Deletes the staged parts of a chunk, if there are any.
 pub(crate) fn discard(disk: &Disk, id: &ChunkId) -> io::Result<()> {
-    if_there(disk.remove_tree(&layout::staging_path(id))).map(drop)
+    if_exists(disk.remove_tree(&layout::staging_path(id))).map(drop)
 }
 
 #[cfg(test)]

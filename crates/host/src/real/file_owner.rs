@@ -99,6 +99,6 @@ impl Error for ForeignOwner {}
 /// message names that user, and says how to restore access.
 ///
 /// The usual hint to run as the directory's owner would be wrong in that case.
-pub fn is_of_stranger(error: &io::Error) -> bool {
+pub fn is_foreign_owner(error: &io::Error) -> bool {
     system_errors(error).filter_map(io::Error::get_ref).any(<dyn Error + Send + Sync>::is::<ForeignOwner>)
 }

@@ -45,7 +45,7 @@ use crate::real::retry::retry_for;
 use crate::watch::Events;
 
 use file::{inode_of, leads_to};
-pub use file_owner::is_of_stranger;
+pub use file_owner::is_foreign_owner;
 
 /// The permissions of new directories and files. The process's umask reduces them, and the root is closed to
 /// others in any case.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use host::{Disk, File, Kind, if_there, spare_handles};
+use host::{Disk, File, Kind, if_exists, spare_handles};
 
 use super::geometry::{FileKey, FileKind, Slot, dir_path, is_blank};
 use super::segments::SegmentSet;
@@ -62,7 +62,7 @@ impl Files {
     /// Fills the buffer as far as the file has bytes, and returns how many these are. A missing file has none.
     pub(crate) fn read(&self, key: FileKey, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let read = self.get(key).and_then(|file| file.read_up_to_at(buffer, offset));
-        Ok(if_there(read)?.unwrap_or(0))
+        Ok(if_exists(read)?.unwrap_or(0))
     }
 
     /// Closes all files. They are opened again when they are next read.
@@ -137,7 +137,7 @@ pub(crate) fn remove_trimmed(disk: &Disk, trimmed: &Path) -> Result<(), Error> {
 /// Returns the files of one kind in a directory, lowest first. A directory that was removed meanwhile
 /// has none.
 pub(crate) fn list_files(files: &Files, dir: u32, kind: FileKind) -> Result<Vec<FileKey>, Error> {
-    let numbers = if_there(numbered(&files.disk, &dir_path(dir), Kind::File, kind.prefix()))?;
+    let numbers = if_exists(numbered(&files.disk, &dir_path(dir), Kind::File, kind.prefix()))?;
     Ok(numbers.unwrap_or_default().into_iter().map(|file| FileKey { dir, kind, file }).collect())
 }
 
@@ -149,7 +149,7 @@ impl SegmentSet {
         for dir in dirs.numbers.iter().rev() {
             let keys = list_files(&self.files, *dir, FileKind::Index)?;
             for key in keys.into_iter().rev().filter(|key| u64::from(key.file) < geometry.files_per_dir()) {
-                let Some(file) = if_there(self.files.get(key))? else { continue };
+                let Some(file) = if_exists(self.files.get(key))? else { continue };
                 if let Some(number) = last_used_slot(&file, geometry.per_file, layout.stride())? {
                     return Ok(geometry.id_of(Slot { dir: *dir, file: key.file, number }));
                 }

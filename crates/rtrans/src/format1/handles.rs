@@ -6,7 +6,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use host::{Disk, File, if_there, spare_handles};
+use host::{Disk, File, if_exists, spare_handles};
 
 use super::geometry::{FileKey, FileKind, dir_path};
 use super::stored::RecordFormat;
@@ -84,7 +84,7 @@ impl Handles {
 
     /// Opens a file before it is written, if it exists.
     pub(crate) fn open_existing(&mut self, key: FileKey) -> Result<(), Error> {
-        let Some(file) = if_there(self.disk.edit_file(&key.path()))? else { return Ok(()) };
+        let Some(file) = if_exists(self.disk.edit_file(&key.path()))? else { return Ok(()) };
         let end = file.len()?;
         let mut watched = WatchedFile::new(&key.path(), file)?;
         watched.note_end(end)?;
@@ -214,7 +214,7 @@ impl Handles {
             self.rotate()?;
         }
         let path = key.path();
-        let file = if let Some(file) = if_there(self.disk.edit_file(&path))? {
+        let file = if let Some(file) = if_exists(self.disk.edit_file(&path))? {
             file
         } else {
             self.unsynced_dirs.insert(key.dir);

@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use host::{Disk, if_there};
+use host::{Disk, if_exists};
 
 use crate::control::{self, Control, LogState};
 use crate::error::{Corruption, Error};
@@ -22,7 +22,7 @@ const BYTES_MAX: u64 = 128 << 20;
 /// [`Error::Corrupt`] if the bytes differ from what was written.
 pub(crate) fn read(disk: &Disk) -> Result<LogState, Error> {
     let mut state = LogState::default();
-    let Some(file) = if_there(disk.open_file(Path::new(MARKS)))? else { return Ok(state) };
+    let Some(file) = if_exists(disk.open_file(Path::new(MARKS)))? else { return Ok(state) };
     match control::decode(&file.read_all(BYTES_MAX)?) {
         Some(([], controls)) => controls.iter().for_each(|control| state.apply(control)),
         _ => return Err(Error::Corrupt(Corruption::of(Path::new(MARKS), "it is not what was written"))),

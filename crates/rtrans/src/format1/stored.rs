@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 use std::io;
 
-use host::if_there;
+use host::if_exists;
 
 use crate::bytes::{crc32, u64_at};
 use crate::codec::{Codec, inflate};
@@ -257,7 +257,7 @@ fn validate_plain(format: RecordFormat, parameters: &Parameters) -> Result<Recor
 fn first_entries(files: &Files, dirs: &Dirs) -> Result<Option<(Slot, Vec<u8>, u64)>, Error> {
     for dir in &dirs.numbers {
         for key in list_files(files, *dir, FileKind::Index)? {
-            let Some(opened) = if_there(files.get(key))? else { continue };
+            let Some(opened) = if_exists(files.get(key))? else { continue };
             let len = opened.len()?;
             let mut head = vec![0; 16 * 4096];
             let read = opened.read_at(&mut head, 0)?;

@@ -6,7 +6,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use host::{Disk, File, Kind, if_there};
+use host::{Disk, File, Kind, if_exists};
 
 use crate::bytes::crc32;
 use crate::codec::{Codec, compress};
@@ -172,7 +172,7 @@ impl Writer {
         if new_first <= known {
             return Ok(known);
         }
-        if if_there(self.disk().stat(&dir_path(kept)))?.is_none() {
+        if if_exists(self.disk().stat(&dir_path(kept)))?.is_none() {
             // Without any directory, the log would begin with record 1 again.
             self.begin_dir(kept)?;
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use host::{Disk, if_there};
+use host::{Disk, if_exists};
 
 use super::absent;
 use super::batch_scanner::LostRange;
@@ -97,7 +97,7 @@ impl Files<'_, '_> {
     fn read_file(&mut self, header: &SegmentHeader, later: SegmentHeader, end: u64) -> Result<(), Error> {
         let path = data_path(self.parameters, header.number);
         // A writer may have trimmed it since the files were listed.
-        let Some(file) = if_there(self.disk.open_file(&path))? else { return Ok(()) };
+        let Some(file) = if_exists(self.disk.open_file(&path))? else { return Ok(()) };
         // The check must read the bytes on disk, and not the page cache.
         file.evict()?;
         drop(file);
@@ -150,7 +150,7 @@ impl Files<'_, '_> {
     fn compare_index(&mut self, segment: &Segment) -> Result<(), Error> {
         let Some(table) = segment.memory_table() else { return Ok(()) };
         let path = &index_file::index_path(self.parameters, segment.header.number);
-        let file = if_there(self.disk.open_file(path))?;
+        let file = if_exists(self.disk.open_file(path))?;
         let what = match file.map(|file| file.read_all(u64::MAX)).transpose()? {
             None => "the index is missing",
             Some(bytes) if bytes == index_file::encode(&segment.header, &table) => return Ok(()),
@@ -175,7 +175,7 @@ pub(crate) fn rebuild_index(disk: &Disk, parameters: &Parameters, path: &Path) -
     let segment = Segment::open(disk, *header, parameters)?;
     segment.scan(later.first_seq, later.first)?;
     let Some(table) = segment.memory_table() else { return Ok(()) };
-    if_there(disk.remove_file(path))?;
+    if_exists(disk.remove_file(path))?;
     Ok(disk.publish_file(path, &index_file::encode(&segment.header, &table))?)
 }
 
@@ -236,5 +236,5 @@ fn data_paths(disk: &Disk) -> Result<Vec<PathBuf>, Error> {
 }
 
 fn len_of(disk: &Disk, path: &Path) -> Result<Option<u64>, Error> {
-    Ok(if_there(disk.stat(path))?.map(|stat| stat.len))
+    Ok(if_exists(disk.stat(path))?.map(|stat| stat.len))
 }

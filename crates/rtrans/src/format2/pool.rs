@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
-use host::{Disk, File, Kind, if_there};
+use host::{Disk, File, Kind, if_exists};
 
 use crate::error::Error;
 use crate::format2::index_file::{self, IndexFile, index_path};
@@ -190,7 +190,7 @@ impl SegmentPool {
     /// removed its end. When the file is full again, that index would match its number and generation, but
     /// point to other records.
     pub(crate) fn remove_index(&self, number: u64) -> Result<(), Error> {
-        if_there(self.disk.remove_file(&index_path(&self.parameters, number)))?;
+        if_exists(self.disk.remove_file(&index_path(&self.parameters, number)))?;
         Ok(())
     }
 
@@ -206,7 +206,7 @@ impl SegmentPool {
     /// Deletes data files with their indexes, so that a later recovery does not treat them as part of the log.
     pub(crate) fn discard(&self, numbers: &[u64]) -> Result<(), Error> {
         for number in numbers {
-            if_there(self.disk.remove_file(&data_path(&self.parameters, *number)))?;
+            if_exists(self.disk.remove_file(&data_path(&self.parameters, *number)))?;
             self.remove_index(*number)?;
         }
         Ok(())
@@ -229,7 +229,7 @@ impl SegmentPool {
         let Some(table) = segment.memory_table() else { return Ok(()) };
         let bytes = index_file::encode(&segment.header, &table);
         let path = &index_path(&self.parameters, segment.header.number);
-        if_there(self.disk.remove_file(path))?;
+        if_exists(self.disk.remove_file(path))?;
         // The index is not synced, because it has checksums and is rebuilt if a crash removes it.
         let file = self.disk.create_file(path)?;
         if let Err(error) = in_pieces(&bytes, 0, |piece, at| file.write_all_at(piece, at)) {
@@ -288,11 +288,11 @@ impl SegmentPool {
         let to = data_path(&self.parameters, number);
         if self.disk.open_file(&from)?.has_other_names()? {
             // A hard-linked copy of the log shares the file, and must not change.
-            if_there(self.disk.remove_file(&from))?;
+            if_exists(self.disk.remove_file(&from))?;
             return self.create(number, self.parameters.max_size_data_file, false);
         }
         self.ensure_dir(&to)?;
-        if_there(self.disk.remove_file(&to))?;
+        if_exists(self.disk.remove_file(&to))?;
         self.disk.rename(&from, &to)?;
         for dir in [to.parent(), from.parent()].into_iter().flatten() {
             self.sync_dir(dir)?;
@@ -313,7 +313,7 @@ impl SegmentPool {
         let len = if len > usual { whole } else { whole.min(usual) };
 
         self.ensure_dir(&path)?;
-        if_there(self.disk.remove_file(&path))?;
+        if_exists(self.disk.remove_file(&path))?;
         let file = self.disk.create_file(&path)?;
         file.overwrite_in_place();
         if let Err(error) = file.preallocate(len).and_then(|()| file.sync()) {
@@ -358,7 +358,7 @@ impl SegmentPool {
         for number in numbers {
             self.remove_index(*number)?;
             let path = data_path(&self.parameters, *number);
-            let Some(stat) = if_there(self.disk.stat(&path))? else { continue };
+            let Some(stat) = if_exists(self.disk.stat(&path))? else { continue };
             let is_kept = self.with_state(|state| {
                 let is_kept = stat.len == self.parameters.max_size_data_file
                     && state.retired.len() < RETIRED_MAX
@@ -369,7 +369,7 @@ impl SegmentPool {
                 is_kept
             });
             if !is_kept {
-                if_there(self.disk.remove_file(&path))?;
+                if_exists(self.disk.remove_file(&path))?;
             }
         }
         Ok(())

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 
 use arc_swap::ArcSwap;
-use host::{Disk, if_there};
+use host::{Disk, if_exists};
 
 use super::absent::{self, AbsentFiles, FETCHED, SequentialWriter};
 use super::batch::HOLE;
@@ -188,7 +188,7 @@ impl SegmentSet {
         // A trim first removes a file from the list, and then deletes it. If one ran during the fetch, the file must
         // not stay.
         if self.slots().iter().all(|kept| kept.header != slot.header) {
-            if_there(self.disk.remove_file(&path))?;
+            if_exists(self.disk.remove_file(&path))?;
         }
         Ok(())
     }

@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use host::if_there;
+use host::if_exists;
 
 use crate::error::Error;
 use crate::format2::SegmentSet;
@@ -104,7 +104,7 @@ impl Log {
     /// [`Error::Unsupported`] in format 1; I/O errors.
     pub fn fetch_from(&self, source: Arc<dyn AbsentFiles>) -> Result<(), Error> {
         // A crash may have left this temporary file, and no trim would ever delete the records in it.
-        if_there(self.disk().remove_file(Path::new(FETCHED)))?;
+        if_exists(self.disk().remove_file(Path::new(FETCHED)))?;
         files_of(self.reader()).map(|set| set.fetch_from(source))
     }
 

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use host::{Clock, Disk, if_there};
+use host::{Clock, Disk, if_exists};
 
 use super::check::{check_on, is_readable_with};
 use crate::consumer_name::ConsumerName;
@@ -227,7 +227,7 @@ fn before_opening(disk: &Disk, action: &Action) -> Result<(), Error> {
     match action {
         Action::RestoreParameters(parameters) => {
             let bytes = parameters.encode();
-            if_there(disk.remove_file(Path::new(METADATA)))?;
+            if_exists(disk.remove_file(Path::new(METADATA)))?;
             Ok(disk.publish_file(Path::new(METADATA), &bytes)?)
         }
         Action::ForgetPosition { consumer } => positions::forget(disk, &ConsumerName::new(consumer)?),
@@ -259,7 +259,7 @@ fn while_open(log: &Log, action: &Action) -> Result<(), Error> {
 /// record can be read with them.
 fn find_parameters(disk: &Disk) -> Result<Option<Parameters>, Error> {
     let Some(checksum) = format2::metadata_crc(disk)? else {
-        let is_lost = if_there(disk.stat(Path::new(METADATA))).is_ok_and(|there| there.is_none());
+        let is_lost = if_exists(disk.stat(Path::new(METADATA))).is_ok_and(|there| there.is_none());
         // Compression is tried first: uncompressed data cannot be read as compressed data, but the reverse is
         // possible.
         for need_compress in [1, 0] {

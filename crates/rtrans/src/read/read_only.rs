@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use host::{Clock, Disk, Watch, if_there};
+use host::{Clock, Disk, Watch, if_exists};
 
 use super::reader::{Reader, Source};
 use crate::consumer_name::ConsumerName;
@@ -124,7 +124,7 @@ impl ReadOnlyLog {
     /// Watches the file `tail`. That file is missing if no writer has opened the log yet, or in an old log of format
     /// 1. Then `metadata` is watched instead, which never changes, so only the timeout ends the wait.
     fn watch(&self) -> Result<Watch, Error> {
-        match if_there(self.segments.disk().watch(Path::new(TAIL)))? {
+        match if_exists(self.segments.disk().watch(Path::new(TAIL)))? {
             Some(watch) => Ok(watch),
             None => Ok(self.segments.disk().watch(Path::new(METADATA))?),
         }
@@ -151,7 +151,7 @@ const MISSING: &str = "the file is missing, and without it the data files here c
 
 /// Reads the file `metadata`.
 pub(crate) fn read_parameters(disk: &Disk) -> Result<Parameters, Error> {
-    let Some(file) = if_there(disk.open_file(Path::new(METADATA)))? else {
+    let Some(file) = if_exists(disk.open_file(Path::new(METADATA)))? else {
         if format2::has_files(disk)? {
             return Err(Corruption::of(Path::new(METADATA), MISSING).into());
         }

@@ -6,7 +6,7 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use host::{Disk, Kind, if_there};
+use host::{Disk, Kind, if_exists};
 
 use crate::consumer_name::ConsumerName;
 use crate::error::Error;
@@ -19,7 +19,7 @@ pub(crate) fn give(disk: &Disk, name: &ConsumerName, role: &ConsumerName) -> Res
     let path = dir.join(name.as_str());
     disk.ensure_exact_name(&dir)?;
     disk.ensure_exact_name(&path)?;
-    if if_there(disk.stat(&path))?.is_some() {
+    if if_exists(disk.stat(&path))?.is_some() {
         return Ok(());
     }
     disk.create_dir_all(&dir)?;
@@ -39,7 +39,7 @@ pub(crate) fn names(disk: &Disk, role: &ConsumerName) -> Result<Vec<ConsumerName
 /// Removes all roles of a name, so that a later consumer of this name does not inherit them.
 pub(crate) fn forget(disk: &Disk, name: &ConsumerName) -> Result<(), Error> {
     for role in list(disk, Path::new(ROLES), Kind::Dir)? {
-        if if_there(disk.remove_file(&dir_of(&role).join(name.as_str())))?.is_some() {
+        if if_exists(disk.remove_file(&dir_of(&role).join(name.as_str())))?.is_some() {
             disk.sync_dir(&dir_of(&role))?;
         }
     }
@@ -59,7 +59,7 @@ fn dir_of(role: &ConsumerName) -> PathBuf {
 }
 
 fn list(disk: &Disk, dir: &Path, kind: Kind) -> Result<Vec<ConsumerName>, Error> {
-    let entries = if_there(disk.list(dir))?.unwrap_or_default();
+    let entries = if_exists(disk.list(dir))?.unwrap_or_default();
     let entries = entries.iter().filter(|entry| entry.kind == kind);
     Ok(entries.filter_map(|entry| ConsumerName::new(entry.name.to_str()?).ok()).collect())
 }

@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
-use host::{Disk, Kind, if_there};
+use host::{Disk, Kind, if_exists};
 
 use crate::bytes::{has_crc, put, u64_at, with_crc};
 use crate::consumer_name::ConsumerName;
@@ -22,7 +22,7 @@ const FILE_BYTES: usize = 20;
 
 /// Returns the record at which a consumer began.
 pub(crate) fn read(disk: &Disk, name: &ConsumerName) -> Result<TransId, Error> {
-    let Some(file) = if_there(disk.open_file(&path_of(name)))? else { return Ok(TransId::FIRST) };
+    let Some(file) = if_exists(disk.open_file(&path_of(name)))? else { return Ok(TransId::FIRST) };
     let bytes = file.read_all(FILE_BYTES as u64)?;
     let id = u64_at(&bytes, MAGIC.len()).filter(|_| bytes.starts_with(MAGIC) && has_crc(&bytes));
     Ok(id.and_then(TransId::new).unwrap_or(TransId::FIRST))
@@ -42,7 +42,7 @@ pub(crate) fn write(disk: &Disk, name: &ConsumerName, first: TransId) -> Result<
 
 /// Copies the files of all consumers into a backup.
 pub(crate) fn copy(from: &Disk, to: &Disk) -> Result<(), Error> {
-    let entries = if_there(from.list(Path::new(START_IDS_DIR)))?.unwrap_or_default();
+    let entries = if_exists(from.list(Path::new(START_IDS_DIR)))?.unwrap_or_default();
     let files = entries.iter().filter(|entry| entry.kind == Kind::File && !host::is_unpublished(&entry.name));
     for name in files.filter_map(|entry| ConsumerName::new(entry.name.to_str()?).ok()) {
         write(to, &name, read(from, &name)?)?;

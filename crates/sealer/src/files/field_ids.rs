@@ -13,10 +13,10 @@ use parquet::arrow::PARQUET_FIELD_ID_META_KEY;
 use serde::{Deserialize, Serialize};
 
 use crate::files::parquet_file::stored_schema;
-use crate::files::shaped::{self, Shaped};
+use crate::files::stored_shape::{self, StoredShape};
+use crate::inference::id_of;
 use crate::plan::Plan;
 use crate::rows::tables::schemas;
-use crate::shape::id_of;
 use crate::values::column::TypeSet;
 
 /// Returns the object name of a column list.
@@ -77,9 +77,9 @@ pub(crate) struct FieldIds {
     pub(crate) types: TypeSet,
     pub(crate) tables: TableColumns,
     /// For a table with an inferred schema, which is not in `tables`: the schema as of the last sealed record.
-    pub(crate) shaped: Option<Shaped>,
-    /// The id of the chunk that `shaped` was read from.
-    shaped_by: Option<String>,
+    pub(crate) stored_shape: Option<StoredShape>,
+    /// The id of the chunk that `stored_shape` was read from.
+    shape_chunk_id: Option<String>,
 }
 
 impl FieldIds {
@@ -100,18 +100,24 @@ impl FieldIds {
 
     /// Reads the inferred schema of the last live chunk, unless it is cached.
     fn follow_shape(&mut self, chain: &ManifestChain) -> Result<(), Error> {
-        if let Some(last) = chain.last_live().filter(|last| Some(&last.chunk) != self.shaped_by.as_ref()) {
-            self.shaped = Shaped::of(chain.store(), last)?;
-            self.shaped_by = Some(last.chunk.clone());
+        if let Some(last) = chain.last_live().filter(|last| Some(&last.chunk) != self.shape_chunk_id.as_ref())
+        {
+            self.stored_shape = StoredShape::of(chain.store(), last)?;
+            self.shape_chunk_id = Some(last.chunk.clone());
         }
         Ok(())
     }
 
     /// Caches a chunk's inferred schema if that chunk is the last live one, so that the schema need not be read.
-    pub(crate) fn remember_shape(&mut self, chain: &ManifestChain, chunk: &str, shaped: Option<&Shaped>) {
+    pub(crate) fn remember_shape(
+        &mut self,
+        chain: &ManifestChain,
+        chunk: &str,
+        stored_shape: Option<&StoredShape>,
+    ) {
         if chain.last_live().is_some_and(|last| last.chunk == chunk) {
-            self.shaped = shaped.cloned();
-            self.shaped_by = Some(chunk.to_owned());
+            self.stored_shape = stored_shape.cloned();
+            self.shape_chunk_id = Some(chunk.to_owned());
         }
     }
 
@@ -125,18 +131,24 @@ impl FieldIds {
         let wanted = plan.auto_table().map(|table| &table.file);
 
         // If all chunks were lost, so was the schema.
-        if chain.last_live().is_none() && chain.head().is_none_or(|head| head.version >= shaped::VERSION) {
-            let new = |file: &String| Shaped {
+        if chain.last_live().is_none()
+            && chain.head().is_none_or(|head| head.version >= stored_shape::VERSION)
+        {
+            let new = |file: &String| StoredShape {
                 file: file.clone(),
-                generation: chain.head().and_then(shaped::generation).unwrap_or(1),
+                generation: chain.head().and_then(stored_shape::generation).unwrap_or(1),
                 shape: plan.first_shape().into(),
             };
-            self.shaped = wanted.map(new);
+            self.stored_shape = wanted.map(new);
         }
 
-        let what = match &self.shaped {
-            shaped if shaped.as_ref().map(|shaped| &shaped.file) == wanted => return Ok(()),
-            Some(shaped) => format!("the store has a single table, {}, with columns = \"auto\"", shaped.file),
+        let what = match &self.stored_shape {
+            stored_shape if stored_shape.as_ref().map(|stored_shape| &stored_shape.file) == wanted => {
+                return Ok(());
+            }
+            Some(stored_shape) => {
+                format!("the store has a single table, {}, with columns = \"auto\"", stored_shape.file)
+            }
             None => {
                 "the store's tables have columns defined by a plan, so \"auto\" needs a new store".to_owned()
             }
@@ -148,11 +160,11 @@ impl FieldIds {
     /// their field ids to other columns.
     fn ensure_complete(&self, chain: &ManifestChain, chunks: usize) -> Result<(), Error> {
         for chunk in
-            chain.live().into_iter().rev().take(chunks).filter(|chunk| chunk.version < shaped::VERSION)
+            chain.live().into_iter().rev().take(chunks).filter(|chunk| chunk.version < stored_shape::VERSION)
         {
             for file in chunk.files.keys() {
                 match stored_schema(chain.store(), chunk, file) {
-                    Ok(schema) => self.expect_known(chain.store(), chunk, file, &schema)?,
+                    Ok(schema) => self.ensure_listed(chain.store(), chunk, file, &schema)?,
                     // A lost file is reported to its readers, and says nothing about the columns.
                     Err(Error::Damaged { .. }) => {}
                     Err(error) => return Err(error),
@@ -163,7 +175,7 @@ impl FieldIds {
     }
 
     /// Checks that the sequence of column lists has no gap.
-    pub(crate) fn expect_no_later(&self, store: &Store) -> Result<(), Error> {
+    pub(crate) fn ensure_no_gap(&self, store: &Store) -> Result<(), Error> {
         let number =
             |name: &String| name.strip_prefix("columns-")?.strip_suffix(".json")?.parse::<u64>().ok();
         let last = store.place().list("manifests", "columns")?.iter().filter_map(number).max();
@@ -178,7 +190,7 @@ impl FieldIds {
     }
 
     /// Checks that each column of a file that has a field id is listed with that id and its type.
-    pub(crate) fn expect_known(
+    pub(crate) fn ensure_listed(
         &self,
         store: &Store,
         chunk: &Manifest,
@@ -215,7 +227,7 @@ impl FieldIds {
     /// Reads the newer column lists or the newer inferred schema, and fills in the missing column types.
     pub(crate) fn refreshed(mut self, chain: &ManifestChain) -> Result<FieldIds, Error> {
         self.follow_shape(chain)?;
-        if self.shaped.is_none() {
+        if self.stored_shape.is_none() {
             self.refresh(chain.store())?;
         }
         self.read_types(chain, |_, _| true)?;
@@ -226,7 +238,7 @@ impl FieldIds {
     ///
     /// # Errors
     /// Those of [`FieldIds::add_columns`].
-    pub(crate) fn foresee(&mut self, chain: &ManifestChain, plan: &Plan) -> Result<(), Error> {
+    pub(crate) fn preview_columns(&mut self, chain: &ManifestChain, plan: &Plan) -> Result<(), Error> {
         self.begin_shape(chain, plan)?;
         let wanted = schemas(plan, self.types);
         if let Some(tables) = self.with_columns(chain, &wanted)? {
@@ -253,7 +265,7 @@ impl FieldIds {
             let before = self.lists_read;
             self.refresh(store)?;
             if self.lists_read == before {
-                self.expect_no_later(store)?;
+                self.ensure_no_gap(store)?;
                 self.ensure_complete(chain, FILES_MAX)?;
                 // This is a conditional put. If another sealer wins, its list is read next.
                 store.place().put_new(&object_name(self.lists_read + 1), self.encode(tables).into())?;
@@ -382,7 +394,7 @@ fn field_id(number: u32) -> HashMap<String, String> {
 
 impl TableColumn {
     /// Returns the scalar columns outside lists, breadth first. A struct's fields have dotted names.
-    pub(crate) fn of_single(fields: &Fields) -> Vec<TableColumn> {
+    pub(crate) fn scalars_of(fields: &Fields) -> Vec<TableColumn> {
         let mut columns = Vec::new();
         let mut queue = VecDeque::from([(String::new(), fields)]);
         while let Some((above, fields)) = queue.pop_front() {

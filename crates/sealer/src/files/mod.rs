@@ -1,7 +1,6 @@
 //! Writes and reads the Parquet files of a chunk, and assigns the field ids of their columns.
 
 pub(crate) mod field_ids;
-pub(crate) mod front;
 pub(crate) mod joining;
 pub(crate) mod ngrams;
 mod packed;
@@ -11,7 +10,8 @@ mod properties;
 pub(crate) mod ranges;
 pub(crate) mod removed;
 pub(crate) mod scratch;
-pub(crate) mod shaped;
+pub(crate) mod spilled_prefix;
+pub(crate) mod stored_shape;
 mod wide;
 pub(crate) mod work;
 mod writer;

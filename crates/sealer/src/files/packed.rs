@@ -10,7 +10,7 @@ use arrow_data::ArrayData;
 use arrow_data::transform::MutableArrayData;
 use arrow_schema::{ArrowError, DataType, Field, Fields};
 
-use crate::shape::{converted, id_of};
+use crate::inference::{converted, id_of};
 
 /// The memory of a packed column, besides its buffers.
 const COLUMN_BYTES: usize = 400;

@@ -43,7 +43,8 @@ struct Pages<R: ChunkReader> {
 /// Returns a reader for some row groups of a table with an inferred schema.
 pub(crate) fn reader<R: ChunkReader + 'static>(
     file: R,
-    (footer, numbers): (Arc<ParquetMetaData>, Range<usize>),
+    footer: Arc<ParquetMetaData>,
+    numbers: Range<usize>,
     rows_at_a_time: usize,
     selection: Option<RowSelection>,
 ) -> Result<ParquetRecordBatchReader> {

@@ -23,9 +23,9 @@ use parquet::file::metadata::{
     ColumnChunkMetaData, ParquetMetaData, ParquetMetaDataReader, RowGroupMetaData,
 };
 
-use crate::files::front::Front;
 use crate::files::joining::join_batches;
 use crate::files::properties::{CREATED_BY, SAMPLE_ROWS_MIN, SHAPED_CREATED_BY, columns};
+use crate::files::spilled_prefix::SpilledPrefix;
 use crate::files::writer::Writer;
 pub(crate) use crate::files::writer::is_wide;
 use crate::files::{ngrams, pages};
@@ -46,6 +46,14 @@ const COLUMN_READER_BYTES: usize = 4 << 10;
 /// How much of a file is read first to find its footer. Most footers are shorter.
 const END_BYTES: u64 = 16 << 10;
 
+/// A finished Parquet file, whose bytes are `prefix` followed by `rest`.
+pub(crate) struct EncodedFile {
+    pub(crate) prefix: SpilledPrefix,
+    /// The bytes that are still in memory, which include the footer.
+    pub(crate) rest: Bytes,
+    pub(crate) rows: u64,
+}
+
 /// Encodes one Parquet file. Its bytes depend only on its rows.
 pub(crate) struct Encoder {
     name: String,
@@ -55,7 +63,7 @@ pub(crate) struct Encoder {
     /// `None` until the first portion, from which the column encodings are chosen.
     writer: Option<Writer>,
     /// The finished bytes that have been moved from the writer to disk.
-    front: Front,
+    prefix: SpilledPrefix,
     /// Whether the file has only one portion.
     is_short: bool,
     filter: Option<ngram_filter::Builder>,
@@ -78,7 +86,7 @@ impl Encoder {
             schema,
             portions: None,
             writer: None,
-            front: Front::default(),
+            prefix: SpilledPrefix::default(),
             is_short: false,
             filter: None,
             rows: 0,
@@ -96,8 +104,8 @@ impl Encoder {
     }
 
     /// Spills finished row groups to `prefix`.
-    pub(crate) fn with_front(self, front: Front) -> Encoder {
-        Encoder { front, ..self }
+    pub(crate) fn with_prefix(self, prefix: SpilledPrefix) -> Encoder {
+        Encoder { prefix, ..self }
     }
 
     /// Adds rows, which must be sorted by block.
@@ -129,15 +137,15 @@ impl Encoder {
 
     /// Returns the bytes of the file, and the number of its rows.
     pub(crate) fn finish(self) -> Result<(Bytes, u64), Error> {
-        let (front, whole) = self.finish_after_front()?;
-        assert_eq!(front.len(), 0, "the file has no front");
-        Ok(whole)
+        let EncodedFile { prefix, rest, rows } = self.finish_with_prefix()?;
+        assert_eq!(prefix.len(), 0, "the file has no front");
+        Ok((rest, rows))
     }
 
     /// Finishes a file whose first bytes may have been spilled. The footer is always in the part that is in memory.
-    pub(crate) fn finish_after_front(mut self) -> Result<(Front, (Bytes, u64)), Error> {
+    pub(crate) fn finish_with_prefix(mut self) -> Result<EncodedFile, Error> {
         let rest = self.finished().map_err(|error| write_error(&self.name, &error))?;
-        Ok((self.front, (Bytes::from(rest), self.rows)))
+        Ok(EncodedFile { prefix: self.prefix, rest: Bytes::from(rest), rows: self.rows })
     }
 
     fn finished(&mut self) -> Result<Vec<u8>, ParquetError> {
@@ -150,7 +158,7 @@ impl Encoder {
         let mut bytes = mem::take(writer.bytes_mut());
         let layout_error =
             || ParquetError::General("its column metadata has an unexpected format".to_owned());
-        patch_for_older_readers(self.front.len(), &mut bytes, &metadata).ok_or_else(layout_error)?;
+        patch_for_older_readers(self.prefix.len(), &mut bytes, &metadata).ok_or_else(layout_error)?;
         Ok(bytes)
     }
 
@@ -175,7 +183,7 @@ impl Encoder {
                 writer.append_filter(filter)?;
             }
         }
-        self.front.take_from(writer.bytes_mut());
+        self.prefix.take_from(writer.bytes_mut());
         Ok(writer)
     }
 }
@@ -289,13 +297,14 @@ fn write_error(name: &str, error: &ParquetError) -> Error {
 /// including the file but not the returned rows.
 pub(crate) fn reader_of_shape(name: &str, bytes: Bytes) -> Result<(ParquetRecordBatchReader, usize), Error> {
     let footer =
-        ParquetMetaDataReader::new().parse_and_finish(&bytes).map_err(|error| unread(name, error))?;
+        ParquetMetaDataReader::new().parse_and_finish(&bytes).map_err(|error| read_error(name, error))?;
     let memory =
         bytes.len() + footer.memory_size() + footer.row_groups().iter().map(pages_bytes).max().unwrap_or(0);
     let rows = batch_rows(&footer);
     let groups = 0..footer.num_row_groups();
     Ok((
-        pages::reader(bytes, (Arc::new(footer), groups), rows, None).map_err(|error| unread(name, error))?,
+        pages::reader(bytes, Arc::new(footer), groups, rows, None)
+            .map_err(|error| read_error(name, error))?,
         memory,
     ))
 }
@@ -320,7 +329,7 @@ pub(crate) fn reader(name: &str, bytes: Bytes) -> Result<ParquetRecordBatchReade
         let rows = batch_rows(builder.metadata());
         builder.with_batch_size(rows).build()
     });
-    reader.map_err(|error| unread(name, error))
+    reader.map_err(|error| read_error(name, error))
 }
 
 /// Returns how many rows of a file are read at a time.
@@ -364,7 +373,7 @@ pub(crate) fn rows_of(footer: &ParquetMetaData) -> u64 {
 pub(crate) fn schema_of(name: &str, footer: &ParquetMetaData) -> Result<Schema, Error> {
     let metadata = footer.file_metadata();
     let schema = parquet_to_arrow_schema(metadata.schema_descr(), metadata.key_value_metadata());
-    schema.map_err(|error| unread(name, error))
+    schema.map_err(|error| read_error(name, error))
 }
 
 /// Returns the footer of a chunk's file.
@@ -380,13 +389,13 @@ pub(crate) fn footer(store: &Store, chunk: &Manifest, file: &str) -> Result<Parq
             Err(ParquetError::NeedMoreData(more)) if more as u64 > wanted && more as u64 <= len => {
                 wanted = more as u64;
             }
-            parsed => return parsed.and_then(|()| reader.finish()).map_err(|error| unread(&name, error)),
+            parsed => return parsed.and_then(|()| reader.finish()).map_err(|error| read_error(&name, error)),
         }
     }
 }
 
 /// Returns the error for a file that cannot be read as Parquet.
-pub(crate) fn unread(name: &str, error: impl fmt::Display) -> Error {
+pub(crate) fn read_error(name: &str, error: impl fmt::Display) -> Error {
     Error::damaged(name, format!("not a Parquet file written by Loghold: {error}"))
 }
 

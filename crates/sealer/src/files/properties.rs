@@ -16,8 +16,8 @@ use parquet::file::properties::{
 };
 use parquet::schema::types::ColumnPath;
 
+use crate::inference::RECORD;
 use crate::plan::TRANSID;
-use crate::shape::RECORD;
 
 /// The `created_by` value versions the encoding, and not the program. Change it whenever the same rows give other
 /// bytes. The n-gram filter has its own version.

@@ -10,7 +10,7 @@ use parquet::basic::Type;
 use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData, ParquetMetaDataReader};
 
 use crate::files::field_ids::TableColumn;
-use crate::files::parquet_file::{CREATED_WITHOUT_NAN, unread};
+use crate::files::parquet_file::{CREATED_WITHOUT_NAN, read_error};
 
 /// The maximum number of columns with a range in one file. Each range needs memory for every chunk.
 pub(crate) const COLUMNS_MAX: usize = 200;
@@ -22,7 +22,7 @@ type Value = Vec<u8>;
 pub(crate) fn ranges_of(files: &[(String, Bytes)]) -> Result<BTreeMap<String, Vec<ColumnRange>>, Error> {
     let of_file = |(name, bytes): &(String, Bytes)| {
         let footer =
-            ParquetMetaDataReader::new().parse_and_finish(bytes).map_err(|error| unread(name, error))?;
+            ParquetMetaDataReader::new().parse_and_finish(bytes).map_err(|error| read_error(name, error))?;
         Ok((name.clone(), column_ranges(&footer, &numbered_columns(&footer))))
     };
     files.iter().filter(|(name, _)| name.ends_with(".parquet")).map(of_file).collect()
@@ -32,7 +32,7 @@ pub(crate) fn ranges_of(files: &[(String, Bytes)]) -> Result<BTreeMap<String, Ve
 /// field id.
 pub(crate) fn numbered_columns(footer: &ParquetMetaData) -> Vec<TableColumn> {
     let schema = parquet_to_arrow_schema(footer.file_metadata().schema_descr(), None);
-    schema.iter().flat_map(|schema| TableColumn::of_single(schema.fields())).take(COLUMNS_MAX).collect()
+    schema.iter().flat_map(|schema| TableColumn::scalars_of(schema.fields())).take(COLUMNS_MAX).collect()
 }
 
 /// Returns the ranges of all columns whose values can be compared.

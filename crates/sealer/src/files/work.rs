@@ -47,7 +47,7 @@ pub(crate) enum Job {
     /// Rewrites a chunk for a pin.
     Pin(u64),
     /// Repairs a lost file.
-    Mend(u64),
+    Repair(u64),
     /// Reads the newest rows, for display.
     Peek,
 }
@@ -64,7 +64,7 @@ impl Job {
             Job::Seal(first) => format!("seal-{first}"),
             Job::Merge(first) => format!("merge-{first}"),
             Job::Pin(first) => format!("pin-{first}"),
-            Job::Mend(first) => format!("mend-{first}"),
+            Job::Repair(first) => format!("mend-{first}"),
             Job::Peek => "peek".to_owned(),
         }
     }
@@ -122,7 +122,7 @@ impl Scratch {
 impl Work<'_> {
     /// Reserves a total of `bytes` for the job. After an error, the job must return at once.
     #[inline]
-    pub(crate) fn need(&mut self, bytes: usize) -> Result<(), Error> {
+    pub(crate) fn reserve(&mut self, bytes: usize) -> Result<(), Error> {
         if bytes <= self.granted { Ok(()) } else { self.grow(bytes) }
     }
 
@@ -174,7 +174,7 @@ mod tests {
                 let mut tries = 0;
                 let run = |work: &mut Work<'_>| {
                     tries += 1;
-                    [10 << 20, 30 << 20].into_iter().try_for_each(|bytes| work.need(bytes)).map(|()| tries)
+                    [10 << 20, 30 << 20].into_iter().try_for_each(|bytes| work.reserve(bytes)).map(|()| tries)
                 };
                 scratch.work(Job::Peek, run).map(|(tries, reservation)| (tries, reservation.bytes() >> 20))
             });

@@ -12,9 +12,9 @@ use host::Clock;
 use crate::files::field_ids::{FieldIds, TableColumn, TableColumns};
 use crate::files::removed::unless_removed;
 use crate::files::scratch::Blob;
-use crate::files::shaped::{Shaped, shown_chunks};
+use crate::files::stored_shape::{StoredShape, visible_chunks};
+use crate::inference::Shape;
 use crate::plan::REJECTED;
-use crate::shape::Shape;
 
 /// A snapshot of a dataset's tables: their files and columns at one moment. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
@@ -24,7 +24,7 @@ pub struct Dataset {
     /// The columns of the tables that the plan defines, by file name.
     pub(crate) tables: Arc<TableColumns>,
     /// The inferred schema after the last record, if the table has one. Such a dataset has no other table.
-    pub(crate) shaped: Option<Shaped>,
+    pub(crate) stored_shape: Option<StoredShape>,
     /// The sealed chunks, ordered by their blocks.
     pub(crate) chunks: Arc<Vec<Manifest>>,
     /// The statistics of the chunks, by chunk directory.
@@ -70,7 +70,7 @@ impl Dataset {
 
     /// Returns the table's inferred schema (its *shape*) after the last record, if it has one.
     pub fn shape(&self) -> Option<&Shape> {
-        self.shaped.as_ref().map(|shaped| &*shaped.shape)
+        self.stored_shape.as_ref().map(|stored_shape| &*stored_shape.shape)
     }
 
     /// Returns the size of the files of its chunks.
@@ -80,15 +80,19 @@ impl Dataset {
 
     /// Returns the name of each table's file.
     pub(crate) fn files(&self) -> impl Iterator<Item = &str> {
-        self.tables.keys().chain(self.shaped.iter().map(|shaped| &shaped.file)).map(String::as_str)
+        self.tables
+            .keys()
+            .chain(self.stored_shape.iter().map(|stored_shape| &stored_shape.file))
+            .map(String::as_str)
     }
 
     /// Returns the columns of a table. With an inferred schema, these are only the columns that can have ranges.
     pub(crate) fn columns(&self, file: &str) -> Option<Cow<'_, [TableColumn]>> {
-        let Some(shaped) = self.shaped.as_ref().filter(|shaped| shaped.file == file) else {
+        let Some(stored_shape) = self.stored_shape.as_ref().filter(|stored_shape| stored_shape.file == file)
+        else {
             return self.tables.get(file).map(Cow::from);
         };
-        Some(TableColumn::of_single(&shaped.shape.table_fields()).into())
+        Some(TableColumn::scalars_of(&stored_shape.shape.table_fields()).into())
     }
 
     /// Returns the ranges of the columns in a file, if its manifest has them.
@@ -159,7 +163,7 @@ impl SealedTables {
     pub fn look(&mut self) -> Result<Dataset, Error> {
         self.refresh()?;
         if self.field_ids.is_none() {
-            Origin::expect_all_manifests(&mut self.chain)?;
+            Origin::ensure_all_manifests(&mut self.chain)?;
         }
         Ok(Dataset { seen_at: Some(Clock::system().wall()), ..self.dataset()? })
     }
@@ -175,9 +179,9 @@ impl SealedTables {
     }
 
     /// Caches the inferred schema of the chunk with this id, so that [`SealedTables::dataset`] need not read it.
-    pub(crate) fn remember_shape(&mut self, chunk: &str, shaped: Option<&Shaped>) {
+    pub(crate) fn remember_shape(&mut self, chunk: &str, stored_shape: Option<&StoredShape>) {
         if let Some(field_ids) = &mut self.field_ids {
-            field_ids.remember_shape(&self.chain, chunk, shaped);
+            field_ids.remember_shape(&self.chain, chunk, stored_shape);
         }
     }
 
@@ -199,12 +203,12 @@ impl SealedTables {
                 .field_ids
                 .insert(previous.refreshed(chain).map_err(|error| unless_removed(chain, error))?);
 
-            let chunks = shown_chunks(chain)?;
+            let chunks = visible_chunks(chain)?;
             let summary = |chunk: &&Manifest| Some((chunk.path.clone(), Arc::clone(chain.summary(chunk)?)));
             self.last_snapshot = Dataset {
                 name: chain.last().map(|last| last.dataset.as_str().into()),
                 tables: Arc::new(field_ids.tables.clone()),
-                shaped: field_ids.shaped.clone(),
+                stored_shape: field_ids.stored_shape.clone(),
                 summaries: Arc::new(chunks.iter().filter_map(summary).collect()),
                 chunks: Arc::new(chunks.into_iter().cloned().collect()),
                 sealed: chain.head().map_or(0, |head| head.last_transid),

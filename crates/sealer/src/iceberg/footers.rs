@@ -76,7 +76,7 @@ impl Dataset {
         let chunks = indices.iter().filter_map(|index| self.chunks.get(*index));
         let read = chunks.map(|chunk| {
             let footer = footer(store, chunk, &file)?;
-            let file_columns = self.shaped.as_ref().map(|_| numbered_columns(&footer));
+            let file_columns = self.stored_shape.as_ref().map(|_| numbered_columns(&footer));
             Ok((chunk.path.clone(), column_ranges(&footer, file_columns.as_deref().unwrap_or(columns))))
         });
         read.collect::<Result<_, Error>>().map(ReadFooters)

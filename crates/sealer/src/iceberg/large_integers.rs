@@ -26,16 +26,17 @@ impl Dataset {
         let (Some(shape), Some(columns)) = (self.shape(), self.columns(&format!("{table}.parquet"))) else {
             return Vec::new();
         };
-        let shaped = shape.columns();
+        let stored_shape = shape.columns();
         let is_pinned =
-            |name: &str| shaped.iter().any(|it| (it.is_pinned || it.is_guessed) && it.name == name);
+            |name: &str| stored_shape.iter().any(|it| (it.is_pinned || it.is_guessed) && it.name == name);
         let is_inferred = |column: &&TableColumn| {
             column.kind == LARGE_INTEGER && !column.name.contains('.') && !is_pinned(&column.name)
         };
         columns.iter().take(COLUMNS_MAX).filter(is_inferred).map(|column| column.id).collect()
     }
 
-    /// Returns whether all values of one of [those columns](Dataset::large_integer_columns) are known to fit in 64 bits.
+    /// Returns whether all values of one of [those columns](Dataset::large_integer_columns) are known to fit in 64
+    /// bits.
     pub fn fits_long(&self, table: &str, column: u32, footers: &Footers) -> bool {
         let file = format!("{table}.parquet");
         // If a file has ranges, it lacks the range of this column only when the column has no values there.

@@ -9,12 +9,12 @@ use bytes::Bytes;
 use chunk_store::{ColumnRange, FileEntry, Manifest};
 
 use crate::files::field_ids::TableColumn;
-use crate::files::shaped::generation;
+use crate::files::stored_shape::generation;
 use crate::iceberg::avro::AvroWriter;
 use crate::iceberg::dataset::Dataset;
 use crate::iceberg::footers::Footers;
 use crate::iceberg::schema::Schema;
-use crate::shape::RECORD;
+use crate::inference::RECORD;
 
 /// An Iceberg manifest. It names no snapshot, so all snapshots with these files share its bytes.
 #[derive(Clone, Debug)]

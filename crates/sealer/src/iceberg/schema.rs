@@ -4,7 +4,7 @@ use arrow_schema::{DataType, Field, Fields};
 use serde_json::{Value, json};
 
 use crate::files::field_ids::{TableColumn, type_name};
-use crate::shape::{Shape, id_of};
+use crate::inference::{Shape, id_of};
 
 /// An Iceberg schema, as it appears in the table metadata.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use ring::digest::{SHA256, digest};
 
 use crate::files::field_ids::FieldIds;
 use crate::files::parquet_file::{footer, rows_of, schema_of};
-use crate::files::shaped::{Shaped, generation, tables_of};
+use crate::files::stored_shape::{StoredShape, generation, tables_of};
 
 /// How much of each file is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,13 +46,13 @@ pub fn audit(store: &Store, depth: Depth, progress: &mut dyn FnMut(u64, u64)) ->
     let mut found = inspect(store, &mut problems)?;
     let field_ids = problems.note(FieldIds::of(&found.chain))?;
     if let Some(field_ids) = &field_ids {
-        problems.note(field_ids.expect_no_later(store))?;
+        problems.note(field_ids.ensure_no_gap(store))?;
     }
 
     let mut done = 0;
     let bytes = found.chunks.iter().map(Manifest::bytes).sum();
     for chunk in &found.chunks {
-        problems.note(Shaped::of(store, chunk))?;
+        problems.note(StoredShape::of(store, chunk))?;
         let field_ids = field_ids.as_ref().filter(|_| generation(chunk).is_none());
         for file in tables_of(chunk) {
             if depth == Depth::Digests {
@@ -100,7 +100,7 @@ fn check_footer(
         return Err(misstated(chunk, file, &counted(rows, "row")));
     }
     match field_ids {
-        Some(field_ids) => field_ids.expect_known(store, chunk, file, &schema),
+        Some(field_ids) => field_ids.ensure_listed(store, chunk, file, &schema),
         None => Ok(()),
     }
 }

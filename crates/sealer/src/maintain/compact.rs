@@ -62,7 +62,7 @@ pub fn compact_each(
     let mut chain = ManifestChain::of(store);
     chain.refresh()?;
     ensure_same_dataset(plan, &chain)?;
-    Origin::of(&mut chain)?.expect_whole()?;
+    Origin::of(&mut chain)?.ensure_complete()?;
 
     for Group { blocks, sequences } in groups(&chain, compaction)? {
         // With a new epoch, the chain forgets the chunks that are no longer live.

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 
 use chunk_store::{Error, Manifest, ManifestChain, Store};
 
-use crate::files::shaped::shown_chunks;
+use crate::files::stored_shape::visible_chunks;
 use crate::maintain::retention_clock::FOLDER;
 use crate::seal::publishing::RACES_MAX;
 
@@ -22,7 +22,7 @@ pub fn copy_table(from: &Store, to: &Store) -> Result<(ManifestChain, Option<Err
     let mut chain = ManifestChain::of(from);
     'restart: for _ in 0..RACES_MAX {
         chain.copy_to(to)?;
-        let needed: Vec<&Manifest> = chain.live().into_iter().chain(shown_chunks(&chain)?).collect();
+        let needed: Vec<&Manifest> = chain.live().into_iter().chain(visible_chunks(&chain)?).collect();
         let mut loss = None;
         for chunk in &needed {
             match copy_chunk(chunk, from, to) {
@@ -60,5 +60,5 @@ fn copy_chunk(chunk: &Manifest, from: &Store, to: &Store) -> Result<(), Error> {
 fn is_obsolete(name: &str, before: &ManifestChain) -> Result<bool, Error> {
     let mut chain = before.clone();
     chain.refresh()?;
-    Ok(!chain.live().into_iter().chain(shown_chunks(&chain)?).any(|chunk| name.starts_with(&chunk.path)))
+    Ok(!chain.live().into_iter().chain(visible_chunks(&chain)?).any(|chunk| name.starts_with(&chunk.path)))
 }

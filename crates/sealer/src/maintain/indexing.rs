@@ -4,7 +4,7 @@ use chunk_store::{Error, Manifest, ManifestChain};
 
 use crate::files::ngrams::{has_filter, is_worth_a_filter};
 use crate::files::parquet_file::footer;
-use crate::files::shaped::{generation, tables_of};
+use crate::files::stored_shape::{generation, tables_of};
 use crate::maintain::rewrite::rows_in;
 
 /// Returns the first live chunk after the record `after` that has no filter, and would get one if it were rewritten.

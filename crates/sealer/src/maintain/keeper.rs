@@ -11,7 +11,7 @@ use chunk_store::{Error, Manifest, ManifestChain, Origin, Store, Summary};
 use host::Clock;
 
 use crate::files::scratch::Scratch;
-use crate::files::shaped::{generation, is_pin_under_way};
+use crate::files::stored_shape::{generation, is_pin_under_way};
 use crate::maintain::append_times::AppendTimes;
 use crate::maintain::expiry::{Expirer, rows_beyond};
 use crate::maintain::grace_periods::GracePeriods;
@@ -154,8 +154,8 @@ impl Keeper {
 
     /// Lets merges and erasures write about this many more bytes. By default there is no limit.
     ///
-    /// A merge that does not fit is left for a later step. An erasure fails before the first chunk that does not fit, and
-    /// its next call continues there.
+    /// A merge that does not fit is left for a later step. An erasure fails before the first chunk that does not fit,
+    /// and its next call continues there.
     pub fn limit_writes(&mut self, bytes: u64) {
         self.write_budget = bytes;
         self.deferred_bytes = None;
@@ -216,8 +216,8 @@ impl Keeper {
         self.with_fresh_chain(|keeper| keeper.try_erase(records))
     }
 
-    /// Rewrites the first chunk after the record `after` that lacks the n-gram filter for searches, as those from before
-    /// version 0.1.6 do. Returns the new chunk, or `None` if no such chunk is left.
+    /// Rewrites the first chunk after the record `after` that lacks the n-gram filter for searches, as those from
+    /// before version 0.1.6 do. Returns the new chunk, or `None` if no such chunk is left.
     ///
     /// # Errors
     /// Those of [`Keeper::step`]. The call can be repeated.
@@ -285,7 +285,7 @@ impl Keeper {
         if !self.is_checked && self.chain.last().is_some() {
             ensure_same_dataset(&self.plan, &self.chain)?;
             // Stop if manifests are missing, because a new manifest would take the sequence number of a lost one.
-            Origin::of(&mut self.chain)?.expect_whole()?;
+            Origin::of(&mut self.chain)?.ensure_complete()?;
             self.is_checked = true;
         }
         Ok(())

@@ -6,7 +6,7 @@ use host::Clock;
 
 use crate::files::field_ids::FieldIds;
 use crate::files::parquet_file::footer;
-use crate::files::shaped::{Shaped, is_torn};
+use crate::files::stored_shape::{StoredShape, is_torn};
 use crate::iceberg::static_files::renew_iceberg;
 use crate::seal::publishing::RACES_MAX;
 
@@ -36,7 +36,7 @@ impl Loss {
         match chain.refresh_whole() {
             Err(broken @ Error::Damaged { .. }) => {
                 let salvage = Salvage::of(store)?;
-                let unnamed = salvage.unnamed(store)?;
+                let unnamed = salvage.uncovered_directories(store)?;
                 let why = match unnamed.first() {
                     None => broken.to_string(),
                     Some(first) => format!(
@@ -53,12 +53,12 @@ impl Loss {
                 chain.refresh()?;
                 loss.chunks.retain(|(chunk, _)| chain.is_live(chunk));
 
-                match Origin::expect_all_manifests(&mut chain) {
+                match Origin::ensure_all_manifests(&mut chain) {
                     Err(newest @ Error::Damaged { .. }) => loss.broken_chain = Some(newest.to_string()),
                     checked => checked?,
                 }
                 if loss.is_empty() {
-                    FieldIds::checked(&chain)?.expect_no_later(store)?;
+                    FieldIds::checked(&chain)?.ensure_no_gap(store)?;
                 }
                 Ok(loss)
             }
@@ -82,7 +82,7 @@ impl Loss {
                 tables.try_for_each(|file| footer(store, chunk, file).map(drop))
             };
             bytes_left -= chunk.bytes();
-            match checked.and_then(|()| Shaped::of(store, chunk)) {
+            match checked.and_then(|()| StoredShape::of(store, chunk)) {
                 Ok(_) => loss.chunks_left += 1,
                 Err(Error::Damaged { name, .. }) => loss.chunks.push((chunk.clone(), name)),
                 Err(error) => return Err(error),
@@ -96,7 +96,8 @@ impl Loss {
 /// its files remain. Versions without epochs reject the store afterwards. Nothing changes if nothing is lost.
 ///
 /// # Errors
-/// [`Error::Damaged`] if the store cannot have epochs, no manifest is left, or a list of columns is lost; [`Error::Store`].
+/// [`Error::Damaged`] if the store cannot have epochs, no manifest is left, or a list of columns is lost;
+/// [`Error::Store`].
 pub fn accept_loss(store: &Store, clock: &Clock) -> Result<Loss, Error> {
     let loss = Loss::of(store)?;
     if loss.is_empty() {

@@ -5,8 +5,9 @@ use host::Clock;
 use rtrans::{Reader, TransId};
 
 use crate::files::field_ids::FieldIds;
+use crate::files::parquet_file::EncodedFile;
 use crate::files::scratch::Scratch;
-use crate::files::shaped::{Shaped, shown_chunks};
+use crate::files::stored_shape::{StoredShape, visible_chunks};
 use crate::files::work::Job;
 use crate::plan::Plan;
 use crate::seal::chunk_builder::{add_inferred_files, set_id_and_path};
@@ -28,7 +29,7 @@ pub fn skip_lost_numbers(plan: &Plan, log: &Reader, store: &Store, clock: &Clock
         let Some((head, last)) = behind else { return Ok(()) };
         let mut field_ids = FieldIds::default();
         field_ids.begin_shape(&chain, plan)?;
-        let Some(shaped) = field_ids.shaped else { return Ok(()) };
+        let Some(stored_shape) = field_ids.stored_shape else { return Ok(()) };
 
         let mut manifest = Manifest {
             first_block: head.last_block + 1,
@@ -40,9 +41,10 @@ pub fn skip_lost_numbers(plan: &Plan, log: &Reader, store: &Store, clock: &Clock
             replaces: Vec::new(),
             ..head.clone()
         };
-        let job = (&Scratch::default(), Job::Mend(manifest.first_transid));
-        let ((front, (bytes, rows)), shaped, ()) = shaped.encode(job, |_| Ok(()))?;
-        let files = add_inferred_files(&mut manifest, &front, bytes, rows, &shaped);
+        let job = Job::Repair(manifest.first_transid);
+        let (EncodedFile { prefix, rest: bytes, rows }, stored_shape, ()) =
+            stored_shape.encode(&Scratch::default(), job, |_| Ok(()))?;
+        let files = add_inferred_files(&mut manifest, &prefix, bytes, rows, &stored_shape);
         set_id_and_path(plan, &mut manifest, 0)?;
 
         let summary = Summary { appended_ms: [unix_ms(clock.wall()); 2], ..Summary::default() };
@@ -77,11 +79,11 @@ pub fn first_in_step(
         id.filter(|id| *id >= log.first_id())
     };
 
-    for chunk in shown_chunks(&chain)?.into_iter().rev() {
-        let Some(shaped) = Shaped::of(store, chunk)? else { break };
+    for chunk in visible_chunks(&chain)?.into_iter().rev() {
+        let Some(stored_shape) = StoredShape::of(store, chunk)? else { break };
         let mut aligned_from = None;
         let mut are_all_matched = true;
-        for rows in shaped.records(store.read_file(chunk, &shaped.file)?)? {
+        for rows in stored_shape.records(store.read_file(chunk, &stored_shape.file)?)? {
             for row in rows?.iter().filter(|row| row.id < in_store) {
                 let record = id_of(row.id).and_then(|id| log.read(id).ok()?);
                 let matched = record.filter(|record| record.appended_at == row.appended_at);

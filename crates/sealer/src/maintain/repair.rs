@@ -7,15 +7,16 @@ use std::sync::Arc;
 use chunk_store::{Error, Join, Manifest, ManifestChain, Origin, Store};
 use rtrans::{Reader, RecordRef, TransId};
 
+use crate::files::parquet_file::EncodedFile;
 use crate::files::scratch::Scratch;
-use crate::files::shaped::{Filling, Shaped, generation, is_pin_under_way, is_torn};
+use crate::files::stored_shape::{FileBuilder, StoredShape, generation, is_pin_under_way, is_torn};
 use crate::files::work::Job;
+use crate::inference::Shape;
 use crate::maintain::append_times::AppendTimes;
 use crate::maintain::rewrite::rows_in;
 use crate::plan::Plan;
 use crate::seal::chunk_builder::{add_inferred_files, set_id_and_path};
 use crate::seal::publishing::{Draft, put_files};
-use crate::shape::Shape;
 use crate::values::envelope::Stamp;
 
 /// Repairs a table with an inferred schema from a log whose ids equal the table's record numbers. No sealer of the
@@ -41,7 +42,7 @@ enum RowSource<'c> {
 
 /// The schema with which a chunk is rebuilt.
 struct RepairSchema {
-    shaped: Shaped,
+    stored_shape: StoredShape,
     /// Whether the schema already covers the chunk's rows. Otherwise inference extends it.
     is_final: bool,
 }
@@ -57,7 +58,7 @@ impl<'a> Mender<'a> {
         let joined = chain.refresh_whole().and_then(|()| {
             let mut origin = Origin::default();
             let joined = origin.join(&mut chain, log)?;
-            origin.expect_whole().map(|()| joined)
+            origin.ensure_complete().map(|()| joined)
         });
 
         let next = TransId::after(chain.head().and_then(|head| TransId::new(head.last_transid)));
@@ -166,43 +167,52 @@ impl<'a> Mender<'a> {
     /// the schema, or if another writer came first.
     fn replace(&mut self, run: &[Manifest], sources: &[RowSource<'_>]) -> Result<bool, Error> {
         let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(false) };
-        let Some(RepairSchema { mut shaped, is_final }) = self.schema_for(last)? else { return Ok(false) };
+        let Some(RepairSchema { mut stored_shape, is_final }) = self.schema_for(last)? else {
+            return Ok(false);
+        };
         if !is_final {
             // The lost chunks may have been the only ones that recorded the start or the end of a column drop.
-            Arc::make_mut(&mut shaped.shape).follow_drops(
+            Arc::make_mut(&mut stored_shape.shape).follow_drops(
                 &self.plan.pins(),
                 &self.plan.past_drops(),
                 first.first_transid - 1,
             );
         }
 
-        let job = (&self.scratch, Job::Mend(first.first_transid));
-        let ((front, (bytes, rows)), mut after, ()) =
-            shaped.encode(job, |filling| sources.iter().try_for_each(|source| self.add(source, filling)))?;
+        let job = Job::Repair(first.first_transid);
+        let (EncodedFile { prefix, rest: bytes, rows }, mut after, ()) =
+            stored_shape.encode(&self.scratch, job, |file_builder| {
+                sources.iter().try_for_each(|source| self.add(source, file_builder))
+            })?;
         if !is_final && !self.erased.is_empty() {
-            let counted = self.count_offsets(&shaped.shape, first, last)?;
+            let counted = self.count_offsets(&stored_shape.shape, first, last)?;
             Arc::make_mut(&mut after.shape).take_offsets_of(&counted);
         }
         // A new column would get a field id that a later chunk already uses for another column.
-        if is_final && after.shape.file_schema() != shaped.shape.file_schema() {
+        if is_final && after.shape.file_schema() != stored_shape.shape.file_schema() {
             return Ok(false);
         }
 
         let mut manifest =
             Manifest { first_block: first.first_block, first_transid: first.first_transid, ..last.clone() };
-        let files =
-            add_inferred_files(&mut manifest, &front, bytes, rows, if is_final { &shaped } else { &after });
+        let files = add_inferred_files(
+            &mut manifest,
+            &prefix,
+            bytes,
+            rows,
+            if is_final { &stored_shape } else { &after },
+        );
         set_id_and_path(self.plan, &mut manifest, 0)?;
         if manifest.chunk == last.chunk {
             // The result is byte-identical to the lost chunk, so its files are restored without a new manifest.
             let store = self.chain.store();
-            put_files(store, last, &files, &front)?;
+            put_files(store, last, &files, &prefix)?;
             return store.verify(last).map(|()| true);
         }
 
         let summary = AppendTimes::default().merged_summary(&self.chain, run)?;
         Ok(Draft::new(manifest, files, summary)
-            .with_front(front)
+            .with_prefix(prefix)
             .replace(self.plan, &mut self.chain, run)?
             .is_some())
     }
@@ -232,15 +242,15 @@ impl<'a> Mender<'a> {
         Ok(shape)
     }
 
-    fn add(&self, source: &RowSource<'_>, filling: &mut Filling<'_, '_>) -> Result<(), Error> {
+    fn add(&self, source: &RowSource<'_>, file_builder: &mut FileBuilder<'_, '_>) -> Result<(), Error> {
         let chunk = match source {
             RowSource::Log(ids) => {
-                return self.for_each_record(ids.clone(), &mut |record| filling.add(record));
+                return self.for_each_record(ids.clone(), &mut |record| file_builder.add(record));
             }
             RowSource::Chunk(chunk) => chunk,
         };
-        let Some(schema) = Shaped::of(self.chain.store(), chunk)? else { return Ok(()) };
-        filling.add_chunk(self.chain.store(), chunk, &schema)
+        let Some(schema) = StoredShape::of(self.chain.store(), chunk)? else { return Ok(()) };
+        file_builder.add_chunk(self.chain.store(), chunk, &schema)
     }
 
     /// Returns the schema with which to rebuild a chunk.
@@ -255,9 +265,9 @@ impl<'a> Mender<'a> {
         let candidates =
             later.iter().map(|other| (other, true)).chain(earlier.iter().rev().map(|other| (other, false)));
         for (other, is_final) in candidates {
-            match Shaped::of(self.chain.store(), other) {
+            match StoredShape::of(self.chain.store(), other) {
                 Err(Error::Damaged { .. }) => {}
-                read => return Ok(read?.map(|shaped| RepairSchema { shaped, is_final })),
+                read => return Ok(read?.map(|stored_shape| RepairSchema { stored_shape, is_final })),
             }
         }
 
@@ -265,8 +275,8 @@ impl<'a> Mender<'a> {
         let Some((table, generation)) = self.plan.auto_table().zip(generation(chunk)) else {
             return Ok(None);
         };
-        let shaped =
-            Shaped { file: table.file.clone(), generation, shape: Arc::new(self.plan.first_shape()) };
-        Ok(Some(RepairSchema { shaped, is_final: false }))
+        let stored_shape =
+            StoredShape { file: table.file.clone(), generation, shape: Arc::new(self.plan.first_shape()) };
+        Ok(Some(RepairSchema { stored_shape, is_final: false }))
     }
 }

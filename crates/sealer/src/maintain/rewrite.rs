@@ -14,22 +14,22 @@ use bytes::Bytes;
 use chunk_store::{Error, Manifest, ManifestChain, Summary};
 
 use crate::files::field_ids::FieldIds;
-use crate::files::front::Front;
 use crate::files::joining::join_batches;
 use crate::files::ngrams::is_worth_a_filter;
 use crate::files::parquet_file::{
-    self, Encoder, PORTION_BYTES, PORTION_ROWS, is_wide, reader_of_shape, rows_of, unread,
+    self, EncodedFile, Encoder, PORTION_BYTES, PORTION_ROWS, is_wide, read_error, reader_of_shape, rows_of,
 };
 use crate::files::removed::unless_removed;
 use crate::files::scratch::Scratch;
-use crate::files::shaped::{Shaped, generation, tables_of};
+use crate::files::spilled_prefix::SpilledPrefix;
+use crate::files::stored_shape::{StoredShape, generation, tables_of};
 use crate::files::work::{Job, Work};
+use crate::inference::{RECORD, conform};
 use crate::plan::{Plan, TRANSID};
-use crate::rows::tables::Filled;
+use crate::rows::tables::TableBatch;
 use crate::seal::chunk_builder::{add_inferred_files, set_id_and_path};
 use crate::seal::encoding::{ChunkEncoder, ChunkFiles};
 use crate::seal::publishing::{Draft, is_still_live};
-use crate::shape::{RECORD, conform};
 
 /// Consecutive live chunks with compatible columns, which can be rewritten as one chunk.
 #[derive(Debug)]
@@ -81,7 +81,7 @@ pub(crate) enum RewriteOutcome {
 #[expect(clippy::large_enum_variant, reason = "a rewrite returns one, and none is stored")]
 enum EncodeOutcome {
     /// The new chunk's files. The last one starts with the spilled prefix.
-    Files(Front, ChunkFiles),
+    Files(SpilledPrefix, ChunkFiles),
     /// This many of the chunks already fill the Parquet footer.
     FooterFull(usize),
 }
@@ -123,7 +123,7 @@ impl Run {
             for name in chunk.files.keys() {
                 let schema = parquet_file::stored_schema(chain.store(), &chunk, name);
                 let schema = schema.map_err(|error| unless_removed(chain, error))?;
-                field_ids.expect_known(chain.store(), &chunk, name, &schema)?;
+                field_ids.ensure_listed(chain.store(), &chunk, name, &schema)?;
                 // Drop the field ids: older files have none, and the new file gets its own.
                 let fields =
                     schema.fields().iter().map(|field| Field::clone(field).with_metadata(HashMap::new()));
@@ -171,19 +171,19 @@ impl Run {
             }
             // If the plan defines the columns, files are read whole, and built in memory.
             let bytes: u64 = self.chunks.iter().map(Manifest::bytes).sum();
-            work.need(usize::try_from(2 * bytes).unwrap_or(usize::MAX).saturating_add(4 * PORTION_BYTES))?;
+            work.reserve(usize::try_from(2 * bytes).unwrap_or(usize::MAX).saturating_add(4 * PORTION_BYTES))?;
             let files = self.encode_planned(chain, &mut filter, &mut manifest)?;
-            Ok(EncodeOutcome::Files(Front::default(), files))
+            Ok(EncodeOutcome::Files(SpilledPrefix::default(), files))
         });
-        let (mut front, files, reservation) = match encoded {
+        let (mut prefix, files, reservation) = match encoded {
             Err(Error::Damaged { .. }) if !is_still_live(chain, &self.chunks)? => {
                 return Ok(RewriteOutcome::Overtaken);
             }
             Err(error) => return Err(error),
             Ok((EncodeOutcome::FooterFull(taken), _)) => return Ok(RewriteOutcome::FooterFull(taken)),
-            Ok((EncodeOutcome::Files(front, files), reservation)) => (front, files, reservation),
+            Ok((EncodeOutcome::Files(prefix, files), reservation)) => (prefix, files, reservation),
         };
-        front.hold(reservation, files.iter().map(|(_, bytes)| bytes.len()).sum());
+        prefix.keep_reservation(reservation, files.iter().map(|(_, bytes)| bytes.len()).sum());
 
         let rows = rows_in([&manifest]) + filter.excluded_rows;
         if rows != rows_in(&self.chunks) {
@@ -198,7 +198,7 @@ impl Run {
         let top = first.path.split('/').next().and_then(|top| top.parse().ok()).unwrap_or(first_block);
         set_id_and_path(plan, &mut manifest, top)?;
         let published =
-            Draft::new(manifest, files, summary).with_front(front).replace(plan, chain, &self.chunks)?;
+            Draft::new(manifest, files, summary).with_prefix(prefix).replace(plan, chain, &self.chunks)?;
         Ok(published
             .map_or(RewriteOutcome::Overtaken, |manifest| RewriteOutcome::Published(Box::new(manifest))))
     }
@@ -217,15 +217,15 @@ impl Run {
         manifest: &mut Manifest,
         work: &mut Work<'_>,
     ) -> Result<EncodeOutcome, Error> {
-        let shaped = Shaped::of(chain.store(), manifest)?;
-        let shaped = shaped.ok_or_else(|| {
+        let stored_shape = StoredShape::of(chain.store(), manifest)?;
+        let stored_shape = stored_shape.ok_or_else(|| {
             Error::damaged(&manifest.path, "it has an inferred schema, but a manifest of version 1")
         })?;
-        let file = &shaped.file;
-        let schema = shaped.shape.file_schema();
+        let file = &stored_shape.file;
+        let schema = stored_shape.shape.file_schema();
         let is_wide = is_wide(&schema);
-        let front = Front::new(Some(work.scratch.clone()));
-        let mut encoder = Encoder::of_shape(file, SchemaRef::clone(&schema)).with_front(front);
+        let prefix = SpilledPrefix::new(Some(work.scratch.clone()));
+        let mut encoder = Encoder::of_shape(file, SchemaRef::clone(&schema)).with_prefix(prefix);
         if is_worth_a_filter(rows_in(&self.chunks), self.chunks.iter().map(Manifest::bytes).sum()) {
             encoder = encoder.with_filter();
         }
@@ -237,7 +237,7 @@ impl Run {
         let mut buffered_bytes = 0;
         let flush = |encoder: &mut Encoder, buffer: Vec<RecordBatch>| {
             let buffer_schema = buffer.first().map_or(&schema, RecordBatch::schema_ref);
-            encoder.add(&join_batches(buffer_schema, &buffer).map_err(|error| unread(file, error))?)
+            encoder.add(&join_batches(buffer_schema, &buffer).map_err(|error| read_error(file, error))?)
         };
 
         let mut downloaded = VecDeque::new();
@@ -248,19 +248,19 @@ impl Run {
             if downloaded.is_empty() {
                 let next = next_download_batch(self.chunks.get(taken..).unwrap_or_default());
                 let bytes: u64 = next.iter().map(Manifest::bytes).sum();
-                work.need(encoder.memory_bytes() + buffered_bytes + usize::try_from(bytes).unwrap_or(0))?;
+                work.reserve(encoder.memory_bytes() + buffered_bytes + usize::try_from(bytes).unwrap_or(0))?;
                 downloaded = chain.store().read_files(next, file)?.into();
             }
 
             let (reader, reader_bytes) = reader_of_shape(file, downloaded.pop_front().unwrap_or_default())?;
             let reader_bytes = reader_bytes + downloaded.iter().map(Bytes::len).sum::<usize>();
-            work.need(encoder.memory_bytes() + buffered_bytes + reader_bytes)?;
+            work.reserve(encoder.memory_bytes() + buffered_bytes + reader_bytes)?;
             for rows in reader {
                 let rows = rows.and_then(|rows| {
                     filter.apply(if is_wide { rows } else { conform(&rows, &schema)? }, RECORD)
                 });
-                let rows = rows.map_err(|error| unread(&chunk.object_name(file), error))?;
-                work.need(
+                let rows = rows.map_err(|error| read_error(&chunk.object_name(file), error))?;
+                work.reserve(
                     encoder.memory_bytes()
                         + reader_bytes
                         + 3 * (buffered_bytes + rows.get_array_memory_size()),
@@ -283,10 +283,10 @@ impl Run {
         }
 
         flush(&mut encoder, buffer)?;
-        work.need(encoder.memory_bytes())?;
-        let (front, (bytes, rows)) = encoder.finish_after_front()?;
-        let files = add_inferred_files(manifest, &front, bytes, rows, &shaped);
-        Ok(EncodeOutcome::Files(front, files))
+        work.reserve(encoder.memory_bytes())?;
+        let EncodedFile { prefix, rest: bytes, rows } = encoder.finish_with_prefix()?;
+        let files = add_inferred_files(manifest, &prefix, bytes, rows, &stored_shape);
+        Ok(EncodeOutcome::Files(prefix, files))
     }
 
     /// Encodes the rows of tables whose columns the plan defines. Each file gets the union of its columns in all
@@ -304,8 +304,9 @@ impl Run {
         for chunk in &self.chunks {
             for (name, entry) in &chunk.files {
                 let Some(schema) = self.columns.get(name) else { continue };
-                let mut add =
-                    |batch| encoder.add(&Filled { file: name.clone(), kind: entry.kind, batch }, &field_ids);
+                let mut add = |batch| {
+                    encoder.add(&TableBatch { file: name.clone(), kind: entry.kind, batch }, &field_ids)
+                };
                 let mut batches =
                     parquet_file::reader(name, chain.store().read_file(chunk, name)?)?.peekable();
                 // A file without rows still has its columns.
@@ -315,7 +316,7 @@ impl Run {
                 for batch in batches {
                     let batch =
                         batch.and_then(|batch| filter.apply(with_missing_columns(&batch, schema)?, TRANSID));
-                    add(batch.map_err(|error| unread(name, error))?)?;
+                    add(batch.map_err(|error| read_error(name, error))?)?;
                 }
             }
         }

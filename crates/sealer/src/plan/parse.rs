@@ -13,7 +13,7 @@ use strsim::levenshtein;
 
 use super::upkeep::{Expiry, Upkeep};
 use super::{Columns, Cut, Filter, Finality, Late, Layout, Numbering, Parent, Plan, RESERVED, Retain, Table};
-use crate::shape::Pin;
+use crate::inference::Pin;
 use crate::values::column::{Column, Encoding, Type};
 use crate::values::json_path::JsonPath;
 

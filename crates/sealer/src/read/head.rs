@@ -16,9 +16,9 @@ use crate::iceberg::dataset::PartFiles;
 use crate::iceberg::large_integers::wide_columns;
 use crate::plan::Plan;
 use crate::read::objects::scratch_error;
-use crate::rows::stretches::stretches;
+use crate::rows::cursor::RecordCursor;
+use crate::rows::record_runs::record_runs;
 use crate::rows::trial::Misfits;
-use crate::rows::walk::Walk;
 use crate::seal::chunk_builder::{ChunkBase, ChunkBuilder, EncodedChunk, halt_if_trimmed, set_id_and_path};
 use crate::seal::resume_point::ResumePoint;
 
@@ -66,9 +66,9 @@ pub(crate) struct Part {
     /// The size of the records, including [`RECORD_OVERHEAD_BYTES`] for each.
     bytes: u64,
     /// The record cursor before the first record. `None` for the first part, which begins after the last chunk.
-    cursor_before: Option<Walk>,
+    cursor_before: Option<RecordCursor>,
     /// The record cursor after the last record.
-    pub(crate) cursor: Walk,
+    pub(crate) cursor: RecordCursor,
     pub(crate) misfits: Option<Misfits>,
 }
 
@@ -89,7 +89,8 @@ impl Head {
         let is_compatible = |old: &Head| {
             let old = &old.context;
             (old.resume.shift(), &old.field_ids.tables) == (context.resume.shift(), &context.field_ids.tables)
-                && (old.resume != context.resume || old.field_ids.shaped == context.field_ids.shaped)
+                && (old.resume != context.resume
+                    || old.field_ids.stored_shape == context.field_ids.stored_shape)
         };
 
         if let Some(old) = before.filter(is_compatible) {
@@ -225,7 +226,7 @@ impl HeadContext {
         first: TransId,
         last: TransId,
         bytes: u64,
-        cursor_before: Option<Walk>,
+        cursor_before: Option<RecordCursor>,
         scratch: &Scratch,
     ) -> Result<Part, Error> {
         let base = ChunkBase { resume: self.resume.moved_to(first), ..self.base() };
@@ -234,7 +235,7 @@ impl HeadContext {
             None => base.cursor_to(&self.plan, log, last)?.lenient(),
         };
         let builder = ChunkBuilder { plan: &self.plan, field_ids: &self.field_ids, log, scratch };
-        let EncodedChunk { mut manifest, last, files, trial, cursor, front: _memory, .. } =
+        let EncodedChunk { mut manifest, last, files, trial, cursor, prefix: _memory, .. } =
             builder.build_from(&base, cursor, last, Job::Part)?;
 
         // SQD's layout would name the part after its last block's hash, which does not change with each record. Without
@@ -257,7 +258,7 @@ impl HeadContext {
 /// Returns the last record and the size of the part that begins with `first`, and ends with `last` at the latest.
 fn measure(plan: &Plan, log: &Reader, first: TransId, last: TransId) -> Result<(TransId, u64), Error> {
     let mut bytes = 0;
-    for batch in stretches((plan, log), log.batches(first..=last), last.next()) {
+    for batch in record_runs(plan, log, log.batches(first..=last), last.next()) {
         for record in batch.map_err(|error| halt_if_trimmed(first, error))?.records() {
             bytes += record.bytes.len() as u64 + RECORD_OVERHEAD_BYTES;
             if bytes >= PART_BYTES_MAX {

@@ -19,13 +19,13 @@ use parquet::file::reader::{ChunkReader, Length};
 use parquet::file::statistics::Statistics;
 use rtrans::TransId;
 
-use crate::files::parquet_file::{batch_rows, footer, pages_bytes, unread};
+use crate::files::parquet_file::{batch_rows, footer, pages_bytes, read_error};
 use crate::files::scratch::Scratch;
 use crate::files::work::{Job, Work};
 use crate::iceberg::dataset::Dataset;
+use crate::inference::{KEY, RECORD, TOMBSTONE};
 use crate::read::newest::{FileSlice, out_of_range};
 use crate::read::objects::scratch_error;
-use crate::shape::{KEY, RECORD, TOMBSTONE};
 
 /// A row that has a Kafka key. A server needs these to tell what an erasure does to each key's latest value.
 #[derive(Clone, Copy, Debug)]
@@ -61,13 +61,13 @@ impl Dataset {
         mut ids: Range<u64>,
         visit: &mut dyn FnMut(KeyedRow<'_>),
     ) -> Result<(), Error> {
-        let Some(shaped) = &self.shaped else { return Ok(()) };
-        if ids.is_empty() || shaped.shape.table_fields().find(KEY).is_none() {
+        let Some(stored_shape) = &self.stored_shape else { return Ok(()) };
+        if ids.is_empty() || stored_shape.shape.table_fields().find(KEY).is_none() {
             return Ok(());
         }
 
-        let file = &shaped.file;
-        let key_json = shaped.shape.key_json_name();
+        let file = &stored_shape.file;
+        let key_json = stored_shape.shape.key_json_name();
         let Range { start, end } = ids;
         let overlaps = |chunk: &Manifest| chunk.first_transid < end && chunk.last_transid >= start;
         // A job that has to wait for memory is restarted, and must not visit a row twice.
@@ -92,9 +92,9 @@ impl Dataset {
         for (_, blob) in parts.flat_map(|part| &part.files).filter(|(name, _)| name == file) {
             let read = |range| blob.read(range).map_err(|error| scratch_error(&error));
             scratch.work(Job::Peek, |work| {
-                work.need(usize::try_from(blob.len()).unwrap_or(0))?;
+                work.reserve(usize::try_from(blob.len()).unwrap_or(0))?;
                 let footer = ParquetMetaDataReader::new().parse_and_finish(&read(0..blob.len())?);
-                let footer = footer.map_err(|error| unread(file, error))?;
+                let footer = footer.map_err(|error| read_error(file, error))?;
                 scan_file(work, file, footer, key_json, &read, &mut visit_once)
             })?;
         }
@@ -112,7 +112,7 @@ fn scan_file(
     visit: &mut dyn FnMut(KeyedRow<'_>),
 ) -> Result<(), Error> {
     let metadata = ArrowReaderMetadata::try_new(Arc::new(footer), ArrowReaderOptions::new())
-        .map_err(|error| unread(name, error))?;
+        .map_err(|error| read_error(name, error))?;
     let footer = metadata.metadata();
     let schema = metadata.parquet_schema();
     let leaf = |name: &str| schema.columns().iter().position(|column| column.path().parts() == [name]);
@@ -132,7 +132,7 @@ fn scan_file(
         for &leaf in &leaves {
             let (start, len) = group.column(leaf).byte_range();
             memory = memory.saturating_add(usize::try_from(len).unwrap_or(0));
-            work.need(memory)?;
+            work.reserve(memory)?;
             columns.push(FileSlice { offset: start, bytes: read(start..start.saturating_add(len))? });
         }
 
@@ -142,8 +142,8 @@ fn scan_file(
                 .with_row_groups(vec![number])
                 .with_batch_size(batch_rows(footer))
                 .build();
-        for rows in reader.map_err(|error| unread(name, error))? {
-            visit_rows(&rows.map_err(|error| unread(name, error))?, key_json, visit)
+        for rows in reader.map_err(|error| read_error(name, error))? {
+            visit_rows(&rows.map_err(|error| read_error(name, error))?, key_json, visit)
                 .ok_or_else(|| Error::damaged(name, "its system columns are invalid"))?;
         }
     }

@@ -262,10 +262,10 @@ impl LiveTables {
 
         let mut sealed = tables.dataset()?;
         let mut field_ids: FieldIds = tables.field_ids();
-        field_ids.foresee(&tables.chain, &self.plan)?;
+        field_ids.preview_columns(&tables.chain, &self.plan)?;
         sealed.tables = Arc::new(field_ids.tables.clone());
         sealed.name = Some(self.plan.dataset.as_str().into());
-        sealed.shaped.clone_from(&field_ids.shaped);
+        sealed.stored_shape.clone_from(&field_ids.stored_shape);
 
         let last_sealed = resume.and_then(|resume| log.read(resume.in_log.previous()?).ok()?);
         let last_sealed =
@@ -370,7 +370,7 @@ impl StoreState {
         if !self.origin.is_of(&self.tables.chain) && chunk.origin.is_of(&self.tables.chain) {
             self.origin.clone_from(&chunk.origin);
         }
-        self.tables.remember_shape(&chunk.id, chunk.shaped.as_ref());
+        self.tables.remember_shape(&chunk.id, chunk.stored_shape.as_ref());
     }
 }
 
@@ -406,8 +406,8 @@ impl View {
         let mut dataset =
             Dataset { head: head.collect(), seen_at: Some(clock.wall()), ..self.sealed.clone() };
         let newest = self.head.as_ref().and_then(|head| head.parts.last()?.cursor.shape.clone());
-        if let Some((shaped, newest)) = dataset.shaped.as_mut().zip(newest) {
-            shaped.shape = newest;
+        if let Some((stored_shape, newest)) = dataset.stored_shape.as_mut().zip(newest) {
+            stored_shape.shape = newest;
         }
         dataset
     }

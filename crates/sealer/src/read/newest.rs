@@ -17,13 +17,13 @@ use parquet::file::reader::{ChunkReader, Length};
 use serde_json::Value;
 
 use crate::files::pages;
-use crate::files::parquet_file::{batch_rows, footer, pages_bytes, unread};
+use crate::files::parquet_file::{batch_rows, footer, pages_bytes, read_error};
 use crate::files::scratch::Scratch;
 use crate::files::work::{Job, Work};
 use crate::iceberg::dataset::Dataset;
+use crate::inference::conform;
 use crate::read::objects::scratch_error;
 use crate::read::stored_rows::cell_as_json;
-use crate::shape::conform;
 
 /// A longer cell is truncated after this many characters, and ends with an ellipsis.
 const CELL_CHARACTERS_MAX: usize = 200;
@@ -69,9 +69,9 @@ impl Dataset {
     }
 
     fn read_newest(&self, work: &mut Work<'_>, store: &Store, count: usize) -> Result<NewestRows, Error> {
-        let Some(shaped) = &self.shaped else { return Ok(NewestRows::default()) };
-        let file = &shaped.file;
-        let schema = Arc::new(Schema::new(shaped.shape.table_fields()));
+        let Some(stored_shape) = &self.stored_shape else { return Ok(NewestRows::default()) };
+        let file = &stored_shape.file;
+        let schema = Arc::new(Schema::new(stored_shape.shape.table_fields()));
         let has_rows = |chunk: &&Manifest| chunk.files.get(file).is_some_and(|entry| entry.rows > 0);
         let mut unsealed =
             self.head.iter().rev().flat_map(|part| &part.files).filter(|(name, _)| name == file);
@@ -80,11 +80,11 @@ impl Dataset {
         let mut newest = NewestRows::default();
         while let Some(wanted) = count.checked_sub(newest.rows.len()).filter(|wanted| *wanted > 0) {
             let mut earlier = if let Some((_, blob)) = unsealed.next() {
-                work.need(usize::try_from(blob.len()).unwrap_or(0))?;
+                work.reserve(usize::try_from(blob.len()).unwrap_or(0))?;
                 let bytes = blob.read(0..blob.len()).map_err(|error| scratch_error(&error))?;
                 let footer = ParquetMetaDataReader::new()
                     .parse_and_finish(&bytes)
-                    .map_err(|error| unread(file, error))?;
+                    .map_err(|error| read_error(file, error))?;
                 last_rows(work, file, footer, &schema, wanted, |_| {
                     Ok(FileSlice { offset: 0, bytes: bytes.clone() })
                 })?
@@ -131,20 +131,16 @@ fn last_rows(
         let end = ranges().map(|(start, len)| start.saturating_add(len)).max().unwrap_or(0);
         let reader_bytes =
             footer.memory_size() + usize::try_from(end - start).unwrap_or(0) + 2 * pages_bytes(group);
-        work.need(reader_bytes)?;
+        work.reserve(reader_bytes)?;
 
         let last = RowSelection::from(vec![RowSelector::skip(all - count), RowSelector::select(count)]);
-        let reader = pages::reader(
-            read(start..end)?,
-            (Arc::clone(&footer), number..number + 1),
-            batch_size,
-            Some(last),
-        );
+        let reader =
+            pages::reader(read(start..end)?, Arc::clone(&footer), number..number + 1, batch_size, Some(last));
         let index = newest.rows.len();
-        for rows in reader.map_err(|error| unread(name, error))? {
-            let rows = rows.map_err(|error| unread(name, error))?;
-            work.need(reader_bytes + 2 * rows.get_array_memory_size())?;
-            newest.insert(index, &rows, schema).map_err(|error| unread(name, error))?;
+        for rows in reader.map_err(|error| read_error(name, error))? {
+            let rows = rows.map_err(|error| read_error(name, error))?;
+            work.reserve(reader_bytes + 2 * rows.get_array_memory_size())?;
+            newest.insert(index, &rows, schema).map_err(|error| read_error(name, error))?;
         }
     }
     Ok(newest)

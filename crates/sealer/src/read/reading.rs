@@ -14,8 +14,8 @@ use crate::files::field_ids::FieldIds;
 use crate::files::removed::is_removed;
 use crate::plan::{Numbering, Plan};
 use crate::read::stored_rows::ChunkRows;
-use crate::rows::tables::{Row, Tables};
-use crate::rows::walk::{Walk, document};
+use crate::rows::cursor::{RecordCursor, document};
+use crate::rows::tables::{Row, TableBuilders};
 use crate::seal::chunk_builder::ChunkBase;
 use crate::seal::resume_point::{ResumePoint, block_number_of};
 use crate::values::column::TypeSet;
@@ -145,7 +145,7 @@ struct LogTail {
     /// Where the log continues after the chunks.
     resume: ResumePoint,
     follow: Follow,
-    cursor: Walk,
+    cursor: RecordCursor,
     types: TypeSet,
     /// The lines of the last record that are not returned yet.
     rows: VecDeque<Line>,
@@ -264,7 +264,7 @@ impl Reading {
         }
         let Some((plan, log)) = &self.log else {
             let known = self.chain.next_sequence();
-            Origin::expect_all_manifests(&mut self.chain)?;
+            Origin::ensure_all_manifests(&mut self.chain)?;
             return Ok(self.chain.next_sequence() != known);
         };
         if plan.numbering == Numbering::OnePerBlock {
@@ -389,21 +389,21 @@ impl Reading {
 fn lines_of(
     plan: &Plan,
     types: TypeSet,
-    cursor: &mut Walk,
+    cursor: &mut RecordCursor,
     record: Record,
     id: TransId,
 ) -> Result<Vec<Line>, Error> {
     let document = document(plan, &Keys::All, record.type_no.0, &record.bytes);
     // Only the sealer checks parent hashes. A reader returns whatever the log contains.
-    let placed = cursor.step_unlinked(plan, record.id, &document)?;
+    let assigned = cursor.step_unlinked(plan, record.id, &document)?;
     if plan.keeps_records() {
-        return Ok(vec![Line::Record { block: placed.block, record: Record { id, ..record } }]);
+        return Ok(vec![Line::Record { block: assigned.block, record: Record { id, ..record } }]);
     }
 
-    let mut tables = Tables::new(plan, types, &Keys::All);
+    let mut tables = TableBuilders::new(plan, types, &Keys::All);
     let Record { type_no, appended_at, ref bytes, .. } = record;
     let record = RecordRef { id, type_no, appended_at, bytes };
-    tables.push(Row { placed: &placed, record, document: &document });
+    tables.push(Row { assigned: &assigned, record, document: &document });
     let mut rows = ChunkRows::of(tables.finish()?);
     iter::from_fn(|| rows.next().transpose()).collect()
 }

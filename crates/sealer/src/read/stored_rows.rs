@@ -15,11 +15,11 @@ use arrow_schema::{ArrowError, DataType, TimeUnit};
 use rtrans::{Record, TransId, TypeNo};
 use serde_json::{Map, Value};
 
-use crate::files::parquet_file::{self, unread};
-use crate::files::shaped::Shaped;
+use crate::files::parquet_file::{self, read_error};
+use crate::files::stored_shape::StoredShape;
 use crate::plan::{BLOCK_NUMBER, TRANSID};
 use crate::read::reading::Line;
-use crate::rows::tables::Filled;
+use crate::rows::tables::TableBatch;
 use crate::values::column::Decimal;
 use crate::values::time_text::rfc3339;
 
@@ -43,7 +43,7 @@ struct FileRows {
 impl ChunkRows {
     /// Opens a chunk's file of raw records if it has one, and otherwise all its files.
     pub(crate) fn open(store: &Store, manifest: &Manifest) -> Result<ChunkRows, Error> {
-        if let Some(shaped) = Shaped::of(store, manifest)? {
+        if let Some(stored_shape) = StoredShape::of(store, manifest)? {
             let first_block = manifest.first_block;
             let first_id = manifest.first_transid;
             let line = move |record: Record| {
@@ -52,10 +52,14 @@ impl ChunkRows {
                     record,
                 })
             };
-            let lines = shaped.records(store.read_file(manifest, &shaped.file)?)?.flat_map(move |records| {
-                records
-                    .map_or_else(|error| vec![Err(error)], |records| records.into_iter().map(line).collect())
-            });
+            let lines = stored_shape.records(store.read_file(manifest, &stored_shape.file)?)?.flat_map(
+                move |records| {
+                    records.map_or_else(
+                        |error| vec![Err(error)],
+                        |records| records.into_iter().map(line).collect(),
+                    )
+                },
+            );
             return Ok(ChunkRows { files: Vec::new(), rebuilt: Some(Box::new(lines)) });
         }
 
@@ -73,8 +77,8 @@ impl ChunkRows {
     }
 
     /// Reads rows that were just built in memory.
-    pub(crate) fn of(tables: Vec<Filled>) -> ChunkRows {
-        let file = |Filled { file, kind, batch }| FileRows::new(file, kind, iter::once(Ok(batch)));
+    pub(crate) fn of(tables: Vec<TableBatch>) -> ChunkRows {
+        let file = |TableBatch { file, kind, batch }| FileRows::new(file, kind, iter::once(Ok(batch)));
         ChunkRows { files: tables.into_iter().map(file).collect(), rebuilt: None }
     }
 
@@ -112,7 +116,7 @@ impl FileRows {
                     .ok_or_else(|| self.invalid_column(TRANSID));
             }
             let Some(batch) = self.batches.next() else { return Ok(None) };
-            self.batch = Some(batch.map_err(|error| unread(&self.name, error))?);
+            self.batch = Some(batch.map_err(|error| read_error(&self.name, error))?);
             self.row = 0;
         }
     }

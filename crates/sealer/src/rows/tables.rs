@@ -11,9 +11,9 @@ use chunk_store::{Error, FileKind};
 use rtrans::RecordRef;
 
 use crate::plan::{BLOCK_NUMBER, Columns, Numbering, Plan, REJECTED, TRANSID, Table};
+use crate::rows::cursor::{AssignedBlock, Document};
 use crate::rows::trial::Misfits;
-use crate::rows::untaken::TableSet;
-use crate::rows::walk::{AssignedBlock, Document};
+use crate::rows::unmapped_values::TableSet;
 use crate::values::cells::Cells;
 use crate::values::column::{Column, TypeSet, timestamp};
 use crate::values::envelope::Envelope;
@@ -24,7 +24,7 @@ use crate::values::value::{Cell, preview};
 /// A record with its block. Its id is the one that it has in the store.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Row<'a> {
-    pub(crate) placed: &'a AssignedBlock,
+    pub(crate) assigned: &'a AssignedBlock,
     pub(crate) record: RecordRef<'a>,
     pub(crate) document: &'a Document<'a>,
 }
@@ -32,13 +32,13 @@ pub(crate) struct Row<'a> {
 impl Row<'_> {
     /// Returns the block and the id of the record, with which each row begins.
     fn ids(self) -> [Cell<'static>; 2] {
-        [self.placed.block, self.record.id.get()].map(|number| Cell::Integer(number.into()))
+        [self.assigned.block, self.record.id.get()].map(|number| Cell::Integer(number.into()))
     }
 }
 
 /// A finished batch of one table's rows, ready to be encoded.
 #[derive(Clone, Debug)]
-pub(crate) struct Filled {
+pub(crate) struct TableBatch {
     pub(crate) file: String,
     pub(crate) kind: FileKind,
     pub(crate) batch: RecordBatch,
@@ -51,7 +51,7 @@ const BATCH_ROWS: usize = 8 << 10;
 const BATCH_BYTES: usize = 8 << 20;
 
 /// The builders for all tables of one chunk.
-pub(crate) struct Tables<'a> {
+pub(crate) struct TableBuilders<'a> {
     builders: Vec<(&'a Table, TableBuilder<'a>)>,
     rejected: TableBuilder<'a>,
     /// Whether block numbers come from fields of the records.
@@ -60,9 +60,9 @@ pub(crate) struct Tables<'a> {
     pub(crate) misfits: Option<Misfits>,
 }
 
-impl<'a> Tables<'a> {
+impl<'a> TableBuilders<'a> {
     /// Returns empty tables. Documents must be parsed with these `keys`.
-    pub(crate) fn new(plan: &'a Plan, types: TypeSet, keys: &Keys) -> Tables<'a> {
+    pub(crate) fn new(plan: &'a Plan, types: TypeSet, keys: &Keys) -> TableBuilders<'a> {
         let raw_file = plan.raw_table().map(|table| table.file.as_str());
         let tables = plan.tables.iter().map(|table| {
             let kind = if raw_file == Some(&table.file) { FileKind::Raw } else { FileKind::Table };
@@ -75,7 +75,7 @@ impl<'a> Tables<'a> {
             (table, TableBuilder { keys, ..TableBuilder::new(&table.file, kind, types, fields) })
         });
         let rejected = [&raw_fields()[..], &[Field::new("reason", DataType::Utf8, false)]].concat();
-        Tables {
+        TableBuilders {
             builders: tables.collect(),
             rejected: TableBuilder::new(REJECTED, FileKind::Rejected, types, rejected),
             has_named_blocks: plan.numbering != Numbering::OnePerBlock,
@@ -87,7 +87,7 @@ impl<'a> Tables<'a> {
     /// those tables, or has none of their keys. Returns the typed tables that got a row, or none if a raw table keeps
     /// the record.
     pub(crate) fn push(&mut self, row: Row<'_>) -> TableSet {
-        let mut reasons: Vec<String> = row.placed.misfit.iter().cloned().collect();
+        let mut reasons: Vec<String> = row.assigned.misfit.iter().cloned().collect();
         let mut is_selected = false;
         let mut is_kept = false;
         let mut fitted = TableSet::default();
@@ -104,7 +104,7 @@ impl<'a> Tables<'a> {
                     is_kept = true;
                 }
                 // Without a block of its own, the record would seem to belong to the previous block.
-                Columns::Typed(_) if row.placed.misfit.is_some() => {}
+                Columns::Typed(_) if row.assigned.misfit.is_some() => {}
                 // The row is tried first, because a missing required column gives a better error message.
                 Columns::Typed(columns) => match (builder.push(columns, row), &nothing) {
                     (Ok(()), None) => fitted = fitted.with(number),
@@ -170,7 +170,7 @@ impl<'a> Tables<'a> {
     }
 
     /// Finishes each full batch, and passes it to `hand_over`.
-    pub(crate) fn take_many(&mut self, hand_over: &mut dyn FnMut(Filled)) -> Result<(), Error> {
+    pub(crate) fn take_full_batches(&mut self, hand_over: &mut dyn FnMut(TableBatch)) -> Result<(), Error> {
         let mut full =
             self.all().filter(|builder| builder.rows >= BATCH_ROWS || builder.bytes >= BATCH_BYTES);
         full.try_for_each(|builder| builder.take().map(&mut *hand_over))
@@ -178,7 +178,7 @@ impl<'a> Tables<'a> {
 
     /// Returns the remaining rows of all tables of the plan, also of empty ones, and the rejected records if
     /// there are any.
-    pub(crate) fn finish(mut self) -> Result<Vec<Filled>, Error> {
+    pub(crate) fn finish(mut self) -> Result<Vec<TableBatch>, Error> {
         let is_left =
             |builder: &&mut TableBuilder<'_>| builder.kind != FileKind::Rejected || builder.rows > 0;
         self.all().filter(is_left).map(TableBuilder::take).collect()
@@ -198,7 +198,7 @@ pub(crate) fn schemas(plan: &Plan, types: TypeSet) -> Vec<(String, SchemaRef)> {
     if plan.auto_table().is_some() {
         return Vec::new();
     }
-    let mut tables = Tables::new(plan, types, &Keys::All);
+    let mut tables = TableBuilders::new(plan, types, &Keys::All);
     tables.all().map(|builder| (builder.file.to_owned(), SchemaRef::clone(&builder.schema))).collect()
 }
 
@@ -280,7 +280,7 @@ impl<'a> TableBuilder<'a> {
     }
 
     /// Finishes the current batch.
-    fn take(&mut self) -> Result<Filled, Error> {
+    fn take(&mut self) -> Result<TableBatch, Error> {
         self.rows = 0;
         self.bytes = 0;
         let columns = self.columns.iter_mut().zip(self.schema.fields());
@@ -289,7 +289,7 @@ impl<'a> TableBuilder<'a> {
         let batch = columns.and_then(|columns| RecordBatch::try_new(SchemaRef::clone(&self.schema), columns));
         // All columns have the same length, so this does not fail.
         let build_error = |error| Error::damaged(self.file, format!("the table could not be built: {error}"));
-        Ok(Filled { file: self.file.to_owned(), kind: self.kind, batch: batch.map_err(build_error)? })
+        Ok(TableBatch { file: self.file.to_owned(), kind: self.kind, batch: batch.map_err(build_error)? })
     }
 }
 

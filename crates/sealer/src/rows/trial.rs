@@ -11,7 +11,7 @@ use arrow_schema::{DataType, TimeUnit};
 use chunk_store::FileKind;
 use rtrans::TransId;
 
-use crate::rows::tables::Filled;
+use crate::rows::tables::TableBatch;
 
 /// The key of [`Error::Plan`](crate::Error::Plan) when a first chunk should not be sealed.
 pub const FIRST_CHUNK: &str = "first chunk";
@@ -55,10 +55,10 @@ impl Trial {
 
 /// Tracks, for each timestamp column, whether all its values are in 1970.
 #[derive(Debug, Default)]
-pub(crate) struct Times(BTreeMap<String, bool>);
+pub(crate) struct EarlyTimestamps(BTreeMap<String, bool>);
 
-impl Times {
-    pub(crate) fn add(&mut self, filled: &Filled) {
+impl EarlyTimestamps {
+    pub(crate) fn add(&mut self, filled: &TableBatch) {
         if filled.kind != FileKind::Table {
             return;
         }

@@ -11,9 +11,9 @@ use host::Clock;
 use rtrans::{Likeness, Place, Reader, Record, RecordRef, TransId};
 
 use crate::plan::{Finality, Late, Numbering, Pending, Plan};
-use crate::rows::stretches::stretches;
+use crate::rows::cursor::{RecordCursor, cursor_document, cursor_keys};
+use crate::rows::record_runs::record_runs;
 use crate::rows::trial::Misfits;
-use crate::rows::walk::{Walk, document_to_walk, keys_to_walk};
 use crate::seal::chunk_builder::{ChunkBase, halt_if_trimmed};
 use crate::values::json::Json;
 use crate::values::json_path::Keys;
@@ -26,7 +26,7 @@ const LOOKBACK_MAX: usize = 1_000;
 pub(crate) struct BoundaryFinder {
     /// The first record of the next chunk.
     pub(crate) first: TransId,
-    cursor: Walk,
+    cursor: RecordCursor,
     /// The JSON keys that are needed to find a record's block and its parent.
     keys: Keys,
     /// The next record to scan.
@@ -84,7 +84,7 @@ impl BoundaryFinder {
         BoundaryFinder {
             first: base.next(),
             cursor: base.cursor(plan),
-            keys: keys_to_walk(plan),
+            keys: cursor_keys(plan),
             next: base.next(),
             sealable: Pending::default(),
             sealable_last: None,
@@ -172,7 +172,7 @@ impl BoundaryFinder {
         let skipped = (first.get()..self.next.get()).rev().filter_map(TransId::new);
         for id in skipped.take(LOOKBACK_MAX) {
             let Some(record) = log.read(id)? else { break };
-            let document = document_to_walk(plan, &self.keys, record.type_no.0, &record.bytes);
+            let document = cursor_document(plan, &self.keys, record.type_no.0, &record.bytes);
             if let Some(block) = self.cursor.names(plan, &document) {
                 if let Some(last) = self.next.previous() {
                     self.pending_blocks.push_back(PendingBlock {
@@ -182,7 +182,7 @@ impl BoundaryFinder {
                     });
                 }
                 // Parent hashes are checked only from here on.
-                self.cursor = Walk::new(block, None);
+                self.cursor = RecordCursor::new(block, None);
                 return Ok(true);
             }
         }
@@ -199,7 +199,7 @@ impl BoundaryFinder {
             && plan.finality == Finality::Lag(0)
             && plan.parent.is_none();
 
-        let mut batches = stretches((plan, log), log.batches(self.next..).in_passing(), log.next_id());
+        let mut batches = record_runs(plan, log, log.batches(self.next..).in_passing(), log.next_id());
         while !self.should_stop(plan, mark)
             && let Some(batch) = batches.next()
         {
@@ -243,15 +243,15 @@ impl BoundaryFinder {
     }
 
     fn add(&mut self, plan: &Plan, record: RecordRef<'_>) -> Result<(), Error> {
-        let document = document_to_walk(plan, &self.keys, record.type_no.0, record.bytes);
-        let placed = self.cursor.step(plan, record.id, record.type_no.0, &document)?;
-        let is_misfit = placed.misfit.is_some();
-        if let Some(misfit) = placed.misfit {
+        let document = cursor_document(plan, &self.keys, record.type_no.0, record.bytes);
+        let assigned = self.cursor.step(plan, record.id, record.type_no.0, &document)?;
+        let is_misfit = assigned.misfit.is_some();
+        if let Some(misfit) = assigned.misfit {
             Misfits::count(&mut self.unplaced, record.id, misfit);
         }
 
         self.scanned.add(record.bytes.len(), record.appended_at);
-        let block = PendingBlock { number: placed.block, last: record.id, total_size: self.scanned };
+        let block = PendingBlock { number: assigned.block, last: record.id, total_size: self.scanned };
         match self.pending_blocks.back_mut() {
             Some(newest) if newest.number == block.number => *newest = block,
             // Leading records without a block number belong to the first block that follows.

@@ -10,16 +10,17 @@ use chunk_store::{ChunkId, Created, Error, FileKind, Halt, Manifest, ManifestCha
 use rtrans::{Place, Reader, RecordRef, TransId};
 
 use crate::files::field_ids::FieldIds;
-use crate::files::front::Front;
+use crate::files::parquet_file::EncodedFile;
 use crate::files::scratch::Scratch;
-use crate::files::shaped::{self, Shaped};
+use crate::files::spilled_prefix::SpilledPrefix;
+use crate::files::stored_shape::{self, StoredShape};
 use crate::files::work::Job;
 use crate::plan::{Layout, Numbering, Plan};
-use crate::rows::stretches::{Stretch, stretches};
-use crate::rows::tables::{Filled, Row, Tables};
-use crate::rows::trial::{Times, Trial};
-use crate::rows::untaken::{Taken, Untaken};
-use crate::rows::walk::{Walk, document, document_to_walk, keys, keys_to_walk};
+use crate::rows::cursor::{RecordCursor, cursor_document, cursor_keys, document, keys};
+use crate::rows::record_runs::{RecordRun, record_runs};
+use crate::rows::tables::{Row, TableBatch, TableBuilders};
+use crate::rows::trial::{EarlyTimestamps, Trial};
+use crate::rows::unmapped_values::{MappedPaths, Untaken};
 use crate::seal::encoding::{ChunkFiles, encode_concurrently};
 use crate::seal::resume_point::ResumePoint;
 use crate::values::column::TypeSet;
@@ -42,13 +43,13 @@ pub(crate) struct EncodedChunk {
     /// The files, in the order in which they have to be uploaded.
     pub(crate) files: ChunkFiles,
     /// The start of the last file, if that was spilled to disk. `files` has the rest.
-    pub(crate) front: Front,
+    pub(crate) prefix: SpilledPrefix,
     /// How well the records matched the plan.
     pub(crate) trial: Trial,
     /// The values of the records that matched no column, and are therefore not in the chunk.
     pub(crate) untaken: Untaken,
     /// The record cursor after the last record.
-    pub(crate) cursor: Walk,
+    pub(crate) cursor: RecordCursor,
 }
 
 /// The state of the store and the log from which the next chunk starts.
@@ -77,24 +78,25 @@ impl ChunkBase<'_> {
     }
 
     /// Returns a record cursor that continues after the last sealed block.
-    pub(crate) fn cursor(&self, plan: &Plan) -> Walk {
+    pub(crate) fn cursor(&self, plan: &Plan) -> RecordCursor {
         let least = self.head.map_or(plan.first_block, |head| head.last_block.saturating_add(1));
-        Walk::new(least, self.head.and_then(|head| head.last_hash.clone())).shifted(self.resume.shift())
+        RecordCursor::new(least, self.head.and_then(|head| head.last_hash.clone()))
+            .shifted(self.resume.shift())
     }
 
     /// Like [`ChunkBase::cursor`], but advanced to the first block number among the records up to `last`. Leading
     /// records without a block number then belong to that block.
-    pub(crate) fn cursor_to(&self, plan: &Plan, log: &Reader, last: TransId) -> Result<Walk, Error> {
+    pub(crate) fn cursor_to(&self, plan: &Plan, log: &Reader, last: TransId) -> Result<RecordCursor, Error> {
         let mut cursor = self.cursor(plan);
         let first = self.next();
-        let keys = keys_to_walk(plan);
+        let keys = cursor_keys(plan);
         if plan.numbering == Numbering::OnePerBlock {
             return Ok(cursor);
         }
 
         for batch in log.batches(first..=last) {
             for record in batch.map_err(|error| halt_if_trimmed(first, error))?.records() {
-                let document = document_to_walk(plan, &keys, record.type_no.0, record.bytes);
+                let document = cursor_document(plan, &keys, record.type_no.0, record.bytes);
                 if let Some(block) = cursor.names(plan, &document) {
                     cursor.reach(block);
                     return Ok(cursor);
@@ -129,42 +131,43 @@ impl ChunkBuilder<'_> {
     pub(crate) fn build_from(
         self,
         base: &ChunkBase<'_>,
-        cursor: Walk,
+        cursor: RecordCursor,
         last: TransId,
         job: fn(u64) -> Job,
     ) -> Result<EncodedChunk, Error> {
         let job = job(base.resume.to_store(base.next()).get());
-        match &self.field_ids.shaped {
-            Some(shaped) => self.build_inferred(shaped, base, cursor, last, job),
+        match &self.field_ids.stored_shape {
+            Some(stored_shape) => self.build_inferred(stored_shape, base, cursor, last, job),
             None => self.build_planned(base, cursor, last, job),
         }
     }
 
     /// Builds the chunk of a table with an inferred schema. Inference continues from the cursor's schema, or else from
-    /// `shaped`, the schema after the last sealed chunk.
+    /// `stored_shape`, the schema after the last sealed chunk.
     fn build_inferred(
         self,
-        shaped: &Shaped,
+        stored_shape: &StoredShape,
         base: &ChunkBase<'_>,
-        mut cursor: Walk,
+        mut cursor: RecordCursor,
         last: TransId,
         job: Job,
     ) -> Result<EncodedChunk, Error> {
         let ChunkBuilder { plan, log, scratch, .. } = self;
         let place = log.place(last);
-        let mut shape = cursor.shape.take().unwrap_or_else(|| Arc::clone(&shaped.shape));
+        let mut shape = cursor.shape.take().unwrap_or_else(|| Arc::clone(&stored_shape.shape));
         // A schema from an earlier version switches to the current inference rules at this chunk.
         if !shape.has_newest_rule() {
-            Arc::make_mut(&mut shape).move_on_at(base.resume.to_store(base.next()).get());
+            Arc::make_mut(&mut shape).upgrade_rule_at(base.resume.to_store(base.next()).get());
         }
-        let shaped = Shaped { shape, ..shaped.clone() };
+        let stored_shape = StoredShape { shape, ..stored_shape.clone() };
 
         // The closure runs a second time if a late record changes the schema, so it works on a copy of the cursor.
-        let ((front, (bytes, rows)), shaped, (mut manifest, mut cursor)) =
-            shaped.encode((scratch, job), |filling| {
+        let (EncodedFile { prefix, rest: bytes, rows }, stored_shape, (mut manifest, mut cursor)) =
+            stored_shape.encode(scratch, job, |file_builder| {
                 let mut cursor = cursor.clone();
-                let manifest =
-                    for_each_row(plan, log, base, &mut cursor, last, &mut |row| filling.add(row.record))?;
+                let manifest = for_each_row(plan, log, base, &mut cursor, last, &mut |row| {
+                    file_builder.add(row.record)
+                })?;
                 Ok((manifest, cursor))
             })?;
         let trial = clean_trial(&manifest);
@@ -173,17 +176,17 @@ impl ChunkBuilder<'_> {
             "a table that shapes itself has one row for each record"
         );
 
-        let files = add_inferred_files(&mut manifest, &front, bytes, rows, &shaped);
-        cursor.shape = Some(shaped.shape);
+        let files = add_inferred_files(&mut manifest, &prefix, bytes, rows, &stored_shape);
+        cursor.shape = Some(stored_shape.shape);
         set_id_and_path(plan, &mut manifest, 0)?;
-        Ok(EncodedChunk { manifest, last: place, files, front, trial, untaken: Untaken::default(), cursor })
+        Ok(EncodedChunk { manifest, last: place, files, prefix, trial, untaken: Untaken::default(), cursor })
     }
 
     /// Builds the chunk of tables whose columns the plan defines.
     fn build_planned(
         self,
         base: &ChunkBase<'_>,
-        mut cursor: Walk,
+        mut cursor: RecordCursor,
         last: TransId,
         job: Job,
     ) -> Result<EncodedChunk, Error> {
@@ -196,7 +199,9 @@ impl ChunkBuilder<'_> {
                 .saturating_mul(last.next().get().saturating_sub(base.next().get()))
                 .min(plan.cut.bytes)
                 .max(record_bytes);
-            work.need(usize::try_from(bytes.saturating_mul(MEMORY_PER_RECORD_BYTE)).unwrap_or(usize::MAX))?;
+            work.reserve(
+                usize::try_from(bytes.saturating_mul(MEMORY_PER_RECORD_BYTE)).unwrap_or(usize::MAX),
+            )?;
 
             let (filled, encoder) = encode_concurrently(field_ids, |emit| {
                 fill_tables(plan, field_ids.types, log, base, &mut cursor, last, emit)
@@ -208,7 +213,15 @@ impl ChunkBuilder<'_> {
         assert_has_all_records(&manifest);
         let top_block = base.top_block.unwrap_or(manifest.first_block);
         set_id_and_path(plan, &mut manifest, top_block)?;
-        Ok(EncodedChunk { manifest, last: place, files, front: Front::default(), trial, untaken, cursor })
+        Ok(EncodedChunk {
+            manifest,
+            last: place,
+            files,
+            prefix: SpilledPrefix::default(),
+            trial,
+            untaken,
+            cursor,
+        })
     }
 }
 
@@ -219,9 +232,9 @@ pub(crate) fn fill_tables(
     types: TypeSet,
     log: &Reader,
     base: &ChunkBase<'_>,
-    cursor: &mut Walk,
+    cursor: &mut RecordCursor,
     last: TransId,
-    emit: &mut dyn FnMut(Filled),
+    emit: &mut dyn FnMut(TableBatch),
 ) -> Result<(Manifest, Trial, Untaken), Error> {
     if plan.auto_table().is_some() {
         // A table with an inferred schema accepts every record, so there is nothing to report.
@@ -230,11 +243,11 @@ pub(crate) fn fill_tables(
     }
 
     let keys = keys(plan);
-    let mut tables = Tables::new(plan, types, &keys);
-    let taken = Taken::new(plan, &keys);
+    let mut tables = TableBuilders::new(plan, types, &keys);
+    let taken = MappedPaths::new(plan, &keys);
     let mut untaken = Untaken::default();
-    let mut times = Times::default();
-    let mut emit = |filled: Filled| {
+    let mut times = EarlyTimestamps::default();
+    let mut emit = |filled: TableBatch| {
         times.add(&filled);
         emit(filled);
     };
@@ -244,7 +257,7 @@ pub(crate) fn fill_tables(
         if let (false, Ok(document)) = (fitted.is_empty(), row.document) {
             taken.count(&mut untaken, row.record.id, document, fitted);
         }
-        tables.take_many(&mut emit)
+        tables.take_full_batches(&mut emit)
     })?;
 
     let misfits = tables.misfits.take();
@@ -264,7 +277,7 @@ fn for_each_row(
     plan: &Plan,
     log: &Reader,
     base: &ChunkBase<'_>,
-    cursor: &mut Walk,
+    cursor: &mut RecordCursor,
     last: TransId,
     each: &mut dyn FnMut(Row<'_>) -> Result<(), Error>,
 ) -> Result<Manifest, Error> {
@@ -275,24 +288,24 @@ fn for_each_row(
     let mut last_record = None;
     let mut next = first;
 
-    for stretch in stretches((plan, log), log.batches(first..=last).in_passing(), last.next()) {
-        let stretch = stretch.map_err(|error| halt_if_trimmed(first, error))?;
-        for record in stretch.records() {
+    for record_run in record_runs(plan, log, log.batches(first..=last).in_passing(), last.next()) {
+        let record_run = record_run.map_err(|error| halt_if_trimmed(first, error))?;
+        for record in record_run.records() {
             // A manifest stores only the first and the last id, and the log is trimmed up to the last one.
             assert_eq!(record.id, next, "the records of a chunk have ids without holes");
             next = next.next();
 
             let document = document(plan, &keys, record.type_no.0, record.bytes);
-            let placed = cursor.step(plan, record.id, record.type_no.0, &document)?;
-            let (first_block, previous_block) = blocks.unwrap_or((placed.block, placed.block));
-            if placed.block.saturating_sub(previous_block) > 1 {
-                gaps.push([previous_block.saturating_add(1), placed.block.saturating_sub(1)]);
+            let assigned = cursor.step(plan, record.id, record.type_no.0, &document)?;
+            let (first_block, previous_block) = blocks.unwrap_or((assigned.block, assigned.block));
+            if assigned.block.saturating_sub(previous_block) > 1 {
+                gaps.push([previous_block.saturating_add(1), assigned.block.saturating_sub(1)]);
             }
-            blocks = Some((first_block, placed.block));
+            blocks = Some((first_block, assigned.block));
 
             let stored = RecordRef { id: base.resume.to_store(record.id), ..record };
-            if let Stretch::Read(_) = stretch {
-                each(Row { placed: &placed, record: stored, document: &document })?;
+            if let RecordRun::Read(_) = record_run {
+                each(Row { assigned: &assigned, record: stored, document: &document })?;
             }
             if record.id == last {
                 last_record = Some(record_digest(stored.id, stored.type_no, stored.bytes));
@@ -326,18 +339,18 @@ fn for_each_row(
 /// Parquet file. The Parquet file consists of the spilled prefix and `bytes`.
 pub(crate) fn add_inferred_files(
     manifest: &mut Manifest,
-    front: &Front,
+    prefix: &SpilledPrefix,
     bytes: Bytes,
     rows: u64,
-    shaped: &Shaped,
+    stored_shape: &StoredShape,
 ) -> ChunkFiles {
-    let (name, shape) = shaped.shape_file();
+    let (name, shape) = stored_shape.shape_file();
     manifest.files = BTreeMap::from([
-        (name.clone(), Front::default().entry(&shape, FileKind::Table, 0)),
-        (shaped.file.clone(), front.entry(&bytes, FileKind::Table, rows)),
+        (name.clone(), SpilledPrefix::default().entry(&shape, FileKind::Table, 0)),
+        (stored_shape.file.clone(), prefix.entry(&bytes, FileKind::Table, rows)),
     ]);
-    manifest.version = shaped::VERSION;
-    vec![(name, shape), (shaped.file.clone(), bytes)]
+    manifest.version = stored_shape::VERSION;
+    vec![(name, shape), (stored_shape.file.clone(), bytes)]
 }
 
 /// Asserts that the chunk's file of raw records, if it has one, has a row for each id.

@@ -86,7 +86,7 @@ pub fn continue_store(
             Ok(Join::Behind) | Err(Error::Halted(Halt::LogDiffers { .. })) => None,
             Err(error) => return Err(error),
         };
-        if let Err(missing) = origin.expect_whole() {
+        if let Err(missing) = origin.ensure_complete() {
             if !options.accepts_loss {
                 return Err(missing);
             }

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use chunk_store::{Error, FileEntry, FileKind};
 
 use crate::files::field_ids::FieldIds;
-use crate::files::front::Front;
 use crate::files::parquet_file::Encoder;
-use crate::rows::tables::Filled;
+use crate::files::spilled_prefix::SpilledPrefix;
+use crate::rows::tables::TableBatch;
 
 /// The length of the encoder thread's queue: two batches, so that a short delay on one side does not stall the other.
 const BATCHES_AHEAD: usize = 2;
@@ -29,7 +29,7 @@ pub(crate) type ChunkFiles = Vec<(String, Bytes)>;
 
 impl ChunkEncoder {
     /// Adds rows to their file, whose columns get their Parquet field ids from `field_ids`.
-    pub(crate) fn add(&mut self, rows: &Filled, field_ids: &FieldIds) -> Result<(), Error> {
+    pub(crate) fn add(&mut self, rows: &TableBatch, field_ids: &FieldIds) -> Result<(), Error> {
         let (_, encoder) = self.files.entry(rows.file.clone()).or_insert_with(|| {
             let schema = field_ids.number(&rows.file, rows.batch.schema_ref());
             (rows.kind, Encoder::new(&rows.file, schema))
@@ -44,7 +44,7 @@ impl ChunkEncoder {
         let mut entries = BTreeMap::new();
         for (name, (kind, encoder)) in self.files {
             let (bytes, rows) = encoder.finish()?;
-            entries.insert(name.clone(), Front::default().entry(&bytes, kind, rows));
+            entries.insert(name.clone(), SpilledPrefix::default().entry(&bytes, kind, rows));
             files.push((name, bytes));
         }
         files.sort_by_key(|(name, _)| (name == "blocks.parquet", name.clone()));
@@ -56,7 +56,7 @@ impl ChunkEncoder {
 /// `fill` continues.
 pub(super) fn encode_concurrently<T>(
     field_ids: &FieldIds,
-    fill: impl FnOnce(&mut dyn FnMut(Filled)) -> Result<T, Error>,
+    fill: impl FnOnce(&mut dyn FnMut(TableBatch)) -> Result<T, Error>,
 ) -> Result<(T, ChunkEncoder), Error> {
     thread::scope(|scope| {
         let mut buffered = Vec::new();
@@ -88,7 +88,10 @@ pub(super) fn encode_concurrently<T>(
     })
 }
 
-fn encode(batches: impl IntoIterator<Item = Filled>, field_ids: &FieldIds) -> Result<ChunkEncoder, Error> {
+fn encode(
+    batches: impl IntoIterator<Item = TableBatch>,
+    field_ids: &FieldIds,
+) -> Result<ChunkEncoder, Error> {
     let mut chunk_encoder = ChunkEncoder::default();
     batches.into_iter().try_for_each(|rows| chunk_encoder.add(&rows, field_ids))?;
     Ok(chunk_encoder)
@@ -107,7 +110,7 @@ mod tests {
         let rows = |len: i64| {
             let numbers: ArrayRef = Arc::new(Int64Array::from_iter_values(0..len));
             let batch = RecordBatch::try_from_iter([("n", numbers)]).unwrap();
-            Filled { file: "a.parquet".to_owned(), kind: FileKind::Table, batch }
+            TableBatch { file: "a.parquet".to_owned(), kind: FileKind::Table, batch }
         };
         let field_ids = FieldIds::default();
         for lens in [[1, 2, 3], [10_000, 2, 3], [1, 10_000, 3], [1, 2, 10_000]] {

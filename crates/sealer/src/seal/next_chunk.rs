@@ -11,7 +11,7 @@ use host::Clock;
 use rtrans::{Moment, Reader, TransId};
 
 use crate::files::field_ids::FieldIds;
-use crate::files::shaped::Shaped;
+use crate::files::stored_shape::StoredShape;
 use crate::plan::Pending;
 use crate::seal::boundary_finder::BoundaryFinder;
 use crate::seal::chunk_builder::{ChunkBase, ChunkBuilder, EncodedChunk};
@@ -36,7 +36,7 @@ struct BuildInputs {
     previous_chunk_id: Option<String>,
     resume: ResumePoint,
     /// The inferred schema after the previous chunk.
-    schema: Option<Shaped>,
+    schema: Option<StoredShape>,
 }
 
 impl BuildInputs {
@@ -44,7 +44,7 @@ impl BuildInputs {
         BuildInputs {
             previous_chunk_id: base.head.map(|head| head.chunk.clone()),
             resume: base.resume,
-            schema: field_ids.shaped.clone(),
+            schema: field_ids.stored_shape.clone(),
         }
     }
 }
@@ -63,13 +63,15 @@ impl NextChunkBuilder {
         let resume = resume.moved_to(previous.last.id.next());
         let waiting = builder.log.next_id().get().saturating_sub(resume.in_log.get());
         // If the previous chunk holds a memory reservation, the next one probably would too, and be discarded below.
-        if previous_size.bytes < BYTES_MIN || waiting < previous_size.records || previous.front.holds_memory()
+        if previous_size.bytes < BYTES_MIN
+            || waiting < previous_size.records
+            || previous.prefix.holds_memory()
         {
             return None;
         }
 
         let mut field_ids = builder.field_ids.clone();
-        field_ids.shaped.as_mut()?.shape = Arc::clone(previous.cursor.shape.as_ref()?);
+        field_ids.stored_shape.as_mut()?.shape = Arc::clone(previous.cursor.shape.as_ref()?);
         let head = previous.manifest.clone();
         let plan = builder.plan.clone();
         let log = builder.log.clone();
@@ -88,7 +90,7 @@ impl NextChunkBuilder {
 
             let builder = ChunkBuilder { plan: &plan, field_ids: &field_ids, log: &log, scratch: &scratch };
             // The previous chunk's upload may be waiting for memory, so this chunk must not hold a reservation.
-            builder.build(&base, last).ok().filter(|encoded| !encoded.front.holds_memory())
+            builder.build(&base, last).ok().filter(|encoded| !encoded.prefix.holds_memory())
         };
         let thread = Builder::new().name("sealer-ahead".to_owned()).spawn(work).ok()?;
         Some(NextChunkBuilder { inputs, started_at, thread })

@@ -11,14 +11,15 @@ use std::{fmt, slice};
 use chunk_store::{Error, Manifest, ManifestChain, Store, Summary};
 use host::Clock;
 
-use crate::files::front::Front;
+use crate::files::parquet_file::EncodedFile;
 use crate::files::scratch::Scratch;
-use crate::files::shaped::{Encoded, Shaped, generation, is_pin_under_way, is_torn, made_by_pin};
+use crate::files::spilled_prefix::SpilledPrefix;
+use crate::files::stored_shape::{StoredShape, generation, is_pin_under_way, is_torn, made_by_pin};
 use crate::files::work::Job;
+use crate::inference::{Pin, Shape};
 use crate::plan::Plan;
 use crate::seal::chunk_builder::{add_inferred_files, set_id_and_path};
 use crate::seal::publishing::{Draft, RACES_MAX};
-use crate::shape::{Pin, Shape};
 
 /// A hook that can stop a pin (a type override) while it rewrites the table.
 pub trait PinGuard: fmt::Debug + Send + Sync {
@@ -84,20 +85,20 @@ pub(crate) fn apply_pins(
             return Ok(());
         }
         let Some(last) = chain.last_live().cloned() else { return Ok(()) };
-        let Some(mut shaped) = Shaped::of(chain.store(), &last)? else { return Ok(()) };
+        let Some(mut stored_shape) = StoredShape::of(chain.store(), &last)? else { return Ok(()) };
 
         // Cancel an unfinished column drop that the plan has withdrawn. A rewrite reads the live chunks, and the ones
         // that the drop has already rewritten lack values that the table still shows.
         let is_withdrawn =
-            |begun: &Pin| begun.is_dropped() && !pins.contains(begun) && !shaped.shape.has_pin(begun);
+            |begun: &Pin| begun.is_dropped() && !pins.contains(begun) && !stored_shape.shape.has_pin(begun);
         if schema_in_progress(chain)?.is_some_and(|rewritten| rewritten.pins().iter().any(is_withdrawn))
             && abandon(chain, clock)?
         {
             continue;
         }
 
-        let missing_pins: Vec<_> = pins.iter().filter(|pin| !shaped.shape.has_pin(pin)).collect();
-        if missing_pins.is_empty() && past_drops.iter().all(|past| shaped.shape.has_past_drop(past)) {
+        let missing_pins: Vec<_> = pins.iter().filter(|pin| !stored_shape.shape.has_pin(pin)).collect();
+        if missing_pins.is_empty() && past_drops.iter().all(|past| stored_shape.shape.has_past_drop(past)) {
             // Undo a pin in progress that the plan has replaced. No sealer would finish it, and it blocks epochs,
             // compaction and erasure.
             let is_replaced = |rewritten: Arc<Shape>| pins.iter().any(|pin| !rewritten.has_pin(pin));
@@ -107,21 +108,25 @@ pub(crate) fn apply_pins(
             return Ok(());
         }
 
-        let shape = Arc::make_mut(&mut shaped.shape);
+        let shape = Arc::make_mut(&mut stored_shape.shape);
         let mut affects_rows = shape.add_past_drops(&past_drops, last.last_transid);
         for pin in missing_pins {
             affects_rows |= shape.pin_after(pin, last.last_transid);
         }
         if affects_rows {
-            rewrite_table(plan, chain, shaped, scratch, guard)?;
+            rewrite_table(plan, chain, stored_shape, scratch, guard)?;
         } else {
             // Only the schema changes, so the last chunk is published again with the same Parquet file.
             let (bytes, _memory) = scratch.work(Job::Pin(last.first_transid), |work| {
-                work.need(usize::try_from(last.bytes()).unwrap_or(0))?;
-                chain.store().read_file(&last, &shaped.file)
+                work.reserve(usize::try_from(last.bytes()).unwrap_or(0))?;
+                chain.store().read_file(&last, &stored_shape.file)
             })?;
-            let encoded = (Front::default(), (bytes, rows_in(&last, &shaped)));
-            let draft = replacement_draft(plan, chain, &last, encoded, &shaped)?;
+            let encoded = EncodedFile {
+                prefix: SpilledPrefix::default(),
+                rest: bytes,
+                rows: rows_in(&last, &stored_shape),
+            };
+            let draft = replacement_draft(plan, chain, &last, encoded, &stored_shape)?;
             draft.replace(plan, chain, slice::from_ref(&last))?;
         }
     }
@@ -132,15 +137,15 @@ pub(crate) fn apply_pins(
 fn schema_in_progress(chain: &ManifestChain) -> Result<Option<Arc<Shape>>, Error> {
     let rewritten = if is_pin_under_way(chain) { made_by_pin(chain) } else { Vec::new() };
     let newest = rewritten.into_iter().max_by_key(|chunk| chunk.sequence);
-    let shaped = newest.map(|chunk| Shaped::of(chain.store(), chunk)).transpose()?.flatten();
-    Ok(shaped.map(|shaped| shaped.shape))
+    let stored_shape = newest.map(|chunk| StoredShape::of(chain.store(), chunk)).transpose()?.flatten();
+    Ok(stored_shape.map(|stored_shape| stored_shape.shape))
 }
 
 /// Undoes a pin that cannot be [abandoned](abandon_pin), by rewriting all rows with the schema that queries see.
 pub(crate) fn revert_pin(plan: &Plan, chain: &mut ManifestChain, scratch: &Scratch) -> Result<(), Error> {
     let Some(last) = chain.last_live() else { return Ok(()) };
-    let Some(shaped) = Shaped::of(chain.store(), last)? else { return Ok(()) };
-    rewrite_table(plan, chain, shaped, scratch, None)
+    let Some(stored_shape) = StoredShape::of(chain.store(), last)? else { return Ok(()) };
+    rewrite_table(plan, chain, stored_shape, scratch, None)
 }
 
 /// Rewrites all rows into a new generation, with the pins of the given schema. Returns early if another process is
@@ -148,39 +153,39 @@ pub(crate) fn revert_pin(plan: &Plan, chain: &mut ManifestChain, scratch: &Scrat
 fn rewrite_table(
     plan: &Plan,
     chain: &mut ManifestChain,
-    mut shaped: Shaped,
+    mut stored_shape: StoredShape,
     scratch: &Scratch,
     guard: Option<&dyn PinGuard>,
 ) -> Result<(), Error> {
-    Arc::make_mut(&mut shaped.shape).forget_counts();
-    shaped.generation = chain.live().into_iter().filter_map(generation).max().unwrap_or(0) + 1;
+    Arc::make_mut(&mut stored_shape.shape).reset_counts();
+    stored_shape.generation = chain.live().into_iter().filter_map(generation).max().unwrap_or(0) + 1;
 
     let mut next = 0;
     let mut races = 0;
     let mut epoch = None;
     // Resume an interrupted rewrite with the same pins.
     if let Some(rewritten) = last_rewritten(chain)
-        && let Some(after) = Shaped::of(chain.store(), rewritten)?
-        && after.shape.pins() == shaped.shape.pins()
+        && let Some(after) = StoredShape::of(chain.store(), rewritten)?
+        && after.shape.pins() == stored_shape.shape.pins()
     {
         next = rewritten.last_transid + 1;
-        shaped = after;
+        stored_shape = after;
         epoch = Some(chain.epoch());
     }
 
     while let Some(chunk) =
-        chain.live_from(next, 0).filter(|chunk| generation(chunk) < Some(shaped.generation))
+        chain.live_from(next, 0).filter(|chunk| generation(chunk) < Some(stored_shape.generation))
     {
         let chunk = chunk.clone();
         let store = chain.store();
-        let Some(chunk_schema) = Shaped::of(store, &chunk)? else { break };
-        Arc::make_mut(&mut shaped.shape).inherit_drops(&chunk_schema.shape, chunk.last_transid);
-        let job = (scratch, Job::Pin(chunk.first_transid));
-        let (encoded, after, ()) =
-            shaped.encode(job, |filling| filling.add_chunk(store, &chunk, &chunk_schema))?;
+        let Some(chunk_schema) = StoredShape::of(store, &chunk)? else { break };
+        Arc::make_mut(&mut stored_shape.shape).inherit_drops(&chunk_schema.shape, chunk.last_transid);
+        let job = Job::Pin(chunk.first_transid);
+        let (encoded, after, ()) = stored_shape
+            .encode(scratch, job, |file_builder| file_builder.add_chunk(store, &chunk, &chunk_schema))?;
         if let Some(guard) = guard {
-            let (front, (rest, _)) = &encoded;
-            guard.expect_may_write(front.len() + rest.len() as u64)?;
+            let EncodedFile { prefix, rest, .. } = &encoded;
+            guard.expect_may_write(prefix.len() + rest.len() as u64)?;
         }
 
         let mut draft = replacement_draft(plan, chain, &chunk, encoded, &after)?;
@@ -188,7 +193,7 @@ fn rewrite_table(
         draft.only_in_epoch = epoch;
         if draft.replace(plan, chain, slice::from_ref(&chunk))?.is_some() {
             next = chunk.last_transid + 1;
-            shaped = after;
+            stored_shape = after;
             epoch = epoch.or(Some(chain.epoch()));
         } else if epoch.is_some_and(|epoch| epoch != chain.epoch()) {
             break;
@@ -221,21 +226,21 @@ fn replacement_draft(
     plan: &Plan,
     chain: &ManifestChain,
     chunk: &Manifest,
-    encoded: Encoded,
-    shaped: &Shaped,
+    encoded: EncodedFile,
+    stored_shape: &StoredShape,
 ) -> Result<Draft, Error> {
-    let (front, (bytes, rows)) = encoded;
-    assert_eq!(rows, rows_in(chunk, shaped), "a pin keeps every row");
+    let EncodedFile { prefix, rest: bytes, rows } = encoded;
+    assert_eq!(rows, rows_in(chunk, stored_shape), "a pin keeps every row");
 
     let mut manifest = chunk.clone();
     let summary = chain.summary(chunk).map(|summary| Summary::clone(summary));
-    let files = add_inferred_files(&mut manifest, &front, bytes, rows, shaped);
+    let files = add_inferred_files(&mut manifest, &prefix, bytes, rows, stored_shape);
     set_id_and_path(plan, &mut manifest, 0)?;
-    Ok(Draft::new(manifest, files, summary).with_front(front))
+    Ok(Draft::new(manifest, files, summary).with_prefix(prefix))
 }
 
-fn rows_in(chunk: &Manifest, shaped: &Shaped) -> u64 {
-    chunk.files.get(&shaped.file).map_or(0, |file| file.rows)
+fn rows_in(chunk: &Manifest, stored_shape: &StoredShape) -> u64 {
+    chunk.files.get(&stored_shape.file).map_or(0, |file| file.rows)
 }
 
 fn too_many_conflicts() -> Error {

@@ -5,9 +5,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use chunk_store::{Error, Manifest, ManifestChain, Store, Summary};
 
-use crate::files::front::Front;
 use crate::files::ranges::ranges_of;
-use crate::files::shaped::Shaped;
+use crate::files::spilled_prefix::SpilledPrefix;
+use crate::files::stored_shape::StoredShape;
 use crate::plan::Plan;
 use crate::seal::chunk_builder::reserve_directory;
 use crate::seal::encoding::ChunkFiles;
@@ -21,7 +21,7 @@ pub(crate) struct Draft {
     pub(crate) manifest: Manifest,
     files: ChunkFiles,
     /// The start of the last file, if that was spilled to disk. `files` has the rest.
-    front: Front,
+    prefix: SpilledPrefix,
     /// The chunk's statistics. Column ranges are added when it is published, and only in a store with epochs.
     summary: Option<Summary>,
     upload: Option<Upload>,
@@ -38,16 +38,23 @@ struct Upload {
 
 impl Draft {
     pub(crate) fn new(manifest: Manifest, files: ChunkFiles, summary: Option<Summary>) -> Draft {
-        Draft { manifest, files, front: Front::default(), summary, upload: None, only_in_epoch: None }
+        Draft {
+            manifest,
+            files,
+            prefix: SpilledPrefix::default(),
+            summary,
+            upload: None,
+            only_in_epoch: None,
+        }
     }
 
-    pub(crate) fn with_front(self, front: Front) -> Draft {
-        Draft { front, ..self }
+    pub(crate) fn with_prefix(self, prefix: SpilledPrefix) -> Draft {
+        Draft { prefix, ..self }
     }
 
     /// Returns the inferred schema, as a reader would decode it from the chunk's files.
-    pub(crate) fn shaped(&self) -> Result<Option<Shaped>, Error> {
-        Shaped::read_with(&self.manifest, |name| {
+    pub(crate) fn stored_shape(&self) -> Result<Option<StoredShape>, Error> {
+        StoredShape::read_with(&self.manifest, |name| {
             let file = self.files.iter().find(|(file, _)| file == name);
             file.map(|(_, bytes)| bytes.clone()).ok_or_else(|| Error::damaged(name, "it was not created"))
         })
@@ -66,7 +73,7 @@ impl Draft {
         }
 
         reserve_directory(&store, plan, manifest)?;
-        match put_files(&store, manifest, &self.files, &self.front)
+        match put_files(&store, manifest, &self.files, &self.prefix)
             .and_then(|()| store.verify_written(manifest))
         {
             Ok(()) => self.upload = Some(Upload { epoch, directory: manifest.path.clone() }),
@@ -118,13 +125,13 @@ pub(crate) fn put_files(
     store: &Store,
     chunk: &Manifest,
     files: &ChunkFiles,
-    front: &Front,
+    prefix: &SpilledPrefix,
 ) -> Result<(), Error> {
-    let _memory = (!store.url().starts_with("file:")).then(|| front.room_for_whole());
+    let _memory = (!store.url().starts_with("file:")).then(|| prefix.reserve_for_upload());
     for (index, (file, bytes)) in files.iter().enumerate() {
         let name = chunk.object_name(file);
-        if front.len() > 0 && index + 1 == files.len() {
-            store.place().put_pieces(&name, &mut front.pieces().chain([Ok(bytes.clone())]))?;
+        if prefix.len() > 0 && index + 1 == files.len() {
+            store.place().put_pieces(&name, &mut prefix.pieces().chain([Ok(bytes.clone())]))?;
         } else {
             store.place().put(&name, bytes.clone())?;
         }

@@ -10,7 +10,7 @@ use chunk_store::{Error, Halt, Join, Manifest, ManifestChain, Origin, compare_lo
 use rtrans::{Reader, Record, TransId};
 
 use crate::plan::{Late, Plan};
-use crate::rows::walk::{Walk, document_to_walk};
+use crate::rows::cursor::{RecordCursor, cursor_document};
 use crate::values::json_path::Keys;
 
 /// The first unsealed record of a log, and its number in the store.
@@ -111,7 +111,7 @@ impl ResumePoint {
     ) -> Result<Option<ResumePoint>, Error> {
         ensure_same_dataset(plan, chain)?;
         let found = ResumePoint::find(plan, chain, origin, log);
-        origin.expect_whole()?;
+        origin.ensure_complete()?;
         match (found, linked_head(plan, chain.head())) {
             (Err(Error::Halted(Halt::TrimmedUnsealed { .. })), Some((head, _))) => {
                 Ok(Some(ResumePoint::with_same_ids(head)))
@@ -188,7 +188,7 @@ pub(crate) fn check_compatibility(
         resume.map_or_else(|| log.next_id().previous(), |resume| chain.head().and(resume.in_log.previous()));
     match position.filter(|position| Some(*position) > sealed) {
         Some(position) => Err(Halt::StoreBehind { position, sealed }.into()),
-        None => origin.expect_whole().map(|()| resume),
+        None => origin.ensure_complete().map(|()| resume),
     }
 }
 
@@ -206,10 +206,10 @@ fn check_parent_link(
     first: TransId,
     hash: &str,
 ) -> Result<Result<bool, Halt>, Error> {
-    let mut cursor = Walk::new(0, Some(hash.to_owned()));
+    let mut cursor = RecordCursor::new(0, Some(hash.to_owned()));
     for batch in log.batches(first..) {
         for record in batch?.records() {
-            let document = document_to_walk(plan, &Keys::All, record.type_no.0, record.bytes);
+            let document = cursor_document(plan, &Keys::All, record.type_no.0, record.bytes);
             if let Err(halt) = cursor.step(plan, record.id, record.type_no.0, &document) {
                 return Ok(Err(halt));
             }
@@ -270,9 +270,9 @@ pub(crate) fn first_with_block_number(
 
 /// Returns the block number of a record, if it has one.
 pub(crate) fn block_number_of(plan: &Plan, record: &Record) -> Option<u64> {
-    let document = document_to_walk(plan, &Keys::All, record.type_no.0, &record.bytes);
-    let placed = Walk::new(0, None).step_unlinked(plan, record.id, &document).ok()?;
-    placed.misfit.is_none().then_some(placed.block)
+    let document = cursor_document(plan, &Keys::All, record.type_no.0, &record.bytes);
+    let assigned = RecordCursor::new(0, None).step_unlinked(plan, record.id, &document).ok()?;
+    assigned.misfit.is_none().then_some(assigned.block)
 }
 
 #[cfg(test)]

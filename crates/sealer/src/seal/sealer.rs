@@ -23,7 +23,7 @@ use crate::files::scratch::Scratch;
 use crate::plan::{Finality, Plan, Retain};
 use crate::rows::tables::schemas;
 use crate::rows::trial::{FIRST_CHUNK, Misfits};
-use crate::rows::untaken::Untaken;
+use crate::rows::unmapped_values::Untaken;
 use crate::seal::boundary_finder::BoundaryFinder;
 use crate::seal::chunk_builder::{ChunkBase, ChunkBuilder, EncodedChunk};
 use crate::seal::next_chunk::NextChunkBuilder;
@@ -356,9 +356,9 @@ impl Sealer {
         field_ids.begin_shape(&self.chain, &self.plan).map_err(|error| unless_removed(&self.chain, error))?;
         let mut validated = None;
         if self.chain.last().is_none() {
-            if self.validates_first_chunk && field_ids.shaped.is_none() {
+            if self.validates_first_chunk && field_ids.stored_shape.is_none() {
                 let mut projected = field_ids.clone();
-                projected.foresee(&self.chain, &self.plan)?;
+                projected.preview_columns(&self.chain, &self.plan)?;
                 // This build writes nothing to the store.
                 let encoded = self.builder(&projected).build(&base, last)?;
                 if let Some(doubt) = encoded.trial.doubt() {
@@ -519,7 +519,7 @@ impl Sealer {
             // Rejects an unsuitable plan now, and not only when a chunk is full.
             field_ids
                 .clone()
-                .foresee(&self.chain, &self.plan)
+                .preview_columns(&self.chain, &self.plan)
                 .map_err(|error| unless_removed(&self.chain, error))?;
             // Pins are applied only once, so that two sealers with different pins do not undo each other's forever.
             apply_pins(&self.plan, &mut self.chain, &self.scratch, &self.clock, self.pin_guard.as_deref())
@@ -575,7 +575,7 @@ impl Sealer {
 
     /// Publishes a chunk, and then commits the position in the log.
     fn publish(&mut self, encoded: EncodedChunk, resume: ResumePoint) -> Result<Step, Error> {
-        let EncodedChunk { manifest, last, files, front, trial, untaken, .. } = encoded;
+        let EncodedChunk { manifest, last, files, prefix, trial, untaken, .. } = encoded;
         let time = |id| self.reader.peek(id).and_then(|record| record.appended_at);
         let time_ms = |id| unix_ms(time(id).unwrap_or_else(|| self.clock.wall()));
         // Recovered records keep their append time, so time can go backwards where a timeline begins. Retention needs
@@ -589,7 +589,7 @@ impl Sealer {
         let appended_ms = [time_ms(resume.in_log), latest];
 
         let mut draft = Draft::new(manifest, files, Some(Summary { appended_ms, ..Summary::default() }))
-            .with_front(front);
+            .with_prefix(prefix);
         let origin = self.commit(&mut draft, last, resume)?;
         let is_ours = origin.is_some();
         self.rejected = trial.misfits.filter(|_| is_ours);
@@ -612,10 +612,13 @@ impl Sealer {
 
     /// Shares a published chunk, so that nothing in this process has to read its manifest, timeline note or schema.
     fn share(&mut self, draft: &Draft, origin: &Origin) -> Result<(), Error> {
-        let chunk =
-            SealedChunk { id: draft.manifest.chunk.clone(), origin: origin.clone(), shaped: draft.shaped()? };
+        let chunk = SealedChunk {
+            id: draft.manifest.chunk.clone(),
+            origin: origin.clone(),
+            stored_shape: draft.stored_shape()?,
+        };
         if let Some(field_ids) = &mut self.field_ids {
-            field_ids.remember_shape(&self.chain, &chunk.id, chunk.shaped.as_ref());
+            field_ids.remember_shape(&self.chain, &chunk.id, chunk.stored_shape.as_ref());
         }
         self.sharing.share(&self.chain, Some(chunk));
         Ok(())

@@ -8,7 +8,7 @@ use rtrans::{Reader, TransId};
 use crate::files::field_ids::FieldIds;
 use crate::plan::{Pending, Plan};
 use crate::rows::trial::{Misfits, Trial};
-use crate::rows::untaken::Untaken;
+use crate::rows::unmapped_values::Untaken;
 use crate::seal::boundary_finder::BoundaryFinder;
 use crate::seal::chunk_builder::{ChunkBase, fill_tables};
 use crate::seal::resume_point::{ResumePoint, check_compatibility};

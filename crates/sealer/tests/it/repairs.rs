@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use chunk_store::{Begun, repair};
+use chunk_store::{UnfinishedRepair, repair};
 use rtrans::{Log, TypeNo};
 use sealer::{
     Compaction, Continuation, Created, Depth, Error, Manifest, ManifestChain, Place, Plan, SealedTables,
@@ -119,23 +119,23 @@ fn a_store_that_a_race_has_ruined_is_repaired_and_other_damage_is_left_alone() {
     let (world, _log) = sealed(&plan, 3);
     let store = world.memory.store();
     let merged = compact(&plan, &store, ALL).unwrap().remove(0);
-    assert_eq!(repair(&store, Begun::Refuse).unwrap(), None);
+    assert_eq!(repair(&store, UnfinishedRepair::Refuse).unwrap(), None);
     // The loser of a race wrote this in earlier versions.
     let loser = Manifest { sequence: 5, previous: Some(merged.digest()), ..merged };
     world.memory.set(&manifest(5), loser.encode());
     assert_eq!(problems(&world, Depth::Footers), [manifest(5)]);
-    let aside = repair(&store, Begun::Refuse).unwrap().unwrap();
+    let aside = repair(&store, UnfinishedRepair::Refuse).unwrap().unwrap();
     assert_eq!(world.memory.object(&aside), loser.encode());
     assert_eq!((world.read(&plan, None, 0..99).len(), problems(&world, Depth::Digests).len()), (6, 0));
 
     // As after a repair that was killed between its two writes.
     world.memory.set(&manifest(5), loser.encode());
-    assert!(matches!(repair(&store, Begun::Refuse), Err(Error::Store { .. })));
-    assert_eq!(repair(&store, Begun::Finish).unwrap(), Some(aside));
+    assert!(matches!(repair(&store, UnfinishedRepair::Refuse), Err(Error::Store { .. })));
+    assert_eq!(repair(&store, UnfinishedRepair::Finish).unwrap(), Some(aside));
 
     world.memory.set(&manifest(4), "garbled");
     let names = world.memory.names();
-    assert_eq!(damaged(repair(&store, Begun::Finish)), manifest(4));
+    assert_eq!(damaged(repair(&store, UnfinishedRepair::Finish)), manifest(4));
     assert_eq!(world.memory.names(), names);
 }
 

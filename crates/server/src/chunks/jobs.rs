@@ -142,7 +142,7 @@ impl JobState {
     pub(crate) fn lag(&self) -> Option<FollowerLag> {
         let store = self.config.followed_store()?;
         let mut lag = (*self.lag.borrow())?;
-        lag.answered_ago += self.report_age();
+        lag.since_last_response += self.report_age();
         Some((redact_urls(store.as_str()), lag))
     }
 
@@ -181,7 +181,7 @@ impl JobState {
             ));
         }
         self.config.followed_store()?;
-        let silent_for = self.lag().map_or_else(|| self.report_age(), |(_, lag)| lag.answered_ago);
+        let silent_for = self.lag().map_or_else(|| self.report_age(), |(_, lag)| lag.since_last_response);
         let stalled_for = locked(&self.progress)
             .stalled
             .map(|(_, since)| Clock::system().monotonic().saturating_sub(since));

@@ -14,7 +14,7 @@ use cli::process::stop_signal::Cancellation;
 use cli::terminal::notes::Notes;
 use data_manager::sources::Sources;
 use data_manager::{AwayDir, Hold};
-use fleet::Board;
+use fleet::FleetStore;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
@@ -35,7 +35,7 @@ pub(crate) struct Worker {
     pub(crate) first_dir: PathBuf,
     pub(crate) peers: Option<Arc<FleetPeers>>,
     /// The fleet that this worker belongs to.
-    pub(crate) fleet: Option<Board>,
+    pub(crate) fleet: Option<FleetStore>,
     /// The index of the hold's files by source URL. `None` if no bucket is served.
     pub(crate) local_files: Option<LocalChunkFiles>,
 }
@@ -68,7 +68,11 @@ impl Worker {
                         .map_err(|error| CommandError::io("starting a thread", &error))?,
                 )
             };
-            Ok((resume_pending_downloads(&hold, &first_dir)?, fleet.map(|store| Board::of(&store)), files))
+            Ok((
+                resume_pending_downloads(&hold, &first_dir)?,
+                fleet.map(|store| FleetStore::new(&store)),
+                files,
+            ))
         };
         let (pending, fleet, files) = open_rest().inspect_err(|_: &CommandError| hold.close())?;
         Ok(Worker {

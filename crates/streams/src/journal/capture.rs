@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use host::{if_there, locked};
+use host::{if_exists, locked};
 use rtrans::{Cut, Log};
 
 use crate::error::Error;
@@ -270,7 +270,7 @@ fn small_files_edit(shared: &JournalContext, folder: &str) -> Result<Option<Edit
 /// Returns the journal edit that replicates a stream's folder under `removed/`, or its disappearance. Such a folder
 /// exists only while the stream's removal is unfinished.
 fn removed_folder_edit(shared: &JournalContext, folder: String) -> Result<Option<Edit>, Error> {
-    match if_there(shared.dir.disk().stat(Path::new(&folder)))? {
+    match if_exists(shared.dir.disk().stat(Path::new(&folder)))? {
         Some(_) => small_files_edit(shared, &folder),
         None => Ok(drop_edit(shared, folder)),
     }

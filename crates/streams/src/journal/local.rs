@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use host::{Disk, File, Kind, if_there};
+use host::{Disk, File, Kind, if_exists};
 
 use crate::error::Error;
 use crate::journal::image::{DataFile, EDGE_BYTES, ExtentState, HexBytes, PlacedExtent, ROOT_FOLDER};
@@ -57,9 +57,9 @@ fn read_recursively(
     files: &mut BTreeMap<String, HexBytes>,
 ) -> Result<(), Error> {
     let path = folder.join(&name);
-    match if_there(disk.stat(&path))?.map(|stat| stat.kind) {
+    match if_exists(disk.stat(&path))?.map(|stat| stat.kind) {
         Some(Kind::File) => {
-            if let Some(file) = if_there(disk.open_file(&path))? {
+            if let Some(file) = if_exists(disk.open_file(&path))? {
                 files.insert(name, HexBytes(file.read_all(FILE_BYTES_MAX)?));
             }
         }

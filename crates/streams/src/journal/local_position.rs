@@ -4,7 +4,7 @@
 use std::io;
 use std::path::Path;
 
-use host::{Disk, if_there};
+use host::{Disk, if_exists};
 
 use crate::error::Error;
 use crate::journal::image::JournalPosition;
@@ -38,7 +38,7 @@ impl LocalPosition {
     /// `is_covered` only if the data directory has no streams.
     pub(crate) fn read(dir: &StreamsDir) -> Result<LocalPosition, Error> {
         let mut bytes = [0; FILE_BYTES];
-        if let Some(file) = if_there(dir.disk().open_file(Path::new(FILE)))? {
+        if let Some(file) = if_exists(dir.disk().open_file(Path::new(FILE)))? {
             file.read_up_to_at(&mut bytes, 0)?;
         }
         if let Some(position) = LocalPosition::decode(&bytes) {
@@ -64,7 +64,7 @@ impl LocalPosition {
     }
 
     pub(crate) fn save(self, disk: &Disk) -> io::Result<()> {
-        match if_there(disk.edit_file(Path::new(FILE)))? {
+        match if_exists(disk.edit_file(Path::new(FILE)))? {
             Some(file) => {
                 file.write_all_at(&self.encode(), 0)?;
                 file.sync()

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 
-use host::{Clock, OwnNames, if_there};
+use host::{Clock, OwnNames, if_exists};
 use rtrans::TransId;
 
 use crate::error::Error;
@@ -121,11 +121,11 @@ pub(super) fn delete_local_streams(dir: &StreamsDir, kept: &BTreeSet<String>) ->
 pub(super) fn resolve_replacements(dir: &StreamsDir) -> Result<(), Error> {
     let disk = dir.disk();
     let replaced = Path::new(STAGING).join(REPLACED);
-    let Some(entries) = if_there(disk.list(&replaced))? else { return Ok(()) };
+    let Some(entries) = if_exists(disk.list(&replaced))? else { return Ok(()) };
     for entry in entries {
         let old = replaced.join(&entry.name);
         let live = Path::new(STREAMS).join(&entry.name);
-        if if_there(disk.stat(&live))?.is_some() {
+        if if_exists(disk.stat(&live))?.is_some() {
             disk.sync_dir(&Path::new(STAGING).join(STREAMS))?;
             disk.sync_dir(Path::new(STREAMS))?;
             dir.delete_stream_folder(&old)?;
@@ -142,7 +142,7 @@ pub(super) fn delete_staging(dir: &StreamsDir) -> Result<(), Error> {
     resolve_replacements(dir)?;
     for name in [STREAMS, REMOVED] {
         let parent = Path::new(STAGING).join(name);
-        for entry in if_there(dir.disk().list(&parent))?.unwrap_or_default() {
+        for entry in if_exists(dir.disk().list(&parent))?.unwrap_or_default() {
             dir.delete_stream_folder(&parent.join(entry.name))?;
         }
         dir.delete(&parent, OwnNames(&[]))?;
@@ -258,7 +258,7 @@ fn restore_root_files(dir: &StreamsDir, image: &Image, heartbeat: &dyn Fn()) -> 
     if let Some(groups) = files.get(GROUPS) {
         dir.disk().publish_file(Path::new(GROUPS), &groups.0)?;
     } else {
-        if_there(dir.disk().remove_file(Path::new(GROUPS)))?;
+        if_exists(dir.disk().remove_file(Path::new(GROUPS)))?;
     }
 
     dir.disk().remove_own(Path::new(MEMBERS), MEMBER_FILES)?;

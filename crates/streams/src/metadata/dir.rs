@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::{fmt, io};
 
 use chunk_store::checksum;
-use host::{Clock, DirLock, Disk, LockError, OwnNames, Space, if_there, locked};
+use host::{Clock, DirLock, Disk, LockError, OwnNames, Space, if_exists, locked};
 use rtrans::TransId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -164,7 +164,7 @@ impl StreamsDir {
         let path = self.root().join(folder);
         if self.is_real
             && !path.is_symlink()
-            && let Err(error) = if_there(host::make_private(&path))
+            && let Err(error) = if_exists(host::make_private(&path))
         {
             tracing::warn!(path = %path.display(), %error, "other users of this machine can read it");
         }
@@ -362,7 +362,7 @@ impl StreamsDir {
     }
 
     pub(crate) fn remove_next_log(&self, table: &str) -> Result<(), Error> {
-        if if_there(self.disk.stat(&stream_path(table, NEXT_LOG)))?.is_some() {
+        if if_exists(self.disk.stat(&stream_path(table, NEXT_LOG)))?.is_some() {
             self.delete(&stream_path(table, NEXT_LOG), LOG_FILES)?;
             self.disk.sync_dir(&stream_folder(table))?;
         }
@@ -525,7 +525,7 @@ impl StreamsDir {
         let folder = stream_folder(table);
         // The folder may be moving in either direction, so its own place is checked first and last.
         for path in [&folder, &Path::new(TRANSIT).join(&folder), &folder] {
-            if if_there(self.disk.stat(path))?.is_some() {
+            if if_exists(self.disk.stat(path))?.is_some() {
                 return Ok(true);
             }
         }
@@ -534,7 +534,7 @@ impl StreamsDir {
 
     /// Fails while a folder is being moved file by file, because a reader would miss its stream.
     pub(crate) fn ensure_no_transit(&self) -> Result<(), Error> {
-        if if_there(self.disk.stat(Path::new(TRANSIT)))?.is_none() {
+        if if_exists(self.disk.stat(Path::new(TRANSIT)))?.is_none() {
             return Ok(());
         }
         Err(Error::unavailable(format!(
@@ -547,7 +547,7 @@ impl StreamsDir {
     /// folder.
     pub(super) fn move_stream(&self, from: &str, table: &str, to: &str, new_name: &str) -> Result<(), Error> {
         let target = Path::new(to).join(new_name);
-        if if_there(self.disk.stat(&target))?.is_some() {
+        if if_exists(self.disk.stat(&target))?.is_some() {
             self.set_foreign_aside(&target)?;
         }
         self.rename_folder(&Path::new(from).join(table), &target)?;
@@ -558,7 +558,7 @@ impl StreamsDir {
     /// Recreates a stream's folder in a backup, empty. The folder is not a stream until it has metadata.
     pub(crate) fn clear(&self, table: &str) -> Result<(), Error> {
         let folder = stream_folder(table);
-        if_there(self.disk.remove_tree(&folder))?;
+        if_exists(self.disk.remove_tree(&folder))?;
         Ok(self.disk.create_dir_all(&folder)?)
     }
 
@@ -617,7 +617,7 @@ impl StreamsDir {
     }
 
     pub(crate) fn read(&self, path: &Path) -> io::Result<Option<Vec<u8>>> {
-        let Some(file) = if_there(self.disk.open_file(path))? else { return Ok(None) };
+        let Some(file) = if_exists(self.disk.open_file(path))? else { return Ok(None) };
         file.read_all(FILE_BYTES_MAX).map(Some)
     }
 }

@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use host::if_there;
+use host::if_exists;
 use rtrans::{Log, Reader, TransId};
 use serde::de::DeserializeOwned;
 
@@ -33,7 +33,7 @@ impl StreamsDir {
 
     /// Returns the names of a table's diverged logs, oldest first.
     pub(crate) fn diverged_logs(&self, table: &str) -> Result<Vec<String>, Error> {
-        let entries = if_there(self.disk().list(Path::new(DIVERGED)))?.unwrap_or_default();
+        let entries = if_exists(self.disk().list(Path::new(DIVERGED)))?.unwrap_or_default();
         let mut names = Vec::new();
         for name in entries.into_iter().filter_map(|entry| entry.name.into_string().ok()) {
             if split_name(&name).0 == table
@@ -48,7 +48,7 @@ impl StreamsDir {
     }
 
     fn diverged_folders(&self) -> Result<Vec<String>, Error> {
-        if if_there(self.disk().stat(Path::new(DIVERGED)))?.is_none() {
+        if if_exists(self.disk().stat(Path::new(DIVERGED)))?.is_none() {
             return Ok(Vec::new());
         }
         self.own_folders(DIVERGED)
@@ -56,7 +56,7 @@ impl StreamsDir {
 
     /// Moves a local stream out of the way of a restore from the journal.
     pub(crate) fn move_to_diverged(&self, table: &str) -> Result<(), Error> {
-        if if_there(self.disk().stat(&stream_folder(table)))?.is_none() {
+        if if_exists(self.disk().stat(&stream_folder(table)))?.is_none() {
             return Ok(());
         }
         self.create_private_folder(DIVERGED)?;
@@ -128,7 +128,7 @@ impl StreamsDir {
     pub(crate) fn remove_diverged(&self, name: &str) -> Result<(), Error> {
         let folder = Path::new(DIVERGED).join(name);
         let marker = Path::new(DIVERGED).join(marker_of(split_name(name).0));
-        if if_there(self.disk().stat(&folder))?.is_none() {
+        if if_exists(self.disk().stat(&folder))?.is_none() {
             return Ok(());
         }
         if folder != marker {

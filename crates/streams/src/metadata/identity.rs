@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use chunk_store::Store;
-use host::{Disk, if_there};
+use host::{Disk, if_exists};
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
@@ -71,7 +71,7 @@ impl Identity {
     /// # Errors
     /// [`Error::Invalid`] if the file is damaged and the store is external; [`Error::DataDir`]; [`Error::Io`].
     pub fn read(dir: &Path) -> Result<Option<Identity>, Error> {
-        match if_there(Disk::open_existing(dir))? {
+        match if_exists(Disk::open_existing(dir))? {
             Some(disk) => Identity::read_from_disk(&disk),
             None => Ok(None),
         }
@@ -83,7 +83,7 @@ impl Identity {
             version: u32,
         }
 
-        let Some(file) = if_there(disk.open_file(Path::new(IDENTITY)))? else { return Ok(None) };
+        let Some(file) = if_exists(disk.open_file(Path::new(IDENTITY)))? else { return Ok(None) };
         let bytes = file.read_all(BYTES_MAX)?;
         let dir = disk.root().display();
         if let Ok(Version { version }) = serde_json::from_slice(&bytes)

@@ -7,7 +7,7 @@ use std::io;
 use std::path::Path;
 
 use chunk_store::checksum;
-use host::if_there;
+use host::if_exists;
 use rtrans::Place;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -75,7 +75,7 @@ impl StreamsDir {
 
     /// Saves a group's membership state, which must be a JSON object. `None` deletes the file.
     pub(crate) fn save_members(&self, consumer: &str, members: Option<&[u8]>) -> Result<(), Error> {
-        if members.is_some() && if_there(self.disk().stat(Path::new(MEMBERS)))?.is_none() {
+        if members.is_some() && if_exists(self.disk().stat(Path::new(MEMBERS)))?.is_none() {
             self.create_private_folder(MEMBERS)?;
         }
         self.mark_dirty_after(ChangeScope::Root, self.put_checked(Path::new(MEMBERS), consumer, members))
@@ -97,7 +97,7 @@ impl StreamsDir {
     }
 
     fn consumers_in(&self, folder: &Path) -> io::Result<Vec<String>> {
-        let entries = if_there(self.disk().list(folder))?.unwrap_or_default();
+        let entries = if_exists(self.disk().list(folder))?.unwrap_or_default();
         let names = entries.iter().filter_map(|entry| entry.name.to_str()?.strip_suffix(".json"));
         Ok(names.filter(|name| is_group_consumer(name)).map(str::to_owned).collect())
     }
@@ -113,12 +113,12 @@ impl StreamsDir {
         let path = folder.join(format!("{consumer}.json"));
         disk.ensure_exact_name(&path)?;
         let Some(bytes) = bytes else {
-            if if_there(disk.remove_file(&path))?.is_some() {
+            if if_exists(disk.remove_file(&path))?.is_some() {
                 disk.sync_dir(folder)?;
             }
             return Ok(());
         };
-        if if_there(disk.stat(folder))?.is_none() {
+        if if_exists(disk.stat(folder))?.is_none() {
             disk.create_dir_all(folder)?;
         }
         disk.publish_file(&path, &checksum::add(bytes))

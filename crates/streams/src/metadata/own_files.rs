@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use host::{Disk, OwnNames, if_there};
+use host::{Disk, OwnNames, if_exists};
 use sealer::Store;
 
 use crate::error::Error;
@@ -78,7 +78,7 @@ pub(crate) const TABLE_FILES: OwnNames = OwnNames(&[
 /// # Errors
 /// [`Error::Invalid`], which names one such entry; those of the disk.
 pub fn ensure_no_foreign_entries(dir: &Path, has_store: bool) -> Result<(), Error> {
-    let Some(disk) = if_there(Disk::open_existing(dir))? else { return Ok(()) };
+    let Some(disk) = if_exists(Disk::open_existing(dir))? else { return Ok(()) };
     match foreign_entries(&disk, has_store)?.first() {
         Some(path) => Err(Error::Invalid(format!(
             "Loghold did not create {}, and needs that path for its own files: move it, or choose another directory",
@@ -91,7 +91,7 @@ pub fn ensure_no_foreign_entries(dir: &Path, has_store: bool) -> Result<(), Erro
 /// Returns the entries of a data directory that Loghold did not create, but whose names it needs. The leftovers of a
 /// failed first start do not count, nor do the streams of a directory that has lost its identity file.
 fn foreign_entries(disk: &Disk, has_store: bool) -> Result<Vec<PathBuf>, Error> {
-    let exists = |name: &str| if_there(disk.stat(Path::new(name))).map(|stat| stat.is_some());
+    let exists = |name: &str| if_exists(disk.stat(Path::new(name))).map(|stat| stat.is_some());
     if exists(IDENTITY)? {
         return Ok(Vec::new());
     }
@@ -112,7 +112,7 @@ fn foreign_entries(disk: &Disk, has_store: bool) -> Result<Vec<PathBuf>, Error> 
     }
     if has_store {
         // Open the store's directory separately, because it may be a mount point or a symbolic link.
-        if let Some(store) = if_there(Disk::open_existing(&disk.root().join(STORE)))? {
+        if let Some(store) = if_exists(Disk::open_existing(&disk.root().join(STORE)))? {
             foreign.extend(foreign_in_store(&store)?.iter().map(|path| Path::new(STORE).join(path)));
         }
     }

@@ -4,7 +4,7 @@
 
 use std::path::{Path, PathBuf};
 
-use host::if_there;
+use host::if_exists;
 
 use crate::error::Error;
 use crate::metadata::dir::{SET_ASIDE, STREAMS, StreamsDir};
@@ -45,7 +45,7 @@ impl StreamsDir {
 
     /// Returns the data directories that [`StreamsDir::set_history_aside`] has created.
     pub(crate) fn histories_set_aside(&self) -> Result<Vec<PathBuf>, Error> {
-        let entries = if_there(self.disk().list(Path::new(SET_ASIDE)))?.unwrap_or_default();
+        let entries = if_exists(self.disk().list(Path::new(SET_ASIDE)))?.unwrap_or_default();
         let own = entries.into_iter().filter(|entry| entry.name.to_string_lossy().starts_with(PREFIX));
         Ok(own.map(|entry| self.root().join(SET_ASIDE).join(entry.name)).collect())
     }

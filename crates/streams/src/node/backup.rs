@@ -197,7 +197,7 @@ fn open_empty(to: &Path, original: &Path, has_tables: bool) -> Result<StreamsDir
     // cannot be changed, so do the same for the subfolders that contain records or client data.
     for (folder, template) in [("", ""), (STREAMS, STREAMS), (STORE, STREAMS), (MEMBERS, STREAMS)] {
         let path = to.join(folder);
-        if let Err(error) = host::if_there(host::restrict_like(&path, &original.join(template))) {
+        if let Err(error) = host::if_exists(host::restrict_like(&path, &original.join(template))) {
             tracing::warn!(path = %path.display(), %error, "cannot apply the permissions of the original");
         }
     }

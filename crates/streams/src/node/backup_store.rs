@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use chunk_store::Store;
-use host::{Disk, if_there};
+use host::{Disk, if_exists};
 
 use crate::error::{Error, NotOwner};
 use crate::metadata::claim::Claims;
@@ -28,7 +28,7 @@ impl NodeConfig {
         if !dir.streams()?.is_empty() && self.metadata_store(&self.namespace).tables()?.is_empty() {
             return Err(Error::Invalid(refusal("it has no table")));
         }
-        let Some(own_disk) = if_there(Disk::open_existing(&own_path))? else { return Ok(()) };
+        let Some(own_disk) = if_exists(Disk::open_existing(&own_path))? else { return Ok(()) };
         if let Some(store_path) = self.store_path()
             && store_path.canonicalize()?.starts_with(own_path.canonicalize()?)
         {

@@ -220,7 +220,7 @@ fn ensure_spare_handles(stream: &str) -> Result<(), Error> {
     // The test opens these descriptors itself, so several at once would use them up.
     static TESTING: Mutex<()> = Mutex::new(());
     let _turn = locked(&TESTING);
-    match host::expect_handles(host::spare_handles().min(HANDLES_RESERVE_MAX)) {
+    match host::ensure_handles(host::spare_handles().min(HANDLES_RESERVE_MAX)) {
         Err(error) if host::lacks_handles(&error) => Err(Error::unavailable(format!(
             "the server has too few file descriptors left to create the stream {stream}: raise its limit (`ulimit -n`)"
         ))),

@@ -6,7 +6,7 @@ mod operators;
 mod planning;
 pub(crate) mod report;
 
-use ::fleet::Board;
+use ::fleet::FleetStore;
 use api::chunk_operations::join::open_fleet_store;
 use cli::args::fleet::{FleetCommand, Meeting};
 use cli::args::settings::Settings;
@@ -28,6 +28,6 @@ pub(crate) fn run(command: &FleetCommand, settings: &Settings) -> CommandResult<
 }
 
 /// Opens the fleet's board: the objects in the store through which workers and planners coordinate.
-fn open_board(meeting: &Meeting, settings: &Settings) -> CommandResult<Board> {
-    Ok(Board::of(&open_fleet_store(meeting, settings)?))
+fn open_fleet(meeting: &Meeting, settings: &Settings) -> CommandResult<FleetStore> {
+    Ok(FleetStore::new(&open_fleet_store(meeting, settings)?))
 }

@@ -9,12 +9,12 @@ use cli::process::runtime::{current_thread_runtime, run_until_stopped};
 use cli::process::stop_signal::Cancellation;
 use cli::terminal::notes::{Notes, WarningDeduplicator};
 use cli::terminal::output::OutputWriter;
-use fleet::{Board, Patience, Plan, Planner, Round, State};
+use fleet::{FleetStore, Plan, Planner, Round, Timeouts, WorkerState};
 use host::Clock;
 use quantity::{counted, show_bytes};
 use serde::Serialize;
 
-use crate::commands::fleet::open_board;
+use crate::commands::fleet::open_fleet;
 
 /// A summary of a placement plan. The JSON field names are a stable interface.
 #[derive(Debug, Serialize)]
@@ -37,14 +37,14 @@ struct PlanReport {
 impl PlanReport {
     fn new(round: &Round) -> PlanReport {
         let workers = round.plan.iter().flat_map(|plan| &plan.workers);
-        let count_in_state = |state| workers.clone().filter(|seat| seat.state == state).count();
+        let count_in_state = |state| workers.clone().filter(|worker| worker.state == state).count();
         let stores = round.plan.iter().flat_map(|plan: &Plan| &plan.stores);
         PlanReport {
             plan: round.plan.as_ref().map_or(0, |plan| plan.number),
             is_new: round.is_new,
             workers: workers.clone().count(),
-            workers_silent: count_in_state(State::Silent),
-            workers_lost: count_in_state(State::Lost),
+            workers_silent: count_in_state(WorkerState::Silent),
+            workers_lost: count_in_state(WorkerState::Lost),
             chunks: stores.map(|store| store.manifests).sum(),
             bytes_to_fetch: round.bytes_added,
             copies_short: round.copies_short,
@@ -73,24 +73,24 @@ impl PlanReport {
 
 fn build_planner(
     arguments: &PlanningArguments,
-    timeouts: Patience,
+    timeouts: Timeouts,
     settings: &Settings,
 ) -> CommandResult<Planner> {
-    let fleet_store = open_fleet_store(&arguments.meeting, settings)?;
-    let board = Board::of(&fleet_store);
+    let backing_store = open_fleet_store(&arguments.meeting, settings)?;
+    let fleet_store = FleetStore::new(&backing_store);
     let mut other_urls: Vec<String> = arguments.store.iter().map(ToString::to_string).collect();
     if other_urls.is_empty()
-        && let Some(plan) = board.newer_plan(0)?
+        && let Some(plan) = fleet_store.newer_plan(0)?
     {
         other_urls =
-            plan.stores.into_iter().map(|store| store.url).filter(|url| url != fleet_store.url()).collect();
+            plan.stores.into_iter().map(|store| store.url).filter(|url| url != backing_store.url()).collect();
     }
-    let mut stores: Vec<Store> = vec![fleet_store.clone()];
+    let mut stores: Vec<Store> = vec![backing_store.clone()];
     for url in &other_urls {
         stores.push(settings.open_store(url)?);
     }
-    let planner = Planner::new(board, &stores, arguments.copies.clone(), (timeouts, Clock::system()));
-    Ok(planner.with_moves(arguments.moves_max.unwrap_or(u64::MAX)))
+    let planner = Planner::new(fleet_store, &stores, arguments.copies.clone(), timeouts, Clock::system());
+    Ok(planner.with_move_limit(arguments.moves_max.unwrap_or(u64::MAX)))
 }
 
 pub(super) fn plan(arguments: &PlanArguments, settings: &Settings) -> CommandResult<Exit> {
@@ -98,12 +98,12 @@ pub(super) fn plan(arguments: &PlanArguments, settings: &Settings) -> CommandRes
     if !arguments.dry_run && !copies.is_empty() {
         // Save the `--copies` rules (how many workers should have each chunk) in the store, so that other planners use
         // them too.
-        open_board(meeting, settings)?.set_wishes(copies)?;
+        open_fleet(meeting, settings)?.set_replication_rules(copies)?;
     }
-    let planner = build_planner(&arguments.planning, Patience::default(), settings)?;
-    let mut planner = if arguments.dry_run { planner.dry() } else { planner };
+    let planner = build_planner(&arguments.planning, Timeouts::default(), settings)?;
+    let mut planner = if arguments.dry_run { planner.dry_run() } else { planner };
     let mut round = planner.round()?;
-    if round.has_lost {
+    if round.has_lost_race {
         round = planner.round()?;
     }
     if round.plan.is_none() && !round.is_frozen {
@@ -135,14 +135,15 @@ pub(super) fn run(arguments: &RunArguments, settings: &Settings) -> CommandResul
     }
     let PlanningArguments { meeting, copies, .. } = &arguments.planning;
     let notes = Notes::new(settings);
-    let wishes = open_board(meeting, settings)?.wishes()?;
-    if !copies.is_empty() && wishes.is_some_and(|wishes| wishes != *copies) {
+    let rules = open_fleet(meeting, settings)?.replication_rules()?;
+    if !copies.is_empty() && rules.is_some_and(|rules| rules != *copies) {
         let message = "--copies differs from the fleet's setting: show or change the setting with `loghold \
                        fleet copies`";
         notes.note(message);
     }
-    let timeouts = Patience { silent: arguments.silent_after, lost: arguments.lost_after };
-    let mut planner = build_planner(&arguments.planning, timeouts, settings)?.every(arguments.every);
+    let timeouts = Timeouts { silent: arguments.silent_after, lost: arguments.lost_after };
+    let mut planner =
+        build_planner(&arguments.planning, timeouts, settings)?.with_poll_interval(arguments.every);
     let mut out = OutputWriter::new(settings.format);
     let mut last_problem = WarningDeduplicator::default();
     run_until_stopped(current_thread_runtime()?, Cancellation::default(), async {

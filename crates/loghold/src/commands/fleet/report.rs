@@ -11,11 +11,11 @@ use cli::process::exit::{CommandError, CommandResult, Exit};
 use cli::terminal::notes::Notes;
 use cli::terminal::output::print_rows;
 use data_manager::data_chunk::{dataset_id, parse_hex_id};
-use fleet::{Seat, Share};
+use fleet::{PlannedWorker, Share};
 use quantity::{show_bytes, show_duration};
 use serde::Serialize;
 
-use crate::commands::fleet::open_board;
+use crate::commands::fleet::open_fleet;
 
 const HEADINGS: [&str; 11] =
     ["WORKER", "STATE", "LAST SIGN", "CHUNKS", "MISSING", "HAS", "FREE", "PLAN", "RACK", "ADDRESS", "CARE"];
@@ -40,7 +40,7 @@ struct RoleReport {
 }
 
 pub(super) fn status(meeting: &Meeting, settings: &Settings) -> CommandResult<Exit> {
-    let fleet = report(&open_board(meeting, settings)?)?;
+    let fleet = report(&open_fleet(meeting, settings)?)?;
     print_rows(settings.format, &HEADINGS, &fleet.workers, |row| {
         let text = |text: &Option<String>| text.clone().unwrap_or_default();
         vec![
@@ -125,7 +125,7 @@ fn print_roles(settings: &Settings, rows: &[RoleReport]) -> CommandResult<Exit> 
 }
 
 fn worker_roles(arguments: &BlockArguments, settings: &Settings) -> CommandResult<Vec<RoleReport>> {
-    let view = read_snapshot(open_board(&arguments.meeting, settings)?)?;
+    let view = read_snapshot(open_fleet(&arguments.meeting, settings)?)?;
     let id = arguments.dataset.id;
     for (store_index, store) in view.plan.stores.iter().enumerate() {
         let mut chain = ManifestChain::of(&settings.open_store(&store.url)?);
@@ -136,26 +136,26 @@ fn worker_roles(arguments: &BlockArguments, settings: &Settings) -> CommandResul
         }
         let chunk = chain.live_from(0, arguments.block);
         let Some(chunk) = chunk.filter(|chunk| chunk.first_block <= arguments.block) else { continue };
-        let shares = view.board.shares(&view.plan)?;
-        let role = |(seat, share): (&Seat, &Arc<Share>)| {
+        let shares = view.fleet_store.shares(&view.plan)?;
+        let role = |(worker, share): (&PlannedWorker, &Arc<Share>)| {
             let has = |lists: &[fleet::Ranges]| {
                 lists.get(store_index).is_some_and(|list| list.contains(chunk.sequence))
             };
-            let heartbeat = view.heartbeats.get(&seat.name);
-            let holds = heartbeat.and_then(|heartbeat| heartbeat.beat.holds.get(&store.url));
+            let status = view.heartbeats.get(&worker.name);
+            let holds = status.and_then(|status| status.heartbeat.holds.get(&store.url));
             RoleReport {
-                name: seat.name.clone(),
-                state: heartbeat.map_or("lost", |heartbeat| view.state(heartbeat, Some(seat))),
+                name: worker.name.clone(),
+                state: status.map_or("lost", |status| view.state(status, Some(worker))),
                 role: match (has(&share.keeps), has(&share.hands_over)) {
                     (true, _) => "keeps",
                     (_, true) => "hands over",
                     _ => "none",
                 },
                 is_here: holds.is_some_and(|holds| holds.contains(chunk.sequence)),
-                is_silent: heartbeat.is_none_or(|heartbeat| view.is_silent(heartbeat)),
-                address: heartbeat.and_then(|heartbeat| heartbeat.beat.address.clone()),
+                is_silent: status.is_none_or(|status| view.is_silent(status)),
+                address: status.and_then(|status| status.heartbeat.address.clone()),
                 path: format!("{}/{}", store.url, chunk.path),
-                conditions: heartbeat.map(|heartbeat| view.conditions(&heartbeat.beat)).unwrap_or_default(),
+                conditions: status.map(|status| view.conditions(&status.heartbeat)).unwrap_or_default(),
             }
         };
         return Ok(view.plan.workers.iter().zip(&shares).map(role).collect());

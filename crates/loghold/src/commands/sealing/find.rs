@@ -64,7 +64,7 @@ fn find_in_chunks(store: &Store, block: u64) -> CommandResult<Option<BlockLocati
     let mut chain = ManifestChain::of(store);
     chain.refresh()?;
     if chain.head().is_none_or(|head| head.last_block < block) {
-        Origin::expect_all_manifests(&mut chain)?;
+        Origin::ensure_all_manifests(&mut chain)?;
     }
     let covers = |first: u64, last: u64| (first..=last).contains(&block);
     let chunk = chain.live().into_iter().find(|chunk| covers(chunk.first_block, chunk.last_block));

@@ -18,7 +18,7 @@ use cli::text::block_range::{format_block_ranges, parse_open_block_range};
 use data_manager::Hold;
 use sealer::{Covered, Line, Reading, Store};
 use serde_json::{Value, json};
-use service::HeldCopies;
+use service::LocalCopies;
 
 use crate::commands::sealing::{open_source_log, open_store_to_read, split_positionals};
 
@@ -78,7 +78,7 @@ fn with_chunk_cache(store: Store, settings: &Settings) -> Store {
         return store;
     }
     match ensure_data_dirs(settings).and_then(|()| Ok(Hold::look(settings.hold_options()?)?)) {
-        Ok(hold) => store.with_copies(Arc::new(HeldCopies(hold))),
+        Ok(hold) => store.with_copies(Arc::new(LocalCopies(hold))),
         Err(failure) => {
             let notes = Notes::new(settings);
             if notes.is_verbose() {

@@ -4,7 +4,7 @@
 use api::chunk_operations::store_dir::{ensure_not_data_dir, ensure_store_exists};
 use api::plans::file::read_plan;
 use api::plans::messages::{CHUNK_HEADINGS, SealedChunkReport};
-use chunk_store::Begun;
+use chunk_store::UnfinishedRepair;
 use cli::args::sealing::{CompactArguments, ContinueArguments, StoreCommand};
 use cli::args::settings::Settings;
 use cli::process::exit::{CommandError, CommandResult, Exit};
@@ -68,9 +68,11 @@ pub(crate) fn run(command: &StoreCommand, settings: &Settings) -> CommandResult<
         StoreCommand::Check { url, endpoint, quick } => {
             check(url.as_str(), endpoint, if *quick { Depth::Footers } else { Depth::Digests }, settings)
         }
-        StoreCommand::Repair { url, force } => {
-            repair(url.as_str(), if *force { Begun::Finish } else { Begun::Refuse }, settings)
-        }
+        StoreCommand::Repair { url, force } => repair(
+            url.as_str(),
+            if *force { UnfinishedRepair::Finish } else { UnfinishedRepair::Refuse },
+            settings,
+        ),
         StoreCommand::Continue(arguments) => continue_with_log(arguments, settings),
         StoreCommand::Compact(arguments) => compact(arguments, settings),
         StoreCommand::AcceptLoss { url, yes: true } => loss::accept(url.as_str(), settings),
@@ -160,15 +162,15 @@ const DAMAGE_HINT: &str = "restore missing and corrupt objects from a backup of 
                            `loghold store accept-loss`. `loghold store repair` fixes a compaction whose \
                            output does not contain the chunks that it replaces";
 
-fn repair(url: &str, begun: Begun, settings: &Settings) -> CommandResult<Exit> {
+fn repair(url: &str, unfinished: UnfinishedRepair, settings: &Settings) -> CommandResult<Exit> {
     ensure_store_exists(url)?;
     let store = settings.open_store(url)?;
-    let set_aside = chunk_store::repair(&store, begun).map_err(|error| match error {
+    let set_aside = chunk_store::repair(&store, unfinished).map_err(|error| match error {
         Error::Damaged { .. } => CommandError::from(error).hint(
             "nothing was changed, because no compaction caused this. `loghold store check` lists all \
              objects that must be restored from a backup of the store",
         ),
-        Error::Store { .. } if begun == Begun::Refuse => CommandError::from(error)
+        Error::Store { .. } if unfinished == UnfinishedRepair::Refuse => CommandError::from(error)
             .hint("if a repair was interrupted, and none is running now, add --force"),
         other => other.into(),
     })?;

@@ -55,7 +55,7 @@ fn file(batches: &[RecordBatch]) -> Bytes {
 }
 
 #[test]
-fn a_file_is_the_same_whether_its_front_waits_on_a_disk_or_has_no_room_there() {
+fn a_file_is_the_same_whether_its_prefix_is_spilled_or_the_disk_is_full() {
     let mut dice = Random::new(1);
     let noise = (0..300_000).map(|_| [(); 3].map(|()| dice.below(u64::MAX).to_le_bytes()).concat());
     let columns: [(&str, ArrayRef); 3] = [
@@ -65,7 +65,7 @@ fn a_file_is_the_same_whether_its_front_waits_on_a_disk_or_has_no_room_there() {
     ];
     let rows = RecordBatch::try_from_iter(columns).unwrap();
     let whole = file(std::slice::from_ref(&rows));
-    let entry = Front::default().entry(&whole, FileKind::Table, 300_000);
+    let entry = SpilledPrefix::default().entry(&whole, FileKind::Table, 300_000);
     assert_eq!(entry.blake3, blake3::hash(&whole).to_string());
     let with_room = |bytes| {
         let sim = SimDisk::new(1);
@@ -75,13 +75,14 @@ fn a_file_is_the_same_whether_its_front_waits_on_a_disk_or_has_no_room_there() {
     for (scratch, has_disk) in
         [(with_room(2 << 30), true), (with_room(1 << 29), false), (Scratch::in_memory(0), false)]
     {
-        let mut encoder = Encoder::new("t", rows.schema()).with_front(Front::new(Some(scratch.clone())));
+        let mut encoder =
+            Encoder::new("t", rows.schema()).with_prefix(SpilledPrefix::new(Some(scratch.clone())));
         encoder.add(&rows).unwrap();
-        let (front, (rest, count)) = encoder.finish_after_front().unwrap();
+        let EncodedFile { prefix, rest, rows: count } = encoder.finish_with_prefix().unwrap();
         assert_eq!((rest.len() < whole.len() / 4, scratch.memory_bytes()), (has_disk, 0));
-        assert_eq!(front.entry(&rest, FileKind::Table, count), entry);
-        assert!(front.pieces().map(Result::unwrap).chain([rest]).collect::<Vec<_>>().concat() == whole);
-        drop(front);
+        assert_eq!(prefix.entry(&rest, FileKind::Table, count), entry);
+        assert!(prefix.pieces().map(Result::unwrap).chain([rest]).collect::<Vec<_>>().concat() == whole);
+        drop(prefix);
         assert_eq!(scratch.disk_bytes(), 0);
     }
 }

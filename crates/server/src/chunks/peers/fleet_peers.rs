@@ -12,7 +12,7 @@ use api::chunk_operations::join::host_name;
 use api::health::fleet_view::FleetView;
 use buckets::{BucketConnector, BucketOptions};
 use cli::process::exit::CommandResult;
-use fleet::{Board, Holders};
+use fleet::{ChunkLocator, FleetStore};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use host::Clock;
@@ -50,7 +50,7 @@ const LISTING_TIMEOUT: Duration = Duration::from_millis(800);
 /// The other workers of the fleet, and which chunks each of them has.
 #[derive(Debug)]
 pub(crate) struct FleetPeers {
-    holders: Holders,
+    locator: ChunkLocator,
     /// The buckets that every worker serves.
     buckets: Vec<Url>,
     /// An access key that all workers accept, and its secret.
@@ -88,7 +88,7 @@ impl FleetPeers {
         let keys = config.auth.keys.as_deref().map(read_unrestricted_keys).transpose()?;
         let worker_name = std::env::var("LOGHOLD_WORKER").unwrap_or_else(|_| host_name());
         Ok(Some(Arc::new(FleetPeers {
-            holders: Holders::new(worker_name),
+            locator: ChunkLocator::new(worker_name),
             buckets: config.buckets.iter().map(|bucket| bucket.url.clone()).collect(),
             key: keys.and_then(|pairs| pairs.into_iter().next()),
             settings: settings.clone(),
@@ -98,15 +98,15 @@ impl FleetPeers {
     }
 
     /// Keeps the chunk locations in sync with the fleet's newest placement plan. Never returns.
-    pub(crate) async fn track_placements(self: Arc<FleetPeers>, board: Board, fleet: FleetView) {
+    pub(crate) async fn track_placements(self: Arc<FleetPeers>, fleet_store: FleetStore, fleet: FleetView) {
         loop {
             if let Some(plan) = fleet.newest_plan() {
                 let peers = Arc::clone(&self);
-                let board = board.clone();
+                let fleet_store = fleet_store.clone();
                 // If loading the placement plan's chunk locations fails, the next iteration retries. Until then, reads
                 // go to the store instead of peers.
                 let follow =
-                    move || peers.holders.follow(&board, &plan, |url| peers.settings.open_store(url));
+                    move || peers.locator.update(&fleet_store, &plan, |url| peers.settings.open_store(url));
                 let _later = chunk_store::spawn_store_work(follow).await;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -115,7 +115,7 @@ impl FleetPeers {
 
     /// Returns the addresses of the peers to try for an object.
     pub(crate) fn peers_with(&self, object: &str) -> Vec<Arc<str>> {
-        let mut holders = self.holders.of(object, |address| self.is_suspended(address));
+        let mut holders = self.locator.holders_of(object, |address| self.is_suspended(address));
         holders.truncate(PEERS_PER_OBJECT);
         holders
     }
@@ -130,7 +130,7 @@ impl FleetPeers {
         let bucket = peer_bucket_name(bucket);
         Arc::new(move |name| {
             let path = Path::from(format!("{PEER_LISTINGS_PREFIX}{name}"));
-            let peers = self.holders.all().into_iter().filter(|address| !self.is_suspended(address));
+            let peers = self.locator.addresses().into_iter().filter(|address| !self.is_suspended(address));
             let clients = peers.take(PEERS_PER_LISTING).filter_map(|address| self.client(&address, &bucket));
             let fetch = async |client: AnyStore, path: Path| {
                 let page = client.get(&path).await.ok()?.bytes().await.ok()?;

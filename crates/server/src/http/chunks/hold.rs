@@ -29,7 +29,7 @@ use data_manager::descriptor::{INPUT_BYTES_MAX, parse_descriptors};
 use data_manager::options::Limits;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use service::{chunks_of, look};
+use service::{chunks_of, verify_chunks};
 use streams::blocking;
 
 use crate::chunks::worker::Worker;
@@ -330,7 +330,7 @@ fn find_files(
     FilesParams { dataset, blocks, table }: &FilesParams,
 ) -> Result<FileSelection, Problem> {
     let blocks = blocks.as_ref().map(|blocks| &blocks.0);
-    look(hold, chunks_of(hold, dataset.0.id, blocks)).map_err(CommandError::from)?;
+    verify_chunks(hold, chunks_of(hold, dataset.0.id, blocks)).map_err(CommandError::from)?;
     let selection = FileSelection::find(hold, FileQuery { dataset: &dataset.0, blocks, tables: table })?;
     let count = selection.files.len();
     if count > FILES_MAX {

@@ -12,7 +12,7 @@ use api::reports::table::ConsumerReport;
 use axum::body::Body;
 use budget::{Budget, MemoryPool};
 use data_manager::status::{DataDirStatus, SourceStatus, Totals};
-use fleet::Outlook;
+use fleet::FleetHealth;
 use http_server::{LatencyHistogram, LatencySnapshot};
 use hyper::Response;
 use object_cache::Counters;
@@ -90,7 +90,7 @@ pub(crate) struct MetricsSnapshot {
     pub(crate) catalog_responses: [u64; 3],
     pub(crate) followers: Vec<FollowerLag>,
     /// The fleet that this worker belongs to.
-    pub(crate) fleet: Option<Outlook>,
+    pub(crate) fleet: Option<FleetHealth>,
 }
 
 pub(crate) fn metrics(call: &RequestContext, _: NoParams) -> Result<Response<Body>, Problem> {
@@ -158,7 +158,7 @@ impl MetricsSnapshot {
             rejections: server.rejections.counts(),
             catalog_responses: api.rest_catalog.responses(),
             followers: server.jobs().iter().filter_map(|job| job.lag()).collect(),
-            fleet: server.health.fleet.outlook(),
+            fleet: server.health.fleet.fleet_health(),
         }
     }
 
@@ -385,28 +385,34 @@ impl MetricsSnapshot {
         let lags = followers.clone().map(|(store, lag)| (store, lag.records));
         writer.gauges("follower_lag", help, None, "store", lags)?;
         let help = "Age of a follower's download backlog";
-        let waits = followers.clone().map(|(store, lag)| (store, lag.lasts.as_secs()));
+        let waits = followers.clone().map(|(store, lag)| (store, lag.duration.as_secs()));
         writer.gauges("follower_wait", help, SECONDS, "store", waits)?;
         let help = "Time since a store last responded to its follower";
-        let ago = followers.map(|(store, lag)| (store, lag.answered_ago.as_secs()));
+        let ago = followers.map(|(store, lag)| (store, lag.since_last_response.as_secs()));
         writer.gauges("follower_store_answered", help, SECONDS, "store", ago)
     }
 
     /// Writes the fleet metrics. Every worker reports the same values, so a dashboard must aggregate with `max`, not
     /// `sum`.
     fn write_fleet(&self, writer: &mut MetricsWriter<'_>) -> fmt::Result {
-        let Some(Outlook { survey, quiet_for, .. }) = &self.fleet else { return Ok(()) };
-        let alive = survey.workers.saturating_sub(survey.workers_silent + survey.workers_lost);
-        let states = [("here", alive), ("silent", survey.workers_silent), ("lost", survey.workers_lost)];
+        let Some(FleetHealth { planner_status, planner_idle_for, .. }) = &self.fleet else { return Ok(()) };
+        let alive = planner_status
+            .workers
+            .saturating_sub(planner_status.workers_silent + planner_status.workers_lost);
+        let states = [
+            ("here", alive),
+            ("silent", planner_status.workers_silent),
+            ("lost", planner_status.workers_lost),
+        ];
         writer.gauges("fleet_workers", "Fleet workers by state", None, "state", states)?;
         let missing = "Copies of chunks that no reachable worker has";
         let sharing =
             "Copies that share a rack with another copy of the same chunk, although other racks exist";
         let quiet = "Time since a planner last checked the fleet";
         writer.write(&[
-            ("fleet_copies_missing", missing, None, &gauge(survey.copies_missing)),
-            ("fleet_copies_sharing", sharing, None, &gauge(survey.copies_sharing)),
-            ("fleet_planner_quiet", quiet, SECONDS, &gauge(quiet_for.as_secs())),
+            ("fleet_copies_missing", missing, None, &gauge(planner_status.copies_missing)),
+            ("fleet_copies_sharing", sharing, None, &gauge(planner_status.copies_sharing)),
+            ("fleet_planner_quiet", quiet, SECONDS, &gauge(planner_idle_for.as_secs())),
         ])
     }
 

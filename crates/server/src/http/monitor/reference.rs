@@ -104,7 +104,7 @@ impl MetricsSnapshot {
             endpoint: Some(s3_endpoint::Endpoint::new([])),
             log_free_bytes: Some(1),
             appends_rejected: Some(0),
-            fleet: Some(fleet::Outlook::default()),
+            fleet: Some(fleet::FleetHealth::default()),
             queries: vec![("answered", 0)],
             query_states: vec![("running", 0)],
             ..MetricsSnapshot::default()

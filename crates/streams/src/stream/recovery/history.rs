@@ -33,7 +33,7 @@ impl TableHistory {
         let mut chain = ManifestChain::of(store);
         chain.refresh()?;
         let origin = Origin::of(&mut chain)?;
-        origin.expect_whole()?;
+        origin.ensure_complete()?;
         let end = TransId::after(chain.head().and_then(|head| TransId::new(head.last_transid)));
         Ok(TableHistory { chain, origin, end })
     }

@@ -42,7 +42,7 @@ impl NamedStream {
             let (plan, store, log) = output.plan_store_and_log()?;
             let mut chain = ManifestChain::of(&store);
             chain.refresh()?;
-            Origin::of(&mut chain)?.expect_whole()?;
+            Origin::of(&mut chain)?.ensure_complete()?;
             let mut continuation = Continuation::default();
             continuation.from = Some(sealer_position(&log)?.max(log.first_id()));
             // The ids before the copy's first record look as if they were trimmed before being sealed.

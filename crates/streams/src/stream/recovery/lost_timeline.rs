@@ -60,7 +60,7 @@ impl NamedStream {
         chain.refresh()?;
         let mut origin = Origin::default();
         match origin.join(&mut chain, &log) {
-            Err(sealer::Error::Halted(Halt::LogDiffers { .. })) => origin.expect_whole()?,
+            Err(sealer::Error::Halted(Halt::LogDiffers { .. })) => origin.ensure_complete()?,
             joined => return Ok(joined.map(|_| None)?),
         }
         chain.head().map(|head| self.compare_with_chunk(&log, head, &origin)).transpose()

@@ -1,0 +1,235 @@
+//! `Drops`: removes the values of dropped columns from a record, before its row is built.
+//!
+//! It edits the record's bytes, so the values cannot reach any part of the row: a cell, a twin, a JSON column, `_rest`,
+//! `_exact` or `_raw`. All other bytes stay. The removal is idempotent, which a rewrite relies on.
+
+use rtrans::Record;
+use text_fields::{Edit, Splice, offset_in};
+
+use crate::inference::choice::Parser;
+use crate::inference::document::parse;
+use crate::inference::envelopes::unframed;
+use crate::inference::lines::{as_text, may_be_line, relocate_to_json, relocate_to_record, repaired};
+use crate::inference::names::TEXT;
+use crate::inference::pins::{Pin, keys_of};
+use crate::inference::record_limits::VALUES_MAX;
+use crate::inference::tree::{PastDrop, Shape};
+use crate::values::envelope::Envelope;
+use crate::values::json::Json;
+
+/// Filters that remove dropped values, each with the last record to which it applies.
+#[derive(Debug)]
+pub struct Drops(Vec<(u64, Filter)>);
+
+/// A tree of the keys to drop from a value. A filter also applies to each item of a list, so misfits lose the same
+/// keys.
+#[derive(Debug, Default)]
+struct Filter {
+    is_dropped: bool,
+    /// The pin's parser, if the value is a string with fields.
+    parser: Option<Parser>,
+    fields: Vec<(String, Filter)>,
+}
+
+impl Shape {
+    /// Returns the last record whose row may lack values because of a dropped column: 0 if none ever was, and
+    /// `u64::MAX` while one is. Such a record cannot be rebuilt from its row.
+    pub fn last_incomplete_record(&self) -> u64 {
+        if self.pins.iter().any(Pin::is_dropped) {
+            return u64::MAX;
+        }
+        self.past_drops.iter().map(|past| past.last_record).max().unwrap_or(0)
+    }
+
+    /// Returns a record without the values that this table drops, or `None` if it has no such values.
+    pub fn without_dropped(&self, record: &Record) -> Option<Record> {
+        Drops::of(self).strip(record)
+    }
+}
+
+impl PastDrop {
+    pub(crate) fn to_json(&self) -> String {
+        serde_json::to_string(self).expect("numbers and texts become JSON")
+    }
+
+    /// Returns the path of the column.
+    pub fn path(&self) -> String {
+        self.pins.first().map(Pin::path).unwrap_or_default()
+    }
+
+    /// Returns whether this drop removes all that `other` does.
+    pub fn covers(&self, other: &PastDrop) -> bool {
+        self.last_record >= other.last_record && self.pins.first() == other.pins.first()
+    }
+
+    /// Returns this drop, ended at `last_record` at the latest.
+    #[must_use]
+    pub fn until(&self, last_record: u64) -> PastDrop {
+        PastDrop { last_record: self.last_record.min(last_record), pins: self.pins.clone() }
+    }
+}
+
+impl Drops {
+    /// Returns the filters of these drops.
+    pub fn new(drops: &[PastDrop]) -> Drops {
+        Drops(drops.iter().map(|past| (past.last_record, Filter::of(&past.pins))).collect())
+    }
+
+    /// Returns a record without its dropped values, or `None` if it has none.
+    pub fn strip(&self, record: &Record) -> Option<Record> {
+        let envelope = Envelope::read(record.type_no, &record.bytes);
+        let value = Envelope::value_for_table_of(record.type_no, &record.bytes);
+        let kept = self.apply(record.id.get(), value, envelope.is_some())?;
+        let Some(envelope) = envelope else { return Some(Record { bytes: kept, ..*record }) };
+        let mut bytes = Vec::new();
+        match envelope.decoded_value {
+            // Consumers cannot decode a binary value with a part cut out, so the original bytes stay only in the log.
+            Some(_) => Envelope { decoded_value: Some(&kept), keeps_sent_value: false, ..envelope },
+            None => Envelope { value: Some(&kept), ..envelope },
+        }
+        .write(&mut bytes);
+        Some(Record { bytes, ..*record })
+    }
+
+    pub(super) fn of(shape: &Shape) -> Drops {
+        let past = shape.past_drops.iter().map(|past| (past.last_record, &past.pins));
+        let all = past.chain([(u64::MAX, &shape.pins)]).map(|(last, pins)| (last, Filter::of(pins)));
+        Drops(all.filter(|(_, filter)| !filter.fields.is_empty()).collect())
+    }
+
+    /// Returns a record's value without the dropped parts, or `None` if it has none.
+    pub(super) fn apply(&self, record: u64, value: &[u8], has_envelope: bool) -> Option<Vec<u8>> {
+        let mut kept: Option<Vec<u8>> = None;
+        for (_, filter) in self.0.iter().filter(|(last, _)| record <= *last) {
+            kept = filter.record(kept.as_deref().unwrap_or(value), has_envelope).or(kept);
+        }
+        kept
+    }
+}
+
+impl Filter {
+    fn of(pins: &[Pin]) -> Filter {
+        let mut root = Filter::default();
+        for keys in pins.iter().filter(|pin| pin.is_dropped()).flat_map(Pin::spellings) {
+            keys.iter().map(String::as_str).fold(&mut root, Filter::field_or_new).is_dropped = true;
+        }
+        for pin in pins.iter().filter(|pin| pin.parser().is_some()) {
+            if let Some(filter) = keys_of(pin.parent_of_fields()).try_fold(&mut root, Filter::field_mut) {
+                filter.parser = pin.parser().cloned();
+            }
+        }
+        root
+    }
+
+    fn field(&self, key: &str) -> Option<&Filter> {
+        self.fields.iter().find(|(own, _)| own == key).map(|(_, filter)| filter)
+    }
+
+    fn field_mut(&mut self, key: &str) -> Option<&mut Filter> {
+        self.fields.iter_mut().find(|(own, _)| own == key).map(|(_, filter)| filter)
+    }
+
+    fn field_or_new(&mut self, key: &str) -> &mut Filter {
+        if self.field(key).is_none() {
+            self.fields.push((key.to_owned(), Filter::default()));
+        }
+        self.field_mut(key).expect("the field was just added")
+    }
+
+    /// Returns `None` if nothing is removed.
+    fn record(&self, value: &[u8], has_envelope: bool) -> Option<Vec<u8>> {
+        let drops_lines = self.field(TEXT).is_some_and(|text| text.is_dropped);
+        if (drops_lines || self.parser.is_some())
+            && is_line(value, has_envelope)
+            && let Some(line) = as_text(value)
+        {
+            if drops_lines {
+                return Some(b"{}".to_vec());
+            }
+            let mut splices = self.string(&line);
+            relocate_to_record(&mut splices, value);
+            return Splice::apply(&splices, value);
+        }
+        let json = unframed(value).filter(|_| has_envelope).map_or(value, |(_, json)| json);
+        let mut splices = self.document(json);
+        Splice::relocate(&mut splices, value.len() - json.len(), []);
+        Splice::apply(&splices, value)
+    }
+
+    /// Returns the splices that remove the dropped values from a JSON text.
+    fn document(&self, json: &[u8]) -> Vec<Splice> {
+        let find = |json: &[u8]| {
+            let whole = simdutf8::basic::from_utf8(json).ok()?;
+            let mut splices = Vec::new();
+            let value = whole.strip_prefix('\u{feff}').unwrap_or(whole).trim_ascii_start();
+            self.value(whole, value, &mut splices).map(|()| splices)
+        };
+        let find_in_repaired = || {
+            let mut splices = find(&repaired(json)?)?;
+            relocate_to_record(&mut splices, json);
+            Some(splices)
+        };
+        find(json).or_else(find_in_repaired).unwrap_or_default()
+    }
+
+    /// Returns the splices that remove the dropped fields from a parsed string.
+    fn string(&self, text: &str) -> Vec<Splice> {
+        match &self.parser {
+            None => Vec::new(),
+            Some(Parser::Json) => self.document(text.as_bytes()),
+            Some(Parser::Line(format)) => format.edit(text, |field| match self.field(field.key) {
+                Some(filter) if filter.is_dropped => Edit::Remove,
+                Some(filter) => Edit::Within(filter.string(&field.text)),
+                None => Edit::Keep,
+            }),
+        }
+    }
+
+    /// Adds the splices for a JSON value, which is a slice of `whole`. Returns `None` for invalid JSON.
+    fn value(&self, whole: &str, json: &str, splices: &mut Vec<Splice>) -> Option<()> {
+        match json.as_bytes().first()? {
+            b'{' => self.object(whole, json, splices),
+            b'[' => Json::each_item(json, |item| self.valid_value(whole, item, splices)),
+            b'"' if self.parser.is_some() => {
+                let mut within = self.string(Json::scalar_at(json, 0)?.0.text()?);
+                relocate_to_json(&mut within, offset_in(whole, json), json);
+                splices.append(&mut within);
+                Some(())
+            }
+            _ => Some(()),
+        }
+    }
+
+    /// Like [`Filter::value`], for JSON that the scan of its parent has already validated.
+    fn valid_value(&self, whole: &str, json: &str, splices: &mut Vec<Splice>) {
+        let _is_valid = self.value(whole, json, splices);
+    }
+
+    fn object(&self, whole: &str, json: &str, splices: &mut Vec<Splice>) -> Option<()> {
+        let mut end = offset_in(whole, json) + 1;
+        let mut has_kept = false;
+        Json::each_entry(json, |key, value| {
+            // An entry begins with the comma before its key.
+            let start = std::mem::replace(&mut end, offset_in(whole, value) + value.len());
+            let filter = self.field(&key);
+            if filter.is_some_and(|filter| filter.is_dropped) {
+                splices.push(Splice { range: start..end, text: "" });
+                return;
+            }
+            if !has_kept && let Some(entry) = whole.split_at(start).1.trim_ascii_start().strip_prefix(',') {
+                splices.push(Splice { range: start..offset_in(whole, entry), text: "" });
+            }
+            has_kept = true;
+            if let Some(filter) = filter {
+                filter.valid_value(whole, value, splices);
+            }
+        })
+    }
+}
+
+fn is_line(value: &[u8], has_envelope: bool) -> bool {
+    let parsed = parse(value, VALUES_MAX);
+    let repaired_json = if parsed.is_none() { repaired(value) } else { None };
+    let parsed = parsed.or_else(|| parse(repaired_json.as_ref()?, VALUES_MAX));
+    may_be_line(value, parsed.as_ref().map(|(json, _)| json), has_envelope)
+}

@@ -1,0 +1,72 @@
+//! `DryRun`: lets a producer preview the schema that its records would get, before it sends them.
+
+use rtrans::{RecordRef, TransId, TypeNo};
+
+use crate::inference::names::TEXT;
+use crate::inference::pins::Pin;
+use crate::inference::rows::RowBuilder;
+use crate::inference::tree::{Shape, Trial};
+
+/// Runs schema inference on records, and keeps only the resulting schema.
+#[derive(Debug)]
+pub struct DryRun {
+    rows: RowBuilder,
+    next: TransId,
+}
+
+impl Shape {
+    /// Returns only the top-level columns and pins that `wanted` names, without any counts. A producer without read
+    /// access thus learns only the number of other columns. `requested` has the stream's pins.
+    #[must_use]
+    pub fn excerpt(&self, requested: &[Pin], wanted: &[Pin]) -> Shape {
+        let is_wanted = |key: Option<&String>| wanted.iter().any(|pin| pin.path.first() == key);
+        let has_lines = is_wanted(Some(&TEXT.to_owned()));
+        let mut excerpt = Shape::new(&[]);
+        let fields = self
+            .root
+            .fields
+            .iter()
+            .filter(|field| is_wanted(Some(&field.key)) || (has_lines && field.is_parsed));
+        excerpt.root.fields = fields.cloned().collect();
+        excerpt.last_id = self.last_id;
+        excerpt.pins = self.pins.iter().filter(|pin| is_wanted(pin.path.first())).cloned().collect();
+        for pin in requested.iter().filter(|pin| is_wanted(pin.path.first()) && !self.has_pin(pin)) {
+            excerpt.pin(pin);
+        }
+        excerpt.update_rule();
+        excerpt.reset_counts();
+        let other_leaves = self.root.leaves().saturating_sub(excerpt.root.leaves());
+        excerpt.trial = Some(Trial { other_leaves, ..Trial::default() });
+        excerpt
+    }
+
+    /// After a [`DryRun`], returns the first record with a large number that a double column has rounded. Columns
+    /// that the user has pinned do not count.
+    pub fn first_rounded(&self) -> Option<u64> {
+        self.trial.as_ref()?.rounded.first
+    }
+}
+
+impl DryRun {
+    /// Starts from `shape` with `pins` applied. Records are numbered from 1.
+    pub fn new(mut shape: Shape, pins: &[Pin]) -> DryRun {
+        for pin in pins {
+            shape.pin(pin);
+        }
+        DryRun { rows: RowBuilder::new(shape), next: TransId::FIRST }
+    }
+
+    /// Adds the next record.
+    pub fn add(&mut self, bytes: &[u8]) {
+        if self.rows.is_full() || self.rows.is_full_for(bytes) {
+            self.rows.discard();
+        }
+        self.rows.add(RecordRef { id: self.next, type_no: TypeNo(0), appended_at: None, bytes });
+        self.next = self.next.next();
+    }
+
+    /// Returns the schema after the last record, with the counts of only these records.
+    pub fn finish(self) -> Shape {
+        self.rows.into_shape()
+    }
+}

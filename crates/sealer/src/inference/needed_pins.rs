@@ -1,0 +1,19 @@
+//! Tells a producer whether a new column needs a pin, or can infer its type from its first value.
+
+use crate::inference::cell::infer_kind;
+use crate::inference::document::parse;
+use crate::inference::pins::Pin;
+use crate::inference::tree::{FIELDS_MAX, Node};
+use crate::values::json::Limits;
+
+impl Pin {
+    /// Returns whether one of these JSON values would be a misfit in the top-level column that the first one creates.
+    pub fn is_needed_for_values(key: &str, values: &[String]) -> bool {
+        let values: Vec<_> = values.iter().filter_map(|json| parse(json.as_bytes(), Limits::NONE)).collect();
+        let Some((first, _)) = values.first() else { return false };
+        let (kind, has_twin) = infer_kind(key, 1, FIELDS_MAX, first);
+        let mut column = Node::new(0, "", String::new(), kind, 0);
+        column.has_twin = has_twin;
+        values.iter().any(|(value, _)| column.cell(value, 0).is_none())
+    }
+}

@@ -1,0 +1,227 @@
+//! `Rebuilder`: the inverse of schema inference, which rebuilds records from their rows. All values are preserved, but
+//! not key order, whitespace or number formatting.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::time::{Duration, UNIX_EPOCH};
+
+use arrow_array::cast::AsArray;
+use arrow_array::types::{Date32Type, Decimal128Type, Float64Type, Int64Type, TimestampMicrosecondType};
+use arrow_array::{Array, ArrayRef, RecordBatch};
+use arrow_schema::ArrowError;
+use rtrans::{Record, TransId, TypeNo};
+
+use crate::inference::arrays::conform;
+use crate::inference::document::quoted;
+use crate::inference::envelopes;
+use crate::inference::kind::Kind;
+use crate::inference::number::decimal_text;
+use crate::inference::schema::{
+    APPENDED_AT, EXACT, HEADERS, KEY, PARTITION, RAW, RECORD, REST, SENT_AT, TOMBSTONE, TYPE,
+};
+use crate::inference::time::{Form, MICROS_IN_DAY};
+use crate::inference::tree::{Node, Shape};
+use crate::values::envelope::{Envelope, Stamp};
+use crate::values::json::Json;
+
+/// Rebuilds the records of a batch of rows.
+#[derive(Debug)]
+pub(crate) struct Rebuilder<'s> {
+    shape: &'s Shape,
+    rows: RecordBatch,
+    /// How many system columns come before the user's.
+    system: usize,
+}
+
+/// A value's parts in `_rest` and in `_exact`. They stay unparsed, because they may contain millions of values.
+type Remainder<'n> = [Option<&'n str>; 2];
+
+impl<'s> Rebuilder<'s> {
+    /// `shape` must be the schema of the rows, or a later one of the same generation.
+    pub(crate) fn new(shape: &'s Shape, rows: &RecordBatch) -> Result<Rebuilder<'s>, ArrowError> {
+        Ok(Rebuilder {
+            shape,
+            rows: conform(rows, &shape.file_schema())?,
+            system: shape.system_fields().len(),
+        })
+    }
+
+    /// Returns the records of all rows.
+    pub(crate) fn records(&self) -> Result<Vec<Record>, ArrowError> {
+        let error_for =
+            |row| ArrowError::InvalidArgumentError(format!("cannot rebuild the record of row {row}"));
+        (0..self.rows.num_rows()).map(|row| self.record(row).ok_or_else(|| error_for(row))).collect()
+    }
+
+    fn record(&self, row: usize) -> Option<Record> {
+        let cell = |name| self.rows.column_by_name(name).filter(|column| column.is_valid(row));
+        let long = |name| Some(cell(name)?.as_primitive::<Int64Type>().value(row));
+        let micros =
+            cell(APPENDED_AT).map(|times| times.as_primitive::<TimestampMicrosecondType>().value(row));
+
+        let bytes = if let Some(raw) = cell(RAW) {
+            raw.as_binary::<i32>().value(row).to_vec()
+        } else {
+            let [rest, exact] =
+                [REST, EXACT].map(|name| cell(name).map(|texts| texts.as_string::<i32>().value(row)));
+            let user_columns = self.rows.columns().get(self.system..)?;
+            let json = match rest.filter(|rest| !rest.starts_with('{')) {
+                Some(no_object) => no_object.to_owned(),
+                None => object(&self.shape.root, user_columns, row, [rest, exact])?,
+            };
+            match self.shape.has_schema_ids.then(|| long(self.shape.schema_id_name())).flatten() {
+                Some(id) => [&[0][..], &u32::try_from(id).ok()?.to_be_bytes(), json.as_bytes()].concat(),
+                None => json.into_bytes(),
+            }
+        };
+
+        // `_tombstone` is non-null exactly in the rows of envelopes.
+        let (type_no, bytes) = match cell(TOMBSTONE).map(|marks| marks.as_boolean().value(row)) {
+            Some(is_tombstone) => {
+                let text = |name| cell(name).map(|texts| texts.as_string::<i32>().value(row));
+                let sent_at =
+                    cell(SENT_AT).map(|times| times.as_primitive::<TimestampMicrosecondType>().value(row));
+                let stamp = long(PARTITION).and_then(|partition| {
+                    let shown = Stamp {
+                        partition: partition.try_into().ok()?,
+                        count: long(self.shape.offset_name())?.cast_unsigned(),
+                    };
+                    // `Stamp::offset` is its own inverse: given the offset, it returns the count.
+                    Some(Stamp { count: shown.offset(long(RECORD)?.cast_unsigned()), ..shown })
+                });
+
+                let shape = self.shape;
+                let encoded = shape.has_encoded_values.then(|| cell(shape.encoded_name())).flatten();
+                let encoded = encoded.map(|values| values.as_binary::<i32>().value(row));
+                let key_json = shape.has_decoded_keys.then(|| text(shape.key_json_name())).flatten();
+                let others = Envelope {
+                    value: encoded.or((!is_tombstone).then_some(&bytes)),
+                    decoded_value: encoded.map(|_| bytes.as_slice()),
+                    keeps_sent_value: encoded.is_some(),
+                    decoded_key: key_json.map(str::as_bytes),
+                    sent_at_ms: sent_at.map(|micros| micros / envelopes::MICROS_IN_MILLI),
+                    stamp,
+                    ..Envelope::default()
+                };
+                (others.type_no(), envelopes::rebuilt(text(KEY), text(HEADERS), &others)?)
+            }
+            None => (TypeNo(long(TYPE).unwrap_or(0).try_into().ok()?), bytes),
+        };
+
+        Some(Record {
+            id: TransId::new(long(RECORD)?.try_into().ok()?)?,
+            type_no,
+            appended_at: micros
+                .and_then(|micros| UNIX_EPOCH.checked_add(Duration::from_micros(micros.try_into().ok()?))),
+            bytes,
+        })
+    }
+}
+
+/// Returns the value of a column as JSON; `None` if the record did not have its key.
+fn value(node: &Node, column: &ArrayRef, at: usize, remainder: Remainder<'_>) -> Option<String> {
+    let original = remainder.into_iter().flatten().next();
+    if column.is_null(at) {
+        return original.map(str::to_owned);
+    }
+
+    match (node.kind, original) {
+        // A pin has split this string into fields.
+        (Kind::Struct, _)
+            if let [_, Some(string)] = remainder
+                && string.starts_with('"') =>
+        {
+            Some(string.to_owned())
+        }
+
+        (Kind::Struct, _) => object(node, column.as_struct().columns(), at, remainder),
+        (Kind::List, _) => {
+            let field = node.fields.first()?;
+            let items = column.as_list::<i32>().value(at);
+            let parts = by_key(remainder)?;
+            let item = |index: usize| {
+                value(
+                    field,
+                    &items,
+                    index,
+                    parts.get(index.to_string().as_str()).copied().unwrap_or_default(),
+                )
+            };
+            Some(format!("[{}]", (0..items.len()).map(item).collect::<Option<Vec<_>>>()?.join(",")))
+        }
+
+        // No timestamp has three characters or fewer, so this is a quoted string of sub-microsecond digits.
+        (Kind::Time | Kind::LocalTime, Some(sub_micros))
+            if sub_micros.len() <= 5 && !node.has_pinned_time_syntax() =>
+        {
+            let micros = column.as_primitive::<TimestampMicrosecondType>().value(at);
+            node.form.as_ref()?.write_with_sub_micros(micros, sub_micros.trim_matches('"'))
+        }
+        (_, Some(exact)) => Some(exact.to_owned()),
+        (_, None) => scalar(node, column, at),
+    }
+}
+
+/// Rebuilds a struct as a JSON object, from its columns and from the keys that only the remainder has.
+fn object(node: &Node, columns: &[ArrayRef], at: usize, remainder: Remainder<'_>) -> Option<String> {
+    let mut parts = by_key(remainder)?;
+    let mut entries = Vec::new();
+    for (field, column) in node.fields.iter().zip(columns) {
+        let found = value(field, column, at, parts.remove(field.key.as_str()).unwrap_or_default());
+        entries.extend(found.map(|found| format!("{}:{found}", quoted(&field.key))));
+    }
+    for (key, remainder) in parts {
+        entries.extend(
+            remainder.into_iter().flatten().next().map(|part_text| format!("{}:{part_text}", quoted(&key))),
+        );
+    }
+    Some(format!("{{{}}}", entries.join(",")))
+}
+
+/// Splits the remainder of an object or a list into that of each key or index.
+fn by_key(remainder: Remainder<'_>) -> Option<BTreeMap<Cow<'_, str>, Remainder<'_>>> {
+    let mut all: BTreeMap<_, Remainder<'_>> = BTreeMap::new();
+    for (which, part_text) in remainder.into_iter().enumerate() {
+        let Some(part_text) = part_text.filter(|text| text.starts_with('{')) else { continue };
+        Json::each_entry(part_text, |key, part| {
+            if let Some(index) = all.entry(key).or_default().get_mut(which) {
+                *index = Some(part);
+            }
+        })?;
+    }
+    Some(all)
+}
+
+/// Formats the cell of a leaf column as JSON.
+fn scalar(node: &Node, column: &ArrayRef, at: usize) -> Option<String> {
+    match node.kind {
+        Kind::Struct | Kind::List => None,
+        Kind::Json => Some(column.as_string::<i32>().value(at).to_owned()),
+        Kind::Text => Some(quoted(column.as_string::<i32>().value(at))),
+        Kind::Bool => Some(column.as_boolean().value(at).to_string()),
+        Kind::Long => Some(column.as_primitive::<Int64Type>().value(at).to_string()),
+        Kind::Double => {
+            // A widened column also has integers, which must not get a fraction.
+            let shortest = format!("{:?}", column.as_primitive::<Float64Type>().value(at));
+            Some(shortest.strip_suffix(".0").unwrap_or(&shortest).to_owned())
+        }
+        Kind::Decimal(_, scale) => {
+            Some(decimal_text(column.as_primitive::<Decimal128Type>().value(at), scale.into()))
+        }
+        Kind::Date => {
+            time(node, i64::from(column.as_primitive::<Date32Type>().value(at)).checked_mul(MICROS_IN_DAY)?)
+        }
+        Kind::Time | Kind::LocalTime => {
+            time(node, column.as_primitive::<TimestampMicrosecondType>().value(at))
+        }
+    }
+}
+
+fn time(node: &Node, micros: i64) -> Option<String> {
+    match &node.format {
+        Some(format) => Some(quoted(&format.write(node.timestamp(micros))?)),
+        None if let Some(unit) = node.unit => unit.write(micros),
+        None if node.kind == Kind::Date => Form::Day.write(micros),
+        None => node.form.as_ref()?.write(micros),
+    }
+}

@@ -1,0 +1,241 @@
+//! Describes a schema to the user: its columns with their misfits, and notes on the values that have no column.
+
+use std::borrow::Cow;
+
+use quantity::{counted, shell_word};
+
+use crate::inference::kind::Kind;
+use crate::inference::names::{TEXT, plain_name};
+use crate::inference::pins::{ITEMS, Pin, path_text};
+use crate::inference::time::Form;
+use crate::inference::tree::{Count, FIELDS_MAX, Node, Shape};
+
+/// A column of a table with an inferred schema.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
+pub struct ShapedColumn {
+    /// The keys that lead to its values, as [`Pin::new`](crate::Pin::new) reads them.
+    pub path: String,
+    /// The same path with SQL names instead of keys.
+    pub name: String,
+    /// Its type.
+    pub kind: Kind,
+    /// The record that created the column.
+    pub since: u64,
+    /// The record that widened the column from long to double.
+    pub widened_at: Option<u64>,
+    /// Whether a user has pinned the type.
+    pub is_pinned: bool,
+    /// Whether a producer has declared the type.
+    pub is_guessed: bool,
+    /// Whether it is a long that a fraction would widen to a double.
+    pub takes_fractions: bool,
+    /// Whether its name has a suffix, because the default name was taken.
+    pub is_renamed: bool,
+    /// The number of misfits (type mismatches), which are in `_rest` instead of this column.
+    pub misfits: u64,
+    /// The first record with such a value.
+    pub first_misfit: Option<u64>,
+    /// The type that would accept all misfits.
+    pub mend: Option<Kind>,
+    /// How many cells hold a converted value, whose original is in `_exact`.
+    pub conversions: u64,
+    /// For dates and timestamps that are not in `_exact`: their original strftime format, and UTC offset in minutes.
+    pub sent_as: Option<(String, i64)>,
+}
+
+impl Shape {
+    /// Returns all columns, each followed by its descendants.
+    pub fn columns(&self) -> Vec<ShapedColumn> {
+        let mut sorted = Cow::Borrowed(self);
+        if self.pins.iter().any(Pin::is_guess) {
+            sorted.to_mut().sort_declared();
+        }
+        let mut columns = Vec::new();
+        visit(&sorted.root, &mut Vec::new(), &mut |ancestors, node| {
+            let keys = || ancestors.iter().map(|node| node.key.as_str());
+            let tally = &node.tally;
+            columns.push(ShapedColumn {
+                path: path_text(keys()),
+                name: path_text(
+                    ancestors.iter().map(|node| if node.key == ITEMS { ITEMS } else { &node.name }),
+                ),
+                kind: node.kind,
+                since: node.since,
+                widened_at: node.widened_at,
+                is_pinned: self.pins.iter().any(|pin| keys().eq(&pin.path) && !pin.is_guess()),
+                is_guessed: node.is_guessed,
+                takes_fractions: node.has_twin,
+                is_renamed: node.key != ITEMS && !node.name.eq_ignore_ascii_case(&plain_name(&node.key)),
+                misfits: tally.misfits.times,
+                first_misfit: tally.misfits.first,
+                mend: tally.suggested_kind,
+                conversions: tally.conversions,
+                sent_as: sent_as(node),
+            });
+        });
+        columns
+    }
+
+    /// Returns how many values are in no column, but in `_rest` or `_raw`.
+    pub fn misfits(&self) -> u64 {
+        fn below(node: &Node) -> u64 {
+            node.tally.misfits.times
+                + node.tally.without_column()
+                + node.fields.iter().map(below).sum::<u64>()
+        }
+        self.unread.times + self.framed.times + below(&self.root)
+    }
+
+    /// Returns a sentence for each kind of records and keys that have no column, and one about the pins without one.
+    pub fn notes(&self) -> Vec<String> {
+        self.notes_on("NAME")
+    }
+
+    /// Like [`Shape::notes`], with the name of a stream in the commands that they advise.
+    pub fn notes_on(&self, stream: &str) -> Vec<String> {
+        self.notes_with_optional_pins(stream, &[])
+    }
+
+    /// Like [`Shape::notes_on`], but does not report that one of the `optional` pins has no value.
+    pub fn notes_with_optional_pins(&self, stream: &str, optional: &[Pin]) -> Vec<String> {
+        let unread = "could not be read as JSON, and went into _raw";
+        let repaired = "had invalid characters, which appear as U+FFFD and are kept in _raw";
+        let framed = "had Schema Registry framing, and went into _raw, because the schema was unknown or did not \
+             match; the server's log has the cause";
+        let records = [
+            count_note(self.unread, "record", unread),
+            count_note(self.repaired, "record", repaired),
+            count_note(self.framed, "value", framed),
+            count_note(self.root.tally.misfits, "record", "had no JSON object, and went into _rest"),
+        ];
+        let mut notes: Vec<String> = records.into_iter().flatten().collect();
+        notes.extend(self.pins.iter().flat_map(|pin| self.notes_on_pin(stream, pin)));
+
+        let has_parsed_lines = self.root.fields.iter().any(|field| field.is_parsed);
+        let may_be_unused = |pin: &&Pin| {
+            !(pin.is_dropped() || (pin.parses_lines() && has_parsed_lines) || optional.contains(pin))
+        };
+        let mut unused: Vec<_> = self.pins.iter().filter(may_be_unused).collect();
+        let leaves = self.root.leaves();
+        notes.extend(self.notes_on_keys(stream, "", &self.root, leaves));
+        visit(&self.root, &mut Vec::new(), &mut |ancestors, node| {
+            let keys = || ancestors.iter().map(|node| node.key.as_str());
+            if node.tally.without_column() > 0 {
+                notes.extend(self.notes_on_keys(stream, &path_text(keys()), node, leaves));
+            }
+            unused.retain(|pin| !keys().eq(&pin.path));
+        });
+
+        let (declared, unused): (Vec<_>, Vec<_>) = unused.into_iter().partition(|pin| pin.is_guess());
+        if !declared.is_empty() {
+            let paths: Vec<String> = declared.into_iter().map(Pin::path).collect();
+            notes.push(format!("these declared columns have no value yet: {}", paths.join(", ")));
+        }
+        match &unused.iter().map(ToString::to_string).collect::<Vec<_>>()[..] {
+            [] => {}
+            [pin] => notes.push(format!("the pin of {pin} has no value yet")),
+            pins => notes.push(format!("these pins have no value yet: {}", pins.join(", "))),
+        }
+        notes
+    }
+
+    /// Returns the notes on the values that a dropping or parsing pin has missed.
+    fn notes_on_pin(&self, stream: &str, pin: &Pin) -> Vec<String> {
+        let path = pin.path();
+        if pin.is_dropped() {
+            let command = format!("{} {} auto", pin_command(stream, &path), shell_word(&path));
+            let similar = self.columns_similar_to(&pin.path).into_iter().map(|other| {
+                let other = path_text(other.iter().map(String::as_str));
+                format!("{other} is not dropped, because its key differs from {path}")
+            });
+            return [format!("{path} is dropped; to accept it again: {command}")]
+                .into_iter()
+                .chain(similar)
+                .collect();
+        }
+        let (node, place) = match pin.parser() {
+            None => return Vec::new(),
+            Some(_) if pin.parses_lines() => (Some(&self.root), path),
+            Some(_) => (self.root.find(&pin.path), format!("{path}.{TEXT}")),
+        };
+        let what = format!("did not match the pin of {pin}, and went into {place}");
+        node.and_then(|node| count_note(node.tally.unmatched, "value", &what)).into_iter().collect()
+    }
+
+    /// Returns the notes on why keys of a struct have no column, each with the pin that fixes it.
+    fn notes_on_keys(
+        &self,
+        stream: &str,
+        path: &str,
+        node: &Node,
+        leaves: usize,
+    ) -> impl Iterator<Item = String> {
+        let may_have_been_full =
+            node.is_closed || (!self.has_newest_rule() && node.was_full_by_rule_1(leaves));
+        let crowded = if !path.is_empty() && node.fields.len() >= FIELDS_MAX {
+            format!("the object has over {FIELDS_MAX} keys")
+        } else if may_have_been_full {
+            "the object or the table was full".to_owned()
+        } else {
+            format!("the table has too many columns ({leaves})")
+        };
+        let other_cause = if may_have_been_full { format!(", or {crowded}") } else { String::new() };
+        let refused = format!("the key looks like an id, a day or a path{other_cause}");
+
+        let pin = pin_command(stream, path);
+        let (place, fix) = if path.is_empty() {
+            ("at the top level".to_owned(), format!("to give one of these keys a column: {pin} KEY text"))
+        } else {
+            (
+                format!("of {path}"),
+                format!(
+                    "to give one of these keys a column: {pin} {} text; to have all its keys in one column: {pin} {} json",
+                    shell_word(&format!("{path}.KEY")),
+                    shell_word(path)
+                ),
+            )
+        };
+
+        [(node.tally.refused, refused), (node.tally.crowded, crowded)].into_iter().filter_map(
+            move |(count, cause)| {
+                Some(format!(
+                    "{}; {fix}",
+                    count_note(count, "value", &format!("{place} went into _rest, because {cause}"))?
+                ))
+            },
+        )
+    }
+}
+
+fn sent_as(node: &Node) -> Option<(String, i64)> {
+    let form = match node.kind {
+        Kind::Date => Some(&Form::Day),
+        Kind::Time | Kind::LocalTime => node.form.as_ref(),
+        _ => None,
+    };
+    let (pattern, minutes) = form?.strftime();
+    Some((node.format.as_ref().map_or(pattern, ToString::to_string), minutes))
+}
+
+/// Returns the command that pins a path, up to the stream's name.
+pub(super) fn pin_command(stream: &str, path: &str) -> String {
+    // A word that begins with a dash would be taken for an option.
+    let separator = if stream.starts_with('-') || path.starts_with('-') { "-- " } else { "" };
+    format!("loghold stream pin {separator}{}", shell_word(stream))
+}
+
+fn count_note(count: Count, noun: &str, what: &str) -> Option<String> {
+    count.first.map(|first| format!("{} {what}; the first is in record {first}", counted(count.times, noun)))
+}
+
+/// Calls `each` for every descendant of `node`, with the chain of columns that leads to it, itself included.
+fn visit<'n>(node: &'n Node, ancestors: &mut Vec<&'n Node>, each: &mut dyn FnMut(&[&'n Node], &'n Node)) {
+    for field in &node.fields {
+        ancestors.push(field);
+        each(ancestors, field);
+        visit(field, ancestors, each);
+        ancestors.pop();
+    }
+}

@@ -1,0 +1,83 @@
+//! Adds placeholder columns for pins that have no value yet, so that a query can already refer to them.
+//!
+//! A placeholder is in no file and in no stored schema. The first value creates the real column, with the same name and
+//! another field id.
+
+use std::borrow::Cow;
+
+use crate::inference::kind::Kind;
+use crate::inference::names::{TEXT, looks_like_data, new_name, plain_name};
+use crate::inference::pins::{ITEMS, Pin};
+use crate::inference::tree::{FIELDS_MAX, NESTED_LEAVES_MAX, Node, Shape};
+
+/// Field ids and schema versions from this number on are reserved for placeholders.
+const PLACEHOLDER_MIN: u32 = 1 << 24;
+
+impl Shape {
+    /// Returns the schema that engines see, with the placeholder columns.
+    pub(crate) fn with_unused_pins(&self) -> Cow<'_, Shape> {
+        if self.pins.is_empty() {
+            return Cow::Borrowed(self);
+        }
+        let mut visible = self.clone();
+        let mut last_id = PLACEHOLDER_MIN;
+        let is_crowded = self.root.leaves() >= NESTED_LEAVES_MAX;
+
+        // Two columns of one name would make the table unreadable, so such a pin waits for its first value.
+        let is_taken = |step: &String| {
+            self.unreserved_names()
+                .into_iter()
+                .flatten()
+                .any(|name| name.eq_ignore_ascii_case(&plain_name(step)))
+        };
+        let drops: Vec<&Pin> = self.pins.iter().filter(|pin| pin.is_dropped()).collect();
+        let is_dropped = |pin: &Pin| drops.iter().any(|dropped| dropped.drops(pin));
+        let mut pins: Vec<&Pin> = self.pins.iter().collect();
+        pins.retain(|pin| !pin.path.first().is_some_and(is_taken) && !is_dropped(pin));
+        // Untyped guesses come last, so that pins within their columns take precedence.
+        pins.sort_by_key(|pin| (pin.is_untyped(), pin.position()));
+
+        for pin in pins {
+            add(&mut visible.root, pin, &pin.path, is_crowded, &mut last_id);
+        }
+        visible.sort_declared();
+
+        if last_id > PLACEHOLDER_MIN {
+            // ClickHouse caches columns by schema version, so each set of placeholders needs its own version.
+            let digest = blake3::hash(format!("{} {:?}", self.changes, self.pins).as_bytes());
+            let number = digest.as_bytes().first_chunk().map_or(0, |bytes| u32::from_le_bytes(*bytes));
+            visible.last_id = last_id;
+            visible.changes = PLACEHOLDER_MIN + (number >> 2);
+        }
+        Cow::Owned(visible)
+    }
+}
+
+/// Adds the columns for the remaining `path` of a pin, unless inference would not create them for a real value.
+fn add(parent: &mut Node, pin: &Pin, path: &[String], is_crowded: bool, last_id: &mut u32) {
+    let Some((step, rest)) = path.split_first() else { return };
+    if parent.kind != if step == ITEMS { Kind::List } else { Kind::Struct } {
+        return;
+    }
+    if let Some(known) = parent.fields.iter_mut().find(|field| field.key == *step) {
+        return add(known, pin, rest, is_crowded, last_id);
+    }
+
+    let is_at_top = path.len() == pin.path.len();
+    let is_full = is_crowded || (!is_at_top && (parent.is_closed || parent.fields.len() >= FIELDS_MAX));
+    if !rest.is_empty() && (is_full || path.iter().rev().skip(1).any(|step| looks_like_data(step))) {
+        return;
+    }
+
+    let kind = rest.first().map_or(pin.kind(), |next| if next == ITEMS { Kind::List } else { Kind::Struct });
+    let others = parent.fields.iter().map(|field| field.name.as_str());
+    let name = if step == ITEMS { "element".to_owned() } else { new_name(step, others, is_at_top, true) };
+    *last_id += 2;
+    let mut column = Node::new(*last_id, step, name, kind, 0);
+    add(&mut column, pin, rest, is_crowded, last_id);
+    if kind == Kind::Struct && rest.is_empty() {
+        *last_id += 2;
+        column.fields.push(Node::new(*last_id, TEXT, TEXT.to_owned(), Kind::Text, 0));
+    }
+    parent.fields.push(column);
+}
