@@ -13,13 +13,13 @@ use datafusion::sql::sqlparser::ast::{DescribeAlias, Statement};
 use engine_rows::postgres::PgType;
 use engine_rows::sql_type_name;
 use query_wire::EngineRequest;
+use query_wire::{QueryError, QueryErrorKind};
 
 use crate::dialect::{self, Parameters};
 use crate::error::{HOW_TO_WRITE, external_error};
 use crate::execution::{analyzed_fields, execute};
 use crate::ipc::ServerLink;
 use crate::lookup::register_tables;
-use query_wire::{QueryError, QueryErrorKind};
 
 /// A statement that has been planned. No table has been read yet.
 pub(crate) enum Plan {

@@ -9,9 +9,8 @@ use cli::args::{Arguments, ChunkCommand, Command, DebugCommand, Output, OutputFo
 use cli::config;
 use cli::process::exit::{CommandError, CommandResult};
 
-use crate::commands::{
-    apply, backup, chunk, debug, demo, fleet, lease, log, man, sealing, sql_init, status, with,
-};
+use crate::commands::{backup, debug, man, status};
+use crate::standalone::{apply, chunk, demo, fleet, lease, log, sealing, sql_init, with};
 
 /// Runs a command to its end.
 pub(crate) fn run(arguments: Arguments) -> CommandResult<ExitCode> {

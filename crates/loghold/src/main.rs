@@ -2,9 +2,7 @@
 
 mod commands;
 mod dispatch;
-mod import;
-#[cfg(feature = "nats")]
-mod relay;
+mod standalone;
 
 use std::process::ExitCode;
 

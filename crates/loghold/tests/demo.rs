@@ -9,7 +9,7 @@ fn main() -> ExitCode {
     if std::env::args_os().len() > 1 {
         return ExitCode::SUCCESS;
     }
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../demo/first-run.sh");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/first-run.sh");
     let error = Command::new("sh").arg(script).arg(env!("CARGO_BIN_EXE_loghold")).exec();
     eprintln!("error: cannot run sh: {error}");
     ExitCode::FAILURE

@@ -10,14 +10,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use budget::Budget;
-use host::MemoryLimits;
-use quantity::show_bytes;
-use sealer::Plan;
-use streams::{Ack, JournalSettings, LogRetention, StreamDefaults};
-use url::Url;
-
 use api::plans::file::read_plan;
+use budget::Budget;
 pub(crate) use cli::args::log::Durability;
 use cli::args::serve::QUERY_BYTES_MIN;
 pub(crate) use cli::args::serve::{AdvertisedAddress, NamedBucket};
@@ -26,6 +20,11 @@ use cli::config::Config;
 use cli::config::alerts::AlertRule;
 use cli::process::exit::{CommandError, CommandResult};
 use cli::terminal::notes::Notes;
+use host::MemoryLimits;
+use quantity::show_bytes;
+use sealer::Plan;
+use streams::{Ack, JournalSettings, LogRetention, StreamDefaults};
+use url::Url;
 
 use crate::config::location::StreamsLocation;
 

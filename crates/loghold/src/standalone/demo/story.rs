@@ -1,0 +1,433 @@
+//! The steps of the demo. Each one reports what was done, how long it took, and a proof.
+
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fmt, io};
+
+use bytes::Bytes;
+use data_manager::data_chunk::{ChunkId, DataChunk, dataset_id};
+use data_manager::options::{Network, Options};
+use data_manager::verify::Verify;
+use data_manager::{ChunkRef, Hold};
+use host::{Clock, Disk};
+use quantity::{counted, show_bytes};
+use sha2::{Digest, Sha256};
+use tokio::runtime::{Builder, Runtime};
+
+use crate::standalone::demo::dataset::DemoChunk;
+use crate::standalone::demo::endpoint::read_while_replaced;
+use crate::standalone::demo::site::{Fault, Site};
+use crate::standalone::demo::table::append_and_look;
+
+/// The dataset of the demo, by name; its id is the name's SHA-256.
+const DATASET: &str = "demo";
+
+/// How long a step may take before the demo gives up.
+const PATIENCE: Duration = Duration::from_mins(1);
+
+/// How many look-ups are timed together.
+const FINDS: u32 = 1_000_000;
+
+/// How many digits of a digest people see. The JSON output has all of them.
+const DIGEST_SHOWN: usize = 16;
+
+/// A step of the demo, and its proof.
+#[derive(Debug)]
+pub(super) struct Step {
+    /// The number of the step, from 1 on.
+    pub(super) number: usize,
+    /// What was done.
+    pub(super) what: String,
+    /// The proof, in one or more lines.
+    pub(super) proof: String,
+    /// The files of one chunk that were read back and compared. Empty if the step proves something else.
+    pub(super) files: Vec<CheckedFile>,
+    /// How long it took.
+    pub(super) seconds: f64,
+}
+
+/// A file that was read back, and has the digest that its descriptor names.
+#[derive(Debug)]
+pub(super) struct CheckedFile {
+    /// Where it is.
+    pub(super) path: PathBuf,
+    /// Its SHA-256, as hexadecimal digits.
+    pub(super) sha256: String,
+    /// The path below the data directory, with `*` for ids.
+    pattern: String,
+}
+
+/// Formats the step for people. The data directory was shown before, and ids are shown as stars.
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}. {} ({:.2} s)", self.number, self.what, self.seconds)?;
+        write!(f, "\n   {}", self.proof.replace('\n', "\n   "))?;
+        self.files.iter().try_for_each(|file| {
+            let digest: String = file.sha256.chars().take(DIGEST_SHOWN).collect();
+            write!(f, "\n   sha256 {digest}  {}", file.pattern)
+        })
+    }
+}
+
+/// Why the demo ended early.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Error {
+    /// A call of the hold failed.
+    #[error(transparent)]
+    Hold(#[from] data_manager::Error),
+    /// A call of the system failed.
+    #[error("{0}: {1}")]
+    Io(&'static str, io::Error),
+    /// Some bytes differ from those that were served.
+    #[error("{0}")]
+    Corrupt(String),
+    /// Something did not work as promised.
+    #[error("{0}")]
+    Wrong(String),
+    /// The listener ended the demo after this many steps.
+    #[error("stopped after step {0}")]
+    Stopped(usize),
+}
+
+type Result<T> = std::result::Result<T, Error>;
+
+/// The demo while it runs.
+struct Story<'a> {
+    clock: Clock,
+    data_dir: PathBuf,
+    steps: usize,
+    step_began: Duration,
+    runtime: Runtime,
+    listener: &'a mut dyn FnMut(&Step) -> bool,
+}
+
+/// The chunks that are served.
+struct Served {
+    site: Arc<Site>,
+    chunks: Vec<DemoChunk>,
+    descriptors: Vec<DataChunk>,
+}
+
+fn failed(message: impl Into<String>) -> Error {
+    Error::Wrong(message.into())
+}
+
+/// Runs all steps in a new data directory. `listener` gets each step, and returns whether to continue.
+///
+/// # Errors
+/// When something does not work as promised, when the machine fails, and when the listener ends the demo.
+pub(super) fn tell(
+    data_dir: &Path,
+    chunks: Vec<DemoChunk>,
+    listener: &mut dyn FnMut(&Step) -> bool,
+) -> Result<()> {
+    let clock = Clock::system();
+    let data_dir = data_dir.to_path_buf();
+    let step_began = clock.monotonic();
+    let mut story = Story { clock, data_dir, steps: 0, step_began, runtime: runtime()?, listener };
+    story.read_as_a_table()?;
+    let served = story.serve(chunks)?;
+    let hold = Hold::open(story.options())?;
+    story.download(&hold, &served)?;
+    story.find(&hold, &served)?;
+    story.mend_the_missing(&hold, &served)?;
+    story.delete_under_a_pin(&hold, &served)?;
+    story.heal_damage(&hold, &served)?;
+    drop(hold);
+    story.restart(&served)?;
+    story.read_through_the_endpoint(&served)
+}
+
+/// Returns a runtime that works while the caller waits for something else.
+fn runtime() -> Result<Runtime> {
+    let failed = |error| Error::Io("starting the runtime", error);
+    host::ensure_handles(host::RUNTIME_HANDLES).map_err(failed)?;
+    // tokio panics if it cannot start a thread.
+    host::ensure_threads(1 + host::RUNTIME_THREADS).map_err(failed)?;
+    Builder::new_multi_thread().worker_threads(1).thread_name("demo").enable_all().build().map_err(failed)
+}
+
+impl Story<'_> {
+    fn options(&self) -> Options {
+        let mut options = Options::new(&self.data_dir);
+        options.network = Network::Private;
+        options.limits.free_bytes_min = 64 << 20;
+        options
+    }
+
+    fn tell(&mut self, what: &str, proof: String) -> Result<()> {
+        self.tell_with(what, proof, Vec::new())
+    }
+
+    fn tell_with(&mut self, what: &str, proof: String, files: Vec<CheckedFile>) -> Result<()> {
+        let seconds = self.clock.monotonic().saturating_sub(self.step_began).as_secs_f64();
+        self.steps += 1;
+        let step = Step { number: self.steps, what: what.to_owned(), proof, files, seconds };
+        let is_wanted = (self.listener)(&step);
+        self.step_began = self.clock.monotonic();
+        if is_wanted { Ok(()) } else { Err(Error::Stopped(self.steps)) }
+    }
+
+    /// Serves the chunks over loopback, with faults.
+    fn serve(&mut self, chunks: Vec<DemoChunk>) -> Result<Served> {
+        // The files of the first chunk are missing.
+        let files = chunks.iter().enumerate().skip(1).flat_map(|(number, chunk)| published(number, chunk));
+        let started = self.runtime.block_on(Site::start(files.collect(), faults(&chunks)));
+        let site = started.map_err(|error| Error::Io("starting the demo's web server", error))?;
+
+        let descriptors = chunks
+            .iter()
+            .enumerate()
+            .map(|(number, chunk)| DataChunk {
+                id: chunk_id(chunk),
+                dataset_id: dataset_id(DATASET),
+                block_range: chunk.blocks.clone(),
+                files: chunk
+                    .files
+                    .iter()
+                    .map(|(name, bytes)| {
+                        let url = site.url(&format!("{number}/{name}"));
+                        let digest = Sha256::digest(bytes);
+                        let url = format!("{url}#sha256={}&size={}", hex::encode(digest), bytes.len());
+                        (name.clone(), url)
+                    })
+                    .collect(),
+            })
+            .collect();
+
+        let sizes = || chunks.iter().map(DemoChunk::bytes);
+        let proof = format!(
+            "{} of {} to {}, {} in all, at http://{}/\nfailures: truncated bodies, a 503 with \
+             Retry-After, a flipped byte, a stall, a missing object",
+            counted(chunks.len(), "chunk"),
+            show_bytes(sizes().min().unwrap_or_default()),
+            show_bytes(sizes().max().unwrap_or_default()),
+            show_bytes(sizes().sum()),
+            site.address,
+        );
+        self.tell("a dataset is generated and served over loopback by an unreliable web server", proof)?;
+        Ok(Served { site, chunks, descriptors })
+    }
+
+    /// All chunks except the missing one arrive complete, in spite of the faults.
+    fn download(&mut self, hold: &Hold, served: &Served) -> Result<()> {
+        for descriptor in &served.descriptors {
+            hold.download_chunk(descriptor.clone())?;
+        }
+        let mut bytes = 0;
+        let mut files = Vec::new();
+        for descriptor in served.descriptors.iter().skip(1) {
+            let chunk = hold.wait_chunk(descriptor.id, PATIENCE)?;
+            bytes += chunk.bytes();
+            files.push(check_digests(&chunk, descriptor)?);
+        }
+        let proof = format!(
+            "{} ready, {} verified; {} requests, {} received, {} failed requests retried\nfor example, \
+             in {}",
+            counted(served.descriptors.len() - 1, "chunk"),
+            show_bytes(bytes),
+            served.site.requests(),
+            show_bytes(hold.totals().fetched_bytes),
+            hold.sources().iter().map(|source| source.failures).sum::<u64>(),
+            self.data_dir.display(),
+        );
+        let first = files.into_iter().next().unwrap_or_default();
+        self.tell_with("all chunks but one are downloaded, verified by SHA-256 and published", proof, first)
+    }
+
+    /// Every block is found, and the reason for a missing one is shown.
+    fn find(&mut self, hold: &Hold, served: &Served) -> Result<()> {
+        let dataset = dataset_id(DATASET);
+        let mut found = 0;
+        for chunk in served.chunks.iter().skip(1) {
+            for block in chunk.blocks.clone() {
+                if hold.find_chunk(dataset, block).is_none_or(|pin| pin.block_range() != chunk.blocks) {
+                    return Err(failed(format!("block {block} was not found in its chunk")));
+                }
+                found += 1;
+            }
+        }
+        let first = served.chunks.get(1).map_or(0, |chunk| chunk.blocks.start);
+        let began = self.clock.monotonic();
+        for _ in 0..FINDS {
+            std::hint::black_box(hold.find_chunk(dataset, std::hint::black_box(first)));
+        }
+        let each = self.clock.monotonic().saturating_sub(began) / FINDS;
+        let missing = served.chunks.first().map_or(0, |chunk| chunk.blocks.start);
+        let why = hold.why(dataset, missing);
+        let reason = why.first().and_then(|status| status.last_error.clone()).unwrap_or_default();
+        let proof = format!(
+            "{found} of {found} blocks found in their chunks; find, pin and unpin: {} ns\nwhy block \
+             {missing} is not available:\n{reason}",
+            each.as_nanos()
+        );
+        self.tell("every block number is looked up", proof)
+    }
+
+    /// The missing object becomes available under another URL.
+    fn mend_the_missing(&mut self, hold: &Hold, served: &Served) -> Result<()> {
+        let Some(descriptor) = served.descriptors.first() else { return Ok(()) };
+        served.site.add(served.chunks.iter().take(1).flat_map(|chunk| published(0, chunk)));
+        let mut refreshed = descriptor.clone();
+        for url in refreshed.files.values_mut() {
+            *url = url.replacen('#', "?signature=fresh#", 1);
+        }
+        hold.download_chunk(refreshed)?;
+        let chunk = hold.wait_chunk(descriptor.id, PATIENCE)?;
+        let files = check_digests(&chunk, descriptor)?;
+        let coverage = hold.coverage(dataset_id(DATASET));
+        let proof = format!("available blocks: {coverage:?}");
+        self.tell_with(
+            "the missing object appears: its chunk is requested with new URLs, and downloaded at once",
+            proof,
+            files,
+        )
+    }
+
+    /// A deleted chunk stays until its reader is done.
+    fn delete_under_a_pin(&mut self, hold: &Hold, served: &Served) -> Result<()> {
+        let Some(descriptor) = served.descriptors.get(1) else { return Ok(()) };
+        let pin = hold.get_chunk(descriptor.id).ok_or_else(|| failed("a chunk that was ready is gone"))?;
+        hold.delete_chunk(descriptor.id);
+        if hold.find_chunk(descriptor.dataset_id, descriptor.block_range.start).is_some() {
+            return Err(failed("a deleted chunk was found"));
+        }
+        let files = check_digests(&pin, descriptor)?;
+        let began = self.clock.monotonic();
+        drop(pin);
+        hold.wait_gone(descriptor.id, PATIENCE)?;
+        let took = self.clock.monotonic().saturating_sub(began);
+        let proof = format!(
+            "hidden at once; removed {:.1} ms after the pin was dropped; its files were intact while \
+             pinned:",
+            took.as_secs_f64() * 1e3
+        );
+        self.tell_with("a chunk is deleted while a reader pins it (holds a reference to it)", proof, files)
+    }
+
+    /// A flipped bit on disk is found and repaired.
+    fn heal_damage(&mut self, hold: &Hold, served: &Served) -> Result<()> {
+        let Some(descriptor) = served.descriptors.first() else { return Ok(()) };
+        let path = {
+            let pin =
+                hold.get_chunk(descriptor.id).ok_or_else(|| failed("a chunk that was ready is gone"))?;
+            pin.path().join(descriptor.files.keys().min().map_or("", String::as_str))
+        };
+        flip_a_bit(&path)?;
+        let what = Verify { chunks: vec![descriptor.id], ..Verify::default() };
+        let report = hold.verify(what)?.wait().ok_or_else(|| failed("the data manager was closed"))?;
+        let [(_, reason)] = report.damaged.as_slice() else {
+            return Err(failed("the corruption was not detected"));
+        };
+        let chunk = hold.wait_chunk(descriptor.id, PATIENCE)?;
+        let files = check_digests(&chunk, descriptor)?;
+        let proof = format!("found: {reason}\nquarantined, downloaded again, verified");
+        self.tell_with("a bit is flipped on disk, and verification detects and repairs it", proof, files)
+    }
+
+    /// After a restart exactly the complete chunks are found.
+    fn restart(&mut self, served: &Served) -> Result<()> {
+        let began = self.clock.monotonic();
+        let hold = Hold::open(self.options())?;
+        // The first chunk arrived last, and is still here. The second one was deleted.
+        let first = served.chunks.first().map_or(0, |chunk| chunk.blocks.start);
+        let pin = hold.find_chunk(dataset_id(DATASET), first);
+        let took = self.clock.monotonic().saturating_sub(began);
+        let here = hold.list_chunks().len();
+        if here != served.chunks.len() - 1 {
+            return Err(failed(format!("{here} chunks were found again, not {}", served.chunks.len() - 1)));
+        }
+        if pin.is_none() {
+            return Err(failed(format!("block {first} was not found again")));
+        }
+        let proof = format!(
+            "{} found again, the first lookup returned {:.1} ms after the start",
+            counted(here, "chunk"),
+            took.as_secs_f64() * 1e3
+        );
+        self.tell("the data manager is closed and reopened", proof)
+    }
+
+    /// An S3 client gets a consistent object, although it is replaced in the middle of reading.
+    fn read_through_the_endpoint(&mut self, served: &Served) -> Result<()> {
+        let files = served.chunks.first().into_iter().flat_map(|chunk| chunk.files.values());
+        let object: Vec<u8> = files.flatten().copied().collect();
+        let proof = self.runtime.block_on(read_while_replaced(&self.data_dir.join(".objects"), object));
+        let proof = proof.map_err(|error| failed(format!("reading through the endpoint: {error}")))?;
+        self.tell("an S3 client reads through the bucket cache while its object is replaced", proof)
+    }
+
+    /// An appended record is in SQL at once.
+    fn read_as_a_table(&mut self) -> Result<()> {
+        let proof = append_and_look(&self.runtime, &self.data_dir.join(".demo"), &self.clock);
+        let proof = proof.map_err(|error| failed(format!("the table: {error}")))?;
+        self.tell("a log is a table: each appended record is visible to the next query", proof)
+    }
+}
+
+/// Returns the files of a chunk with the paths under which they are served.
+fn published(number: usize, chunk: &DemoChunk) -> impl Iterator<Item = (String, Bytes)> {
+    chunk.files.iter().map(move |(name, bytes)| (format!("{number}/{name}"), bytes.clone()))
+}
+
+/// Reads the files of a pinned chunk, and compares them with the digests of the descriptor. Returns the files
+/// in the order of their names.
+fn check_digests(chunk: &ChunkRef, descriptor: &DataChunk) -> Result<Vec<CheckedFile>> {
+    let disk = Disk::open(chunk.path()).map_err(|error| Error::Io("opening a chunk", error))?;
+    let mut checked = Vec::new();
+    for (name, url) in &descriptor.files {
+        let read = disk.open_file(Path::new(name)).and_then(|file| file.read_all(u64::MAX));
+        let bytes = read.map_err(|error| Error::Io("reading a chunk", error))?;
+        let sha256 = hex::encode(Sha256::digest(&bytes));
+        if !url.contains(&sha256) {
+            return Err(Error::Corrupt(format!(
+                "{name} in {} is not what was served",
+                chunk.path().display()
+            )));
+        }
+        let first = descriptor.block_range.start;
+        let last = descriptor.block_range.end.saturating_sub(1);
+        let pattern = format!("*/first_block={first}/last_block={last}/*/{name}");
+        checked.push(CheckedFile { path: chunk.path().join(name), sha256, pattern });
+    }
+    checked.sort_by(|a, b| a.pattern.cmp(&b.pattern));
+    Ok(checked)
+}
+
+/// Returns the injected faults, by path. Each affects the first request for one file of a chunk after the first.
+fn faults(chunks: &[DemoChunk]) -> HashMap<String, Fault> {
+    let faults = [
+        Fault::CutAfter(1_000),
+        Fault::Busy,
+        Fault::FlipAt(17),
+        Fault::CutAfter(500),
+        Fault::StillAfter(100),
+    ];
+    let planted = chunks.iter().enumerate().skip(1).zip(faults).filter_map(|((number, chunk), fault)| {
+        Some((format!("{number}/{}", chunk.files.keys().next_back()?), fault))
+    });
+    planted.collect()
+}
+
+fn chunk_id(chunk: &DemoChunk) -> ChunkId {
+    let mut hasher = Sha256::new();
+    for (name, bytes) in &chunk.files {
+        hasher.update(name);
+        hasher.update(bytes);
+    }
+    hasher.update(chunk.blocks.start.to_le_bytes());
+    hasher.finalize().into()
+}
+
+fn flip_a_bit(path: &Path) -> Result<()> {
+    let flip = || {
+        let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else { return Ok(()) };
+        let file = Disk::open(parent)?.edit_file(Path::new(name))?;
+        let mut byte = [0];
+        file.read_exact_at(&mut byte, 0)?;
+        file.write_all_at(&byte.map(|byte| byte ^ 1), 0)
+    };
+    flip().map_err(|error| Error::Io("corrupting a file", error))
+}
