@@ -8,6 +8,7 @@
 mod frame;
 mod memory_mode;
 mod postgres;
+pub mod settings;
 
 use std::ops::Range;
 

@@ -80,6 +80,6 @@ def test_the_system_tables_are_those_of_postgresql(reference: Connection) -> Non
 
 def test_the_settings_are_those_of_postgresql(reference: Connection) -> None:
     generated = settings(reference)
-    ours = set(stored("postgres-settings/src/declarations.txt", generated).splitlines())
+    ours = set(stored("query-wire/src/settings/declarations.txt", generated).splitlines())
     # A minor release may add a setting.
     assert len(ours) > 300 and not ours - set(generated.splitlines())

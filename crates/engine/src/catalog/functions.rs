@@ -9,7 +9,7 @@ use engine_rows::postgres::PgType::{
     Regtype, Text, Timestamptz,
 };
 use engine_rows::postgres::{parse_ident, quote_ident, quote_literal, sql_error};
-use postgres_settings::{search_path, unrecognized, value_of};
+use query_wire::settings::{search_path, unrecognized, value_of};
 
 use crate::catalog::objects::ROLE_OID;
 use crate::catalog::{Catalog, Table};

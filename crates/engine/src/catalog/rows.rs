@@ -4,8 +4,8 @@ use datafusion::arrow::datatypes::{DataType, Field};
 use engine_rows::postgres::time::Zone;
 use engine_rows::postgres::{PgType, type_modifier};
 use engine_rows::sql_type_name;
-use postgres_settings::{Definition, value_of};
 use query_wire::PostgresCursor;
+use query_wire::settings::{Definition, value_of};
 
 use crate::catalog::objects::{function_oid, io_function, listed_types};
 use crate::catalog::system_tables::Source;

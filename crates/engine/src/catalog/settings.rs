@@ -4,7 +4,7 @@ use std::sync::Mutex;
 
 use datafusion::error::Result;
 use engine_rows::postgres::sql_error;
-use postgres_settings::{SETTING_BYTES_MAX, canonical_name, normalize, search_path, value_of};
+use query_wire::settings::{SETTING_BYTES_MAX, canonical_name, normalize, search_path, value_of};
 use query_wire::{LOCAL_PREFIX, PostgresSession};
 
 use crate::catalog::{Catalog, PG_CATALOG, is_fixed_schema};

@@ -8,7 +8,7 @@ use datafusion::error::Result;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
 use engine_rows::postgres::PgType;
-use postgres_settings::value_of;
+use query_wire::settings::value_of;
 use query_wire::{PostgresSession, ValueFormat};
 
 use crate::error::rejected;

@@ -11,7 +11,7 @@ use bytes::{BufMut, BytesMut};
 use pgwire::messages::data::{DataRow, FieldDescription, RowDescription};
 use pgwire::messages::response::{CommandComplete, ReadyForQuery, TransactionStatus};
 use pgwire::messages::startup::ParameterStatus;
-use postgres_settings::{Definition, TimeZone, canonical_name, unrecognized};
+use query_wire::settings::{Definition, TimeZone, canonical_name, unrecognized};
 use query_wire::{PostgresCursor, PostgresSession, ValueFormat};
 
 use self::settings::{Changes, Settings};

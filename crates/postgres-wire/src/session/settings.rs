@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use postgres_settings::{Definition, SETTING_BYTES_MAX, canonical_name};
 use query_wire::PostgresSession;
+use query_wire::settings::{Definition, SETTING_BYTES_MAX, canonical_name};
 
 use crate::error::{INVALID_PARAMETER_VALUE, PROGRAM_LIMIT_EXCEEDED, SqlError};
 use crate::sql::{Assignment, Scope};
@@ -141,7 +141,7 @@ impl Settings {
     fn normalize(&self, name: &str, value: &str) -> Result<(String, Option<SqlError>), SqlError> {
         let user = self.initial_value("session_authorization").unwrap_or_default().to_owned();
         let session = PostgresSession { user, settings: self.changed(), ..PostgresSession::default() };
-        let value = postgres_settings::normalize(name, value, &session)?;
+        let value = query_wire::settings::normalize(name, value, &session)?;
         if matches!(name, "transaction_isolation" | "default_transaction_isolation")
             && !value.starts_with("read ")
         {

@@ -1,8 +1,7 @@
 //! The value of the setting `search_path`.
 
-use query_wire::PostgresSession;
-
-use crate::definition::value_of;
+use crate::PostgresSession;
+use crate::settings::definition::value_of;
 
 /// Returns the schemas that a query's search path names, in order. A user name grants nothing and owns no schema, and
 /// there are no temporary tables, so `$user` and `pg_temp` are left out.

@@ -1,10 +1,9 @@
 //! The values that each setting accepts.
 
-use query_wire::{PostgresSession, QueryError};
-
-use crate::definition::{Definition, error};
-use crate::time_zone::TimeZone;
-use crate::{numbers, search_path};
+use crate::settings::definition::{Definition, error};
+use crate::settings::time_zone::TimeZone;
+use crate::settings::{numbers, search_path};
+use crate::{PostgresSession, QueryError};
 
 /// The settings that change what a statement means or what follows an error. The server implements only their defaults.
 const DEFAULT_ONLY: [&str; 6] = [
@@ -57,9 +56,8 @@ pub fn normalize(name: &str, value: &str, session: &PostgresSession) -> Result<S
         }
         "client_min_messages" if value.eq_ignore_ascii_case("debug") => Ok("debug2".to_owned()),
         "client_min_messages" if value.eq_ignore_ascii_case("info") => Ok("info".to_owned()),
-        "DateStyle" => {
-            date_style(value, crate::value_of(session, name).unwrap_or_default()).ok_or_else(invalid)
-        }
+        "DateStyle" => date_style(value, crate::settings::value_of(session, name).unwrap_or_default())
+            .ok_or_else(invalid),
         "search_path" => search_path::parse(value).map(|_| value.to_owned()).ok_or_else(invalid),
         "TimeZone" => TimeZone::parse(value).map(|zone| zone.shown).ok_or_else(|| {
             invalid().hint("use a name such as 'Europe/Berlin', or the hours east of UTC such as 5.5")

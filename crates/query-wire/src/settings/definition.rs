@@ -2,9 +2,8 @@
 
 use std::sync::LazyLock;
 
-use query_wire::{CACHE_SETTING, PostgresSession, QueryError, QueryErrorKind};
-
-use crate::numbers;
+use crate::settings::numbers;
+use crate::{CACHE_SETTING, PostgresSession, QueryError, QueryErrorKind};
 
 /// The declarations of the settings whose values are Loghold's own, and of two that `PostgreSQL` accepts without listing them.
 const ADDED: &str = "\
