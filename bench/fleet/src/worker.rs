@@ -3,7 +3,7 @@
 use bench_kit::args::Shared;
 use bench_kit::report::{Bound, Sheet};
 use bench_kit::{Outcome, machine};
-use service::SimulatedFleet;
+use chunk_worker::SimulatedFleet;
 
 use crate::MEMORY;
 

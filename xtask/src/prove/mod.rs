@@ -277,7 +277,7 @@ mod tests {
         let covered = [
             "crates/rtrans/",
             "crates/sealer/",
-            "crates/service/tests/joint/",
+            "crates/chunk-worker/tests/joint/",
             "crates/streams/tests/unit/simulation/",
             "crates/data-manager/tests/unit/",
             "crates/data-manager/tests/it/model",

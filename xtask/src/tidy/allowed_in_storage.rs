@@ -152,16 +152,20 @@ pub(super) const ALLOWED_IN_STORAGE: &[Allowed] = &[
         reason: "the thread that encodes while tables are filled, ended with the chunk",
     },
     Allowed {
-        file: "crates/service/src/follower.rs",
+        file: "crates/chunk-worker/src/follower.rs",
         kinds: &[Clocks, Spawns],
         reason: "how often a store is asked for new manifests; the asking blocks, and has a thread of the runtime's",
     },
     Allowed {
-        file: "crates/service/src/simulated_fleet.rs",
+        file: "crates/chunk-worker/src/simulated_fleet.rs",
         kinds: &[Locks],
         reason: "the store in memory that simulated workers share, for tests and benchmarks",
     },
-    Allowed { file: "crates/service/src/waiting.rs", kinds: &[Clocks], reason: "how often progress is told" },
+    Allowed {
+        file: "crates/chunk-worker/src/waiting.rs",
+        kinds: &[Clocks],
+        reason: "how often progress is told",
+    },
     Allowed {
         file: "crates/postgres-settings/src/definition.rs",
         kinds: &[Locks],

@@ -1,6 +1,9 @@
 //! `loghold apply`: mirrors the sealed chunks of a store into the hold (chunk cache).
 
 use chunk_store::{Manifest, ManifestChain, missing_dir};
+use chunk_worker::{
+    Error, Follower, FollowerConfig, Lag, Listener, Notice, OverallProgress, RetentionGuard, StuckReason,
+};
 use cli::args::apply::ApplyArguments;
 use cli::args::settings::Settings;
 use cli::process::exit::{CommandError, CommandResult, Exit};
@@ -13,9 +16,6 @@ use data_manager::data_chunk::hex_id;
 use data_manager::status::ChunkProgress;
 use quantity::counted;
 use serde::{Deserialize, Serialize};
-use service::{
-    Error, Follower, FollowerConfig, Lag, Listener, Notice, OverallProgress, RetentionGuard, StuckReason,
-};
 use tokio::sync::watch;
 
 use crate::chunk_operations::get::is_in_bucket;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use chunk_worker::{DownloadTracker, DownloadWaiter, WantedChunks};
 use cli::process::exit::{CommandResult, Exit};
 use cli::process::runtime::current_thread_runtime;
 use cli::terminal::progress::DownloadProgress;
-use service::{DownloadTracker, DownloadWaiter, WantedChunks};
 
 use crate::chunk_operations::operation::OperationContext;
 
@@ -13,7 +13,7 @@ use crate::chunk_operations::operation::OperationContext;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum DownloadEnd {
     /// All chunks are ready or given up, or no download can continue.
-    Finished(service::WaitOutcome),
+    Finished(chunk_worker::WaitOutcome),
     /// A signal arrived. Holds the matching exit code.
     Stopped(Exit),
     TimedOut,

@@ -1,10 +1,10 @@
 //! `loghold files`: finds the files that contain a block range, and optionally leases them.
 
+use chunk_worker::{chunks_of, verify_chunks};
 use cli::args::FilesArguments;
 use cli::process::exit::{CommandError, CommandResult};
 use quantity::show_duration;
 use serde::{Deserialize, Serialize};
-use service::{chunks_of, verify_chunks};
 
 use crate::chunk_operations::operation::{Operation, OperationContext, RowSink};
 use crate::chunk_operations::selection::{FileQuery, FileReport, FileSelection, generate_lease_name};

@@ -1,5 +1,6 @@
 //! `loghold chunk find`: finds the chunk that contains a block.
 
+use chunk_worker::find_verified_chunk;
 use cli::args::FindArguments;
 use cli::process::exit::CommandResult;
 use data_manager::data_chunk::hex_id;
@@ -7,7 +8,6 @@ use data_manager::dataset::Dataset;
 use data_manager::{ChunkRef, Hold};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use service::find_verified_chunk;
 
 use crate::chunk_operations::operation::{Operation, OperationContext, RowSink};
 use crate::chunk_operations::scan::wait_for_scan;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use chunk_worker::{DownloadTracker, RetryLimit, StuckReason, WantedChunks, verify_chunks};
 use cli::process::exit::{CommandError, CommandResult, Exit};
 use data_manager::Hold;
 use data_manager::assignment::Priority;
@@ -10,7 +11,6 @@ use data_manager::descriptor::Descriptor;
 use data_manager::error::Error;
 use quantity::{counted, show_bytes};
 use serde::{Deserialize, Serialize};
-use service::{DownloadTracker, RetryLimit, StuckReason, WantedChunks, verify_chunks};
 use url::Url;
 
 use crate::chunk_operations::download::{DownloadEnd, wait_for_downloads};
@@ -146,7 +146,7 @@ fn ensure_all_ready(
         DownloadEnd::TimedOut if ready == total => return Ok(()),
         DownloadEnd::TimedOut => (Exit::TimedOut, format!("timed out: {so_far}"), kept),
         DownloadEnd::Stopped(exit) => (exit, format!("stopped: {so_far}"), kept),
-        DownloadEnd::Finished(service::WaitOutcome::Settled) => {
+        DownloadEnd::Finished(chunk_worker::WaitOutcome::Settled) => {
             let Some((id, reason)) = tracker.given_up().first_key_value() else { return Ok(()) };
             if !reports.iter().any(|report| report.last_failure.as_deref() == Some(DISK_FULL_FAILURE)) {
                 let exit = if ready > 0 { Exit::Incomplete } else { Exit::SourceFails };
@@ -162,14 +162,14 @@ fn ensure_all_ready(
                 format!("{reason}; free some disk space; {kept}"),
             )
         }
-        DownloadEnd::Finished(service::WaitOutcome::Stuck(StuckReason::DiskFull(reason))) => {
+        DownloadEnd::Finished(chunk_worker::WaitOutcome::Stuck(StuckReason::DiskFull(reason))) => {
             let hint = format!("free some disk space, or lower --keep-free; {kept}");
             (Exit::DiskFull, format!("not enough disk space: {reason}; {so_far}"), hint)
         }
-        DownloadEnd::Finished(service::WaitOutcome::Stuck(StuckReason::DiskFailed(reason))) => {
+        DownloadEnd::Finished(chunk_worker::WaitOutcome::Stuck(StuckReason::DiskFailed(reason))) => {
             (Exit::Error, format!("{reason}; {so_far}"), format!("check the disk; {kept}"))
         }
-        DownloadEnd::Finished(service::WaitOutcome::Closed) => {
+        DownloadEnd::Finished(chunk_worker::WaitOutcome::Closed) => {
             (Exit::Error, format!("the data manager was closed: {so_far}"), kept)
         }
     };

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use chunk_store::Store;
+use chunk_worker::{Error, FleetWorker, ShareProgress, WorkerConfig};
 use cli::args::fleet::{JoinArguments, Meeting};
 use cli::args::settings::Settings;
 use cli::process::exit::{CommandResult, Exit};
@@ -12,7 +13,6 @@ use cli::terminal::output::OutputWriter;
 use data_manager::Hold;
 use fleet::{FleetStore, Heartbeat};
 use quantity::counted;
-use service::{Error, FleetWorker, ShareProgress, WorkerConfig};
 
 use crate::chunk_operations::get::is_in_bucket;
 use crate::chunk_operations::operation::{Operation, OperationContext, RowSink};

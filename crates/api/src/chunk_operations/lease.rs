@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use chunk_worker::{chunks_of, verify_chunks};
 use cli::args::lease::{LeaseBreakArguments, LeaseCommand, LeaseNewArguments};
 use cli::process::exit::{CommandError, CommandResult};
 use cli::terminal::notes::Notes;
@@ -12,7 +13,6 @@ use data_manager::lease::{LEASE_CHUNKS_MAX, LeaseStatus};
 use quantity::{counted, milliseconds, show_bytes, show_duration};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use service::{chunks_of, verify_chunks};
 
 use crate::chunk_operations::operation::{Operation, OperationContext, RowSink};
 use crate::chunk_operations::selection::{

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use chunk_worker::Lag;
 use cli::args::settings::Settings;
 use cli::process::exit::CommandResult;
 use cli::process::stop_signal::{Cancellation, StopSignal};
@@ -10,7 +11,6 @@ use cli::terminal::notes::Notes;
 use data_manager::Hold;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use service::Lag;
 use tokio::sync::watch;
 
 use crate::chunk_operations::client::OperationClient;

@@ -35,7 +35,7 @@ pub(crate) fn wait_for_scan_within(
     if chunks.len() <= RESCAN_CHUNKS_MAX {
         // Recheck the chunks' files on disk. An error is ignored, because it means that the hold (chunk cache) is
         // closed and has nothing to check.
-        drop(service::verify_chunks(hold, chunks));
+        drop(chunk_worker::verify_chunks(hold, chunks));
     }
     if !is_scanned {
         notes.note(

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
+use chunk_worker::{DownloadTracker, OverallProgress, RETRY_TIMEOUT, RetryLimit, WantedChunks};
 use cli::args::VerifyArguments;
 use cli::process::exit::{CommandError, CommandResult, Exit};
 use cli::process::runtime::current_thread_runtime;
@@ -17,7 +18,6 @@ use host::{Clock, Disk};
 use quantity::{counted, show_bytes};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use service::{DownloadTracker, OverallProgress, RETRY_TIMEOUT, RetryLimit, WantedChunks};
 
 use crate::chunk_operations::download::{DownloadEnd, wait_for_downloads};
 use crate::chunk_operations::operation::{Operation, OperationContext, RowSink};

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::ops::Range;
 
+use chunk_worker::{RETRY_TIMEOUT, RetryLimit, WantedChunks, chunks_of, verify_chunks};
 use cli::args::WaitArguments;
 use cli::process::exit::{CommandError, CommandResult, Exit};
 use cli::text::block_range::{format_block_range, format_block_ranges};
@@ -10,7 +11,6 @@ use data_manager::Hold;
 use data_manager::data_chunk::ChunkId;
 use data_manager::status::{ChunkState, ChunkStatus};
 use quantity::counted;
-use service::{RETRY_TIMEOUT, RetryLimit, WantedChunks, chunks_of, verify_chunks};
 
 use crate::chunk_operations::download::{DownloadEnd, wait_for_downloads};
 use crate::chunk_operations::operation::{Operation, OperationContext, RowSink};

@@ -149,12 +149,12 @@ fn data_dir_hint(error: &io::Error) -> Option<&'static str> {
     }
 }
 
-impl From<service::Error> for CommandError {
-    fn from(error: service::Error) -> CommandError {
+impl From<chunk_worker::Error> for CommandError {
+    fn from(error: chunk_worker::Error) -> CommandError {
         match error {
-            service::Error::Store(error) => error.into(),
-            service::Error::Hold(error) => error.into(),
-            service::Error::Log(error) => error.into(),
+            chunk_worker::Error::Store(error) => error.into(),
+            chunk_worker::Error::Hold(error) => error.into(),
+            chunk_worker::Error::Log(error) => error.into(),
             other => CommandError::new(Exit::Error, other.to_string()),
         }
     }

@@ -5,16 +5,16 @@ use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use chunk_worker::{Listener, Notice, OverallProgress};
 use data_manager::data_chunk::{ChunkId, hex_id};
 use data_manager::status::ChunkProgress;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
-use service::{Listener, Notice, OverallProgress};
+use quantity::{show_bytes, show_duration};
 
 use crate::terminal::notes::Notes;
 use crate::terminal::output::note_line;
 use crate::text::block_range::format_block_range;
 use crate::text::id_prefix::short_id;
-use quantity::{show_bytes, show_duration};
 
 /// How often a progress line is printed when stderr is not a terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use api::chunk_operations::context::ensure_data_dirs;
 use api::chunk_operations::store_dir::ensure_store_exists;
 use api::plans::file::read_plan;
+use chunk_worker::LocalCopies;
 use cli::args::OutputFormat;
 use cli::args::sealing::ReadLineArguments;
 use cli::args::settings::Settings;
@@ -18,7 +19,6 @@ use cli::text::block_range::{format_block_ranges, parse_open_block_range};
 use data_manager::Hold;
 use sealer::{Covered, Line, Reading, Store};
 use serde_json::{Value, json};
-use service::LocalCopies;
 
 use crate::standalone::sealing::{open_source_log, open_store_to_read, split_positionals};
 

@@ -19,6 +19,7 @@ use api::chunk_operations::verify::DamagedChunk;
 use api::chunk_operations::why::find_by_prefix;
 use api::reports::chunk::{BlocksReport, ChunkReport, sort_key};
 use api::reports::fleet::{FleetReport, report};
+use chunk_worker::{chunks_of, verify_chunks};
 use cli::process::exit::{CommandError, CommandResult};
 use cli::process::input::as_utf8;
 use cli::process::stop_signal::Cancellation;
@@ -29,7 +30,6 @@ use data_manager::descriptor::{INPUT_BYTES_MAX, parse_descriptors};
 use data_manager::options::Limits;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use service::{chunks_of, verify_chunks};
 use streams::blocking;
 
 use crate::chunks::worker::Worker;

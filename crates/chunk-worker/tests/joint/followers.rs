@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chunk_store::ManifestChain;
+use chunk_worker::{Error, Follower, FollowerConfig, Listener, Notice, RetentionGuard};
 use data_manager::data_chunk::{ChunkId, dataset_id, hex_id};
 use data_manager::data_source::{
     BoxFuture, DataSource, FetchRequest, FetchResponse, SourceError, SourceErrorKind,
 };
 use data_manager::{Hold, Options, Parts};
 use host::sim::SimDisk;
-use service::{Error, Follower, FollowerConfig, Listener, Notice, RetentionGuard};
 use tokio::runtime::Runtime;
 
 use crate::bucket::{Objects, URL};

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use chunk_store::{Error, ManifestChain, chunk_folder};
+use chunk_worker::Follower;
 use host::sim::{ManualClock, Random, SimDisk};
 use rtrans::{Log, Options, Threads, TypeNo};
 use sealer::{
     Compaction, Depth, Expiry, Keeper, Plan, SealedTables, Sealer, Source, Upkeep, audit, compact,
     write_iceberg,
 };
-use service::Follower;
 
 use crate::bucket::FILE;
 use crate::followers::{Deaf, Files, expect_no_overlap, following, hex, open_hold};
