@@ -168,7 +168,7 @@ fn javascript(root: &Path, toolbox: &Toolbox) -> Result<(), String> {
         tools::run(Command::new(program).current_dir(root).env("PATH", toolbox.path()).args(words))
     };
     run("biome", &["check", "--error-on-warnings"])?;
-    run("tsc", &["-p", "crates/loghold/src/server/http/page/jsconfig.json"])
+    run("tsc", &["-p", "crates/server/ui/jsconfig.json"])
 }
 
 /// Checks licences, duplicates and sources of the dependencies, if cargo-deny is installed.

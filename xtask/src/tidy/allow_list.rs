@@ -7,15 +7,18 @@ use super::rust_source::{RustSources, words};
 /// Crates that run on a simulated disk and clock in tests. An unlisted effect would escape the simulation.
 const SIMULATED: &[&str] = &[
     "chunk-store",
+    "chunk-worker",
     "data-manager",
     "fleet",
     "host",
     "object-cache",
     "rtrans",
     "sealer",
-    "service",
     "streams",
 ];
+
+/// The simulated crates whose tests schedule their locks. In the others, a lock escapes no simulation.
+const WITH_SCHEDULED_LOCKS: &[&str] = &["data-manager", "rtrans"];
 
 /// Crates that have no effects at all.
 const PURE: &[&str] = &[
@@ -23,7 +26,6 @@ const PURE: &[&str] = &[
     "kafka-wire",
     "ngram-filter",
     "otlp",
-    "postgres-settings",
     "postgres-wire",
     "quantity",
     "query-wire",
@@ -65,10 +67,11 @@ pub(super) fn check(sources: &RustSources, allowed: &[Allowed]) -> Vec<Finding> 
     let mut findings = Vec::new();
     let is_allowed =
         |path: &str, kind| allowed.iter().any(|entry| entry.covers(path) && entry.kinds.contains(&kind));
+
     let mut needed: Vec<(&str, Kind)> = Vec::new();
-    for file in sources.files.iter().filter(|file| file.is_in_src() && is_checked(&file.path)) {
+    for file in sources.files.iter().filter(|file| file.is_in_src()) {
         for (index, line) in file.lines.iter().enumerate().filter(|(_, line)| !line.is_test) {
-            for kind in kinds_of(&line.code) {
+            for kind in kinds_of(&line.code).into_iter().filter(|kind| needs_permission(&file.path, *kind)) {
                 let is_first = !needed.contains(&(file.path.as_str(), kind));
                 if is_first {
                     needed.push((file.path.as_str(), kind));
@@ -83,6 +86,7 @@ pub(super) fn check(sources: &RustSources, allowed: &[Allowed]) -> Vec<Finding> 
             }
         }
     }
+
     for entry in allowed {
         if entry.reason.is_empty() || entry.kinds.is_empty() {
             findings.push(Finding::file(entry.file, "its permission needs kinds and a reason"));
@@ -98,9 +102,10 @@ pub(super) fn check(sources: &RustSources, allowed: &[Allowed]) -> Vec<Finding> 
     findings
 }
 
-fn is_checked(path: &str) -> bool {
-    let name = path.strip_prefix("crates/").and_then(|rest| rest.split('/').next());
-    name.is_some_and(|name| SIMULATED.contains(&name) || PURE.contains(&name))
+fn needs_permission(path: &str, kind: Kind) -> bool {
+    let name = path.strip_prefix("crates/").and_then(|rest| rest.split('/').next()).unwrap_or_default();
+    let simulated = if kind == Kind::Locks { WITH_SCHEDULED_LOCKS } else { SIMULATED };
+    simulated.contains(&name) || PURE.contains(&name)
 }
 
 /// Returns the permissions that a line of code needs.
@@ -155,12 +160,12 @@ mod tests {
     use crate::files::Tree;
 
     fn findings(text: &str, allowed: &[Allowed]) -> Vec<String> {
-        let sources = RustSources::of(&Tree::of(&[("crates/host/src/a.rs", text)]));
+        let sources = RustSources::of(&Tree::of(&[("crates/rtrans/src/a.rs", text)]));
         check(&sources, allowed).iter().map(ToString::to_string).collect()
     }
 
     const LOCKS: &[Allowed] =
-        &[Allowed { file: "crates/host/src/a.rs", kinds: &[Kind::Locks], reason: "the one lock" }];
+        &[Allowed { file: "crates/rtrans/src/a.rs", kinds: &[Kind::Locks], reason: "the one lock" }];
 
     #[test]
     fn each_kind_is_seen() {
@@ -199,7 +204,7 @@ mod tests {
     fn a_file_off_the_list_fails_at_the_first_line_that_needs_it() {
         let found = findings("fn a() {}\nuse std::sync::Mutex;\nlet a: Mutex<u8>;\n", &[]);
         assert_eq!(found.len(), 1, "{found:?}");
-        assert!(found[0].starts_with("crates/host/src/a.rs:2: Locks: this file"), "{found:?}");
+        assert!(found[0].starts_with("crates/rtrans/src/a.rs:2: Locks: this file"), "{found:?}");
         assert_eq!(findings("use std::sync::Mutex;\n", LOCKS), Vec::<String>::new());
     }
 
@@ -208,18 +213,18 @@ mod tests {
         let found = findings("fn a() {}\n", LOCKS);
         assert_eq!(
             found,
-            ["crates/host/src/a.rs: its permission for Locks is no longer needed: take it off the list"]
+            ["crates/rtrans/src/a.rs: its permission for Locks is no longer needed: take it off the list"]
         );
     }
 
     #[test]
     fn an_entry_for_a_folder_covers_what_lies_below_it_and_nothing_else() {
-        let below = [Allowed { file: "crates/host/", kinds: &[Kind::Locks], reason: "a tool" }];
+        let below = [Allowed { file: "crates/rtrans/", kinds: &[Kind::Locks], reason: "a tool" }];
         assert_eq!(findings("use std::sync::Mutex;\n", &below), Vec::<String>::new());
         assert_eq!(findings("use std::fs::File;\n", &below).len(), 2, "one kind too few, one too many");
         let beside = [Allowed { file: "crates/", kinds: &[Kind::Files], reason: "a tool" }];
         assert_eq!(findings("use std::sync::Mutex;\n", &beside).len(), 2);
-        let no_folder = [Allowed { file: "crates/host", kinds: &[Kind::Locks], reason: "a tool" }];
+        let no_folder = [Allowed { file: "crates/rtrans", kinds: &[Kind::Locks], reason: "a tool" }];
         assert_eq!(findings("use std::sync::Mutex;\n", &no_folder).len(), 2);
     }
 
@@ -228,6 +233,14 @@ mod tests {
         for (name, count) in [("rtrans", 1), ("otlp", 1), ("loghold", 0)] {
             let tree = Tree::of(&[(&format!("crates/{name}/src/a.rs"), "use std::sync::Mutex;\n")]);
             assert_eq!(check(&RustSources::of(&tree), &[]).len(), count, "{name}");
+        }
+    }
+
+    #[test]
+    fn a_simulated_crate_without_scheduled_locks_needs_permission_for_all_but_locks() {
+        for (code, count) in [("use std::sync::Mutex;\n", 0), ("use std::fs::File;\n", 1)] {
+            let tree = Tree::of(&[("crates/sealer/src/a.rs", code)]);
+            assert_eq!(check(&RustSources::of(&tree), &[]).len(), count, "{code}");
         }
     }
 

@@ -111,7 +111,7 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "the pool itself: its tasks, the time of the next try, and a limit that changes while they run",
     },
     Allowed {
-        file: "crates/data-manager/src/tasks/ending.rs",
+        file: "crates/data-manager/src/tasks/shutdown_latch.rs",
         kinds: &[Locks],
         reason: "the end of the work, for which any number of clones wait",
     },
@@ -132,7 +132,7 @@ pub(super) const ALLOWED: &[Allowed] = &[
     },
     Allowed {
         file: "crates/host/src/limits.rs",
-        kinds: &[Locks, Spawns],
+        kinds: &[Spawns],
         reason: "threads that are started to see whether they may be had, and end at once",
     },
     Allowed {
@@ -146,19 +146,9 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "the limits of the cgroup, which the system shows as files, and `sysconf`",
     },
     Allowed {
-        file: "crates/host/src/mutex.rs",
-        kinds: &[Locks],
-        reason: "the helper by which other files lock a mutex",
-    },
-    Allowed {
         file: "crates/host/src/platform/linux/files.rs",
         kinds: &[Unsafe],
         reason: "`sync_file_range`, which no crate here offers",
-    },
-    Allowed {
-        file: "crates/host/src/platform/mod.rs",
-        kinds: &[Locks],
-        reason: "the choice of the portable path, which is read once",
     },
     Allowed { file: "crates/host/src/platform/process.rs", kinds: &[Files], reason: "reads of /proc" },
     Allowed {
@@ -171,27 +161,8 @@ pub(super) const ALLOWED: &[Allowed] = &[
         kinds: &[Unsafe],
         reason: "the lock of an open file that others can ask for without taking it, which no crate here offers",
     },
-    Allowed {
-        file: "crates/host/src/real/beneath.rs",
-        kinds: &[Locks],
-        reason: "the handle of the root, which a resting disk gives up",
-    },
-    Allowed {
-        file: "crates/host/src/real/file.rs",
-        kinds: &[Locks],
-        reason: "the second descriptor of a file, opened once by whoever first needs it",
-    },
     Allowed { file: "crates/host/src/real/file.rs", kinds: &[Files], reason: "the real disk" },
-    Allowed {
-        file: "crates/host/src/real/lock.rs",
-        kinds: &[Locks],
-        reason: "a lock file that was deleted is replaced below one that is held",
-    },
-    Allowed {
-        file: "crates/host/src/real/mod.rs",
-        kinds: &[Files, Locks],
-        reason: "the real disk, which learns once whether access times can stay as they are",
-    },
+    Allowed { file: "crates/host/src/real/mod.rs", kinds: &[Files], reason: "the real disk" },
     Allowed {
         file: "crates/host/src/scheduling/linux.rs",
         kinds: &[Unsafe],
@@ -199,18 +170,8 @@ pub(super) const ALLOWED: &[Allowed] = &[
     },
     Allowed {
         file: "crates/host/src/sendfile.rs",
-        kinds: &[Locks, Unsafe],
+        kinds: &[Unsafe],
         reason: "the mapped files, by their addresses: a socket gets nothing else from the HTTP library",
-    },
-    Allowed {
-        file: "crates/host/src/sim/clock.rs",
-        kinds: &[Locks],
-        reason: "the simulated clock, shared by its clones",
-    },
-    Allowed {
-        file: "crates/host/src/sim/mod.rs",
-        kinds: &[Locks],
-        reason: "the simulated disk, shared by its clones",
     },
     Allowed {
         file: "crates/host/src/size_limit.rs",
@@ -223,7 +184,7 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "temporary files, which no simulation has",
     },
     Allowed {
-        file: "crates/rtrans/src/errand.rs",
+        file: "crates/rtrans/src/blocking_task.rs",
         kinds: &[Locks],
         reason: "the result of a task, passed from its thread to a future",
     },
@@ -245,7 +206,7 @@ pub(super) const ALLOWED: &[Allowed] = &[
     Allowed {
         file: "crates/rtrans/src/format2/pool.rs",
         kinds: &[Locks],
-        reason: "the prepared file, handed from the thread of the chores to the writer",
+        reason: "the prepared file, which the background thread passes to the writer",
     },
     Allowed {
         file: "crates/rtrans/src/format2/segment.rs",
@@ -258,7 +219,7 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "where the log begins and ends, and the line of files, published without making a reader wait",
     },
     Allowed {
-        file: "crates/rtrans/src/format2/walk.rs",
+        file: "crates/rtrans/src/format2/batch_scanner.rs",
         kinds: &[Spawns],
         reason: "the threads that verify parts of a large file at a start, which ends when they have",
     },
@@ -313,7 +274,7 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "the types of the group commit's locks, which the tests of interleavings swap for a scheduler's",
     },
     Allowed {
-        file: "crates/rtrans/src/tail_page.rs",
+        file: "crates/rtrans/src/tail_file.rs",
         kinds: &[Locks],
         reason: "the open file, and whether it is up to date, passed from each leader of a commit to the next",
     },
