@@ -30,7 +30,8 @@ impl Loss {
     /// Examines a store, and changes nothing. Reads the newest 256 MiB in full, and the footer of every other file.
     ///
     /// # Errors
-    /// [`Error::Damaged`] if only a column list is lost, which is a loss that cannot be accepted; [`Error::Store`].
+    /// [`Error::Damaged`] if only a column list is lost, which is a loss that cannot be accepted, or if a later
+    /// version has written the store; [`Error::Store`].
     pub fn of(store: &Store) -> Result<Loss, Error> {
         let mut chain = ManifestChain::of(store);
         match chain.refresh_whole() {
@@ -82,9 +83,13 @@ impl Loss {
                 tables.try_for_each(|file| footer(store, chunk, file).map(drop))
             };
             bytes_left -= chunk.bytes();
-            match checked.and_then(|()| StoredShape::of(store, chunk)) {
+
+            // A schema file that matches its digest is not lost. If it cannot be decoded, a later version wrote it.
+            let mut is_as_sealed = false;
+            let read_file = |name: &str| store.read_file(chunk, name).inspect(|_| is_as_sealed = true);
+            match checked.and_then(|()| StoredShape::read_with(chunk, read_file)) {
                 Ok(_) => loss.chunks_left += 1,
-                Err(Error::Damaged { name, .. }) => loss.chunks.push((chunk.clone(), name)),
+                Err(Error::Damaged { name, .. }) if !is_as_sealed => loss.chunks.push((chunk.clone(), name)),
                 Err(error) => return Err(error),
             }
         }

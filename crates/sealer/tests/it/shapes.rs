@@ -3,8 +3,8 @@
 use host::sim::{Random, SimDisk, repetitions};
 use rtrans::{Log, TransId, TypeNo};
 use sealer::{
-    Compaction, Dataset, Depth, Error, IcebergManifests, Keeper, LiveTables, Plan, Scratch, SealedTables,
-    Sealer, Source, Store, Upkeep, audit, compact,
+    Compaction, Dataset, Depth, Error, IcebergManifests, Keeper, LiveTables, Manifest, Plan, Scratch,
+    SealedTables, Sealer, Source, Store, Upkeep, accept_loss, audit, compact,
 };
 use serde_json::{Value, json};
 
@@ -328,4 +328,26 @@ fn a_table_that_was_kept_up_through_seals_rollbacks_and_pins_equals_one_that_is_
             );
         }
     }
+}
+
+#[test]
+fn a_chunk_with_the_schema_of_a_later_version_is_not_given_up() {
+    let (world, log) = with_orders(1);
+    world.sealer(&auto(6, ""), &log).step().unwrap();
+    let manifest_name = "manifests/00000000000000000001.json";
+    let mut chunk: Manifest = table(&world).chunks()[0].clone();
+
+    let later = br#"{"rule":999}"#;
+    let entry = chunk.files.get_mut("_shape-1.json").unwrap();
+    entry.bytes = later.len() as u64;
+    entry.blake3 = blake3::hash(later).to_hex().to_string();
+    entry.sha256 = hex::encode(ring::digest::digest(&ring::digest::SHA256, later));
+    chunk.chunk = chunk.computed_id().unwrap().to_hex();
+    world.memory.set(&chunk.object_name("_shape-1.json"), later.to_vec());
+    world.memory.set(manifest_name, chunk.encode());
+
+    let names = world.memory.names();
+    let error = accept_loss(&world.memory.store(), &world.time.clock()).unwrap_err();
+    assert!(error.to_string().contains("schema inference rule 999"), "{error}");
+    assert_eq!(world.memory.names(), names);
 }
