@@ -10,7 +10,7 @@ use api::reports::protocol::ProblemResponse;
 use api::reports::table::StreamsReport;
 use cli::args::settings::Settings;
 use cli::args::stream::ServerArguments;
-use cli::process::exit::{CommandError, CommandResult, Exit, root_cause};
+use cli::process::exit::{Cause, CommandError, CommandResult, Exit, root_cause};
 use cli::process::input::read_secrets;
 use cli::terminal::notes::Notes;
 use connections::{CertificateAuthorities, Proxies, client_config_without_trust};
@@ -224,6 +224,7 @@ impl ApiClient {
             format!("{} does not respond like a Loghold server with streams: {detail}", self.server),
         )
         .hint("--server must be the --http address of `loghold serve DIR`")
+        .caused_by(Cause::Request)
     }
 
     async fn with_retries<T>(&self, attempt: impl AsyncFn() -> Result<T, AttemptError>) -> CommandResult<T> {
@@ -280,7 +281,8 @@ impl ApiClient {
             rejection.map_or_else(|| self.unexpected_response(&status.to_string()), CommandError::from);
         if status == StatusCode::UNAUTHORIZED {
             failure = CommandError::new(Exit::Error, format!("{} needs a valid token", self.server))
-                .hint("pass the token with --token-file FILE, or set LOGHOLD_HTTP_TOKEN");
+                .hint("pass the token with --token-file FILE, or set LOGHOLD_HTTP_TOKEN")
+                .caused_by(Cause::Request);
         }
         if is_from_proxy || matches!(status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::REQUEST_TIMEOUT) {
             return AttemptError::Transient(
@@ -298,7 +300,9 @@ impl ApiClient {
             let failure =
                 CommandError::new(Exit::Error, format!("cannot connect to a server at {server}: {cause}"));
             return AttemptError::Transient(
-                failure.hint("start one with `loghold serve DIR`, or give its address with --server"),
+                failure
+                    .hint("start one with `loghold serve DIR`, or give its address with --server")
+                    .caused_by(Cause::Request),
                 RETRY_DELAY,
             );
         }
@@ -308,7 +312,10 @@ impl ApiClient {
         } else {
             format!("the connection to {server} was lost: {cause}")
         };
-        AttemptError::Transient(CommandError::new(Exit::Error, message), RETRY_DELAY)
+        AttemptError::Transient(
+            CommandError::new(Exit::Error, message).caused_by(Cause::Request),
+            RETRY_DELAY,
+        )
     }
 }
 

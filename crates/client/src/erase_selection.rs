@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use api::reports::protocol::without_position;
 use api::reports::table::StreamRow;
 use cli::process::exit::{CommandError, CommandResult, Exit};
 use cli::process::input::read_text;
@@ -253,8 +254,7 @@ fn too_scattered(TooScattered(first_excess): TooScattered) -> CommandError {
 /// Converts a query error, and removes its line and column, which refer to the generated SQL instead of the user's
 /// condition.
 fn condition_error(failure: CommandError) -> CommandError {
-    let cause = failure.message.rsplit_once(" (line ").map_or(&*failure.message, |(cause, _)| cause);
-    let cause = cause
+    let cause = without_position(&failure.message)
         .replace("the query cannot go on with WHEN", "the condition is not a single complete expression");
     CommandError { message: format!("nothing was erased: {cause}"), ..failure }
 }

@@ -1,5 +1,6 @@
 //! Detects and decompresses gzip, Zstandard and deflate input.
 
+use std::fmt;
 use std::io::{self, Read};
 
 use flate2::read::{MultiGzDecoder, ZlibDecoder};
@@ -16,6 +17,21 @@ pub enum Compression {
     /// The zlib format, which HTTP and gRPC call `deflate`.
     Deflate,
 }
+
+/// The cause of a read error of [`Compression::reader`]: the compressed data is truncated or corrupt.
+#[derive(Debug)]
+pub struct DecompressionError {
+    codec: &'static str,
+    cause: io::Error,
+}
+
+impl fmt::Display for DecompressionError {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "cannot decompress the {} data: {}", self.codec, self.cause)
+    }
+}
+
+impl std::error::Error for DecompressionError {}
 
 /// Wraps a decoder, and adds the codec's name to its errors.
 struct NamedDecoder<R> {
@@ -98,8 +114,8 @@ impl Compression {
 
 impl<R: Read> Read for NamedDecoder<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.decoder.read(buffer).map_err(|error| {
-            io::Error::new(error.kind(), format!("cannot decompress the {} data: {error}", self.codec))
-        })
+        self.decoder
+            .read(buffer)
+            .map_err(|cause| io::Error::new(cause.kind(), DecompressionError { codec: self.codec, cause }))
     }
 }

@@ -7,6 +7,8 @@ use std::fmt::{self, Display, Formatter};
 pub enum Error {
     /// The input is not valid in its format. The message gives the position.
     Malformed(String),
+    /// The input has a JSON syntax error. The message gives the position.
+    InvalidJson(String),
     /// The input's format, compression or encoding is not supported.
     Unsupported(String),
     /// A record or a body exceeds its size limit.
@@ -18,6 +20,7 @@ pub enum Error {
 impl Display for Error {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         let (Error::Malformed(message)
+        | Error::InvalidJson(message)
         | Error::Unsupported(message)
         | Error::TooLarge(message)
         | Error::Unreadable(message)) = self;

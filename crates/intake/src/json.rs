@@ -47,7 +47,9 @@ impl JsonReader {
     pub(crate) fn next<'a>(&'a mut self, window: &'a mut Window<'_>) -> Result<Option<&'a [u8]>, Error> {
         match self.find_record(window) {
             Ok(true) => {}
-            Err(Error::Malformed(_)) if window.leaves_record_open() => return Ok(None),
+            Err(Error::Malformed(_) | Error::InvalidJson(_)) if window.leaves_record_open() => {
+                return Ok(None);
+            }
             Ok(false) => return window.check(0).map(|()| None),
             Err(error) => return Err(error),
         }
@@ -199,7 +201,7 @@ fn syntax_error(window: &mut Window<'_>, expected: Expected) -> Error {
     }
     let line = window.line();
     let column = window.column();
-    Error::Malformed(format!(
+    Error::InvalidJson(format!(
         "line {line}, column {column}: the JSON is broken: expected {expected}, found {found}"
     ))
 }

@@ -32,7 +32,7 @@ mod window;
 pub use crate::batch_path::BatchPath;
 pub use crate::body::{csv_lines, lines, push_line, survey_csv, unwrap_batches};
 pub use crate::bulk::{BulkAction, BulkBatch, BulkItem, BulkRequest};
-pub use crate::compression::Compression;
+pub use crate::compression::{Compression, DecompressionError};
 pub use crate::csv::{ColumnTypes, Declaration, StoredType};
 pub use crate::error::Error;
 pub use crate::format::{Charset, CsvOptions, DeclaredFormat, Format, ReadOptions};

@@ -144,7 +144,7 @@ impl<'a> RecordReader<'a> {
     /// Returns the next record, or `None` at the end of the input. It has a line feed only with [`ReadOptions::multiline`].
     ///
     /// # Errors
-    /// [`Error::Malformed`] with the position of the error, [`Error::TooLarge`], or [`Error::Unreadable`].
+    /// [`Error::Malformed`] or [`Error::InvalidJson`] with the position of the error, [`Error::TooLarge`], or [`Error::Unreadable`].
     pub fn next_record(&mut self) -> Result<Option<&[u8]>, Error> {
         if let Some(unwrapper) = &mut self.unwrapper {
             while !unwrapper.advance()? {

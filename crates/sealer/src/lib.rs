@@ -117,7 +117,7 @@ pub use read::live_tables::{LiveTables, Outlook};
 pub use read::newest::NewestRows;
 pub use read::objects::Objects;
 pub use read::reading::{Covered, Line, Reading};
-pub use rows::trial::{FIRST_CHUNK, MisfitKind, Misfits, Trial};
+pub use rows::trial::{FIRST_CHUNK, MisfitKind, Misfits, NOT_JSON, Trial};
 pub use rows::unmapped_values::{Untaken, UntakenCount};
 pub use seal::async_sealer::AsyncSealer;
 pub use seal::continuation::{Continuation, Continued, continue_store};

@@ -154,7 +154,7 @@ fn ensure_all_ready(
                 // Name a failed chunk only if the command is quiet. Otherwise each download failure was printed when it
                 // happened.
                 let hint = is_quiet.then(|| format!("chunk {}: {reason}", hex_id(id)));
-                return Err(CommandError { exit, message, hint });
+                return Err(CommandError { hint, ..CommandError::new(exit, message) });
             }
             (
                 Exit::DiskFull,

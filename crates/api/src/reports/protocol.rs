@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use cli::process::exit::{CommandError, Exit};
+use cli::process::exit::{Cause, CommandError, Exit};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -101,6 +101,19 @@ impl From<ProblemResponse> for CommandError {
     fn from(response: ProblemResponse) -> CommandError {
         let entry = ERROR_CODES.iter().find(|(code, ..)| *code == response.code);
         let exit = entry.and_then(|(_, _, exit, _)| *exit).unwrap_or(Exit::Error);
-        CommandError { hint: response.hint, ..CommandError::new(exit, response.detail) }
+        let cause = if response.code == "no_scope" { Cause::MissingScope } else { Cause::Request };
+        CommandError { exit, message: response.detail, hint: response.hint, cause }
     }
+}
+
+const POSITION_START: &str = " (line ";
+
+/// Returns the end of a query error's message, which gives its position in the SQL text.
+pub fn position_suffix(line: u64, column: u64) -> String {
+    format!("{POSITION_START}{line}, column {column})")
+}
+
+/// Returns the message of a query error without its [`position_suffix`].
+pub fn without_position(message: &str) -> &str {
+    message.rsplit_once(POSITION_START).map_or(message, |(start, _)| start)
 }

@@ -63,6 +63,23 @@ pub struct CommandError {
     pub exit: Exit,
     pub message: String,
     pub hint: Option<String>,
+    /// What went wrong, for callers that recover. They must never decide by `message`, which may be reworded.
+    #[serde(skip)]
+    pub cause: Cause,
+}
+
+/// The causes of a [`CommandError`] that some caller handles.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Cause {
+    /// No caller handles it.
+    #[default]
+    Other,
+    /// A request to the server failed.
+    Request,
+    /// The server rejected a request, because the token lacks a scope.
+    MissingScope,
+    /// An input file lacks its end, as it does while it is being written.
+    UnfinishedFile,
 }
 
 const OPEN_FILES_HINT: &str = "raise the open file limit: `ulimit -n 1024`";
@@ -72,7 +89,7 @@ pub type CommandResult<T> = Result<T, CommandError>;
 
 impl CommandError {
     pub fn new(exit: Exit, message: impl Into<String>) -> CommandError {
-        CommandError { exit, message: message.into(), hint: None }
+        CommandError { exit, message: message.into(), hint: None, cause: Cause::Other }
     }
 
     pub fn usage(message: impl Into<String>) -> CommandError {
@@ -93,6 +110,12 @@ impl CommandError {
     pub fn hint(mut self, hint: impl Into<String>) -> CommandError {
         self.hint = Some(hint.into());
         self
+    }
+
+    /// Sets the cause.
+    #[must_use]
+    pub fn caused_by(self, cause: Cause) -> CommandError {
+        CommandError { cause, ..self }
     }
 }
 
@@ -281,7 +304,7 @@ impl From<rtrans::Error> for CommandError {
             | Log::Unsupported { .. } => (Exit::Usage, None),
             _ => (Exit::Error, None),
         };
-        CommandError { exit, message, hint: hint.map(str::to_owned) }
+        CommandError { hint: hint.map(str::to_owned), ..CommandError::new(exit, message) }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Maps each error of the sealer to an exit code and a hint.
 
 use crate::process::exit::{CommandError, Exit};
-use sealer::{Error, FIRST_CHUNK, Halt};
+use sealer::{Error, FIRST_CHUNK, Halt, NOT_JSON};
 
 /// Formats a sealer error. For an invalid store, the message says "the store" instead of naming the plan file's
 /// setting, because some commands have a store but no plan.
@@ -14,7 +14,7 @@ pub(crate) fn sealing_error_message(error: &Error) -> String {
 
 /// Returns the hint for a first chunk that was not sealed because its records do not match the plan.
 pub(crate) fn first_chunk_hint(doubt: &str) -> &'static str {
-    if doubt.contains("no JSON") {
+    if doubt.contains(NOT_JSON) {
         "nothing was sealed. Columns are extracted from JSON records: for CSV, append the output of: \
          duckdb -c \"COPY (FROM 'x.csv') TO '/dev/stdout' (FORMAT json)\". A table with columns = \"raw\" \
          accepts any record"
@@ -79,6 +79,9 @@ impl From<Error> for CommandError {
             ),
             _ => (Exit::Error, None),
         };
-        CommandError { exit, message: sealing_error_message(&error), hint: hint.map(str::to_owned) }
+        CommandError {
+            hint: hint.map(str::to_owned),
+            ..CommandError::new(exit, sealing_error_message(&error))
+        }
     }
 }

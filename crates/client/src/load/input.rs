@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::process::exit::{Cause, CommandError, CommandResult, Exit};
 use cli::process::input::{display_name, open};
 use host::Clock;
-use intake::{Format, ReadOptions, RecordReader};
+use intake::{DecompressionError, Format, ReadOptions, RecordReader};
 use streams::FileLabel;
 
 use crate::batches::LENGTH_PREFIX_BYTES;
@@ -152,11 +152,7 @@ impl Input {
             }
             Ok((hasher.prefix(u64::MAX)?.content, prefixes, hasher.is_compressed))
         };
-        let (content, mut prefixes, is_compressed) =
-            hash().map_err(|error: io::Error| match error.raw_os_error() {
-                Some(_) => self.read_error(&error),
-                None => CommandError::usage(format!("{}: {error}", self.name())),
-            })?;
+        let (content, mut prefixes, is_compressed) = hash().map_err(|error| self.hash_error(&error))?;
         // A compressed file says itself where it ends.
         self.may_grow = resumes && !is_compressed && (self.may_grow || seen.len != info.bytes);
         self.is_paused = seen.len == info.bytes && age.is_some_and(|age| age >= PAUSED_AFTER);
@@ -293,9 +289,20 @@ impl Input {
         CommandError::io(format!("reading {}", self.name()), error)
     }
 
+    fn hash_error(&self, error: &io::Error) -> CommandError {
+        if error.raw_os_error().is_some() {
+            return self.read_error(error);
+        }
+        let failure = CommandError::usage(format!("{}: {error}", self.name()));
+        match error.get_ref() {
+            Some(cause) if cause.is::<DecompressionError>() => failure.caused_by(Cause::UnfinishedFile),
+            _ => failure,
+        }
+    }
+
     pub(super) fn parse_error(&self, error: &intake::Error) -> CommandError {
         let failure = CommandError::usage(format!("{}: {error}", self.name()));
-        if failure.message.contains("the JSON is broken") {
+        if matches!(error, intake::Error::InvalidJson(_)) {
             return failure.hint(
                 "if JSON and plain text are mixed, use --format lines to append each line as a record",
             );

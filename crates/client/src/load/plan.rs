@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 use api::reports::sources::{LabelRequest, SourcesReport};
-use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::process::exit::{Cause, CommandError, CommandResult, Exit};
 use cli::terminal::meter::ProgressMeter;
 use cli::terminal::notes::Notes;
 use intake::{ColumnTypes, Format};
@@ -180,13 +180,12 @@ fn hash(
 /// Decides about a file that cannot be read. Only a load that resumes goes on without it, because only its next run can
 /// send the file alone.
 fn step_after(failure: CommandError, input: &Input, options: &LoadOptions) -> CommandResult<Step> {
-    let is_unfinished = ["cannot decompress", "has no footer", "has a Parquet file name"];
-    let is_being_written =
-        input.may_grow && is_unfinished.iter().any(|words| failure.message.contains(words));
+    let is_being_written = input.may_grow && failure.cause == Cause::UnfinishedFile;
     let has_changed = input.is_from_directory && !input.path.exists() || input.has_changed();
+    let is_about_file = !matches!(failure.cause, Cause::Request | Cause::MissingScope);
     match options.resumes() {
         true if is_being_written || has_changed => Ok(Step::Wait),
-        true if failure.message.contains(&input.name()) => Ok(Step::Invalid(failure)),
+        true if is_about_file => Ok(Step::Invalid(failure)),
         _ => Err(failure),
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use api::reports::column_plan::csv_header;
 use api::reports::columns::DECLARED_COLUMNS_MAX;
-use cli::process::exit::{CommandError, CommandResult};
+use cli::process::exit::{Cause, CommandError, CommandResult};
 use cli::terminal::meter::ProgressMeter;
 use cli::terminal::notes::Notes;
 use intake::raw_json::entries;
@@ -180,7 +180,8 @@ impl Surveyor<'_> {
         }
         let problem = if input.bytes() == Some(0) { "is empty" } else { "has no Parquet header" };
         Err(CommandError::usage(format!("{} has a Parquet file name, but {problem}", input.name()))
-            .hint("write or download it again; if it is text, add --format lines"))
+            .hint("write or download it again; if it is text, add --format lines")
+            .caused_by(Cause::UnfinishedFile))
     }
 
     /// Fails for a new file of plain text that lies beside structured data, such as notes on that data.

@@ -128,8 +128,7 @@ impl Trial {
 
     /// Returns the notes on records and keys that would get no column. They count the records of the load.
     fn notes(&self, load: &Load) -> Vec<String> {
-        let mut notes = self.after.notes_on(&load.options.stream);
-        notes.retain(|note| note.contains("the first is in record"));
+        let mut notes = self.after.notes_on_values(&load.options.stream);
         notes.extend(self.rounding(load));
         notes
     }

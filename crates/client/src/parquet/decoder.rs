@@ -13,7 +13,7 @@ use std::sync::{Arc, Once};
 
 use arrow_array::{ArrayRef, Int64Array, RecordBatch};
 use arrow_schema::{DataType, Field, FieldRef, Fields, Schema};
-use cli::process::exit::{CommandError, CommandResult};
+use cli::process::exit::{Cause, CommandError, CommandResult};
 use parquet::arrow::arrow_reader::{
     ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder,
 };
@@ -88,7 +88,8 @@ impl Decoder {
             }
             _ => {
                 return Err(CommandError::usage("the Parquet file has no footer")
-                    .hint("the file is truncated, or still being written"));
+                    .hint("the file is truncated, or still being written")
+                    .caused_by(Cause::UnfinishedFile));
             }
         }
         let original = decode(|| {

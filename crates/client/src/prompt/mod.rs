@@ -11,6 +11,7 @@ mod tokens;
 
 use std::io::{IsTerminal, stdout};
 
+use api::reports::protocol;
 use clap::ValueEnum;
 use cli::args::Output;
 use cli::args::settings::Settings;
@@ -81,11 +82,8 @@ pub fn run(arguments: &QueryArguments, settings: &Settings) -> CommandResult<Exi
 }
 
 /// Removes the position from an error in a statement that the user has not typed.
-fn without_position(mut error: CommandError) -> CommandError {
-    if let Some(start) = error.message.rfind(" (line ") {
-        error.message.truncate(start);
-    }
-    error
+fn without_position(error: CommandError) -> CommandError {
+    CommandError { message: protocol::without_position(&error.message).to_owned(), ..error }
 }
 
 impl Prompt {

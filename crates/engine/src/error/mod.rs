@@ -95,28 +95,33 @@ pub(crate) fn unknown_name<'k>(
     DataFusionError::External(Box::new(UnknownNameError { error, name: name.to_owned() }))
 }
 
+/// Returns a hint that names the closest of `candidates`, or lists them if none is close.
 fn suggestion<'k>(name: &str, candidates: impl Iterator<Item = &'k str>) -> Option<String> {
-    let name = name.to_lowercase();
     let mut candidates: Vec<&str> = candidates.collect();
     // The overloads of a function have one name.
     candidates.dedup();
+    if candidates.is_empty() {
+        return None;
+    }
+
+    did_you_mean(name, candidates.iter().copied()).or_else(|| {
+        let more = if candidates.len() > LISTED_NAMES_MAX { " and more" } else { "" };
+        candidates.truncate(LISTED_NAMES_MAX);
+        Some(format!("there are {}{more}", candidates.join(", ")))
+    })
+}
+
+/// Returns a hint that names the closest of `candidates`, if one is close.
+fn did_you_mean<'k>(name: &str, candidates: impl Iterator<Item = &'k str>) -> Option<String> {
+    let name = name.to_lowercase();
     // A path such as `properties.mag` is also similar to its last part. Of equally similar candidates, the last one wins.
     let similarity = |other: &&str| {
         let other = other.to_lowercase();
         let last_part = other.rsplit('.').next().unwrap_or_default();
         strsim::jaro_winkler(&name, &other).max(strsim::jaro_winkler(&name, last_part))
     };
-    let nearest =
-        candidates.iter().copied().max_by(|left, right| similarity(left).total_cmp(&similarity(right)))?;
-    Some(if similarity(&nearest) >= 0.75 {
-        format!("did you mean {nearest}?")
-    } else {
-        let more = if candidates.len() > LISTED_NAMES_MAX { " and more" } else { "" };
-        format!(
-            "there are {}{more}",
-            candidates.into_iter().take(LISTED_NAMES_MAX).collect::<Vec<_>>().join(", ")
-        )
-    })
+    let nearest = candidates.max_by(|left, right| similarity(left).total_cmp(&similarity(right)))?;
+    (similarity(&nearest) >= 0.75).then(|| format!("did you mean {nearest}?"))
 }
 
 pub(crate) fn from_datafusion(error: &DataFusionError, sql: &str, functions: &[&str]) -> QueryError {
@@ -167,7 +172,7 @@ fn convert(error: &DataFusionError, sql: &str, functions: &[&str]) -> QueryError
                     ..QueryError::new(QueryErrorKind::Query, format!("{name} takes other arguments"))
                 };
             }
-            let hint = suggestion(name, functions.iter().copied()).filter(|hint| hint.ends_with('?'));
+            let hint = did_you_mean(name, functions.iter().copied());
             QueryError {
                 hint,
                 place: position_of(name, sql),
@@ -210,16 +215,21 @@ fn unknown_column_error(
 ) -> QueryError {
     let name = field.name.as_str();
     let names = valid_fields.iter().map(|column| column.name.as_str());
-    let hint = suggestion(name, names.clone())
-        .filter(|hint| hint.ends_with('?'))
-        .or_else(|| suggestion(name, names.filter(|name| !name.contains('.'))));
+    let nearest = did_you_mean(name, names.clone());
     let is_quoted_path = name.split_once('.').is_some_and(|(first, _)| {
         valid_fields.iter().any(|column| {
             let table = column.relation.as_ref().map_or("", |table| table.table());
             column.name.eq_ignore_ascii_case(first) || table.eq_ignore_ascii_case(first)
         })
     });
-    let hint = if is_quoted_path { Some(quoted_path_hint(name)) } else { add_quoting_hint(hint, name, sql) };
+    let hint = if is_quoted_path {
+        Some(quoted_path_hint(name))
+    } else if let Some((before, _)) = sql.split_once(&format!("\"{name}\"")) {
+        Some(quoting_hint(name, before, nearest))
+    } else {
+        nearest.or_else(|| suggestion(name, names.filter(|name| !name.contains('.'))))
+    };
+
     let position = position.or_else(|| position_of(name, sql));
     QueryError {
         hint,
@@ -228,15 +238,15 @@ fn unknown_column_error(
     }
 }
 
-/// Extends the hint for an unknown column in double quotes: the user may have meant a string literal.
-fn add_quoting_hint(hint: Option<String>, name: &str, sql: &str) -> Option<String> {
-    let Some((before, _)) = sql.split_once(&format!("\"{name}\"")) else { return hint };
+/// Returns the hint for an unknown column in double quotes, which follows the SQL text `before`. The user may have meant
+/// a string literal.
+fn quoting_hint(name: &str, before: &str, nearest: Option<String>) -> String {
     let quotes = format!("strings use single quotes: '{}'", name.replace('\'', "''"));
-    Some(match hint.filter(|hint| hint.ends_with('?')) {
+    match nearest {
         Some(nearest) if before.trim_end().ends_with('=') => format!("{quotes}; or {nearest}"),
         Some(nearest) => nearest,
         None => quotes,
-    })
+    }
 }
 
 fn quoted_path_hint(path: &str) -> String {

@@ -100,31 +100,17 @@ impl Shape {
 
     /// Like [`Shape::notes_on`], but does not report that one of the `optional` pins has no value.
     pub fn notes_with_optional_pins(&self, stream: &str, optional: &[Pin]) -> Vec<String> {
-        let unread = "could not be read as JSON, and went into _raw";
-        let repaired = "had invalid characters, which appear as U+FFFD and are kept in _raw";
-        let framed = "had Schema Registry framing, and went into _raw, because the schema was unknown or did not \
-             match; the server's log has the cause";
-        let records = [
-            count_note(self.unread, "record", unread),
-            count_note(self.repaired, "record", repaired),
-            count_note(self.framed, "value", framed),
-            count_note(self.root.tally.misfits, "record", "had no JSON object, and went into _rest"),
-        ];
-        let mut notes: Vec<String> = records.into_iter().flatten().collect();
+        let mut notes = self.notes_on_records();
         notes.extend(self.pins.iter().flat_map(|pin| self.notes_on_pin(stream, pin)));
+        notes.extend(self.notes_on_all_keys(stream));
 
         let has_parsed_lines = self.root.fields.iter().any(|field| field.is_parsed);
         let may_be_unused = |pin: &&Pin| {
             !(pin.is_dropped() || (pin.parses_lines() && has_parsed_lines) || optional.contains(pin))
         };
         let mut unused: Vec<_> = self.pins.iter().filter(may_be_unused).collect();
-        let leaves = self.root.leaves();
-        notes.extend(self.notes_on_keys(stream, "", &self.root, leaves));
-        visit(&self.root, &mut Vec::new(), &mut |ancestors, node| {
+        visit(&self.root, &mut Vec::new(), &mut |ancestors, _| {
             let keys = || ancestors.iter().map(|node| node.key.as_str());
-            if node.tally.without_column() > 0 {
-                notes.extend(self.notes_on_keys(stream, &path_text(keys()), node, leaves));
-            }
             unused.retain(|pin| !keys().eq(&pin.path));
         });
 
@@ -138,6 +124,40 @@ impl Shape {
             [pin] => notes.push(format!("the pin of {pin} has no value yet")),
             pins => notes.push(format!("these pins have no value yet: {}", pins.join(", "))),
         }
+        notes
+    }
+
+    /// Returns only those of [`Shape::notes_on`] that count records or values without a column.
+    pub fn notes_on_values(&self, stream: &str) -> Vec<String> {
+        let mut notes = self.notes_on_records();
+        notes.extend(self.pins.iter().filter_map(|pin| self.note_on_unmatched(pin)));
+        notes.extend(self.notes_on_all_keys(stream));
+        notes
+    }
+
+    fn notes_on_records(&self) -> Vec<String> {
+        let unread = "could not be read as JSON, and went into _raw";
+        let repaired = "had invalid characters, which appear as U+FFFD and are kept in _raw";
+        let framed = "had Schema Registry framing, and went into _raw, because the schema was unknown or did not \
+             match; the server's log has the cause";
+        let records = [
+            count_note(self.unread, "record", unread),
+            count_note(self.repaired, "record", repaired),
+            count_note(self.framed, "value", framed),
+            count_note(self.root.tally.misfits, "record", "had no JSON object, and went into _rest"),
+        ];
+        records.into_iter().flatten().collect()
+    }
+
+    fn notes_on_all_keys(&self, stream: &str) -> Vec<String> {
+        let leaves = self.root.leaves();
+        let mut notes: Vec<String> = self.notes_on_keys(stream, "", &self.root, leaves).collect();
+        visit(&self.root, &mut Vec::new(), &mut |ancestors, node| {
+            if node.tally.without_column() > 0 {
+                let path = path_text(ancestors.iter().map(|node| node.key.as_str()));
+                notes.extend(self.notes_on_keys(stream, &path, node, leaves));
+            }
+        });
         notes
     }
 
@@ -155,13 +175,19 @@ impl Shape {
                 .chain(similar)
                 .collect();
         }
+        self.note_on_unmatched(pin).into_iter().collect()
+    }
+
+    /// Returns the note on the values that a pin's parser has rejected, if there are any.
+    fn note_on_unmatched(&self, pin: &Pin) -> Option<String> {
+        let path = pin.path();
         let (node, place) = match pin.parser() {
-            None => return Vec::new(),
+            None => return None,
             Some(_) if pin.parses_lines() => (Some(&self.root), path),
             Some(_) => (self.root.find(&pin.path), format!("{path}.{TEXT}")),
         };
         let what = format!("did not match the pin of {pin}, and went into {place}");
-        node.and_then(|node| count_note(node.tally.unmatched, "value", &what)).into_iter().collect()
+        count_note(node?.tally.unmatched, "value", &what)
     }
 
     /// Returns the notes on why keys of a struct have no column, each with the pin that fixes it.

@@ -16,6 +16,9 @@ use crate::rows::tables::TableBatch;
 /// The key of [`Error::Plan`](crate::Error::Plan) when a first chunk should not be sealed.
 pub const FIRST_CHUNK: &str = "first chunk";
 
+/// Marks a record that is not valid JSON, in the reason of a [`MisfitKind`] and in the error for a [`FIRST_CHUNK`].
+pub const NOT_JSON: &str = "no JSON";
+
 /// The result of a dry run: what sealing would do to the records of a chunk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trial {

@@ -152,6 +152,7 @@ async fn run_standby(
     let mut hangups = Signals::listen(&[Signal::HUP])?;
     let route = watch::Sender::new(ProxyRoute::Wait {
         reason: "the owner has not responded yet".to_owned(),
+        probe_error: None,
         since: None,
     });
     let running = watch::Sender::new(());

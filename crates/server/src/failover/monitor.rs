@@ -258,23 +258,15 @@ impl FailoverMonitor {
 
     async fn ownership_error(&self) -> CommandError {
         let error = startup_error(self.standby.lock().await.not_owner_error());
-        match &*self.route.borrow() {
-            ProxyRoute::Wait { reason, .. } => CommandError {
-                message: format!("{}, and {}", error.message, shorten_reason(reason)),
-                ..error
-            },
-            ProxyRoute::Forward(_) => error,
-        }
+        let detail = match &*self.route.borrow() {
+            ProxyRoute::Wait { probe_error: Some(probe_error), .. } => format!(" on {probe_error}"),
+            ProxyRoute::Wait { probe_error: None, .. } => String::new(),
+            ProxyRoute::Forward(_) => return error,
+        };
+        CommandError { message: format!("{}, and it does not respond{detail}", error.message), ..error }
     }
 
     fn notes(&self) -> Notes {
         Notes::new(&self.config.settings)
     }
-}
-
-/// Replaces the owner's name in `reason` by "it", for a message that already names the owner.
-fn shorten_reason(reason: &str) -> String {
-    reason
-        .find("does not respond")
-        .map_or_else(|| "it does not respond".to_owned(), |index| format!("it {}", reason.split_at(index).1))
 }

@@ -77,16 +77,16 @@ pub(super) async fn probe(probes: Probes) {
     let guard = DisconnectGuard(Arc::new(OwnerPorts::new(&endpoints, config)));
     let ports = &guard.0;
     let location = &owner.location;
-    let pause = |reason: String| {
+    let pause = |reason: String, probe_error: Option<String>| {
         route.send_modify(|route| {
             let since = match route {
                 ProxyRoute::Forward(_) => Some(Instant::now()),
                 ProxyRoute::Wait { since, .. } => *since,
             };
-            *route = ProxyRoute::Wait { reason, since };
+            *route = ProxyRoute::Wait { reason, probe_error, since };
         });
     };
-    pause(format!("the server at {location} has not responded yet"));
+    pause(format!("the server at {location} has not responded yet"), None);
     let Some(peer) = ports.get(Port::Http) else {
         reachability.send_replace(Reachability::Unreachable);
         return;
@@ -117,10 +117,17 @@ pub(super) async fn probe(probes: Probes) {
         match (&result, proxy_incompatibility(local, &endpoints)) {
             (Ok(()), None) => drop(route.send_replace(ProxyRoute::Forward(Arc::clone(ports)))),
             (Ok(()), Some(reason)) => {
-                pause(format!("requests are not proxied to the server at {location}, because {reason}"));
+                pause(
+                    format!("requests are not proxied to the server at {location}, because {reason}"),
+                    None,
+                );
             }
             (Err(error), _) => {
-                pause(format!("the server at {location} does not respond on {}: {error}", peer.address));
+                let probe_error = format!("{}: {error}", peer.address);
+                pause(
+                    format!("the server at {location} does not respond on {probe_error}"),
+                    Some(probe_error),
+                );
             }
         }
         let current = if result.is_ok() { Reachability::Reachable } else { Reachability::Unreachable };

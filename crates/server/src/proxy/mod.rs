@@ -44,6 +44,8 @@ pub(crate) enum ProxyRoute {
     /// No owner is reachable, so clients wait.
     Wait {
         reason: String,
+        /// The address and the error of the last probe, if it failed.
+        probe_error: Option<String>,
         /// When the owner became unreachable. `None` if no owner has been reachable yet.
         since: Option<Instant>,
     },
@@ -84,7 +86,7 @@ impl ProxyRoute {
     /// keeps its clients waiting.
     pub(crate) fn not_ready_reason(&self) -> Option<&str> {
         match self {
-            ProxyRoute::Wait { reason, since }
+            ProxyRoute::Wait { reason, since, .. }
                 if since.is_none_or(|since| since.elapsed() > OWNER_WAIT_TIMEOUT) =>
             {
                 Some(reason)

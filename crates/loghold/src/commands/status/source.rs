@@ -6,7 +6,7 @@ use api::chunk_operations::bundle::{Bundle, BundleOperation};
 use api::chunk_operations::context::Context;
 use api::chunk_operations::inspect::{StatusOperation, StatusSnapshot};
 use cli::args::stream::WatchedArguments;
-use cli::process::exit::{CommandError, CommandResult};
+use cli::process::exit::{Cause, CommandError, CommandResult};
 use cli::process::runtime::current_thread_runtime;
 use client::client::ApiClient;
 use data_manager::Hold;
@@ -73,7 +73,7 @@ impl StatusSource {
             let Overview { mut seen, has_streams } = match get(client, "overview", &[]).await {
                 // A token with only the `monitor` scope may not read the full report at `/v1/overview`, so fall back to
                 // the health status at `/v1/status`.
-                Err(error) if client.has_connected() && error.message.contains("scope") => {
+                Err(error) if error.cause == Cause::MissingScope => {
                     let status = get(client, "status", &[]).await.map_err(|_| error)?;
                     return Ok(StatusSnapshot {
                         status,

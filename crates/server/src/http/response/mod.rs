@@ -6,6 +6,7 @@ pub(crate) mod protocol;
 pub(crate) mod unbounded;
 
 use api::reports::protocol::ERROR_CODES;
+use api::reports::protocol::position_suffix;
 use axum::body::Body;
 use bytes::Bytes;
 use cli::process::exit::CommandError;
@@ -227,7 +228,7 @@ impl From<query_wire::QueryError> for Problem {
             QueryErrorKind::Table => "source_fails",
             QueryErrorKind::Engine => "error",
         };
-        let location = error.place.map(|(line, column)| format!(" (line {line}, column {column})"));
+        let location = error.place.map(|(line, column)| position_suffix(line, column));
         let detail = redact_passwords(&error.what).into_owned() + &location.unwrap_or_default();
         Problem { hint: error.hint, place: error.place.map(Box::new), ..Problem::new(code, detail) }
     }
