@@ -5,8 +5,6 @@
 //! acts as a fence: its existence tells a process in the previous epoch that the manifests which it has read or written
 //! may be invalid.
 
-use std::time::UNIX_EPOCH;
-
 use bytes::Bytes;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -118,8 +116,7 @@ impl Epoch {
 
     /// Writes the epoch's object unless it exists, and updates the hint.
     pub(crate) fn write(mut self, store: &Store, clock: &host::Clock) -> Result<(), Error> {
-        let since = clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
-        self.written_ms = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
+        self.written_ms = host::unix_ms(clock.wall());
         let bytes = self.encode();
         assert_eq!(Epoch::decode(self.number, &bytes)?, self, "an epoch decodes to itself");
         store.place().put_new(&epoch_name(self.number), bytes.into())?;

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use chunk_store::Store;
 use data_manager::Hold;
@@ -426,7 +426,7 @@ impl FleetWorker {
             return Ok(());
         }
 
-        let since_epoch = self.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let since_epoch = host::unix_time(self.clock.wall());
         let time = u64::try_from(since_epoch.as_millis()).unwrap_or_default();
         let heartbeat = Heartbeat {
             // The sequence starts at the current time, so that a restart does not repeat the last number.

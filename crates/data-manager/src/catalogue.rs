@@ -44,7 +44,7 @@ use crate::catalogue::snapshot::SnapshotCell;
 use crate::data_chunk::{BlockRange, ChunkId, DatasetId};
 use crate::error::{Error, ErrorKind, Result};
 use crate::event::{EVENTS_BEHIND_MAX, Event, Watch};
-use crate::lease::{Lease, LeaseStatus, milliseconds_of};
+use crate::lease::{Lease, LeaseStatus};
 use crate::on_disk::record::{HideReason, Record};
 use crate::status::ChunkStatus;
 use crate::sync::atomic::{AtomicBool, Ordering};
@@ -110,7 +110,7 @@ impl DataCatalogue {
         let started = clock.monotonic();
         let mut state = State::new(ready_chunks, disks, last_sequence, chunks_in_flight_max);
         // Leases come first, because they decide what may be removed.
-        state.leases.load(found.leases, milliseconds_of(clock.wall()));
+        state.leases.load(found.leases, host::unix_ms(clock.wall()));
         for record in found.absent {
             state.found_absent(record);
         }
@@ -299,7 +299,7 @@ impl DataCatalogue {
 
     /// Returns the current time on both clocks.
     fn moment(&self) -> Moment {
-        Moment { now: self.now(), wall_ms: milliseconds_of(self.visible.clock.wall()) }
+        Moment { now: self.now(), wall_ms: host::unix_ms(self.visible.clock.wall()) }
     }
 
     /// Takes, renews or ends a lease. The task loop then writes or removes its file.

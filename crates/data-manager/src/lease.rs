@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::data_chunk::ChunkId;
-use crate::milliseconds::milliseconds;
 use crate::text::quoted;
 
 /// The maximum number of concurrent leases: enough for several per query engine.
@@ -92,11 +91,6 @@ impl LeaseRecord {
     pub(crate) fn left(&self, wall_ms: u64) -> Duration {
         Duration::from_millis(self.expires_ms.saturating_sub(wall_ms).min(self.lifetime_ms))
     }
-}
-
-/// Returns a timestamp as Unix time in milliseconds, which is how leases store it.
-pub(crate) fn milliseconds_of(time: SystemTime) -> u64 {
-    time.duration_since(UNIX_EPOCH).map_or(0, milliseconds)
 }
 
 fn time_of(ms: u64) -> SystemTime {

@@ -173,7 +173,7 @@ impl PositionWindow {
                         *row += 1;
                         if *row == 1 || is_tied.get(index) != Some(&true) {
                             *rank = *row;
-                            *dense_rank = *dense_rank + 1;
+                            *dense_rank += 1;
                         }
                         if *kind == RankKind::DenseRank { *dense_rank } else { *rank }
                     };

@@ -8,7 +8,7 @@ mod placing;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::iter::repeat;
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use chunk_store::{Error, ManifestChain, Origin, Store};
 use host::Clock;
@@ -380,7 +380,7 @@ impl Planner {
         self.fleet_store.write_planner_status(&PlannerStatus {
             version: 1,
             // A timestamp, unlike a counter, also differs between planners and across restarts.
-            poll_id: self.clock.wall().duration_since(UNIX_EPOCH).map_or(0, millis),
+            poll_id: host::unix_ms(self.clock.wall()),
             every_ms: millis(interval),
             silent_after_ms: millis(self.timeouts.silent),
             lost_after_ms: millis(self.timeouts.lost),

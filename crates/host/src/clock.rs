@@ -69,6 +69,16 @@ impl Clock {
     }
 }
 
+/// Returns the time since 1970, or zero for an earlier time.
+pub fn unix_time(time: SystemTime) -> Duration {
+    time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()
+}
+
+/// Returns [`unix_time`] in milliseconds.
+pub fn unix_ms(time: SystemTime) -> u64 {
+    u64::try_from(unix_time(time).as_millis()).unwrap_or(u64::MAX)
+}
+
 fn read(clock: ClockId) -> Duration {
     let time = clock_gettime(clock);
     // Neither part is ever negative on a monotonic clock.

@@ -36,7 +36,7 @@
 
 pub use allocator::tune_allocator;
 pub use blocks::Blocks;
-pub use clock::{Clock, TimeSource};
+pub use clock::{Clock, TimeSource, unix_ms, unix_time};
 pub use disk::{Disk, Entry, Kind, Space, Stat};
 pub use errors::{if_exists, is_name_collision, is_unreachable, lacks_handles};
 pub use file::{File, Identity, Map};

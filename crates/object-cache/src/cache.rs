@@ -8,7 +8,6 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::thread::JoinHandle;
-use std::time::UNIX_EPOCH;
 
 use host::{Clock, DirLock, Disk, File, LockError, locked};
 
@@ -488,7 +487,7 @@ impl Entries {
 }
 
 fn unix_s(clock: &Clock) -> u64 {
-    clock.wall().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
+    host::unix_time(clock.wall()).as_secs()
 }
 
 fn journal_bytes_max(bytes_max: u64) -> u64 {

@@ -50,7 +50,7 @@ pub(crate) fn time_of(micros: u64) -> SystemTime {
 
 /// Converts a `SystemTime` to a stored timestamp: microseconds since 1970, or 0 for earlier times.
 pub(crate) fn micros_of(time: SystemTime) -> u64 {
-    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    let since = host::unix_time(time);
     u64::try_from(since.as_micros()).unwrap_or(u64::MAX)
 }
 

@@ -5,7 +5,6 @@ use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::UNIX_EPOCH;
 
 use buckets::VIA_HEADER;
 use chrono::DateTime;
@@ -158,7 +157,7 @@ impl Endpoint {
 
     /// Returns a request id that is unique even across restarts.
     fn request_id(&self) -> String {
-        let since = self.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let since = host::unix_time(self.clock.wall());
         format!("{:X}{:04X}", since.as_micros(), self.requests.fetch_add(1, Ordering::Relaxed) & 0xffff)
     }
 

@@ -191,7 +191,7 @@ fn evaluate_preconditions(headers: &HeaderMap, meta: &ObjectMeta) -> Result<Stat
 
 /// Returns Unix time in seconds, which is the resolution of HTTP dates.
 fn seconds(time: SystemTime) -> u64 {
-    time.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_secs())
+    host::unix_time(time).as_secs()
 }
 
 async fn build_response(

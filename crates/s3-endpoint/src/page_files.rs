@@ -96,7 +96,7 @@ impl PageFiles {
         let CachedPage { page, fetched_at } = cached;
         let path = Path::new(name);
         let checksum = checksum_of(page);
-        let time = fetched_at.duration_since(UNIX_EPOCH).unwrap_or_default();
+        let time = host::unix_time(*fetched_at);
         let mut index = locked(&self.index);
 
         // If the file already has this listing response, rewrite only the fetch time at its start.

@@ -1,7 +1,7 @@
 //! `loghold lease`: acquires, lists, renews and breaks the leases that protect chunks from removal.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use chunk_worker::{chunks_of, verify_chunks};
 use cli::args::lease::{LeaseBreakArguments, LeaseCommand, LeaseNewArguments};
@@ -10,6 +10,7 @@ use cli::terminal::notes::Notes;
 use data_manager::Hold;
 use data_manager::data_chunk::ChunkId;
 use data_manager::lease::{LEASE_CHUNKS_MAX, LeaseStatus};
+use host::unix_ms;
 use quantity::{counted, milliseconds, show_bytes, show_duration};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -138,7 +139,6 @@ pub fn cells(report: &LeaseReport) -> Vec<String> {
 impl LeaseReport {
     pub fn new(status: &LeaseStatus) -> LeaseReport {
         let lease = &status.lease;
-        let unix_ms = |time: SystemTime| time.duration_since(UNIX_EPOCH).map_or(0, milliseconds);
         LeaseReport {
             name: lease.name.clone(),
             owner: lease.owner.clone(),

@@ -152,7 +152,7 @@ pub(crate) fn wait_for_freed(hold: &Hold, lease: &Lease) {
 
 /// Generates a unique name for a lease (a time-limited pin on chunks) from `purpose`, the process id and the time.
 pub fn generate_lease_name(purpose: &str) -> String {
-    let since = Clock::system().wall().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+    let since = host::unix_time(Clock::system().wall());
     format!("{purpose}-{}-{:x}", std::process::id(), since.as_millis())
 }
 

@@ -160,7 +160,7 @@ fn is_not_leap_second(time: &impl Timelike) -> bool {
 
 /// Formats a timestamp in RFC 3339, such as `2026-01-31T12:00:00.000001Z`.
 pub fn format_timestamp(time: SystemTime) -> String {
-    let micros = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros();
+    let micros = host::unix_time(time).as_micros();
     let time = i64::try_from(micros).ok().and_then(DateTime::from_timestamp_micros);
     // A record may contain any timestamp, so clamp it to the latest one that `chrono` can represent.
     time.unwrap_or(DateTime::<Utc>::MAX_UTC).to_rfc3339_opts(SecondsFormat::Micros, true)

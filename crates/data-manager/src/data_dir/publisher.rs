@@ -445,7 +445,7 @@ fn manifest_of(job: &Job) -> io::Result<Manifest> {
         files.push(ManifestFile { name: spec.name.clone(), size, sum, sha256: spec.sha256, url });
     }
     let wall = job.shared.clock.wall();
-    let published_unix = wall.duration_since(std::time::UNIX_EPOCH).map_or(0, |since| since.as_secs());
+    let published_unix = host::unix_time(wall).as_secs();
     let chunk = &job.order.wanted.chunk;
     Ok(Manifest {
         id: chunk.id,

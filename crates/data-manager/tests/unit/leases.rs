@@ -88,7 +88,7 @@ fn a_renewal_counts_from_now_and_holds_meanwhile() {
     let change = take(&mut leases, "a", at(0, 1_000));
     settle(&mut leases, s(0));
     let renewed = leases.renew(&change.lease, s(60), at(9, 10_000)).unwrap().lease;
-    assert_eq!(crate::lease::milliseconds_of(renewed.expires), 70_000);
+    assert_eq!(host::unix_ms(renewed.expires), 70_000);
     assert!(settle(&mut leases, s(20)).is_empty());
     assert_eq!(settle(&mut leases, s(69)), ["a"]);
     assert_eq!(leases.renew(&renewed, TEN, at(70, 80_000)).unwrap_err().kind(), ErrorKind::Missing);

@@ -339,7 +339,7 @@ fn pretty_size(size: &str) -> Result<String> {
         if halves.abs() < (20 << 10) - 1 {
             break;
         }
-        halves = halves / 1024;
+        halves /= 1024;
         unit = larger;
     }
     Ok(format!("{} {unit}", halves.midpoint(halves.signum())))

@@ -10,7 +10,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 use std::{io, process};
 
 use rustix::fs::{AtFlags, FlockOperation, Mode, OFlags, flock, fstat, ftruncate, open, openat, unlinkat};
@@ -471,7 +471,7 @@ const NO_LOCKS: &str = "the file system has no lock service; on NFS, start rpc.s
 
 /// Returns the signature of an owner: its process id, where this id is valid, and when it took the lock.
 fn signature() -> String {
-    let now = Clock::system().wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
+    let now = crate::unix_time(Clock::system().wall()).as_nanos();
     format!("{:<PID_BYTES$}\n{}\n{now}\n", process::id(), process_calls().pid_scope().unwrap_or_default())
 }
 

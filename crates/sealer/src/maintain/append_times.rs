@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 
 use chunk_store::{Error, Manifest, ManifestChain, Summary};
+use host::unix_ms;
 
 use crate::maintain::tiers::LAST_TIER;
-use crate::seal::publishing::unix_ms;
 
 /// Looks up append times in the chunks' manifests. Manifests from before the first epoch have none, so the modification
 /// time of the chunk's files is used, which is later than any of its records. The map caches those times by directory.

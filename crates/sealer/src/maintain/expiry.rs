@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use chunk_store::{Error, Manifest, ManifestChain};
-use host::Clock;
+use host::{Clock, unix_ms};
 
 use crate::maintain::append_times::AppendTimes;
 use crate::maintain::limits::Limits;
 use crate::maintain::retention_clock::{RetentionClock, millis};
 use crate::maintain::rewrite::rows_in;
 use crate::plan::upkeep::Upkeep;
-use crate::seal::publishing::unix_ms;
 
 /// After a restart, the retention clock credits downtime up to a tenth of the age limit, or up to this if it is more.
 const PAUSE_MIN: Duration = Duration::from_hours(1);

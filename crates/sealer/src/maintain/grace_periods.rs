@@ -5,10 +5,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use chunk_store::{Epoch, Error, ManifestChain};
-use host::Clock;
+use host::{Clock, unix_ms};
 
 use crate::iceberg::static_files::{remove_old_iceberg, renew_iceberg};
-use crate::seal::publishing::unix_ms;
 
 #[derive(Debug, Default)]
 pub(crate) struct GracePeriods {

@@ -1,7 +1,7 @@
 //! Keeps the record numbers of a table with an inferred schema aligned with the ids in its log.
 
 use chunk_store::{Error, Manifest, ManifestChain, Origin, Store, Summary};
-use host::Clock;
+use host::{Clock, unix_ms};
 use rtrans::{Reader, TransId};
 
 use crate::files::field_ids::FieldIds;
@@ -11,7 +11,7 @@ use crate::files::stored_shape::{StoredShape, visible_chunks};
 use crate::files::work::Job;
 use crate::plan::Plan;
 use crate::seal::chunk_builder::{add_inferred_files, set_id_and_path};
-use crate::seal::publishing::{Draft, RACES_MAX, unix_ms};
+use crate::seal::publishing::{Draft, RACES_MAX};
 
 /// Publishes an empty chunk for the records that the log has trimmed and the table has lost. The log's first record
 /// then follows the table with its id as its number. Call this only for a log whose ids have so far equalled the

@@ -7,10 +7,8 @@
 use std::time::Duration;
 
 use chunk_store::{Error, Store};
-use host::Clock;
+use host::{Clock, unix_ms};
 use serde::{Deserialize, Serialize};
-
-use crate::seal::publishing::unix_ms;
 
 pub(crate) const FOLDER: &str = "upkeep";
 const CLOCK_FILE: &str = "upkeep/clock.json";

@@ -1,8 +1,6 @@
 //! `Draft`: uploads the files of a new chunk, and publishes its manifest with a conditional put, which decides between
 //! concurrent writers.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use chunk_store::{Error, Manifest, ManifestChain, Store, Summary};
 
 use crate::files::ranges::ranges_of;
@@ -143,9 +141,4 @@ pub(crate) fn put_files(
 pub(crate) fn is_still_live(chain: &mut ManifestChain, run: &[Manifest]) -> Result<bool, Error> {
     chain.refresh()?;
     Ok(run.iter().all(|chunk| chain.is_live(chunk)))
-}
-
-/// Returns a time in milliseconds since the Unix epoch.
-pub(crate) fn unix_ms(time: SystemTime) -> u64 {
-    time.duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }

@@ -7,14 +7,14 @@
 //! 3. It builds the chunk, uploads the files, and writes the manifest. That conditional put is the commit point.
 //! 4. It commits its consumer position in the log.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use chunk_store::{
     Error, Halt, Manifest, ManifestChain, Origin, Role, Store, Summary, is_given_up, open_consumer,
     record_digest,
 };
-use std::sync::Arc;
-use std::time::Duration;
-
-use host::Clock;
+use host::{Clock, unix_ms};
 use rtrans::{Consumer, Likeness, Log, Moment, Place, Reader, Record, TransId};
 
 use crate::files::field_ids::FieldIds;
@@ -28,7 +28,7 @@ use crate::seal::boundary_finder::BoundaryFinder;
 use crate::seal::chunk_builder::{ChunkBase, ChunkBuilder, EncodedChunk};
 use crate::seal::next_chunk::NextChunkBuilder;
 use crate::seal::pinning::{PinGuard, apply_pins};
-use crate::seal::publishing::{Draft, RACES_MAX, unix_ms};
+use crate::seal::publishing::{Draft, RACES_MAX};
 use crate::seal::resume_point::{ResumePoint, check_compatibility};
 use crate::sharing::{SealedChunk, SharedChain, Sharing};
 

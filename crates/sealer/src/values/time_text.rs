@@ -14,7 +14,7 @@ use chrono::{
 /// are 0.
 pub fn time_text(time: SystemTime) -> String {
     // No log is written before 1970, or after the last time that chrono supports.
-    let micros = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_micros();
+    let micros = host::unix_time(time).as_micros();
     let time = i64::try_from(micros).ok().and_then(DateTime::from_timestamp_micros);
     rfc3339(time.unwrap_or(DateTime::<Utc>::MAX_UTC))
 }

@@ -7,7 +7,6 @@ use api::reports::alerts::{Alert, Labels};
 use chrono::{DateTime, SecondsFormat, Utc};
 use cli::process::exit::{CommandError, CommandResult, Exit, root_cause};
 use host::Clock;
-use quantity::milliseconds;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Client, StatusCode};
 use serde_json::Value;
@@ -149,7 +148,7 @@ impl Outbox {
 }
 
 pub(super) fn now_unix_ms() -> u64 {
-    milliseconds(Clock::system().wall().duration_since(UNIX_EPOCH).unwrap_or_default())
+    host::unix_ms(Clock::system().wall())
 }
 
 pub(super) fn rfc3339(unix_ms: u64) -> String {

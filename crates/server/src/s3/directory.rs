@@ -59,7 +59,7 @@ fn path_to_key(location: &Path) -> Option<String> {
 /// Returns a file's listing entry. The `ETag` matches the one that `LocalFileSystem` computes.
 pub(super) fn listing_metadata(file: &Metadata) -> ListedObject {
     let modified = file.modified().unwrap_or(UNIX_EPOCH);
-    let micros = modified.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros();
+    let micros = host::unix_time(modified).as_micros();
     let etag = Some(format!("\"{:x}-{micros:x}-{:x}\"", file.ino(), file.len()));
     ListedObject { size: file.len(), modified: modified.into(), etag, storage_class: None }
 }

@@ -3,7 +3,7 @@
 //! An epoch must increase even if a machine is lost with all its state, so epochs are derived from wall-clock time. A
 //! record has the epoch of its timeline (the records that one writer appends between two rollbacks).
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
 use rtrans::{Reader, TransId};
 
@@ -24,7 +24,7 @@ fn epoch_at(micros: u64) -> i32 {
 
 /// Returns an epoch greater than the epochs of all timelines that started by `time`.
 pub(crate) fn epoch_after(time: SystemTime) -> i32 {
-    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default() + TIMELINE_SKEW_MAX;
+    let since = host::unix_time(time) + TIMELINE_SKEW_MAX;
     epoch_at(since.as_micros().try_into().unwrap_or(u64::MAX))
 }
 

@@ -10,7 +10,6 @@ pub(crate) mod table_cache;
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
-use std::time::UNIX_EPOCH;
 
 use chunk_store::Store;
 use host::{Clock, Disk, locked};
@@ -257,7 +256,7 @@ impl Node {
     }
 
     pub(crate) fn now_ms(&self) -> u64 {
-        self.clock.wall().duration_since(UNIX_EPOCH).map_or(0, quantity::milliseconds)
+        host::unix_ms(self.clock.wall())
     }
 
     /// Reserves disk space for an append. On a nearly full disk, this applies backpressure with a retryable error.

@@ -3,7 +3,6 @@
 
 use std::mem::take;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
 use clap::ValueEnum;
@@ -119,7 +118,7 @@ pub(super) fn run(
         reader_buffer.close(read.map(|()| Exit::Done));
     })?;
     let mut printer = IdPrinter::new(context.format, &context.notes);
-    let started_at = Clock::system().wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
+    let started_at = host::unix_time(Clock::system().wall()).as_nanos();
     let mut requests = 0_u64;
     let mut append = |frames: Vec<u8>| {
         requests += 1;

@@ -5,12 +5,10 @@ pub(crate) mod history;
 pub(crate) mod unfinished;
 
 use std::sync::{Arc, Mutex};
-use std::time::UNIX_EPOCH;
 
 use budget::MemoryPool;
 use host::Clock;
 use http_server::{Server, Timeouts};
-use quantity::milliseconds;
 use serde_json::Value;
 use streams::Streams;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -114,5 +112,5 @@ impl RequestLimit {
 }
 
 pub(crate) fn unix_ms() -> u64 {
-    Clock::system().wall().duration_since(UNIX_EPOCH).map_or(0, milliseconds)
+    host::unix_ms(Clock::system().wall())
 }
