@@ -56,6 +56,7 @@ struct AppendReport<'a> {
     in_doubt: u64,
 }
 
+/// Appends the inputs to the stream, and prints a report. After a failure, the error says how to resume, if possible.
 pub fn run(arguments: &AppendArguments, settings: &Settings) -> CommandResult<Exit> {
     let name = arguments.stream.name.as_str();
     let runtime = current_thread_runtime()?;
@@ -67,6 +68,7 @@ pub fn run(arguments: &AppendArguments, settings: &Settings) -> CommandResult<Ex
     }
     check_stdin_usage(arguments, &client.notes)?;
     runtime.block_on(client.preflight(name))?;
+
     let mut sent = AppendReport { stream: name, ..AppendReport::default() };
     let planner = client.clone();
     let handle = runtime.handle().clone();
@@ -80,6 +82,7 @@ pub fn run(arguments: &AppendArguments, settings: &Settings) -> CommandResult<Ex
         return Ok(Exit::Done);
     };
     sent.skipped = arguments.resume.then(|| load.skipped());
+
     let reads_stdin = load.names().contains(&None);
     let result =
         run_until_stopped(runtime, Cancellation::default(), send(&client, arguments, &load, &mut sent));
@@ -96,6 +99,7 @@ pub fn run(arguments: &AppendArguments, settings: &Settings) -> CommandResult<Ex
         }
         Err(failure) => failure,
     };
+
     let mut failure = sent.with_progress(failure);
     if load.is_resumable() {
         let resume = resume_hint(std::env::args_os().collect(), &client.server, reads_stdin);
@@ -208,10 +212,12 @@ async fn send_batches(
     let names = load.names();
     let batches = spawn_reader(Arc::clone(load))?;
     let mut meter = ProgressMeter::new(&client.notes, "appended").with_bar(bytes_total);
+
     // The random prefix of this run's idempotency keys.
     let mut run_id = [0; 16];
     getrandom::fill(&mut run_id).expect("Linux provides random bytes");
     let run_id = hex::encode(run_id);
+
     for batch_number in 0_u64.. {
         let batches = batches.clone();
         // A read error names its file itself.
@@ -230,6 +236,7 @@ async fn send_batches(
                 request.header(SOURCES_HEADER, format_parts(&batch.parts))
             }
         };
+
         sent.current_input = names.get(batch.first_input).cloned().flatten();
         sent.in_doubt = batch.records;
         let response: CommandResult<Appended> = client.fetch_json(request).await;
@@ -237,6 +244,7 @@ async fn send_batches(
             sent.in_doubt = 0;
         }
         let Appended { first, records, .. } = response?;
+
         sent.records += records;
         // The server skips the records that another load of the same file has appended meanwhile.
         sent.skipped = sent.skipped.map(|skipped| skipped + batch.records.saturating_sub(records));
@@ -244,6 +252,7 @@ async fn send_batches(
         sent.last = first.map(|first| (first + records).saturating_sub(1)).or(sent.last);
         meter.show(batch.input_bytes, bytes_total, || format!(", {}", counted(sent.records, "record")));
     }
+
     sent.current_input = None;
     Ok(())
 }

@@ -43,11 +43,13 @@ const TOKEN_FILE_BYTES_MAX: usize = 1 << 20;
 /// its steps, and a restart or failover between two steps must not look like a server that was never there.
 static HAS_RESPONDED: AtomicBool = AtomicBool::new(false);
 
+/// A client for the HTTP API of one server. Clones share the connection pool.
 #[derive(Clone, Debug)]
 pub struct ApiClient {
     http: reqwest::Client,
     pub(crate) server: Url,
     pub(crate) notes: Notes,
+    /// How long a request is retried after transient errors.
     pub retry_timeout: Duration,
     /// Whether queries bypass the server's cache of partial aggregates.
     pub(crate) bypasses_cache: bool,
@@ -66,10 +68,12 @@ enum AttemptError {
 }
 
 impl ApiClient {
+    /// Sets up TLS, the proxy and the token for the server that `arguments` names. Sends no request.
     pub fn new(arguments: &ServerArguments, settings: &Settings) -> CommandResult<ApiClient> {
         let setup_error = |error: &dyn Error| {
             CommandError::new(Exit::Error, format!("preparing requests: {}", root_cause(error)))
         };
+
         let server = arguments.server.clone();
         let tls = if server.scheme() == "https" {
             let authorities = CertificateAuthorities::read(&settings.global.ca_file);
@@ -79,6 +83,7 @@ impl ApiClient {
         } else {
             client_config_without_trust(&["http/1.1"])
         };
+
         let builder = reqwest::Client::builder()
             .user_agent(concat!("loghold/", env!("CARGO_PKG_VERSION")))
             .redirect(reqwest::redirect::Policy::none())
@@ -91,6 +96,7 @@ impl ApiClient {
             Proxies::from_environment().map_err(|error| setup_error(&error))?.apply(builder)
         };
         let http = builder.build().map_err(|error| setup_error(&error))?;
+
         Ok(ApiClient {
             http,
             server,

@@ -31,6 +31,7 @@ pub(crate) fn run(
         }
         client.stream_request(Method::DELETE, &[name, "columns"], &query)
     };
+
     let preview: DropReport = runtime.block_on(client.fetch_json(|| request(column, "dry-run")))?;
     // The request names the column by its keys, because its SQL name would mean nothing to a retry.
     let path = &preview.dropped;
@@ -41,6 +42,7 @@ pub(crate) fn run(
     {
         client.notes.note(&stream.unknown_column_note(path));
     }
+
     if !yes {
         client.notes.note(&format!("old values: {}", preview.old_values));
         for place in &preview.beyond_reach {
@@ -51,6 +53,7 @@ pub(crate) fn run(
             format!("permanently remove all existing and future values of {path} from the table of {name}");
         confirm_for_stream(name, |_| action, server, settings)?;
     }
+
     let report: DropReport =
         runtime.block_on(with_progress(&client, client.fetch_json(|| request(path, "yes"))))?;
     // After a retry, the response describes a table that has already lost the column.
@@ -60,6 +63,7 @@ pub(crate) fn run(
         client.notes.note(note);
     }
     runtime.block_on(warn_of_broken_views(&client, name));
+
     print_object(settings.format, &report, || {
         let mut lines = vec![
             ("old values", report.old_values.clone()),

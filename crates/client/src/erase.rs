@@ -27,6 +27,7 @@ pub(crate) fn run(arguments: &EraseArguments, settings: &Settings) -> CommandRes
     // The confirmation prompt or stdin may block for minutes, so each step of the erasure uses a new API client with
     // new connections.
     let connect = || ApiClient::new(server, settings);
+
     // A failover or rollback can reassign record ids. So that the server detects this, erasure requests carry the log
     // position (a `Place`) as of which their ids are valid: `before`, read before the ids are selected, for the dry
     // runs, and `as_of`, which the dry runs return, for the real erasure.
@@ -40,6 +41,7 @@ pub(crate) fn run(arguments: &EraseArguments, settings: &Settings) -> CommandRes
         None => erase_selection::from_stdin()?,
     };
     let as_of = current_thread_runtime()?.block_on(validate_ids(&connect()?, name, &records, before))?;
+
     // With `--yes`, skip the preview of the rows to erase, because the output of a script may be logged.
     if *dry_run || !yes {
         let preview = current_thread_runtime()?.block_on(Preview::fetch(
@@ -61,6 +63,7 @@ pub(crate) fn run(arguments: &EraseArguments, settings: &Settings) -> CommandRes
         );
         if condition.is_some() { confirm(&action) } else { confirm_after_input(&action) }?;
     }
+
     current_thread_runtime()?.block_on(erase(&connect()?, name, &records, as_of, settings))
 }
 
@@ -83,6 +86,7 @@ async fn validate_ids(
         keys_reverted += response.keys_reverted.unwrap_or(0);
         are_keys_checked &= response.keys_reverted.is_some();
     }
+
     // The server detects reassigned record ids only up to `before`, the log's end before the records to erase were
     // selected. If a failover or rollback has since started a new timeline (a branch of the log's history), higher ids
     // may name other records.
@@ -102,6 +106,7 @@ async fn validate_ids(
             "the stream {name} has no record {unknown_id}: its last one is {last}"
         )));
     }
+
     if keys_reverted > 0 {
         print_message(&format!(
             "warning: {name} has keyed records, and for {} an older value becomes the latest. \
@@ -141,7 +146,7 @@ async fn post_erasure<T: DeserializeOwned>(
     client.fetch_json(|| request().header(CONTENT_TYPE, "application/json").body(body.clone())).await
 }
 
-/// Asks what erasing `records` would do. Returns `None` if the server does not support dry runs.
+/// Requests a dry run of erasing `records`. Returns `None` if the server does not support dry runs.
 async fn dry_run_erasure(
     client: &ApiClient,
     name: &str,

@@ -113,6 +113,7 @@ pub(crate) async fn by_condition(
     if condition.trim().is_empty() {
         return Err(reject("the condition is empty"));
     }
+
     // Require a boolean condition. SQL treats every nonzero number as true, so a forgotten comparison would erase
     // nearly everything.
     let sql = format!("SELECT arrow_typeof(\n{condition}\n) FROM \"{name}\" LIMIT 1");
@@ -120,6 +121,7 @@ pub(crate) async fn by_condition(
     if types.iter().flatten().flatten().any(|name| name != "Boolean") {
         return Err(reject("the condition is not a boolean expression"));
     }
+
     if let Some(column) = erase_ambiguity::shadowed_column(condition, &columns) {
         let message = format!(
             "nothing was erased: the key {} is in the column {}, because another key differs from it only in case",
@@ -130,6 +132,7 @@ pub(crate) async fn by_condition(
             column.name
         )));
     }
+
     let records = select(client, name, condition, "true").await?;
     ensure_no_misfit_selected(client, name, condition, &columns).await?;
     warn_of_converted_containers(client, name, condition, &columns).await?;

@@ -25,6 +25,7 @@ pub(crate) async fn sql_for(client: &ApiClient, name: &str) -> CommandResult<Str
         let error = CommandError::usage(format!("no record of {name} has a key yet"));
         return Err(error.hint("create the view once a Kafka producer has sent one"));
     }
+
     let is_envelope = |prefix: &&str| {
         let has = |key| stream.has_column(&format!("{prefix}{key}"));
         has("op") && has("source") && (has("after") || has("before"))
@@ -39,12 +40,14 @@ pub(crate) async fn sql_for(client: &ApiClient, name: &str) -> CommandResult<Str
     };
     let newest =
         format!("_record IN (SELECT max(_record) FROM {table} WHERE _key IS NOT NULL GROUP BY {key})");
+
     if !stream.expire.is_empty() {
         print_message(&format!(
             "warning: the rows of {name} expire ({}), so a key that has not changed since then leaves the view",
             stream.expire.join(", ")
         ));
     }
+
     let Some(prefix) = envelope else {
         let keyless = count(client, &table, "_key IS NULL").await?;
         if keyless > 0 {
@@ -54,6 +57,7 @@ pub(crate) async fn sql_for(client: &ApiClient, name: &str) -> CommandResult<Str
         }
         return Ok(format!("SELECT * FROM {table}\nWHERE {newest}\n  AND NOT _tombstone"));
     };
+
     let has_row = format!("t.{prefix}op IN ('c', 'r', 'u')");
     if count(client, &table, &format!("_key IS NULL AND {has_row}")).await? > 0 {
         let error = CommandError::usage(format!(
@@ -71,6 +75,7 @@ pub(crate) async fn sql_for(client: &ApiClient, name: &str) -> CommandResult<Str
             counted(unread, "change")
         ));
     }
+
     let columns = source_columns(client, &stream, &table, &format!("{prefix}after")).await?;
     Ok(format!(
         "SELECT {columns} FROM {table} AS t\nWHERE {newest}\n  AND {has_row}\n  AND _record > (SELECT \
@@ -100,6 +105,7 @@ async fn source_columns(
             "warning: the view lacks values that fit no column: `loghold stream show {name}` lists them"
         ));
     }
+
     match stream.columns.iter().find(|column| column.path == after).map(|column| column.kind.as_str()) {
         Some("json") => {}
         Some(_) => return Ok(format!("t.{after}.*")),
@@ -109,6 +115,7 @@ async fn source_columns(
             )));
         }
     }
+
     print_message(&format!(
         "warning: {after} is one column of JSON, so the view has only the keys of its newest rows: after a change of the source \
          table, create it again with --replace"
@@ -125,6 +132,7 @@ async fn source_columns(
             keys.push(key);
         }
     }
+
     let column = |key: &String| {
         let values = || rows.iter().filter_map(|row| row.get(key)).filter(|value| !value.is_null());
         let types = [

@@ -35,6 +35,7 @@ use cli::args::settings::Settings;
 use cli::args::stream::StreamCommand;
 use cli::process::exit::{CommandResult, Exit};
 
+/// Runs a subcommand of `loghold stream`.
 pub fn run(command: &StreamCommand, settings: &Settings) -> CommandResult<Exit> {
     match command {
         StreamCommand::Show { stream, server } => show::run(&stream.name, server, settings),

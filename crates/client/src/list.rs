@@ -12,9 +12,11 @@ use quantity::{counted, show_bytes, show_duration};
 
 use crate::client::ApiClient;
 
+/// The headings of the table of streams.
 pub const HEADINGS: [&str; 9] =
     ["STREAM", "TABLE", "ROWS", "RATE", "UNSEALED", "LAG", "SIZE", "MISFITS", "CONSUMERS"];
 
+/// Prints one row for each stream of the server.
 pub fn run(server: &ServerArguments, settings: &Settings) -> CommandResult<Exit> {
     let client = ApiClient::new(server, settings)?;
     let StreamsReport { streams, .. } = current_thread_runtime()?.block_on(client.get(&[]))?;

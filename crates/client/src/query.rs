@@ -31,6 +31,7 @@ const TRAILER_BYTES_MAX: usize = 4096;
 /// How long rows wait for the rest of their batch before they are printed.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(250);
 
+/// Runs the query in `arguments`, or the one on stdin if none is given, and prints its result.
 pub fn run(arguments: &QueryArguments, settings: &Settings) -> CommandResult<Exit> {
     let sql = match arguments.sql.as_deref() {
         None | Some("-") => String::from_utf8(read_text(Path::new("-"), SQL_BYTES_MAX)?)

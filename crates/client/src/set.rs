@@ -30,6 +30,7 @@ pub(crate) fn run(
         }
         runtime.block_on(client.fetch_json(|| client.stream_request(Method::PATCH, &[name], &query)))
     };
+
     if changes.iter().any(is_expiry_by_age) {
         client.notes.note(&format!(
             "expire counts from a record's arrival, not from a timestamp in the record. To remove rows by \
@@ -42,11 +43,13 @@ pub(crate) fn run(
     {
         runtime.block_on(warn_of_expiring_views(&client, name));
     }
+
     let rows = if yes { 0 } else { send(Some("dry-run"))?.rows_removed_max };
     if rows > 0 {
         let action = format!("permanently remove up to {} of {name}", counted(rows, "row"));
         confirm_for_stream(name, |_| action, server, settings)?;
     }
+
     let report = send((yes || rows > 0).then_some("yes"))?;
     print_object(settings.format, &report, || {
         let mut lines: Vec<_> = report.settings.iter().map(SettingReport::line).collect();

@@ -60,6 +60,7 @@ fn summary_lines(stream: &StreamDetails) -> Vec<(&'static str, String)> {
         lines.push(("expire", stream.expire.join(", ")));
     }
     lines.extend(stream.settings.iter().map(SettingReport::line));
+
     // The list of columns shows the other pins.
     for (label, pins) in [("pin", &stream.pins), ("format", &stream.guesses)] {
         for pin in pins.iter().filter(|pin| pin.has_format()) {
@@ -67,6 +68,7 @@ fn summary_lines(stream: &StreamDetails) -> Vec<(&'static str, String)> {
             lines.push((label, format!("{} as {}{version}", pin.path, pin.kind)));
         }
     }
+
     if let Some(erasing) = &stream.erasing {
         let mut progress = erasing.pending_lines();
         if let Some(reason) = &erasing.failure {
@@ -102,6 +104,7 @@ fn column_remarks(stream: &str, column: &Column, option: &str) -> Vec<String> {
     if let Some(record) = column.widened_at {
         lines.push(format!("widened: {name} became {kind} at record {record}"));
     }
+
     if column.misfits > 0 {
         let first =
             column.first_misfit.map(|record| format!(", first in record {record}")).unwrap_or_default();
@@ -111,6 +114,7 @@ fn column_remarks(stream: &str, column: &Column, option: &str) -> Vec<String> {
             lines.push("  a number is read as a timestamp only within the years 2001 to 2099".to_owned());
         }
     }
+
     if let Some(pin_type) = &column.mend
         && (column.misfits > 0 || column.widened_at.is_some())
     {

@@ -24,6 +24,7 @@ const EXTENSIONS: [&str; 3] = ["httpfs", "avro", "iceberg"];
 /// itself, so the secret never appears on a command line.
 const KEY_VARIABLE: &str = "LOGHOLD_CATALOG_KEY";
 
+/// Replaces this process with `duckdb`, and therefore returns only on failure.
 pub fn run(arguments: &SqlArguments, settings: &Settings) -> CommandResult<Exit> {
     let client = ApiClient::new(&arguments.server, settings)?;
     let StreamsReport { namespace, engines, needs_key, .. } =
@@ -32,6 +33,7 @@ pub fn run(arguments: &SqlArguments, settings: &Settings) -> CommandResult<Exit>
         .and_then(|engines| catalog_url(&engines, &client.server))
         .ok_or_else(|| client.unexpected_response("the response names no catalog"))?;
     ensure_extensions()?;
+
     let has_key = std::env::var_os(KEY_VARIABLE).is_some_and(|key| !key.is_empty());
     if needs_key && !has_key {
         let hint = format!("set {KEY_VARIABLE} to one of the server's --keys, as ACCESS_KEY:SECRET");
@@ -40,6 +42,7 @@ pub fn run(arguments: &SqlArguments, settings: &Settings) -> CommandResult<Exit>
         );
     }
     let access = if has_key { oauth_options(&catalog) } else { "AUTHORIZATION_TYPE 'none'".to_owned() };
+
     // DuckDB accepts only one CA file, which replaces the system's trust store.
     let trust = match settings.global.ca_file.last() {
         Some(file) if catalog.starts_with("https:") => {
@@ -52,6 +55,7 @@ pub fn run(arguments: &SqlArguments, settings: &Settings) -> CommandResult<Exit>
         sql_literal(&catalog),
         namespace.replace('"', "\"\"")
     );
+
     let mut duckdb = Command::new(DUCKDB);
     duckdb.args(["-cmd", &setup]).args(match settings.format {
         OutputFormat::Json => &["-json"][..],

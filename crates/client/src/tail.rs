@@ -40,6 +40,7 @@ struct ResponseLine {
     problem: Option<ProblemResponse>,
 }
 
+/// Prints records until the last one, or with `--follow` until a signal stops the command.
 pub fn run(arguments: &TailArguments, settings: &Settings) -> CommandResult<Exit> {
     let client = ApiClient::new(&arguments.server, settings)?;
     let is_for_terminal = settings.format == OutputFormat::Table && io::stdout().is_terminal();
@@ -58,6 +59,7 @@ impl Tail<'_> {
         let first = first.unwrap_or(next);
         let lines = lines.unwrap_or(if consumer.is_some() { u64::MAX } else { DEFAULT_LINES });
         let from = next.saturating_sub(lines).max(first);
+
         // An existing consumer must resume at its committed position, so the request omits the parameter `from`, which
         // would override it.
         let consumer_exists = consumers.iter().any(|existing| Some(&existing.name) == consumer.as_ref());
@@ -70,6 +72,7 @@ impl Tail<'_> {
         if let Some(name) = consumer {
             query.push(("consumer", name.as_str()));
         }
+
         loop {
             let request = || {
                 let request = self.client.stream_request(Method::GET, &[&stream.name, "records"], &query);
@@ -145,11 +148,13 @@ impl Tail<'_> {
             self.client.notes.note(&failure.message);
             return Ok(());
         }
+
         let bytes = match text {
             Some(text) => text.into_bytes(),
             None => hex::decode(hex.unwrap_or_default())
                 .map_err(|error| self.client.unexpected_response(&error.to_string()))?,
         };
+
         let text = |out: &mut dyn Write, _| {
             if self.is_for_terminal {
                 return writeln!(out, "{}", escape_control(&String::from_utf8_lossy(&bytes)));

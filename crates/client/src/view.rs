@@ -13,6 +13,7 @@ use crate::client::{ApiClient, RESPONSE_TIMEOUT};
 use crate::latest;
 use crate::query::query_rows;
 
+/// Runs a subcommand of `loghold view`.
 pub fn run(command: &ViewCommand, settings: &Settings) -> CommandResult<Exit> {
     let (ViewCommand::Create { server, .. }
     | ViewCommand::Ls(server)
@@ -26,6 +27,7 @@ async fn send(command: &ViewCommand, client: &ApiClient, format: OutputFormat) -
     let request = |method, path: &[&str], query: &[(&str, &str)]| {
         client.api_request(method, &[&["views"], path].concat(), query).timeout(RESPONSE_TIMEOUT)
     };
+
     match command {
         ViewCommand::Create { name, sql, latest, replace, .. } => {
             let sql = match latest {
@@ -46,6 +48,7 @@ async fn send(command: &ViewCommand, client: &ApiClient, format: OutputFormat) -
         ViewCommand::Show { name, .. } => {
             let view: ViewReport = client.fetch_json(|| request(Method::GET, &[name], &[])).await?;
             print_view(&view, format)?;
+
             // The query of a broken view is printed before this fails.
             let (_, columns) = query_rows(client, &format!("DESCRIBE \"{name}\"")).await?;
             if format != OutputFormat::Table {

@@ -12,7 +12,9 @@ use crate::chunk_operations::operation::{Operation, OperationContext, RowSink};
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct AcquireLeaseOperation {
     #[serde(flatten)]
+    /// The options of the lease, as for `loghold lease new`.
     pub lease: LeaseNewArguments,
+    /// The tables whose files are selected.
     pub tables: Vec<String>,
 }
 

@@ -1,4 +1,4 @@
-//! `loghold apply`: mirrors the sealed chunks of a store into the hold (chunk cache).
+//! `loghold apply`: mirrors the sealed chunks of a store into the data manager.
 
 use chunk_store::{Manifest, ManifestChain, missing_dir};
 use chunk_worker::{
@@ -46,6 +46,7 @@ pub fn apply(
     arguments.run(work, &mut |row| print(&row, out))
 }
 
+/// Prints the id and the block range of a downloaded chunk.
 pub fn print(arrived: &DownloadedChunk, out: &mut OutputWriter) -> CommandResult<()> {
     let line = format!("{}  {}", arrived.id, format_block_range(&arrived.block_range.range()));
     out.print_line(arrived, &line)
@@ -76,6 +77,7 @@ impl Operation for ApplyArguments {
             is_continuous: self.follow,
         };
         let mut follower = Follower::new(&work.hold, config, chain, retention_guard);
+
         let progress = DownloadProgress::new(&work.notes);
         let mut printer = Printer { emit, progress, lag: &work.lag, emit_error: None };
         let result = run_until_stopped(current_thread_runtime()?, work.cancellation.clone(), async {
@@ -88,6 +90,7 @@ impl Operation for ApplyArguments {
                 Err(error) => Err(follower_error(error)),
             }
         });
+
         printer.progress.finish();
         work.close();
         match printer.emit_error {

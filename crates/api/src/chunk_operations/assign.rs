@@ -1,4 +1,4 @@
-//! The operation of `loghold fleet follow`: sets the desired chunks of the hold (chunk cache) to a published list.
+//! The operation of `loghold fleet follow`: sets the desired chunks of the data manager to a published list.
 
 use std::time::Duration;
 
@@ -10,11 +10,17 @@ use serde::{Deserialize, Serialize};
 
 use crate::chunk_operations::operation::{Operation, OperationContext, RowSink};
 
+/// Sets the desired chunks of the data manager, or reports how many of them are missing.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum AssignOperation {
     /// Makes `descriptors` the exact set of desired chunks. All other chunks are dropped once these have been
     /// downloaded and the delay `drain` has passed.
-    All { descriptors: Vec<Descriptor>, drain: Duration },
+    All {
+        /// The desired chunks, with their sources.
+        descriptors: Vec<Descriptor>,
+        /// How long the other chunks remain available after the desired ones are downloaded.
+        drain: Duration,
+    },
     /// Changes nothing, and only counts the missing chunks.
     Missing,
 }

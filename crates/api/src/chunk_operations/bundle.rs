@@ -21,6 +21,7 @@ use crate::reports::table::StreamsReport;
 const VARIABLE_PREFIXES: [&str; 5] = ["LOGHOLD_", "AWS_", "GOOGLE_", "AZURE_", "SSL_"];
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[expect(missing_docs, reason = "doc comments are part of the OpenAPI document")]
 pub struct Bundle {
     time: String,
     version: String,
@@ -37,7 +38,7 @@ pub struct Bundle {
     streams: Option<StreamsReport>,
 }
 
-/// The operation that builds a [`Bundle`] in the process that has the hold (chunk cache) open.
+/// The operation that builds a [`Bundle`] in the process that has the data manager open.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct BundleOperation;
 
@@ -56,6 +57,7 @@ impl Operation for BundleOperation {
 }
 
 impl Bundle {
+    /// Collects the diagnostics of this process and its data manager.
     pub fn collect(hold: &Hold, health: &Health) -> Bundle {
         let system = rustix::system::uname();
         let parts = [system.sysname(), system.release(), system.machine()];

@@ -37,6 +37,7 @@ const LEGACY_SOCKET: &str = ".serve";
 /// The prefixes of the environment variables that select an object store's endpoint and credentials.
 const STORE_VARIABLE_PREFIXES: [&str; 3] = ["AWS_", "GOOGLE_", "AZURE_"];
 
+/// A client for the control socket of the server that has a data directory open.
 #[derive(Debug, Clone)]
 pub struct OperationClient {
     data_dir: PathBuf,
@@ -120,6 +121,7 @@ fn connection_error(error: &io::Error) -> CommandError {
     .hint("run the same command again")
 }
 
+/// Returns the error for a message that cannot be parsed, which means that client and server differ in version.
 pub fn version_mismatch_error(error: &serde_json::Error) -> CommandError {
     let message =
         format!("`loghold serve`, which owns the data directory, runs a different version: {error}");

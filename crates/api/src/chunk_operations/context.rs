@@ -1,4 +1,4 @@
-//! Opens the hold (chunk cache) for a command, or finds the server that has it open.
+//! Opens the data manager for a command, or finds the server that has it open.
 
 use std::collections::HashSet;
 use std::error::Error as _;
@@ -20,18 +20,21 @@ use crate::chunk_operations::file_list::remove_stale_lists;
 use crate::chunk_operations::operation::{HoldAccess, OperationContext};
 use crate::health::Health;
 
-/// The subdirectory of a data directory that holds the chunk index. It exists once a hold (chunk cache) has opened the
-/// data directory.
+/// The subdirectory of a data directory that holds the chunk index. It exists once a data manager has opened the data
+/// directory.
 const CATALOGUE: &str = ".catalogue";
 
 /// The settings and the message sink that all commands on the hold need.
 #[derive(Debug, Clone)]
 pub struct Context {
+    /// The resolved global options.
     pub settings: Settings,
+    /// Where messages for the user go.
     pub notes: Notes,
 }
 
 impl Context {
+    /// Creates a context whose messages go to stderr.
     pub fn new(settings: Settings) -> Context {
         Context { notes: Notes::new(&settings), settings }
     }

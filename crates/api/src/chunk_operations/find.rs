@@ -18,6 +18,7 @@ use crate::reports::path::PathReport;
 /// The chunk that contains a block. Its fields are stable.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Found")]
+#[expect(missing_docs, reason = "doc comments are part of the OpenAPI document")]
 pub struct FoundChunk {
     pub id: String,
     dataset_id: String,
@@ -51,6 +52,7 @@ pub fn find_chunk(hold: &Hold, dataset: &Dataset, block: u64) -> CommandResult<F
 }
 
 impl FoundChunk {
+    /// Describes a pinned chunk.
     pub fn new(chunk: &ChunkRef) -> FoundChunk {
         FoundChunk {
             id: hex_id(&chunk.id()),

@@ -20,15 +20,22 @@ use crate::reports::chunk::{ChunkReport, DISK_FULL_FAILURE};
 /// The chunks to fetch, and how long to wait for them.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct GetOperation {
+    /// The chunks to download, with their sources.
     pub descriptors: Vec<Descriptor>,
+    /// Whether descriptors may name local files. Checked only if the operation runs inside `serve`.
     pub allows_files: bool,
+    /// How long to wait for all chunks. `None` means no limit.
     pub timeout: Option<Duration>,
+    /// The retry timeout: a chunk fails if its source keeps failing or stalls for this long.
     pub patience: Duration,
+    /// If set, a chunk fails after this many consecutive failed attempts, and `patience` is ignored.
     pub give_up_after: Option<u32>,
 }
 
+/// The result of a [`GetOperation`].
 #[derive(Debug, Serialize, Deserialize)]
 pub struct GetReport {
+    /// The state of the requested chunks when the wait ended.
     pub chunks: Vec<ChunkReport>,
     /// The reason why some chunks are missing, if any are.
     pub failure: Option<CommandError>,
@@ -64,8 +71,8 @@ impl Operation for GetOperation {
         }
         let (tracker, end) =
             wait_for_downloads(work, wanted, self.timeout, || request_downloads(hold, descriptors))?;
-        // Closing the hold (chunk cache) stops the downloads, and keeps their partial files for the next run. Close it
-        // before building the reports, so that the sizes of those files are final.
+        // Closing the data manager stops the downloads, and keeps their partial files for the next run. Close it before
+        // building the reports, so that the sizes of those files are final.
         work.close();
         let statuses = descriptors.iter().filter_map(|descriptor| hold.status(descriptor.id));
         let chunks: Vec<ChunkReport> = statuses.map(|status| ChunkReport::new(&status)).collect();
@@ -80,8 +87,8 @@ pub(crate) fn is_in_bucket(url: &str) -> bool {
     has_scheme(url, &["s3", "gs", "az", "abfs", "azure"])
 }
 
-/// Returns whether `url` has one of `schemes`. Parses it as the hold (chunk cache) does, which accepts leading
-/// whitespace and uppercase.
+/// Returns whether `url` has one of `schemes`. Parses it as the data manager does, which accepts leading whitespace and
+/// uppercase.
 fn has_scheme(url: &str, schemes: &[&str]) -> bool {
     Url::parse(url).is_ok_and(|url| schemes.contains(&url.scheme()))
 }
@@ -142,6 +149,7 @@ fn ensure_all_ready(
         "{} of partial downloads are kept: run the same command again to continue",
         show_bytes(staged)
     );
+
     let (exit, message, hint) = match end {
         DownloadEnd::TimedOut if ready == total => return Ok(()),
         DownloadEnd::TimedOut => (Exit::TimedOut, format!("timed out: {so_far}"), kept),
@@ -173,6 +181,7 @@ fn ensure_all_ready(
             (Exit::Error, format!("the data manager was closed: {so_far}"), kept)
         }
     };
+
     Err(CommandError::new(exit, message).hint(hint))
 }
 

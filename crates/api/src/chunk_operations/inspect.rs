@@ -11,19 +11,25 @@ use crate::chunk_operations::status::StatusReport;
 use crate::reports::alerts::AlertRuleReport;
 use crate::reports::table::{PlannedTable, StreamRow, StreamsReport};
 
-/// How long `status` waits for a large hold (chunk cache) to finish the startup scan of its data directories. The scan
-/// ends this quickly if the hold opened without a chunk index, because it has then just read the directories anyway.
+/// How long `status` waits for a data manager with many chunks to finish the startup scan of its data directories. The
+/// scan ends this quickly if the data manager opened without a chunk index, because it has then just read the
+/// directories anyway.
 const LARGE_SCAN_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Everything that `status` and `top` show. `/v1/overview` has the same fields, except for the streams.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct StatusSnapshot {
+    /// The health conditions, chunks, data directories and sources.
     pub status: StatusReport,
+    /// The bytes received from sources so far. `top` derives the download rate from this counter.
     pub fetched_bytes: u64,
+    /// The server's named streams, if it serves any.
     #[serde(default)]
     pub streams: Option<StreamsReport>,
+    /// The server's tables. Empty outside `serve`.
     #[serde(default)]
     pub tables: Vec<PlannedTable>,
+    /// The state of the server's alert rules. Empty outside `serve`.
     #[serde(default)]
     pub alerts: Vec<AlertRuleReport>,
 }
@@ -52,6 +58,7 @@ pub enum StatusOperation {
 }
 
 impl StatusSnapshot {
+    /// Returns the parts that `status` prints as JSON.
     pub fn as_json(&self) -> StatusJson<'_> {
         StatusJson {
             status: &self.status,

@@ -29,6 +29,7 @@ pub fn join(
     arguments.run(work, &mut |row| print(row, out))
 }
 
+/// Prints how many chunks a placement plan assigns to this worker, and how many of them are still missing.
 pub fn print(progress: ShareProgress, out: &mut OutputWriter) -> CommandResult<()> {
     let ShareProgress { plan, chunks, chunks_missing } = progress;
     let line =
@@ -71,6 +72,7 @@ async fn run_worker(
     let _clear_on_exit = FleetViewGuard(health.fleet.clone());
     let mut last_progress = None;
     let mut last_problem = WarningDeduplicator::default();
+
     loop {
         let pause = worker.step_interval();
         let step_hold = hold.clone();
@@ -80,11 +82,13 @@ async fn run_worker(
             CommandResult::Ok((worker.step(condition_codes(&step_hold, &step_health)), worker))
         })
         .await?;
+
         health.fleet.publish(FleetObservation {
             fleet_health: worker.fleet_health().cloned(),
             newest_plan: worker.newest_plan().cloned(),
             lost_store: worker.lost_store().map(str::to_owned),
         });
+
         match step {
             Ok(progress) => {
                 last_problem.report(notes, None);
@@ -102,6 +106,7 @@ async fn run_worker(
                 last_problem.report(notes, Some(problem));
             }
         }
+
         tokio::time::sleep(pause).await;
     }
 }

@@ -22,6 +22,7 @@ use crate::chunk_operations::selection::{
 
 /// A lease. Its fields are stable.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[expect(missing_docs, reason = "doc comments are part of the OpenAPI document")]
 pub struct LeaseReport {
     pub name: String,
     owner: String,
@@ -65,7 +66,9 @@ impl Operation for LeaseCommand {
 /// A new lease, and the chunk files that it protects from removal.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct AcquiredLease {
+    /// The lease as it was granted.
     pub lease: LeaseReport,
+    /// The selected files of the leased chunks.
     pub files: Vec<FileReport>,
 }
 
@@ -123,6 +126,7 @@ fn break_all(hold: &Hold, notes: &Notes, arguments: &LeaseBreakArguments) -> Com
     Ok(broken)
 }
 
+/// Returns a lease's table row: its name, age, remaining time, chunks, delayed removals and owner.
 pub fn cells(report: &LeaseReport) -> Vec<String> {
     let time = |ms| show_duration(Duration::from_millis(ms));
     let (age, ends_in, owner) = match &report.damage {
@@ -137,6 +141,7 @@ pub fn cells(report: &LeaseReport) -> Vec<String> {
 }
 
 impl LeaseReport {
+    /// Converts the data manager's status of a lease.
     pub fn new(status: &LeaseStatus) -> LeaseReport {
         let lease = &status.lease;
         LeaseReport {

@@ -24,6 +24,7 @@ impl Operation for ListArguments {
             wait_for_scan(work);
             statuses = matching_statuses(hold, self);
         }
+
         if self.state.is_empty() {
             warn_unreachable_chunks(&statuses, notes);
             statuses.retain(is_reachable);
@@ -37,6 +38,7 @@ impl Operation for ListArguments {
             statuses.retain(|status| is_in_states(status, &self.state));
         }
         statuses.sort_by_key(sort_key);
+
         let partial = statuses.iter().filter(|status| status.state == ChunkState::Partial).count();
         if self.state.is_empty() && partial == statuses.len() {
             notes.note(if partial == 0 {
@@ -51,6 +53,7 @@ impl Operation for ListArguments {
                  removes it",
             );
         }
+
         statuses.iter().try_for_each(|status| emit(ChunkReport::new(status)))
     }
 }

@@ -1,5 +1,5 @@
-//! Operations on the hold (chunk cache). A command runs an operation in its own process, or sends it to the server that
-//! has the hold open.
+//! Operations on the data manager. A command runs an operation in its own process, or sends it to the server that has
+//! the data manager open.
 
 pub mod acquire_lease;
 pub mod apply;

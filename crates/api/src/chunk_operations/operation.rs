@@ -1,5 +1,5 @@
 //! The [`Operation`] trait. An operation and its results are serializable, so that it can run in whichever process has
-//! the hold (chunk cache) open: the command itself, or `loghold serve`.
+//! the data manager open: the command itself, or `loghold serve`.
 
 use std::sync::Arc;
 
@@ -21,6 +21,7 @@ use crate::health::Health;
 /// A callback that receives the rows that an operation streams.
 pub(crate) type RowSink<'a, R> = dyn FnMut(R) -> CommandResult<()> + 'a;
 
+/// A request to the data manager, which runs either in the command's process or in `serve`.
 pub trait Operation: Serialize + DeserializeOwned {
     /// The name of the operation in requests to the server.
     const NAME: &'static str;
@@ -40,18 +41,24 @@ pub trait Operation: Serialize + DeserializeOwned {
         None
     }
 
+    /// Runs the operation. Passes each row to `emit` as it arises, and returns the final report.
     fn run(&self, work: &OperationContext, emit: &mut RowSink<'_, Self::Row>) -> CommandResult<Self::Report>;
 }
 
 /// The open hold and everything else that a running operation needs.
 #[derive(Debug)]
 pub struct OperationContext {
+    /// The open data manager.
     pub hold: Hold,
+    /// The resolved global options.
     pub settings: Settings,
+    /// Where messages for the user go.
     pub notes: Notes,
     /// The persistent list of requested downloads. `Some` exactly if the operation runs inside `serve`.
     pub pending_downloads: Option<Arc<PendingDownloads>>,
+    /// Tells a long-running operation inside `serve` to stop.
     pub cancellation: Cancellation,
+    /// The source of this process's health conditions.
     pub health: Health,
     /// Publishes how far `loghold apply` lags behind the store whose chunks it mirrors.
     pub lag: watch::Sender<Option<Lag>>,
@@ -81,10 +88,12 @@ pub enum HoldAccess {
 }
 
 impl HoldAccess {
+    /// Runs an operation and returns its report. Any rows are discarded.
     pub fn run<O: Operation>(&self, operation: &O) -> CommandResult<O::Report> {
         self.run_streaming(operation, &mut |_| Ok(()))
     }
 
+    /// Runs an operation, passes each of its rows to `emit`, and returns its report.
     pub fn run_streaming<O: Operation>(
         &self,
         operation: &O,

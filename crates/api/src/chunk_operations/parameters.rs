@@ -1,5 +1,5 @@
-//! The parameters of the operations on a hold (chunk cache). A command parses them from its command line, and may send
-//! them to a server over the control socket. The server's HTTP API builds the same values.
+//! The parameters of the operations on a data manager. A command parses them from its command line, and may send them
+//! to a server over the control socket. The server's HTTP API builds the same values.
 
 pub use cli::args::apply::ApplyArguments;
 pub use cli::args::fleet::JoinArguments;

@@ -15,6 +15,7 @@ use host::{Disk, locked};
 /// The name of the file of pending downloads, in the first data directory. Each line is a chunk descriptor.
 const FILE: &str = ".wanted";
 
+/// The file of pending downloads, from which `serve` resumes them after a restart.
 #[derive(Debug)]
 pub struct PendingDownloads {
     disk: Disk,
@@ -23,12 +24,12 @@ pub struct PendingDownloads {
 }
 
 impl PendingDownloads {
+    /// Opens the data directory that contains the file. Does not read the file yet.
     pub fn open(data_dir: &Path) -> io::Result<PendingDownloads> {
         Ok(PendingDownloads { disk: Disk::open(data_dir)?, file_lock: Mutex::default() })
     }
 
-    /// Persists downloads before they are requested from the hold (chunk cache). An entry with the same chunk id is
-    /// replaced.
+    /// Persists downloads before they are requested from the data manager. An entry with the same chunk id is replaced.
     pub fn add(&self, descriptors: &[Descriptor]) -> io::Result<()> {
         self.update(|pending| {
             let is_kept =
@@ -37,8 +38,8 @@ impl PendingDownloads {
         })
     }
 
-    /// Requests the downloads that were pending at the last shutdown. A chunk that the hold (chunk cache) now rejects
-    /// is no longer kept as pending.
+    /// Requests the downloads that were pending at the last shutdown. A chunk that the data manager now rejects is no
+    /// longer kept as pending.
     pub fn resume(&self, hold: &Hold) -> io::Result<()> {
         for entry in self.read()? {
             hold.note_dataset(entry.dataset.text());

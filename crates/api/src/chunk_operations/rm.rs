@@ -83,6 +83,7 @@ fn remove(hold: &Hold, notes: &Notes, selected: &[ChunkStatus]) -> CommandResult
     for status in selected {
         hold.delete_chunk(status.id);
     }
+
     let mut reports = Vec::with_capacity(selected.len());
     // A lease whose file is corrupt might cover any chunk, so it delays every removal.
     let leases = hold.leases();
@@ -104,6 +105,7 @@ fn remove(hold: &Hold, notes: &Notes, selected: &[ChunkStatus]) -> CommandResult
             ..ChunkReport::new(status)
         });
     }
+
     if !blocking_leases.is_empty() {
         let names = blocking_leases.into_iter().take(NAMES_SHOWN_MAX).collect::<Vec<_>>().join(", ");
         notes.note(&format!(

@@ -1,4 +1,4 @@
-//! Helpers for operations that inspect the chunks of the hold (chunk cache).
+//! Helpers for operations that inspect the chunks of the data manager.
 
 use std::time::Duration;
 
@@ -33,8 +33,8 @@ pub(crate) fn wait_for_scan_within(
     let is_scanned = hold.wait_looked(timeout);
     let chunks = if wishes.is_some() { hold.list_chunks() } else { Vec::new() };
     if chunks.len() <= RESCAN_CHUNKS_MAX {
-        // Recheck the chunks' files on disk. An error is ignored, because it means that the hold (chunk cache) is
-        // closed and has nothing to check.
+        // Recheck the chunks' files on disk. An error is ignored, because it means that the data manager is closed and
+        // has nothing to check.
         drop(chunk_worker::verify_chunks(hold, chunks));
     }
     if !is_scanned {
@@ -52,6 +52,7 @@ pub(crate) fn all_statuses(hold: &Hold) -> Vec<ChunkStatus> {
     statuses
 }
 
+/// Returns whether a chunk is in one of the states that `names` lists.
 pub fn is_in_states(status: &ChunkStatus, names: &[StateName]) -> bool {
     let word = state_name(status.state);
     names.iter().filter_map(ValueEnum::to_possible_value).any(|name| name.get_name() == word)

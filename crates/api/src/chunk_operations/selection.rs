@@ -21,6 +21,7 @@ use crate::reports::path::PathReport;
 /// Selects files by dataset, block range and table.
 #[derive(Debug, Clone, Copy)]
 pub struct FileQuery<'a> {
+    /// The dataset whose chunks are searched.
     pub dataset: &'a Dataset,
     /// The block range to select. `None` selects all blocks.
     pub blocks: Option<&'a std::ops::Range<u64>>,
@@ -30,6 +31,7 @@ pub struct FileQuery<'a> {
 
 /// A file of a chunk. Its fields are stable.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[expect(missing_docs, reason = "doc comments are part of the OpenAPI document")]
 pub struct FileReport {
     #[serde(flatten)]
     pub path: PathReport,
@@ -43,8 +45,10 @@ pub struct FileReport {
 /// The selected files, and the references that pin their chunks.
 #[derive(Debug)]
 pub struct FileSelection {
+    /// The files that match the query.
     pub files: Vec<FileReport>,
     pub(crate) chunks: Vec<ChunkRef>,
+    /// The requested block ranges that no local chunk covers.
     pub gaps: Vec<std::ops::Range<u64>>,
 }
 
@@ -144,7 +148,7 @@ pub(crate) fn wait_for_freed(hold: &Hold, lease: &Lease) {
             && hold.wait_gone(*id, REMOVAL_TIME_MAX).is_err()
         {
             // A chunk's removal has timed out, so stop waiting. Chunks that the ended lease leaves on disk are removed
-            // when the hold (chunk cache) is next opened.
+            // when the data manager is next opened.
             return;
         }
     }

@@ -1,4 +1,4 @@
-//! The status report of the hold (chunk cache): its health conditions, chunks, data directories and sources.
+//! The status report of the data manager: its health conditions, chunks, data directories and sources.
 
 use data_manager::Hold;
 use data_manager::data_chunk::hex_id;
@@ -17,6 +17,7 @@ const ROWS_MAX: usize = 1000;
 
 /// The state of the chunks, disks and sources. Later versions may add fields, and keep the meaning of these.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[expect(missing_docs, reason = "doc comments are part of the OpenAPI document")]
 pub struct StatusReport {
     pub is_well: bool,
     pub troubles: Vec<HealthCondition>,
@@ -34,6 +35,7 @@ pub struct StatusReport {
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Counts")]
+#[expect(missing_docs, reason = "doc comments are part of the OpenAPI document")]
 pub struct ChunkCounts {
     pub ready: u64,
     pub ready_bytes: u64,
@@ -51,6 +53,7 @@ pub struct ChunkCounts {
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[expect(missing_docs, reason = "doc comments are part of the OpenAPI document")]
 pub struct DataDirReport {
     #[serde(flatten)]
     pub path: PathReport,
@@ -65,6 +68,7 @@ pub struct DataDirReport {
 /// The blocks of a dataset that can be read.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "BlocksHere")]
+#[expect(missing_docs, reason = "doc comments are part of the OpenAPI document")]
 pub struct DatasetCoverage {
     pub dataset_id: String,
     pub dataset_name: Option<String>,
@@ -75,6 +79,7 @@ pub struct DatasetCoverage {
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[expect(missing_docs, reason = "doc comments are part of the OpenAPI document")]
 pub struct SourceReport {
     source: String,
     successes: u64,
@@ -87,6 +92,7 @@ pub struct SourceReport {
 }
 
 impl StatusReport {
+    /// Builds the report from the current state of the data manager.
     pub fn collect(hold: &Hold, health: &Health) -> StatusReport {
         let totals = hold.totals();
         let data_dirs = hold.data_dirs();
@@ -149,6 +155,7 @@ impl DataDirReport {
 }
 
 impl DatasetCoverage {
+    /// Reports the locally available block ranges of the dataset with this id.
     pub fn new(hold: &Hold, dataset: &[u8; 32]) -> DatasetCoverage {
         let ranges = hold.coverage(*dataset);
         DatasetCoverage {

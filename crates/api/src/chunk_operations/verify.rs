@@ -26,6 +26,7 @@ use crate::chunk_operations::scan::{wait_for_scan, warn_unreachable_chunks};
 /// A chunk that was found damaged. Its fields are stable.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Damage")]
+#[expect(missing_docs, reason = "doc comments are part of the OpenAPI document")]
 pub struct DamagedChunk {
     pub id: String,
     pub reason: String,
@@ -40,13 +41,15 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 /// The maximum number of quarantined chunks listed in a message.
 const QUARANTINED_SHOWN_MAX: usize = 5;
 
-/// The hint after a failed download of a damaged chunk from a remote source. The hold (chunk cache) stores a presigned
-/// URL without its signature, and cannot tell later that it had one, so every such failure gets the hint.
+/// The hint after a failed download of a damaged chunk from a remote source. The data manager stores a presigned URL
+/// without its signature, and cannot tell later that it had one, so every such failure gets the hint.
 const PRESIGNED_URL_HINT: &str = "if its URL was presigned, request it again with `chunk get`: query \
                                   strings and credentials in URLs are not stored";
 
+/// The result of `loghold chunk verify`.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct VerifyOutcome {
+    /// The chunks that failed verification, including those that were then repaired.
     pub damaged: Vec<DamagedChunk>,
     /// The exit code of the signal that stopped the command before all chunks were repaired.
     pub stopped: Option<Exit>,
@@ -125,8 +128,8 @@ fn overall_progress(verified: VerifyProgress) -> OverallProgress {
     }
 }
 
-/// Waits until the damaged chunks are downloaded again. Skips chunks without a known source, for which the hold (chunk
-/// cache) schedules no download.
+/// Waits until the damaged chunks are downloaded again. Skips chunks without a known source, for which the data manager
+/// schedules no download.
 fn wait_for_repairs(
     work: &OperationContext,
     report: &VerifyReport,

@@ -41,12 +41,17 @@ impl Operation for WhyArguments {
     }
 }
 
+/// What `loghold chunk why` looks up.
+#[derive(Debug)]
 pub enum Subject {
+    /// The chunk whose id starts with this prefix.
     Chunk(IdPrefix),
+    /// All chunks of the dataset that contain this block.
     Block(Dataset, u64),
 }
 
 impl Subject {
+    /// Parses the subject as a dataset if a block is given, and otherwise as a prefix of a chunk id.
     pub fn parse(arguments: &WhyArguments) -> CommandResult<Subject> {
         match arguments.block {
             Some(block) => {
@@ -60,6 +65,7 @@ impl Subject {
     }
 }
 
+/// Returns the status of the only chunk whose id starts with `prefix`. Fails if none or several match.
 pub fn find_by_prefix(hold: &Hold, prefix: &IdPrefix) -> CommandResult<ChunkStatus> {
     let statuses = all_statuses(hold);
     let id = prefix.resolve(&statuses.iter().map(|status| status.id).collect())?;

@@ -1,4 +1,4 @@
-//! Health conditions: their codes and severities, and the conditions of the hold (chunk cache). No I/O.
+//! Health conditions: their codes and severities, and the conditions of the data manager. No I/O.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -84,6 +84,7 @@ pub struct HealthCondition {
 }
 
 impl HealthCondition {
+    /// Creates a condition with the severity of its `code`. An unknown code gets the severity that pages an operator.
     pub fn new(code: &'static str, message: String, advice: &str) -> HealthCondition {
         let severity =
             CONDITION_CODES.iter().find(|(other, _)| *other == code).map_or(PAGE, |(_, severity)| severity);
@@ -117,6 +118,7 @@ pub(crate) fn hold_conditions(
 ) -> Vec<HealthCondition> {
     let mut conditions = Vec::new();
     let mut add = |code, message, advice| conditions.push(HealthCondition::new(code, message, advice));
+
     for dir in dirs {
         let Some(reason) = &dir.paused else { continue };
         let path = dir.path.display();
@@ -130,6 +132,7 @@ pub(crate) fn hold_conditions(
             add("disk_full", message, "Free disk space. Downloads then resume automatically.");
         }
     }
+
     if totals.failed > 0 {
         let message = format!("{} could not be downloaded", counted(totals.failed, "chunk"));
         add(
@@ -151,6 +154,7 @@ pub(crate) fn hold_conditions(
         let message = format!("{} corrupt and not yet repaired", counted(totals.unhealed, "chunk"));
         add("chunks_damaged", message, "Run `loghold chunk verify` for details, and check the disk.");
     }
+
     for source in sources.iter().filter(|source| source.closed_for.is_some()) {
         let reason = source.last_error.as_deref().unwrap_or("requests are failing");
         let message = format!("{} is temporarily paused: {reason}", source.source);

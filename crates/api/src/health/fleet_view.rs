@@ -35,6 +35,7 @@ impl FleetView {
         *locked(&self.0) = observation;
     }
 
+    /// Returns the fleet's health as the worker last saw it, if a worker is running and has seen any.
     pub fn fleet_health(&self) -> Option<FleetHealth> {
         locked(&self.0).fleet_health.clone()
     }

@@ -1,4 +1,4 @@
-//! Collects the health conditions of this process: of its hold (chunk cache), its fleet, and the components of `serve`.
+//! Collects the health conditions of this process: of its data manager, its fleet, and the components of `serve`.
 
 mod advice;
 pub mod condition;
@@ -41,6 +41,7 @@ pub struct Health {
     /// The server's components, whose health is reported too. `None` in a standalone command, which runs outside
     /// `serve`.
     components: Option<Weak<dyn ServerComponents>>,
+    /// The fleet's state as this process's worker last saw it. Empty unless a worker is running.
     pub fleet: FleetView,
     /// When each active condition code was first seen, in monotonic milliseconds. Tracked only in a server, which is
     /// polled repeatedly.
@@ -48,6 +49,7 @@ pub struct Health {
 }
 
 impl Health {
+    /// Creates a handle that also reports the health of the server's components.
     pub fn for_server(parts: Weak<dyn ServerComponents>) -> Health {
         Health { components: Some(parts), ..Health::default() }
     }

@@ -37,8 +37,10 @@ pub fn report_dropped_values(notes: &Notes, untaken: &Untaken) {
 
 const REJECTED: &str = "matched no table and went to _rejected.parquet";
 
+/// The predicate for [`report_misfits`] about records that have no block.
 pub const UNPLACED: &str = "cannot be assigned to a block";
 
+/// The note for a sealer that lost the race to publish a chunk.
 pub const LOST_RACE: &str = "another sealer published this chunk first; continuing after it";
 
 /// Prints a newly sealed chunk, and reports the records that were rejected from it.
@@ -53,6 +55,7 @@ pub fn print_sealed(
     Ok(())
 }
 
+/// Returns the message for a failed round of table maintenance.
 pub fn maintenance_failed_message(error: &Error) -> String {
     format!("compaction or file deletion failed, and will be retried: {error}")
 }
@@ -84,9 +87,11 @@ pub struct SealedChunkReport {
     path: String,
 }
 
+/// The headings of the table of sealed chunks.
 pub const CHUNK_HEADINGS: [&str; 6] = ["SEQUENCE", "BLOCKS", "RECORDS", "BYTES", "REJECTED", "PATH"];
 
 impl SealedChunkReport {
+    /// Summarizes the manifest of a sealed chunk.
     pub fn new(chunk: &Manifest) -> SealedChunkReport {
         let rejected = chunk.files.values().filter(|file| file.kind == FileKind::Rejected);
         SealedChunkReport {
@@ -103,6 +108,7 @@ impl SealedChunkReport {
         }
     }
 
+    /// Returns the chunk's table row, in the order of [`CHUNK_HEADINGS`].
     pub fn cells(&self) -> Vec<String> {
         vec![
             self.sequence.to_string(),

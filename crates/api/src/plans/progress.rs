@@ -52,6 +52,7 @@ pub fn seal_progress(plan: &Plan, log: &Reader, store: &Store) -> CommandResult<
         reasons
             .push(format!("{records} records cannot be assigned to a block, the first is {first}: {reason}"));
     }
+
     let (trial, untaken) = match diagnosis.state {
         SealState::Halted(_) => (None, None),
         _ => sealer::trial_with_untaken(plan, log, store, &diagnosis)?.unzip(),
@@ -71,6 +72,7 @@ pub fn seal_progress(plan: &Plan, log: &Reader, store: &Store) -> CommandResult<
     {
         reasons.push(untaken.to_string());
     }
+
     Ok(SealProgressReport {
         state,
         sealed_block: diagnosis.sealed.as_ref().map(|chunk| chunk.last_block),
@@ -86,6 +88,8 @@ pub fn seal_progress(plan: &Plan, log: &Reader, store: &Store) -> CommandResult<
 }
 
 impl SealProgressReport {
+    /// Returns the table row: the state, the last sealed block and record, the unsealed and final records, and the
+    /// reason.
     pub fn cells(&self) -> Vec<String> {
         vec![
             self.state.to_string(),

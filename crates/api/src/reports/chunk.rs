@@ -1,4 +1,4 @@
-//! `ChunkReport`, which describes a chunk of the hold (chunk cache) in all JSON output, and the names of chunk states.
+//! `ChunkReport`, which describes a chunk of the data manager in all JSON output, and the names of chunk states.
 
 use std::borrow::Cow;
 

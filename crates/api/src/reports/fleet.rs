@@ -77,6 +77,12 @@ pub struct FleetSnapshot {
     silent_after: Duration,
 }
 
+impl std::fmt::Debug for FleetSnapshot {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("FleetSnapshot").field("silent_after", &self.silent_after).finish_non_exhaustive()
+    }
+}
+
 pub fn read_snapshot(fleet_store: FleetStore) -> CommandResult<FleetSnapshot> {
     let now = Clock::system().wall();
     let statuses = fleet_store
@@ -135,6 +141,7 @@ impl FleetSnapshot {
 pub fn report(fleet_store: &FleetStore) -> CommandResult<FleetReport> {
     let snapshot = read_snapshot(fleet_store.clone())?;
     let plan = &snapshot.plan;
+
     let mut rows = Vec::new();
     let shares = snapshot.fleet_store.shares(plan)?;
     for status in snapshot.heartbeats.values() {
@@ -155,12 +162,14 @@ pub fn report(fleet_store: &FleetStore) -> CommandResult<FleetReport> {
             address: heartbeat.address.clone(),
         });
     }
+
     let present = snapshot
         .heartbeats
         .values()
         .filter(|status| !snapshot.is_silent(status))
         .map(|status| &status.heartbeat);
     let missing = copies_missing(&plan.stores, &shares, &present.collect::<Vec<_>>());
+
     Ok(FleetReport {
         plan: plan.number,
         copies_short: plan.copies_short,

@@ -82,6 +82,7 @@ impl LossReport {
         LossReport::from_store(loss).into_accepted()
     }
 
+    #[must_use]
     pub fn into_accepted(self) -> LossReport {
         LossReport { is_accepted: !self.is_empty(), ..self }
     }
@@ -117,6 +118,7 @@ impl LossReport {
         let lost: Vec<&LostChunk> = self.chunks.iter().filter(|chunk| chunk.has_lost_rows()).collect();
         let rows = counted(lost.iter().map(|chunk| chunk.rows - chunk.rows_mended).sum::<u64>(), "row");
         let damaged = self.damaged_records.iter().map(|[first, last]| last - first + 1).sum::<u64>();
+
         let mut given_up = Vec::new();
         if !lost.is_empty() || self.broken_chain.is_some() {
             given_up.push(format!("{rows} in {}", counted(lost.len(), "chunk")));
@@ -131,6 +133,7 @@ impl LossReport {
             given_up
                 .push(format!("{} of the journal ({first})", counted(self.journal_objects.len(), "object")));
         }
+
         let mut steps = Vec::new();
         if repaired > 0 {
             steps.push(format!("seal {} again from the log", counted(repaired, "row")));
@@ -165,6 +168,7 @@ impl LossReport {
             lines.extend(
                 self.journal_objects.iter().take(SHOWN_MAX).map(|object| ("journal", object.clone())),
             );
+
             let is_repaired = self.broken_chain.is_none()
                 && self.journal_objects.is_empty()
                 && self.damaged_records.is_empty()

@@ -1,4 +1,4 @@
-//! Builds the "not found" errors for a dataset or a block that is not in the hold (chunk cache), with hints.
+//! Builds the "not found" errors for a dataset or a block that is not in the data manager, with hints.
 //!
 //! A suggested dataset name always refers to a dataset that exists locally.
 
@@ -42,6 +42,7 @@ pub(crate) fn block_not_found(hold: &Hold, dataset: &Dataset, block: u64) -> Com
         }
         return CommandError::new(Exit::NotFound, message).hint(reason.join(", "));
     }
+
     let mut coverage = hold.coverage(dataset.id);
     if coverage.is_empty() {
         return dataset_not_found(hold, dataset);

@@ -1,5 +1,4 @@
-//! Resolves the global options and the environment into the settings of a command, mostly those of the hold (chunk
-//! cache).
+//! Resolves the global options and the environment into the settings of a command, mostly those of the data manager.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -19,8 +18,8 @@ use crate::process::exit::{CommandError, CommandResult};
 /// The environment variable that lists the data directories.
 pub const DATA_DIR_VARIABLE: &str = "LOGHOLD_DATA_DIR";
 
-/// The file that identifies a data directory of `loghold serve DIR`, and the subdirectory that contains its hold (chunk
-/// cache).
+/// The file that identifies a data directory of `loghold serve DIR`, and the subdirectory that contains its data
+/// manager's files.
 pub const STREAMS_MARKER_FILE: &str = "loghold.json";
 pub const HOLD_DIR: &str = "hold";
 
@@ -44,8 +43,9 @@ impl Settings {
         } else {
             arguments.data_dir.clone()
         };
-        // A data directory of `loghold serve DIR` keeps its hold (chunk cache) in a subdirectory. Opening the data
-        // directory itself as a hold would wrongly show an empty, healthy cache.
+
+        // A data directory of `loghold serve DIR` keeps its data manager's files in a subdirectory. Opening the data
+        // directory itself would wrongly show an empty, healthy cache.
         let hold_dir = |dir: PathBuf| {
             if dir.join(STREAMS_MARKER_FILE).is_file() && dir.join(HOLD_DIR).is_dir() {
                 dir.join(HOLD_DIR)
@@ -54,6 +54,7 @@ impl Settings {
             }
         };
         let data_dirs = data_dirs.into_iter().map(hold_dir).collect();
+
         let mut options = Options::new("");
         options.limits.bytes_per_second_max = arguments.limit_rate;
         if let Some(bytes) = arguments.keep_free {
@@ -68,6 +69,7 @@ impl Settings {
         }
         options.ca_files.clone_from(&arguments.ca_file);
         options.mirrors.clone_from(&arguments.mirror);
+
         Settings {
             data_dirs,
             options,
@@ -103,6 +105,7 @@ impl Settings {
     }
 
     /// Returns the settings without the data directories whose disks are not mounted.
+    #[must_use]
     pub fn without_unmounted(&self, unmounted: &[AwayDir]) -> Settings {
         let is_mounted = |dir: &Path| match std::path::absolute(dir) {
             Ok(dir) => unmounted.iter().all(|other| other.dir != dir),
@@ -115,6 +118,7 @@ impl Settings {
     }
 
     /// Returns these settings with the data directories of `other`.
+    #[must_use]
     pub fn with_data_dirs_of(self, other: &Settings) -> Settings {
         Settings { data_dirs: other.data_dirs.clone(), ..self }
     }
@@ -169,7 +173,7 @@ impl Settings {
         Store::open_by(url, &reach)
     }
 
-    /// Returns the network options for commands that download from a URL without opening a hold (chunk cache).
+    /// Returns the network options for commands that download from a URL without opening a data manager.
     pub fn source_options(&self) -> &Options {
         &self.options
     }

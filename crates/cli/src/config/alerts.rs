@@ -23,10 +23,15 @@ const NAME_BYTES_MAX: usize = 100;
 /// A query whose rows are alerts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlertRule {
+    /// The `NAME` of `[alerts.NAME]`.
     pub name: String,
+    /// The interval between two runs of the query.
     pub every: Duration,
+    /// The query. Each row of its result is an alert.
     pub sql: String,
+    /// The webhook to notify, if any.
     pub webhook: Option<SecretUrl>,
+    /// The Alertmanager to notify: that of the rule, or else that of the top-level setting.
     pub alertmanager: Option<SecretUrl>,
 }
 

@@ -42,8 +42,11 @@ const BYTES_MAX: usize = 1 << 20;
 pub struct Config {
     /// The whole file, with its keys normalized to option names.
     table: Table,
+    /// The `[[seal]]` tables.
     pub sealers: Vec<Job<SealJobConfig>>,
+    /// The `[[apply]]` tables.
     pub followers: Vec<Job<ApplyArguments>>,
+    /// The `[alerts.NAME]` tables.
     pub alerts: Vec<AlertRule>,
 }
 
@@ -60,15 +63,20 @@ impl Config {
 pub struct Job<A> {
     /// The command line that would run this background job outside of `serve`, for display.
     pub command_line: String,
+    /// The options of the job's command.
     pub arguments: A,
+    /// The global options that the job runs with.
     pub global: GlobalArguments,
 }
 
 /// A `[[seal]]` table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SealJobConfig {
+    /// The directory of the log to seal.
     pub log: PathBuf,
+    /// The file of the sealing plan.
     pub plan: PathBuf,
+    /// Whether to seal the first chunk even if most of its records are rejected.
     pub force: bool,
 }
 
@@ -122,6 +130,7 @@ fn merge_file(
     let table = file::parse(text)?;
     let (file, file_global): (ConfigFile, GlobalKeys) = read_table(&table)?;
     file_global.merge_into(overlay, global)?;
+
     overlay.set("dir", &mut serve.dir, file.dir, parse_dir)?;
     overlay.set("store", &mut serve.store, file.store, parse_store)?;
     overlay.set("ack", &mut serve.ack, file.ack, parse_ack)?;
@@ -157,9 +166,11 @@ fn merge_file(
     overlay.set("keys", &mut serve.keys, file.keys, parse_path)?;
     overlay.set("http", &mut serve.http, file.http, parse_address)?;
     overlay.set("http-token", &mut serve.http_token, file.http_token, parse_path)?;
+
     if !overlay.0("json-log") && !overlay.0("json-messages") {
         serve.json_messages = file.json_messages || file.json_log;
     }
+
     overlay.set("tls-cert", &mut serve.tls_cert, file.tls_cert, parse_path)?;
     overlay.set("tls-key", &mut serve.tls_key, file.tls_key, parse_path)?;
     overlay.set("plan", &mut serve.plan, file.plan, parse_path)?;
@@ -168,6 +179,7 @@ fn merge_file(
     overlay.set("fleet", &mut serve.fleet, file.fleet, parse_store)?;
     overlay.set("cache-size", &mut serve.cache_size, file.cache_size, parse_bytes)?;
     overlay.set("stale-max", &mut serve.stale_max, file.stale_max, parse_duration)?;
+
     let requirements = [
         ("http-token needs http", serve.http_token.is_some() && serve.http.is_none() && serve.dir.is_none()),
         ("tls-cert and tls-key must be set together", serve.tls_cert.is_some() != serve.tls_key.is_some()),
@@ -176,6 +188,7 @@ fn merge_file(
     if let Some((problem, _)) = requirements.into_iter().find(|(_, is_missing)| *is_missing) {
         return Err(problem.to_owned());
     }
+
     let sealers =
         file.seal.0.iter().map(|table| parse_job("seal", table, parse_seal_job)).collect::<Result<_, _>>()?;
     let followers = file

@@ -28,6 +28,7 @@ struct SettingRow {
     origin: String,
 }
 
+/// Prints the settings that `serve` would use, with the secrets in URLs redacted.
 pub fn show(
     ConfigCommand::Show { origin, serve }: &ConfigCommand,
     command_settings: &Settings,
@@ -96,6 +97,7 @@ fn collect_settings(serve: &ArgMatches, config: &Config, file: &str) -> Vec<Sett
                 origin: file.to_owned(),
             });
         }
+
         let origin = match serve.value_source(id)? {
             ValueSource::CommandLine => "command line".to_owned(),
             ValueSource::EnvVariable => arg.get_env().unwrap_or_default().to_string_lossy().into_owned(),
@@ -106,6 +108,7 @@ fn collect_settings(serve: &ArgMatches, config: &Config, file: &str) -> Vec<Sett
         let values = serve.get_raw(id).into_iter().flatten().map(|value| value.to_string_lossy());
         Some(SettingRow { name: name.to_owned(), value: values.collect::<Vec<_>>().join(", "), origin })
     };
+
     let mut settings: Vec<SettingRow> = serve_options().iter().filter_map(setting).collect();
     let has_dirs = settings.iter().any(|setting| setting.name == "data-dir");
     if !has_dirs && let Some(dirs) = std::env::var_os(DATA_DIR_VARIABLE) {
@@ -115,6 +118,7 @@ fn collect_settings(serve: &ArgMatches, config: &Config, file: &str) -> Vec<Sett
             origin: DATA_DIR_VARIABLE.to_owned(),
         });
     }
+
     let jobs = config
         .followers
         .iter()

@@ -28,6 +28,7 @@ Exit codes:
 
 /// The exit codes. Their values are a stable interface, because scripts depend on them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "`EXIT_CODES` explains each variant")]
 pub enum Exit {
     Done = 0,
     Error = 1,
@@ -60,8 +61,11 @@ pub fn root_cause(error: &dyn std::error::Error) -> String {
 /// The error of a command: an exit code, a message, and an optional hint on what to do next.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommandError {
+    /// The exit code of the process.
     pub exit: Exit,
+    /// What failed, in words for the user.
     pub message: String,
+    /// What the user can do about the error.
     pub hint: Option<String>,
     /// What went wrong, for callers that recover. They must never decide by `message`, which may be reworded.
     #[serde(skip)]
@@ -88,10 +92,12 @@ const OPEN_FILES_HINT: &str = "raise the open file limit: `ulimit -n 1024`";
 pub type CommandResult<T> = Result<T, CommandError>;
 
 impl CommandError {
+    /// Creates an error without a hint.
     pub fn new(exit: Exit, message: impl Into<String>) -> CommandError {
         CommandError { exit, message: message.into(), hint: None, cause: Cause::Other }
     }
 
+    /// Creates an error for invalid arguments or input, with the exit code [`Exit::Usage`].
     pub fn usage(message: impl Into<String>) -> CommandError {
         CommandError::new(Exit::Usage, message)
     }
@@ -107,6 +113,8 @@ impl CommandError {
         if lacks_handles(error) { failure.hint(OPEN_FILES_HINT) } else { failure }
     }
 
+    /// Sets the hint, replacing any earlier one.
+    #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> CommandError {
         self.hint = Some(hint.into());
         self

@@ -65,6 +65,7 @@ pub fn display_name(path: &Path) -> String {
     if path.as_os_str() == "-" { "stdin".to_string() } else { path.display().to_string() }
 }
 
+/// Opens a file that the user named, for reading.
 #[expect(clippy::disallowed_methods, reason = "the user's own file is no part of the hold's disk")]
 pub fn open(path: &Path) -> io::Result<std::fs::File> {
     std::fs::File::open(path)

@@ -16,6 +16,7 @@ use crate::process::exit::{CommandError, CommandResult, Exit};
 pub struct Cancellation(Vec<watch::Receiver<()>>);
 
 impl Cancellation {
+    /// Returns a token that fires when the sender of any of `receivers` is dropped.
     pub fn on_close(receivers: impl Into<Vec<watch::Receiver<()>>>) -> Cancellation {
         Cancellation(receivers.into())
     }
@@ -26,6 +27,7 @@ impl Cancellation {
         self.0.is_empty()
     }
 
+    /// Waits until the token fires.
     pub async fn cancelled(&mut self) {
         if self.0.is_empty() {
             return pending().await;
@@ -48,6 +50,7 @@ impl Signals {
         signals.map(Signals).map_err(|error| CommandError::io("listening for signals", &error))
     }
 
+    /// Waits for the next signal, and returns its kind. Never returns if the set is empty.
     pub async fn received(&mut self) -> Kind {
         if self.0.is_empty() {
             return pending().await;

@@ -13,8 +13,11 @@ use std::sync::{Arc, Mutex};
 /// A request to run an operation, with the client's settings.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct OperationRequest<O> {
+    /// The operation, with its parameters.
     pub operation: O,
+    /// Whether the client runs with `--quiet`.
     pub is_quiet: bool,
+    /// Whether the client runs with `--verbose`.
     pub is_verbose: bool,
     /// The command-line options for chunk downloads that the CLI command was given.
     pub download_options: Vec<String>,
@@ -25,9 +28,11 @@ pub struct OperationRequest<O> {
 /// One line of the server's response.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum OperationMessage {
+    /// A message that the client prints on stderr with the `note:` prefix.
     Note(String),
     /// A line, such as progress, that the client prints on stderr without the `note:` prefix.
     Line(String),
+    /// One row of the operation's result, as JSON.
     Row(Box<RawValue>),
     /// The last line of a successful operation.
     Report(Box<RawValue>),
@@ -40,6 +45,7 @@ pub enum OperationMessage {
 pub struct ResponseWriter(Arc<Mutex<UnixStream>>);
 
 impl ResponseWriter {
+    /// Wraps the connection to a client.
     pub fn new(out: UnixStream) -> ResponseWriter {
         ResponseWriter(Arc::new(Mutex::new(out)))
     }

@@ -58,6 +58,7 @@ impl ProgressMeter {
     }
 
     /// Adds a progress bar, if stderr is a terminal and the total size is known.
+    #[must_use]
     pub fn with_bar(self, bytes_total: Option<u64>) -> ProgressMeter {
         let style = ProgressStyle::with_template("[{bar:20}] {wide_msg}").ok();
         if let (Some(bar), Some(bytes_total), Some(style)) = (&self.bar, bytes_total, style) {

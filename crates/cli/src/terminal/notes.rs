@@ -29,6 +29,7 @@ enum Destination {
 }
 
 impl Notes {
+    /// Returns an instance that prints to stderr, and follows `--quiet` and `--verbose`.
     pub fn new(settings: &Settings) -> Notes {
         Notes {
             is_quiet: settings.global.quiet,
@@ -57,10 +58,12 @@ impl Notes {
         }
     }
 
+    /// Returns whether notes are suppressed, as with `--quiet`.
     pub fn is_quiet(&self) -> bool {
         self.is_quiet
     }
 
+    /// Returns whether details are wanted, as with `--verbose`.
     pub fn is_verbose(&self) -> bool {
         self.is_verbose
     }

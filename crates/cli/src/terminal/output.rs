@@ -143,12 +143,23 @@ fn print_as<R: Serialize>(
 pub struct OutputWriter {
     out: BufWriter<Box<dyn Write + Send>>,
     is_finished: bool,
+    /// The format in which results are printed.
     pub format: OutputFormat,
     /// How many results were printed.
     pub count: u64,
 }
 
+impl std::fmt::Debug for OutputWriter {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("OutputWriter")
+            .field("format", &self.format)
+            .field("count", &self.count)
+            .finish_non_exhaustive()
+    }
+}
+
 impl OutputWriter {
+    /// Prints to stdout.
     pub fn new(format: OutputFormat) -> OutputWriter {
         OutputWriter::with_writer(io::stdout(), format)
     }
@@ -206,6 +217,7 @@ impl OutputWriter {
         written.map_err(|error| stdout_error(&error))
     }
 
+    /// Writes out the buffered results, and leaves a JSON array open.
     pub fn flush(&mut self) -> CommandResult<()> {
         self.out.flush().map_err(|error| stdout_error(&error))
     }
@@ -391,7 +403,8 @@ impl PlainTable {
     }
 
     fn line(&self, cells: impl Iterator<Item = impl AsRef<str>>) -> String {
-        let (mut line, mut padding) = (String::new(), 0);
+        let mut line = String::new();
+        let mut padding = 0;
         for (cell, width) in cells.zip(&self.widths) {
             // `format!` panics at a width above 65,535.
             line.push_str(&" ".repeat(padding));

@@ -47,6 +47,7 @@ pub struct DownloadProgress {
 }
 
 impl DownloadProgress {
+    /// Creates the display. Its bars are hidden with `--quiet`, or if there is no terminal.
     pub fn new(notes: &Notes) -> DownloadProgress {
         let bars = MultiProgress::new();
         if notes.is_quiet() || !notes.has_terminal() {

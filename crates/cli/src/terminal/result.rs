@@ -30,6 +30,12 @@ pub struct ResultPrinter {
     batch_bytes: usize,
 }
 
+impl std::fmt::Debug for ResultPrinter {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ResultPrinter").field("batch_bytes", &self.batch_bytes).finish_non_exhaustive()
+    }
+}
+
 enum Layout {
     /// Values with a tab between them.
     Raw,
@@ -58,6 +64,7 @@ impl ResultPrinter {
         ResultPrinter { layout, batch: Vec::new(), batch_bytes: 0 }
     }
 
+    /// Adds a row, and flushes the batch if it is full.
     pub fn push(&mut self, row: Row) -> CommandResult<()> {
         self.batch_bytes +=
             size_of_val(row.as_slice()) + row.iter().flatten().map(String::len).sum::<usize>();

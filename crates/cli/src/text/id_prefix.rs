@@ -19,6 +19,7 @@ impl fmt::Display for IdPrefix {
 }
 
 impl IdPrefix {
+    /// Parses 4 to 64 hex digits in either case, with or without `0x`.
     pub fn parse(text: &str) -> Result<IdPrefix, String> {
         let digits = text.strip_prefix("0x").unwrap_or(text);
         if !(4..=64).contains(&digits.len()) || !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {

@@ -28,6 +28,7 @@ impl RecordRange {
         (TransId::new(self.ids.start).map_or(Bound::Unbounded, Bound::Included), Bound::Excluded(end))
     }
 
+    /// Formats the range as a single id, `a..` or `a..b`.
     pub fn format(&self) -> String {
         match (self.is_single, self.ids.end) {
             (true, _) => self.ids.start.to_string(),

@@ -21,13 +21,17 @@ const TIME_FORMATS: [&str; 2] = ["%H:%M:%S%.f", "%H:%M"];
 /// A timestamp from the command line, which may be relative to the current time and the local time zone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TimeSpec {
+    /// A point in time that depends on neither the current time nor the time zone.
     Absolute(SystemTime),
+    /// This long before the current time.
     Ago(Duration),
     /// A date and time in the local time zone.
     Local(NaiveDateTime),
     /// A local time of day, `days_ago` days before today.
     OnDay {
+        /// 0 is today, and 1 is yesterday.
         days_ago: u64,
+        /// The time on the local clock.
         time_of_day: NaiveTime,
     },
 }
@@ -73,6 +77,7 @@ pub fn parse_time_spec(text: &str) -> Result<TimeSpec, String> {
     if integer.len() >= UNIX_TIMESTAMP_DIGITS && integer.bytes().all(|byte| byte.is_ascii_digit()) {
         return parse_unix_timestamp(text);
     }
+
     let midnight = |days_ago| Ok(TimeSpec::OnDay { days_ago, time_of_day: NaiveTime::MIN });
     match text {
         "now" => return Ok(TimeSpec::Ago(Duration::ZERO)),
@@ -80,6 +85,7 @@ pub fn parse_time_spec(text: &str) -> Result<TimeSpec, String> {
         "yesterday" => return midnight(1),
         _ => {}
     }
+
     // Eight digits that form a valid `YYYYMMDD` are parsed as a date rather than as "seconds ago", which would be most
     // of a year.
     if text.len() == 8
@@ -91,12 +97,14 @@ pub fn parse_time_spec(text: &str) -> Result<TimeSpec, String> {
     if let Ok(ago) = parse_duration(text) {
         return Ok(TimeSpec::Ago(ago));
     }
+
     if text.contains('/') {
         return Err(format!("{text:?} is ambiguous: write the year first, as in 2026-01-31"));
     }
     if let Some(clock) = parse_time_of_day(text) {
         return Ok(TimeSpec::OnDay { days_ago: 0, time_of_day: clock });
     }
+
     let (moment, year) = parse_date(text).ok_or_else(|| {
         format!(
             "{text:?} is not a timestamp: write 2026-01-31, 2026-01-31T12:00:00Z, the output of `date \

@@ -210,6 +210,7 @@ impl Columns {
         for note in conflict_notes(&wanted, &self.plan) {
             notes.note(&note);
         }
+
         let added = self.groups.iter_mut().filter(|group| group.printed.is_none());
         ColumnTypes::share(
             &mut added.map(|group| (&mut group.types, group.first_file.as_str())).collect::<Vec<_>>(),
@@ -225,6 +226,7 @@ impl Columns {
             }
             group.printed = Some(printed);
         }
+
         let partitions =
             self.added_values.iter().filter(|column| !column.is_file_name).map(|column| column.key.clone());
         let partitions: BTreeSet<String> = partitions.collect();

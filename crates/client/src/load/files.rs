@@ -73,6 +73,7 @@ pub(super) fn expand(options: &LoadOptions, notes: &Notes) -> CommandResult<Vec<
     let mut files = Vec::new();
     let mut skipped = Vec::new();
     let mut parquet_dirs = BTreeSet::new();
+
     for path in &options.paths {
         match path.metadata() {
             _ if path.as_os_str() == "-" => files.push((path.clone(), false)),
@@ -98,6 +99,7 @@ pub(super) fn expand(options: &LoadOptions, notes: &Notes) -> CommandResult<Vec<
             Err(error) => return Err(missing_file_error(path, &error)),
         }
     }
+
     note_skipped(&skipped, notes);
     if let Some(table) = parquet_dirs.into_iter().find_map(Table::around) {
         notes.print_line(&format!("warning: {}", table.description()));

@@ -55,12 +55,14 @@ pub(super) fn print_findings(planned: &[(Input, Step)], options: &LoadOptions, n
             Step::Wait => found.unfinished.push(name),
             _ => {}
         }
+
         if input.has_open_record && input.is_multiline && !input.is_paused {
             found.open_events.push(input.name());
         } else if input.has_open_record {
             found.open_lines.push(input.name());
         }
     }
+
     found.print(notes);
 }
 
@@ -98,6 +100,7 @@ pub(super) fn refusal(input: &Input, step: &Step, options: &LoadOptions) -> Opti
         Step::Doubtful { doubt, known } => (doubt, known),
         _ => return None,
     };
+
     let other = known.as_ref().and_then(|known| known.path.as_deref()).unwrap_or("a known file");
     let reason = match doubt {
         Doubt::Copy(path) => format!("it may be a copy of {path}, which has the same records"),
@@ -116,6 +119,7 @@ pub(super) fn refusal(input: &Input, step: &Step, options: &LoadOptions) -> Opti
         Doubt::ReadDifferently => "it was appended before with another format or other options".to_owned(),
         Doubt::MayHaveLostRecords => "the stream may have lost some of its records".to_owned(),
     };
+
     let skipped = match known {
         Some(KnownAs { records, .. }) => {
             format!("its first {} if the stream has those", counted(*records, "record"))
@@ -138,7 +142,8 @@ pub(super) fn ensure_none_refused(
     options: &LoadOptions,
     notes: &Notes,
 ) -> CommandResult<()> {
-    let (mut names, mut exit) = (Vec::new(), Exit::Incomplete);
+    let mut names = Vec::new();
+    let mut exit = Exit::Incomplete;
     for (input, step) in planned {
         if let Some(failure) = refusal(input, step, options) {
             notes.print_error(&failure);

@@ -139,6 +139,7 @@ impl Input {
         let age =
             info.metadata.modified().ok().and_then(|time| Clock::system().wall().duration_since(time).ok());
         self.may_grow = resumes && age.is_none_or(|age| age < SETTLED_AFTER);
+
         let hash = || {
             let mut hasher = ContentHasher::new(file)?;
             let mut prefixes = Vec::new();
@@ -153,10 +154,12 @@ impl Input {
             Ok((hasher.prefix(u64::MAX)?.content, prefixes, hasher.is_compressed))
         };
         let (content, mut prefixes, is_compressed) = hash().map_err(|error| self.hash_error(&error))?;
+
         // A compressed file says itself where it ends.
         self.may_grow = resumes && !is_compressed && (self.may_grow || seen.len != info.bytes);
         self.is_paused = seen.len == info.bytes && age.is_some_and(|age| age >= PAUSED_AFTER);
         self.file = Some(FileInfo { bytes: seen.len, seen, ..info.clone() });
+
         if info.is_parquet && known.in_partitions(content).next().is_some() {
             let content = content.in_partition(&self.partition_of_parquet()?);
             prefixes.push(Prefix { content, splits_line: false });

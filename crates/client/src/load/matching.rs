@@ -232,6 +232,7 @@ impl<'a> Matching<'a> {
         for id in survey.known_samples.iter().flat_map(|sample| self.known.with_sample(*sample)) {
             *counts.entry(*id).or_default() += 1;
         }
+
         let shares_records = |(id, count): &(EntryId, usize)| {
             let entry = self.known.get(*id);
             let has_same_records =
@@ -252,6 +253,7 @@ impl<'a> Matching<'a> {
             // If the known file is elsewhere now, a rotation is more likely.
             is_related && if self.is_claimed(*id) { *count >= 2 && has_half } else { *count >= 2 || has_half }
         };
+
         let has_same_head = |id: &EntryId| {
             let entry = self.known.get(*id);
             let head = entry.version.content.head;
@@ -261,6 +263,7 @@ impl<'a> Matching<'a> {
                 && (has_same_bytes
                     || entry.state.as_ref().is_some_and(|state| survey.hasher.may_begin(state)))
         };
+
         let at_path = self
             .known
             .at_path(&file.path)

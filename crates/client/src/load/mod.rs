@@ -71,6 +71,7 @@ impl Load {
         for _ in 0..ATTEMPTS_MAX {
             let plan::Plan { load, labels, keys, is_incomplete } =
                 plan::plan(client, runtime, options, &mut spools)?;
+
             let may_widen = !locked(&load.columns).plan.widenings().is_empty();
             let trial = if options.needs_trial() || may_widen { Trial::run(&load, &keys)? } else { None };
             if options.needs_trial() {
@@ -88,12 +89,14 @@ impl Load {
             if options.is_dry_run {
                 return load.ensure_none_refused().map(|()| None);
             }
+
             let mut columns = locked(&load.columns);
             columns.widen(&trial.map(|trial| trial.widenings).unwrap_or_default())?;
             if !(columns.declare()? && runtime.block_on(labels::store(client, &options.stream, &labels))?) {
                 continue;
             }
             drop(columns);
+
             print_findings(&load.planned, options, &load.notes);
             if is_incomplete && options.resumes() && load.sent_files().next().is_some() {
                 load.notes.print_line(
@@ -143,6 +146,7 @@ impl Load {
             bytes_read.set(bytes_read.get() + input.bytes().unwrap_or(0));
             return Ok(());
         };
+
         let (numbers, part) = match step {
             Step::Send { key, numbers, mode, .. } => (
                 numbers.clone(),
@@ -157,10 +161,11 @@ impl Load {
             }
             number += 1;
         };
+
         let parse_error = |error| input.parse_error(&error);
         if let Some(parquet) = &parsed.parquet {
-            let (mut additions, bytes_before) =
-                (locked(&self.columns).additions(input, None)?, bytes_read.get());
+            let mut additions = locked(&self.columns).additions(input, None)?;
+            let bytes_before = bytes_read.get();
             parquet.read(input.open_unchanged()?, |record, bytes| {
                 bytes_read.set(bytes_before + bytes);
                 additions
@@ -181,6 +186,7 @@ impl Load {
                 count_record(additions.add_to(record).map_err(parse_error)?);
             }
         }
+
         if number == parsed.records { Ok(()) } else { Err(input.changed_error()) }
     }
 

@@ -101,6 +101,7 @@ impl Additions {
         if self.entries.is_empty() {
             return Ok(record);
         }
+
         let is_object = match self.format {
             Some(Format::Csv | Format::Json) => record.starts_with(b"{"),
             _ => is_json_object(record),
@@ -112,6 +113,7 @@ impl Additions {
             self.record.extend_from_slice(b"{\"_text\":");
             push_json_string(&mut self.record, record);
         }
+
         // The header of a table was compared with the keys before.
         let may_have_keys = is_object && matches!(self.format, Some(Format::Json | Format::Lines));
         for (value, entry) in &self.entries {
@@ -125,6 +127,7 @@ impl Additions {
             self.record.extend_from_slice(entry);
         }
         self.record.push(b'}');
+
         if self.record.len() > self.record_bytes_max {
             return Err(intake::Error::TooLarge(
                 "a record is too large with the values of its path".to_owned(),

@@ -45,6 +45,7 @@ pub(super) fn read(
     let mut pipe = input.open()?;
     let (prefix, has_ended) = read_prefix(&mut pipe).map_err(|error| input.read_error(&error))?;
     let (types, mut remarks) = survey_prefix(input, options, &prefix, has_ended)?;
+
     let watched = pipe.try_clone().map_err(|error| input.read_error(&error))?;
     let prefix_end = bytes_read.get() + prefix.len() as u64;
     let is_idle = move || {
@@ -56,10 +57,12 @@ pub(super) fn read(
     let bytes = Cursor::new(prefix).chain(pipe.take(if has_ended { 0 } else { u64::MAX }));
     let records = input.records(CountingReader { inner: bytes, bytes_read }, options);
     let records = records.map_err(|error| input.parse_error(&error))?.with_idle_check(is_idle);
+
     let mut matched = Input::new(input.path.clone(), false, options);
     matched.path_values.clone_from(&input.path_values);
     let (group, mut additions) = locked(columns).prepare_pipe(&mut matched, records.format(), types)?;
     let mut records = records.with_column_types(locked(columns).csv_types(group));
+
     // The notes come first, because the pipe may never end. Those that arise later are printed at its end.
     if !has_ended {
         remarks = input.remarks(&records);
@@ -67,9 +70,11 @@ pub(super) fn read(
     for remark in &remarks {
         notes.note(remark);
     }
+
     while let Some(record) = records.next_record().map_err(|error| input.parse_error(&error))? {
         on_record(additions.add_to(record).map_err(|reason| input.parse_error(&reason))?);
     }
+
     if records.format() == Format::Csv {
         locked(columns).print_late_notes(group, &records.column_types());
     }

@@ -71,6 +71,7 @@ pub(super) fn plan(
         keys: BTreeSet::new(),
         csv_types: ColumnTypes::default(),
     };
+
     for (index, ((input, step), file)) in planned.iter_mut().zip(&files).enumerate() {
         let Some(file) = file else { continue };
         let labels_before = steps.label_count();
@@ -84,6 +85,7 @@ pub(super) fn plan(
             }
         };
     }
+
     let keys = surveyor.keys;
     parquet.finish_validation(notes);
     columns.plan_added(Some(&parquet))?;

@@ -127,7 +127,7 @@ impl<'a> Planner<'a> {
                     surveyor.ensure_known_header(input)?;
                     self.warn_of_unsent_end(input, file, surveyor);
                 }
-                Ok(self.step_of_new(file, &survey, history, (0, None)))
+                Ok(self.step_of_new(file, &survey, history, 0, None))
             }
         }
     }
@@ -156,6 +156,7 @@ impl<'a> Planner<'a> {
         let version = entry.version;
         let split = self.splits.get(&entry.version.split).copied();
         let is_whole = version.content.bytes == file.content.bytes;
+
         if let Some(split) = split.filter(|_| self.options.resumes()) {
             if let (InputFormat::Auto, Some(format)) = (self.options.format, split.format) {
                 // A rotated file may have lost its extension.
@@ -175,6 +176,7 @@ impl<'a> Planner<'a> {
             }
             keep_line_joining(input, split, surveyor)?;
         }
+
         let survey = surveyor.survey(input, self.known, Some(version.records))?;
         let is_cut = split.is_some_and(|split| {
             !split.has_open_record && matches!(split.format, Some(Format::Csv | Format::Lines))
@@ -195,6 +197,7 @@ impl<'a> Planner<'a> {
             }
             (_, None) => false,
         };
+
         Ok(if !has_same_records {
             self.step_in_doubt(file, &survey, Doubt::ReadDifferently, Some(id))
         } else if entry.progress.is_doubtful && self.options.resumes() {
@@ -210,14 +213,14 @@ impl<'a> Planner<'a> {
     fn step_after_cut_line(&mut self, file: &Fingerprint, survey: &Survey, entry: &Entry) -> Step {
         let whole = entry.version.records.saturating_sub(1);
         match self.options.mode {
-            Mode::AppendAgain => self.step_of_new(file, survey, History::Known, (0, None)),
+            Mode::AppendAgain => self.step_of_new(file, survey, History::Known, 0, None),
             _ if survey.records == whole => Step::Send {
                 key: entry.key,
                 numbers: whole..whole,
                 mode: LoadMode::Resume,
                 history: History::Known,
             },
-            _ => self.step_of_new(file, survey, History::CutLine, (whole, Some(entry))),
+            _ => self.step_of_new(file, survey, History::CutLine, whole, Some(entry)),
         }
     }
 
@@ -229,6 +232,7 @@ impl<'a> Planner<'a> {
         id: Option<EntryId>,
     ) -> Step {
         let entry = id.map(|id| self.known.get(id));
+
         match self.options.mode {
             Mode::Resume => {
                 let known_as = |entry: &Entry| KnownAs {
@@ -247,14 +251,15 @@ impl<'a> Planner<'a> {
                     CommandError::usage(message).hint(format!("run this command {how} that option")),
                 )
             }
+
             Mode::ResumeAsKnown => {
                 let inherited =
                     entry.map_or(survey.records, |entry| entry.progress.records.min(survey.records));
-                self.step_of_new(file, survey, History::Known, (inherited, entry))
+                self.step_of_new(file, survey, History::Known, inherited, entry)
             }
             Mode::AppendAgain => {
                 let history = if doubt == Doubt::ReadDifferently { History::Known } else { History::New };
-                self.step_of_new(file, survey, history, (0, None))
+                self.step_of_new(file, survey, history, 0, None)
             }
         }
     }
@@ -265,7 +270,8 @@ impl<'a> Planner<'a> {
         file: &Fingerprint,
         survey: &Survey,
         mut history: History,
-        (inherited, from): (u64, Option<&Entry>),
+        inherited: u64,
+        from: Option<&Entry>,
     ) -> Step {
         let state = self.state_of(file, survey);
         let mut copies = (0..=u16::MAX).map(|copy| (copy, Version { copy, ..state.version }.encode()));

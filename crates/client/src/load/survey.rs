@@ -80,6 +80,7 @@ impl Surveyor<'_> {
             header_bytes: 0,
         };
         self.csv_types = ColumnTypes::default();
+
         let mut meter = ProgressMeter::new(self.notes, "checked");
         let bytes_total = input.bytes();
         let mut bytes_reported = 0;
@@ -89,6 +90,7 @@ impl Surveyor<'_> {
                 meter.show(bytes_read, bytes_total, String::new);
             }
         };
+
         let mut parquet = None;
         if input.file.as_ref().is_some_and(|file| file.is_parquet) {
             if self.options.each.is_some() {
@@ -106,6 +108,7 @@ impl Surveyor<'_> {
         } else {
             (survey.split, survey.header_bytes) = self.survey_text(input, &mut on_record)?;
         }
+
         input.has_open_record = survey.split.has_open_record;
         Surveyor::ensure_not_broken_parquet(input, &survey)?;
         if survey.records == 0 && !input.has_open_record {
@@ -148,6 +151,7 @@ impl Surveyor<'_> {
         if !is_csv {
             self.columns.match_path_values(input, &[])?;
         }
+
         let mut additions =
             if is_csv { Additions::default() } else { self.columns.additions(input, Some(format))? };
         while let Some(record) = records.check_record().map_err(|error| input.parse_error(&error))? {
@@ -161,6 +165,7 @@ impl Surveyor<'_> {
                 }
             }
         }
+
         for remark in input.remarks(&records) {
             self.notes.note(&remark);
         }

@@ -159,12 +159,14 @@ impl Trial {
         if format != OutputFormat::Table {
             return print_object(format, &report, Vec::new);
         }
+
         let or_dash = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
         print_rows(format, &["FILE", "FORMAT", "TO SEND", "SKIPPED", "ACTION"], &report.files, |file| {
             let counts = [file.records, file.skipped].map(|count| count.to_string());
             [[file.path.clone(), or_dash(&file.format)].as_slice(), &counts, &[file.action.to_owned()]]
                 .concat()
         })?;
+
         print(|out| writeln!(out))?;
         print_rows(
             format,
@@ -185,6 +187,7 @@ impl Trial {
                 ]
             },
         )?;
+
         print(|out| {
             writeln!(out)?;
             for note in &report.notes {

@@ -92,6 +92,7 @@ impl Decoder {
                     .caused_by(Cause::UnfinishedFile));
             }
         }
+
         let original = decode(|| {
             ParquetMetaDataReader::new().with_arrow_reader_options(Some(&options())).parse_and_finish(&file)
         })?;
@@ -102,6 +103,7 @@ impl Decoder {
             decode(|| parquet_to_arrow_schema(footer.schema_descr(), footer.key_value_metadata())).ok();
         ensure_known(footer, arrow_schema.as_ref())?;
         let mut scalar_types = scalar_types(footer, arrow_schema.as_ref());
+
         let in_groups = original.row_groups().iter().map(|group| group.num_rows().cast_unsigned());
         // Some writers leave the footer's count at 0.
         let rows = match footer.num_rows() {
@@ -109,6 +111,7 @@ impl Decoder {
             rows => rows.cast_unsigned(),
         };
         let index = range_index(footer, rows)?;
+
         let physical_schema = decode(|| without_logical_types(footer.schema()))?;
         drop(original);
         let metadata = decode(|| read_footer(&file, physical_schema, rows))?;
@@ -117,6 +120,7 @@ impl Decoder {
             fields.insert(0, Arc::new(Field::new(&index.name, DataType::Int64, false)));
             scalar_types.insert(0, Scalar::Signed);
         }
+
         Ok(Decoder {
             file,
             bytes,

@@ -79,6 +79,7 @@ impl Export {
         if !is_export(columns, origin) {
             return None;
         }
+
         let find = |name: &str| columns.iter().find(|column| column.name == name);
         let bytes = |name: &str| {
             let column = find(name)
@@ -94,6 +95,7 @@ impl Export {
             cells: Vec::new(),
             are_lines_only_raw: origin.source.is_some_and(|source| !source.has_path(TEXT)),
         };
+
         let positions = [&["_record", "_appended_at"], kafka_positions(|name| find(name).is_some())].concat();
         columns.retain(|column| {
             let is_position = positions.contains(&column.name.as_str());
@@ -105,6 +107,7 @@ impl Export {
             !is_position && !SYSTEM_NAMES.contains(&column.name.as_str())
         });
         remove_twins(columns);
+
         let is_other = |index: &usize| export.text != Some(*index) && !export.envelope.contains(index);
         export.cells = columns.iter().map(|column| column.index).filter(is_other).collect();
         Some(export)
@@ -129,7 +132,8 @@ impl Export {
         &self,
         whole: &[u8],
         from_cells: &str,
-        (batch, row): (&RecordBatch, usize),
+        batch: &RecordBatch,
+        row: usize,
     ) -> Result<WholeUse, &'static str> {
         let has_any = |columns: &[usize]| columns.iter().any(|index| batch.column(*index).is_valid(row));
         let has_cells = has_any(&self.cells);

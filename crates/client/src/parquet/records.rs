@@ -65,6 +65,7 @@ impl RecordBuilder {
             let non_object = originals.rest.take_if(|rest| !rest.starts_with('{'));
             whole = export.raw(batch, row).or(non_object.map(str::as_bytes));
         }
+
         self.record.clear();
         let is_export = self.export.is_some();
         let source = self.source.as_deref();
@@ -74,11 +75,12 @@ impl RecordBuilder {
             "its _rest or _exact is not a JSON object; omit these columns, or give them other names",
         )?;
         writer.out.push('{');
-        writer.entries((&self.columns, ""), batch.columns(), row, originals)?;
+        writer.entries(&self.columns, "", batch.columns(), row, originals)?;
         writer.out.push('}');
+
         if let Some((export, whole)) = self.export.as_ref().zip(whole) {
             ensure_size(whole.len(), self.record_bytes_max)?;
-            match export.use_of(whole, writer.out, (batch, row))? {
+            match export.use_of(whole, writer.out, batch, row)? {
                 WholeUse::Record => return Ok(whole),
                 WholeUse::Key => writer.add_raw(whole),
                 WholeUse::Redundant => {}
@@ -115,13 +117,14 @@ impl RowWriter<'_> {
         if array.is_null(row) {
             return Ok(self.originals(originals, &column.path));
         }
+
         let written = match &column.layout {
             Layout::Scalar(scalar) => self.scalar(column, *scalar, Value::at(array, row), originals)?,
             Layout::Struct(fields) => {
                 let originals = self.nested_originals(column, originals)?;
                 self.out.push('{');
                 let written =
-                    self.entries((fields, &column.path), array.as_struct().columns(), row, originals)?;
+                    self.entries(fields, &column.path, array.as_struct().columns(), row, originals)?;
                 self.out.push('}');
                 written
             }
@@ -131,6 +134,7 @@ impl RowWriter<'_> {
             }
             Layout::Map { keys, values } => self.map(keys, values, array, row)?,
         };
+
         // A table shows `[]` and any JSON but null, if it knows their type.
         let is_shown = || match column.layout {
             Layout::Scalar(_) | Layout::Map { .. } => !self.out.ends_with("null"),
@@ -192,7 +196,8 @@ impl RowWriter<'_> {
     /// Writes the entries of the object at `path`, without its braces.
     fn entries(
         &mut self,
-        (fields, path): (&[Column], &str),
+        fields: &[Column],
+        path: &str,
         arrays: &[ArrayRef],
         row: usize,
         mut originals: OriginalsByKey<'_>,

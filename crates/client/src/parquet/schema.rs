@@ -167,6 +167,7 @@ impl SchemaBuilder<'_> {
             key.unwrap_or_else(|| name.clone())
         };
         let keys: Vec<String> = fields.iter().map(|field| key_of(field.name())).collect();
+
         let mut taken = BTreeSet::new();
         let mut columns = Vec::new();
         for (index, (field, wanted)) in fields.iter().zip(&keys).enumerate() {
@@ -183,6 +184,7 @@ impl SchemaBuilder<'_> {
                 }
                 taken.insert(key.clone());
             }
+
             let position = Position {
                 path: field_path(&parent.path, &key),
                 names: field_path(&parent.names, field.name()),

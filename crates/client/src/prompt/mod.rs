@@ -62,6 +62,7 @@ struct Prompt {
     interrupts: Interrupts,
 }
 
+/// Reads and runs statements until the user quits or the input ends.
 pub fn run(arguments: &QueryArguments, settings: &Settings) -> CommandResult<Exit> {
     if settings.global.output == Output::Parquet {
         return Err(CommandError::usage("no query is given").hint(
@@ -92,6 +93,7 @@ impl Prompt {
         if self.runtime.block_on(preflight).transpose()?.is_none() {
             return Ok(Exit::Interrupted);
         }
+
         let notes = self.client.notes.clone();
         if !notes.is_quiet() {
             print_message(&format!(
@@ -99,12 +101,14 @@ impl Prompt {
                 self.client.server
             ));
         }
+
         let mut editor = None;
         if stdout().is_terminal() && editor::supports_terminal() {
             let schema = SchemaCache::start(&self.client, self.runtime.clone())?;
             let history = if keeps_history { HistoryFile::of_user() } else { None };
             editor = Some(LineEditor::new(schema, history, notes.clone())?);
         }
+
         loop {
             let input = match &mut editor {
                 Some(editor) => editor.read(PROMPT)?,
