@@ -15,6 +15,7 @@ use crate::standalone::{apply, chunk, demo, fleet, lease, log, sealing, sql_init
 /// Runs a command to its end.
 pub(crate) fn run(arguments: Arguments) -> CommandResult<ExitCode> {
     let settings = Settings::resolve(&arguments.global, |name| std::env::var_os(name));
+
     let prints_records = match &arguments.command {
         Command::Log(log) => matches!(log.command, LogCommand::Read(_) | LogCommand::Tail(_)),
         command => {
@@ -35,11 +36,13 @@ pub(crate) fn run(arguments: Arguments) -> CommandResult<ExitCode> {
             "-o vertical, -o sheet, -o csv and -o parquet apply only to the rows of `loghold query`",
         ));
     }
+
     // Raise the limit on open files, except for `with` and `sql`: the program that they start would inherit the higher
     // limit, and may not handle it.
     if !matches!(arguments.command, Command::With(_) | Command::Sql(_)) {
         host::allow_handles();
     }
+
     let exit = match arguments.command {
         Command::Append(arguments) => client::append::run(&arguments, &settings),
         Command::Query(arguments) if arguments.sql.is_none() && stdin().is_terminal() => {

@@ -87,6 +87,7 @@ impl ControlSocket {
         let body = Limited::new(request.into_body(), REQUEST_BYTES_MAX).collect().await;
         // Acquiring a permit cannot fail, because the semaphore is never closed.
         let permit = Arc::clone(&self.permits).acquire_owned().await.ok();
+
         // Dropping `listening` cancels the operation. The response body owns it, so that happens when the client
         // disconnects.
         let (listening, gone) = watch::channel(());
@@ -112,6 +113,7 @@ impl ControlSocket {
             })?;
             Ok(ours)
         });
+
         // If the operation's thread could not be started, the response is empty, and the client reports that as an
         // error.
         let lines = unfold((pipe.ok(), listening), |(mut pipe, listening)| async {

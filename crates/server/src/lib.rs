@@ -88,6 +88,7 @@ fn start(runtime: &Runtime) -> CommandResult<Exit> {
     for warning in config.warnings() {
         tracing::warn!("{warning}");
     }
+
     let (may_stand_by, mut promoted) =
         match failover::wait_for_ownership(&config, runtime, |sockets| report_startup(&config, sockets)) {
             Err(error) => return failover::handle_startup_error(error, None, &config, runtime),
@@ -95,6 +96,7 @@ fn start(runtime: &Runtime) -> CommandResult<Exit> {
             Ok(StartupAction::Failover(promoted)) => (true, Some(promoted)),
             Ok(StartupAction::Exit(exit)) => return Ok(exit),
         };
+
     let sockets =
         promoted.as_mut().and_then(|promoted| Some((promoted.sockets.take()?, promoted.if_claimed)));
     let (supervisor, sockets) = match Supervisor::start(Arc::clone(&config), sockets, runtime.handle()) {
@@ -102,6 +104,7 @@ fn start(runtime: &Runtime) -> CommandResult<Exit> {
         Err(error) => return failover::handle_startup_error(error, promoted, &config, runtime),
         Ok(started) => started,
     };
+
     let is_socket_activated = sockets.is_socket_activated;
     let result = runtime.block_on(async {
         let has_reported = promoted.as_ref().is_some_and(|promoted| promoted.has_reported);
@@ -122,6 +125,7 @@ fn start(runtime: &Runtime) -> CommandResult<Exit> {
         drop(sockets);
         CommandResult::Ok(serve(supervisor, listeners, stop, hangups).await)
     })?;
+
     match result {
         // A fenced server restarts itself as a standby. Under socket activation it exits, and systemd restarts it.
         Err(streams::Error::NotOwner(reason)) if !is_socket_activated => {
@@ -146,6 +150,7 @@ async fn serve(
     let server = Arc::clone(&supervisor.server);
     let http = supervisor.http.clone();
     let proxy = Arc::clone(&supervisor.namespace_proxy);
+
     tokio::spawn(Arc::clone(&server).run_periodic_checks());
     tokio::spawn(Arc::clone(&server).discover_fleet_tables());
     tokio::spawn(Arc::clone(&server).follow_certificate());
@@ -154,6 +159,7 @@ async fn serve(
     if has_journal {
         tokio::spawn(notify_predecessor(server.streams.clone(), Arc::clone(&server.current().config)));
     }
+
     let supervisor = Arc::new(Mutex::new(supervisor));
     let s3 = async {
         let Some(listener) = s3_listener else { return };
@@ -177,6 +183,7 @@ async fn serve(
         };
         s3_server.serve(listener, handler, wait_closed(server.shutdown_signal())).await;
     };
+
     let mut listening = pin!(maybe_done(async {
         tokio::join!(
             s3,
@@ -185,6 +192,7 @@ async fn serve(
             postgres::serve(&server, postgres_listener)
         )
     }));
+
     let result = tokio::select! {
         exit = stop.received() => Ok(exit),
         () = reload_loop(&supervisor, &server, hangups) => Ok(Exit::Terminated),
@@ -193,6 +201,7 @@ async fn serve(
         reason = server.streams.wait_for_fatal_error() => Err(reason),
         () = listening.as_mut().then(|()| std::future::pending()) => Ok(Exit::Error),
     };
+
     let stopped_at = Instant::now();
     if has_journal && result.is_ok() {
         // Clients are still served during the audit, so it adds nothing to the downtime of a rolling update.
@@ -202,6 +211,7 @@ async fn serve(
             () = listening.as_mut() => {}
         }
     }
+
     server.stop();
     if server.streams.acks_from_bucket() {
         drop(timeout(BUCKET_ACK_DRAIN_TIMEOUT, listening.as_mut()).await);
@@ -211,6 +221,7 @@ async fn serve(
     if result.is_ok() {
         tokio::join!(write_handover(&server, stopped_at), listening);
     }
+
     drop(timeout(CLOSE_TIMEOUT, run_on_supervisor(&supervisor, Supervisor::close)).await);
     result.map(|exit| if exit == Exit::Terminated { Exit::Done } else { exit })
 }

@@ -155,6 +155,7 @@ impl Sockets {
         let serves_s3 = !config.buckets.is_empty();
         let inherited = inherited_sockets(serves_s3)?;
         let is_inherited = inherited.s3.is_some() || inherited.http.is_some();
+
         let mut ports = OwnPorts::new();
         let s3 = (serves_s3 || inherited.s3.is_some()).then(|| {
             let exposure = Exposure {
@@ -163,6 +164,7 @@ impl Sockets {
             };
             listen(config.s3, "--s3", inherited.s3, credentials.keys.is_some(), exposure, &mut ports)
         });
+
         let http = config.http.map(|address| {
             let exposure = Exposure {
                 danger: "use the HTTP API",
@@ -170,6 +172,7 @@ impl Sockets {
             };
             listen(address, "--http", inherited.http, credentials.tokens.is_some(), exposure, &mut ports)
         });
+
         let postgres = config.postgres.map(|address| {
             let exposure = Exposure {
                 danger: "read all tables",
@@ -184,6 +187,7 @@ impl Sockets {
                 &mut ports,
             )
         });
+
         Ok(Sockets {
             s3: s3.transpose()?,
             http: http.transpose()?,

@@ -100,9 +100,11 @@ impl Supervisor {
             Some((sockets, if_claimed)) => (sockets, Some(if_claimed)),
             None => (Sockets::open(&config, &credentials, &Notes::new(&config.settings))?, None),
         };
+
         SingleLogs::check(&config)?;
         let s3_address = if config.buckets.is_empty() { None } else { sockets.s3_address() };
         let jobs = JobState::from_config(&config, s3_address)?;
+
         let budget = config.budget(&Notes::new(&config.settings));
         let (scratch, catalog_dir) = open_table_storage(&worker.first_dir, &budget);
         let streams = Streams::new(runtime, &scratch, &budget, &Clock::system());
@@ -114,6 +116,7 @@ impl Supervisor {
                 &streams,
             )?;
         }
+
         let catalog = Catalog::new(&streams, catalog_dir, location::STREAMS_BUCKET, config.stale_max);
         let s3_server = credentials.http_server(&budget);
         let s3_service = S3Service::new(
@@ -125,11 +128,13 @@ impl Supervisor {
             &config,
             &budget,
         );
+
         let buckets = s3_service.open_buckets(&config, &worker, None, runtime)?;
         location::configure_streams(&streams, &config, s3_service.table_copies(&buckets, runtime));
         let logs = SingleLogs::open(&config, &streams, &SingleLogs::default());
         let s3 = s3_service.build_state(buckets, logs.served.as_ref(), None);
         let proxy = Arc::new(NamespaceProxy::new(&streams, &catalog, &s3_service.rest, &config));
+
         let current = Reloadable { config, worker, s3, logs };
         let server = ServerState::new(streams, catalog, credentials, s3_server, budget, current);
         let http = HttpApi::new(&server, &s3_service.rest);
@@ -143,6 +148,7 @@ impl Supervisor {
             worker_tasks: None,
             log_socket: None,
         };
+
         supervisor.start_background_tasks(jobs)?;
         Ok((supervisor, sockets))
     }
@@ -227,6 +233,7 @@ impl Supervisor {
             .unmounted
             .iter()
             .map(|entry| &entry.dir));
+
         let keeps_worker =
             self.worker_tasks.is_some() && has_same_disks && Worker::is_reusable(&previous.config, &config);
         let worker = if keeps_worker {
@@ -235,11 +242,13 @@ impl Supervisor {
             self.close_worker();
             Arc::new(Worker::open(&config, unmounted, &self.runtime)?)
         };
+
         let buckets = self.s3_service.open_buckets(&config, &worker, Some(&previous.s3), &self.runtime);
         if buckets.is_err() && !keeps_worker {
             worker.hold.close();
         }
         let buckets = buckets?;
+
         // Download limits that were set through the HTTP API stay in effect until the config file changes them.
         if keeps_worker && options.limits != previous.config.settings.source_options().limits {
             worker.hold.set_limits(options.limits)?;
@@ -249,6 +258,7 @@ impl Supervisor {
             &config,
             self.s3_service.table_copies(&buckets, &self.runtime),
         );
+
         let logs = SingleLogs::open(&config, &self.server.streams, &previous.logs);
         let s3 = self.s3_service.build_state(buckets, logs.served.as_ref(), Some(&previous.s3));
         self.server.set_current(Reloadable { config, worker, s3, logs });
@@ -263,6 +273,7 @@ impl Supervisor {
         let Reloadable { config, worker, .. } = &*current;
         let health = &self.server.health;
         let _inside = runtime.enter();
+
         if self.worker_tasks.is_none() {
             let (running, until) = watch::channel(());
             let mut warning = None;
@@ -290,6 +301,7 @@ impl Supervisor {
             tasks.push(Task::spawn(&runtime, self.http.publish_hold_events(&worker.hold)));
             self.worker_tasks = Some(WorkerTasks { _running: running, _tasks: tasks });
         }
+
         if self.log_socket.as_ref().map(|socket| &socket.log_dir) != config.log.as_ref() {
             self.log_socket = config.log.clone().and_then(|log_dir| {
                 let (running, until) = watch::channel(());
@@ -298,6 +310,7 @@ impl Supervisor {
                 Some(LogSocket { log_dir, _running: running })
             });
         }
+
         // Run no `[[seal]]` or `[[apply]]` job while a disk of the hold (chunk cache) is unmounted, because a job would
         // download that disk's chunks again.
         if !worker.unmounted.is_empty() {

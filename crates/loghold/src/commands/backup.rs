@@ -38,14 +38,17 @@ pub(crate) fn run(
         ),
     };
     let store = if *without_tables { None } else { Some(settings.open_store(&url)?) };
+
     let mut reports = Vec::new();
     back_up(dir, to, store.as_ref(), &mut |BackupReport { name, last_record, bytes, damage, .. }| {
         reports.push(StreamBackupReport { stream: name, last_record, bytes, damage });
     })?;
+
     let cells = |report: &StreamBackupReport| {
         vec![report.stream.clone(), report.last_record.to_string(), show_bytes(report.bytes)]
     };
     print_rows(settings.format, &["STREAM", "LAST RECORD", "SIZE"], &reports, cells)?;
+
     let damaged: Vec<String> = reports
         .iter()
         .filter_map(|report| Some(format!("{} ({})", report.stream, report.damage.as_ref()?)))
@@ -57,6 +60,7 @@ pub(crate) fn run(
         )
         .hint("remove the cause, and create another backup; `loghold status` says how to repair a corrupt stream"));
     }
+
     let take_over = if *without_tables { " --take-over" } else { "" };
     Notes::new(settings)
         .note(&format!("to restore the backup, serve a copy of it: `cp -a {} NEW_DIR`, then `loghold serve NEW_DIR{take_over}`", shell_word(&to.to_string_lossy())));

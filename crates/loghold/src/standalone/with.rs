@@ -142,6 +142,7 @@ impl LeaseHolder {
         let data_dirs = self.context.settings.data_dirs();
         let data_dir = data_dirs.first().ok_or_else(|| CommandError::usage("no data directory is given"))?;
         let list = FileList::write(data_dir, &self.lease.name, files)?;
+
         let (program, program_arguments) =
             arguments.command.split_first().ok_or_else(|| CommandError::usage("no command is given"))?;
         let mut command = Command::new(program);
@@ -160,6 +161,7 @@ impl LeaseHolder {
             let reason = "the list of files is too long for LOGHOLD_FILES, or has a path with a line break";
             self.context.notes.note(&format!("{reason}: read the list in LOGHOLD_FILES_JSON"));
         }
+
         let mut child = Child::spawn(command)?;
         let renewal = self.renew_forever();
         tokio::pin!(renewal);

@@ -44,6 +44,7 @@ async fn deliver(rule: &Rule) -> Option<Duration> {
             let body = message(&state, key, entry, as_firing);
             (key.clone(), as_firing, body, url.0.clone(), state.receivers.clone(), state.webhook.generation)
         };
+
         let result = receivers.post(&url, &body).await;
         let outbox = &mut rule.state().webhook;
         match result {
@@ -60,6 +61,7 @@ async fn deliver(rule: &Rule) -> Option<Duration> {
             }
         }
     }
+
     let mut state = rule.state();
     let name = state.config.name.clone();
     state.webhook.finish_round(&name, error)

@@ -106,6 +106,7 @@ fn parse(text: &str) -> Result<Vec<KeyEntry>, String> {
             .find(starts_permissions)
             .unwrap_or(rest.len());
         let (secret, words) = rest.split_at(end);
+
         if key.is_empty() || secret.is_empty() {
             return Err(missing_pair());
         }
@@ -129,6 +130,7 @@ fn parse(text: &str) -> Result<Vec<KeyEntry>, String> {
                 "has a word other than name= or read= in line {number}; access keys are read-only"
             ));
         }
+
         let permissions =
             Permissions::parse(words).map_err(|reason| format!("{reason}, in line {number}"))?;
         if entries.iter().any(|entry| entry.key == key && entry.permissions != permissions) {
@@ -136,6 +138,7 @@ fn parse(text: &str) -> Result<Vec<KeyEntry>, String> {
         }
         entries.push(KeyEntry { key: key.to_owned(), secret: secret.to_owned(), permissions });
     }
+
     if entries.is_empty() { Err("has no line with ACCESS_KEY:SECRET".to_owned()) } else { Ok(entries) }
 }
 

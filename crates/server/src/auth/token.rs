@@ -32,6 +32,7 @@ impl Tokens {
         let is_comment = |line: &str| line.starts_with('#') && text.trim().contains(char::is_whitespace);
         let lines =
             (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty() && !is_comment(line));
+
         let mut tokens: Vec<TokenEntry> = Vec::new();
         for (number, line) in lines {
             let (token, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
@@ -46,6 +47,7 @@ impl Tokens {
                     "has permissions in line {number} that do not follow a token and a space"
                 ));
             }
+
             let permissions =
                 Permissions::parse(rest).map_err(|reason| format!("{reason}, in line {number}"))?;
             let digest: [u8; 32] = Sha256::digest(token).into();
@@ -54,6 +56,7 @@ impl Tokens {
             }
             tokens.push(TokenEntry { digest, permissions: Arc::new(permissions) });
         }
+
         if tokens.is_empty() {
             return Err(format!("has no token: a token needs at least {TOKEN_BYTES_MIN} letters and digits"));
         }

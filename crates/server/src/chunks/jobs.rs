@@ -180,6 +180,7 @@ impl JobState {
                 "Fix the cause. The server retries automatically.",
             ));
         }
+
         self.config.followed_store()?;
         let silent_for = self.lag().map_or_else(|| self.report_age(), |(_, lag)| lag.since_last_response);
         let stalled_for = locked(&self.progress)
@@ -192,6 +193,7 @@ impl JobState {
         } else {
             return None;
         };
+
         Some(HealthCondition::new(
             "follower_stuck",
             format!("{} receives no new chunks: {reason}", self.name()),
@@ -212,6 +214,7 @@ impl JobState {
         let notes = Notes::for_job(name, settings);
         let clock = Clock::system();
         let mut last_backoff = None;
+
         loop {
             if let Some(last_error) = &mut *locked(&self.last_error) {
                 last_error.retried_at = Some(clock.monotonic());
@@ -224,6 +227,7 @@ impl JobState {
                 lag: self.lag.clone(),
                 ..worker.operation_context(settings, health, notes.clone(), until.clone())
             };
+
             let result = self.config.run(&work, &mut out);
             let backoff = next_backoff(clock.monotonic().saturating_sub(started_at), last_backoff);
             worker.prune_pending_downloads();
@@ -237,12 +241,14 @@ impl JobState {
             if matches!(error.exit, Exit::Interrupted | Exit::Terminated) {
                 return;
             }
+
             notes.note(&format!(
                 "`{name}` exited with status {}, and restarts in {}",
                 error.exit as u8,
                 show_duration(backoff)
             ));
             *locked(&self.last_error) = Some(LastError { error, retried_at: None });
+
             let mut until = until.clone();
             if runtime.block_on(async { timeout(backoff, until.cancelled()).await }).is_ok() {
                 return;

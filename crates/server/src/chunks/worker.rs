@@ -56,6 +56,7 @@ impl Worker {
             let source = Sources::new(settings.source_options())?.get(fleet)?;
             parts.sources.push((fleet.scheme().to_owned(), Arc::new(PeerSource::new(peers, source))));
         }
+
         let hold = open_or_create_hold(settings, settings.hold_options()?, parts)?;
         let first_dir = settings.data_dirs().first().cloned().unwrap_or_default();
         let open_rest = || {
@@ -75,6 +76,7 @@ impl Worker {
             ))
         };
         let (pending, fleet, files) = open_rest().inspect_err(|_: &CommandError| hold.close())?;
+
         Ok(Worker {
             hold,
             pending_downloads: pending,

@@ -30,6 +30,7 @@ pub(crate) fn read() -> CommandResult<ServerConfig> {
     let Arguments { command: Command::Serve(mut arguments), mut global } = parsed else {
         return Err(CommandError::usage("the command is not `serve`"));
     };
+
     let location = resolve_location(&mut arguments, &mut global)?;
     let settings = Settings::resolve(&global, |name| std::env::var_os(name));
     let served_plan = resolve_plan(&mut arguments)?;
@@ -40,11 +41,13 @@ pub(crate) fn read() -> CommandResult<ServerConfig> {
         ),
         _ => failure,
     })?;
+
     let listener = match arguments.kafka {
         Some(ListenAddress::At(address)) => KafkaListener::At(address),
         None if arguments.dir.is_some() => KafkaListener::DefaultIfFree,
         Some(ListenAddress::Off) | None => KafkaListener::Off,
     };
+
     Ok(ServerConfig {
         location,
         stream_defaults: arguments.stream_defaults(&settings.global),
@@ -103,6 +106,7 @@ fn resolve_location(
         return Ok(None);
     };
     arguments.stream_defaults(global).validate().map_err(CommandError::usage)?;
+
     let claim = match Identity::read(&dir) {
         // The identity file in the data directory records its store and namespace. If that file is corrupt,
         // `--take-over` together with `--store` lets the server start without it.
@@ -119,20 +123,24 @@ fn resolve_location(
             .unwrap_or(DEFAULT_NAMESPACE.to_owned()),
         dir,
     };
+
     if arguments.ack == Some(Ack::Bucket) && !location.has_journal() {
         let message = "--ack bucket needs a store in a bucket, but this store is a directory";
         return Err(CommandError::usage(message)
             .hint("start with a new DIR and --store s3://BUCKET/PREFIX, or omit --ack and LOGHOLD_ACK"));
     }
+
     // A server that restarts after being fenced ignores `--take-over`. Otherwise two servers with that option would
     // fence each other forever.
     arguments.take_over &= !was_fenced();
+
     if arguments.bucket.iter().any(|bucket| bucket.name == STREAMS_BUCKET) {
         let message = format!("the bucket name {STREAMS_BUCKET} is reserved for stream tables");
         return Err(CommandError::usage(message).hint("choose another name, as in --bucket OTHER=URL"));
     }
     arguments.bucket.push(NamedBucket { name: STREAMS_BUCKET.to_owned(), url: location.store_url()? });
     arguments.http.get_or_insert(SocketAddr::from(([127, 0, 0, 1], API_PORT)));
+
     // The hold (chunk cache) defaults to a subdirectory of DIR. That also applies if `LOGHOLD_DATA_DIR` names DIR
     // itself, as it can in the container image, because the hold's directory lock would conflict with that of the
     // streams.

@@ -157,6 +157,7 @@ impl ServerConfig {
                 "changing the directory, store or namespace of the streams needs a restart",
             ));
         }
+
         let needs_restart = newer.memory != self.memory
             || newer.ack != self.ack
             || newer.round_interval != self.round_interval
@@ -172,6 +173,7 @@ impl ServerConfig {
                 "changing memory, ack, put-every, advertise, s3-advertised or a query limit needs a restart",
             ));
         }
+
         let has_same_ports = newer.s3 == self.s3
             && newer.http == self.http
             && newer.kafka.listener == self.kafka.listener

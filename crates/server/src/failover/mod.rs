@@ -157,6 +157,7 @@ async fn run_standby(
     });
     let running = watch::Sender::new(());
     let (bucket_error, bucket_errors) = watch::channel(None);
+
     let PerPort { s3, http, kafka, postgres } = sockets.listeners()?;
     let budget = Budget::new(config.memory());
     for (listener, port) in [(s3, Port::S3), (kafka, Port::Kafka)] {
@@ -170,6 +171,7 @@ async fn run_standby(
             close,
         ));
     }
+
     let tls = credentials.tls.clone();
     let reject = move |client, reason| reject_on_standby(client, tls, reason);
     tokio::spawn(proxy_tcp(
@@ -180,6 +182,7 @@ async fn run_standby(
         budget.connections,
         reject,
     ));
+
     let server = credentials.http_server(&budget).with_http2();
     let shared_credentials = Arc::clone(&credentials);
     let routes = route.subscribe();
@@ -204,6 +207,7 @@ async fn run_standby(
             )
             .await;
     });
+
     let notes = Notes::new(&config.settings);
     let mut has_reported = false;
     let on_ready = || {
@@ -213,6 +217,7 @@ async fn run_standby(
         }
         Ok(())
     };
+
     let endpoints = advertised_endpoints(config, &sockets);
     let mut monitor = Box::pin(
         FailoverMonitor::new(standby, config, endpoints, &route, bucket_error).until_claimed(on_ready),
@@ -222,6 +227,7 @@ async fn run_standby(
         exit = stop.received() => Err(exit),
         never = reload_credentials(&credentials, config, &mut hangups) => match never {},
     };
+
     let if_claimed = match outcome {
         Ok(if_claimed) => if_claimed,
         Err(exit) => {
@@ -233,6 +239,7 @@ async fn run_standby(
             return Ok(StartupAction::Exit(if exit == Exit::Terminated { Exit::Done } else { exit }));
         }
     };
+
     drop(monitor);
     notes.note("failover: taking over the namespace");
     let local_ports = Arc::new(OwnerPorts::new(&loopback_endpoints(config, &sockets), config));

@@ -96,6 +96,7 @@ impl FailoverMonitor {
             bucket_error: self.bucket_error.subscribe(),
         });
         let _probes = Task::spawn(&Handle::current(), probes);
+
         let mut previous = Reachability::Unknown;
         let mut since = Instant::now();
         let mut polled_at = None;
@@ -114,6 +115,7 @@ impl FailoverMonitor {
                     on_ready()?;
                 }
             }
+
             let polls_fast = current != Reachability::Reachable && since.elapsed() < FAST_POLL_DURATION;
             let interval = if polls_fast { POLL_INTERVAL / 4 } else { POLL_INTERVAL };
             let mut status = if current == Reachability::Reachable {
@@ -129,6 +131,7 @@ impl FailoverMonitor {
                 return Ok(status == OwnerStatus::Claimed);
             }
             has_seen_writes.send_replace(self.standby.lock().await.has_seen_owner_write());
+
             if current == Reachability::Unreachable
                 && !is_decided
                 && since.elapsed() > UNREACHABLE_OWNER_TIMEOUT
@@ -146,6 +149,7 @@ impl FailoverMonitor {
                      server --namespace NAME; if this store is a copy, wait until the copying has finished",
                 ));
             }
+
             drop(
                 timeout(if polls_fast { FAST_POLL_INTERVAL } else { POLL_INTERVAL }, reachability.changed())
                     .await,

@@ -77,6 +77,7 @@ pub(super) async fn probe(probes: Probes) {
     let guard = DisconnectGuard(Arc::new(OwnerPorts::new(&endpoints, config)));
     let ports = &guard.0;
     let location = &owner.location;
+
     let pause = |reason: String, probe_error: Option<String>| {
         route.send_modify(|route| {
             let since = match route {
@@ -91,6 +92,7 @@ pub(super) async fn probe(probes: Probes) {
         reachability.send_replace(Reachability::Unreachable);
         return;
     };
+
     let mut uses_same_store = false;
     let mut certificate_read_at: Option<Instant> = None;
     loop {
@@ -108,6 +110,7 @@ pub(super) async fn probe(probes: Probes) {
             certificate_read_at = Some(Instant::now());
             continue;
         }
+
         let mut interval = PROBE_INTERVAL;
         if result.is_ok() && !uses_same_store {
             result = probes.ensure_same_store(peer).await;
@@ -130,6 +133,7 @@ pub(super) async fn probe(probes: Probes) {
                 );
             }
         }
+
         let current = if result.is_ok() { Reachability::Reachable } else { Reachability::Unreachable };
         reachability.send_if_modified(|previous| std::mem::replace(previous, current) != current);
         sleep(interval).await;

@@ -49,10 +49,12 @@ pub(super) async fn run_query(
     let server = &api.server;
     let (body, _reservation) =
         read_decompressed(&server.read_requests, &headers, body, BODY_BYTES_MAX).await?;
+
     let mut tables = QueryTables::new(&server.streams, &server.catalog, now.s3.files(), sender.permissions);
     if matches!(params.cache, Some(BoolParam(false))) {
         tables.bypass_cache();
     }
+
     // The request body is dropped after parsing, so its memory reservation also covers the parsed query.
     let query = parse_query(&body, format)?;
     drop(body);
@@ -62,6 +64,7 @@ pub(super) async fn run_query(
     } else {
         media_type(format)
     };
+
     let mut first = Vec::new();
     let first = loop {
         let Some(frame) = next_frame(&mut frames).await? else {
@@ -72,6 +75,7 @@ pub(super) async fn run_query(
             break with_reservation(first.into(), frame);
         }
     };
+
     let rest = stream::unfold(Some(frames), move |frames| async move {
         let Some(mut frames) = frames else { return Some((Err(abort_error().await), None)) };
         match next_frame(&mut frames).await {

@@ -305,6 +305,7 @@ fn elasticsearch_routes() -> Vec<Route> {
         shipper_route(&Method::GET, "/_cluster/health").blocking_handler(elastic::health),
         shipper_route(&Method::GET, "/_cat/health").blocking_handler(elastic::health_line),
     ];
+
     for method in &[Method::POST, Method::PUT] {
         routes.extend(
             ["/_bulk", "/{index}/_bulk"]
@@ -318,6 +319,7 @@ fn elasticsearch_routes() -> Vec<Route> {
                 .map(|path| shipper_route(method, path).async_handler(documents::document).consumes(JSON)),
         );
     }
+
     for method in &[Method::GET, Method::POST] {
         routes.extend(
             ["/_refresh", "/{index}/_refresh"]
@@ -328,6 +330,7 @@ fn elasticsearch_routes() -> Vec<Route> {
         ["/_nodes", "/_nodes/http", "/_nodes/_all/http"]
             .map(|path| shipper_route(&Method::GET, path).blocking_handler(elastic::nodes)),
     );
+
     let templates: [(_, fn(&_, _) -> _); 5] = [
         ("/_template/{name}", elastic::legacy_template),
         ("/_index_template/{name}", elastic::index_template),
@@ -343,6 +346,7 @@ fn elasticsearch_routes() -> Vec<Route> {
         [Method::HEAD, Method::PUT]
             .map(|method| shipper_route(&method, "/{index}").async_handler(elastic::index).consumes(JSON)),
     );
+
     routes.into_iter().map(Route::emulated).collect()
 }
 

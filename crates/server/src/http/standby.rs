@@ -57,6 +57,7 @@ fn handle_locally(
 ) -> Result<Response<Body>, Problem> {
     let permissions = authenticate(request.headers(), credentials.tokens.as_ref(), path != "/metrics")?;
     let may_monitor = permissions.allows_all(Scope::Monitor);
+
     Ok(match (path, route.not_ready_reason()) {
         ("/livez", _) => text("text/plain", "ok\n"),
         // A standby without its bucket can still proxy requests, so it stays ready.

@@ -200,6 +200,7 @@ impl<'w> ConfigUpdate<'w> {
             },
             Some(_) => Err(invalid_value()),
         };
+
         match (name, value) {
             (CLEANUP_POLICY, Some(value)) if operation != ConfigOperation::Set => {
                 let current = self.cleanup_policy.as_deref().unwrap_or(self.current.cleanup.name());
@@ -279,6 +280,7 @@ impl<'w> ConfigUpdate<'w> {
             }
             _ => {}
         }
+
         let stored = self
             .current
             .views
@@ -299,6 +301,7 @@ impl<'w> ConfigUpdate<'w> {
         if self.retention_ms.is_none() && self.retention_bytes.is_none() && scaled_size.is_none() {
             return Ok(None);
         }
+
         let stored_age =
             stored.map(|(age, _)| age.map_or(Limit::Unlimited, |age| Limit::Value(milliseconds(age))));
         let age = self.retention_ms.or(stored_age);
@@ -313,6 +316,7 @@ impl<'w> ConfigUpdate<'w> {
             (Limit::Unlimited, _) => None,
             (Limit::Value(age), _) => Some(Duration::from_millis(age)),
         };
+
         let mut limits = Vec::new();
         if let Some(age) = age {
             limits.push(format_retention(age));

@@ -52,6 +52,7 @@ pub(super) async fn serve(broker: Arc<Broker>, socket: TcpStream, slot: Slot) {
     let budget = &broker.server.budget;
     let timeouts = response_timeouts([&budget.responses, &budget.bodies, &broker.server.read_requests]);
     let socket = TimeoutSocket::new(socket, slot, timeouts);
+
     let sender = ClientInfo { address: Some(peer.ip().to_canonical()), ..ClientInfo::default() };
     let mut caller = Caller {
         broker,
@@ -61,6 +62,7 @@ pub(super) async fn serve(broker: Arc<Broker>, socket: TcpStream, slot: Slot) {
         sender,
         alive: Arc::new(()),
     };
+
     let Some(tls) = caller.broker.server.credentials.tls.as_ref().map(http_server::Tls::acceptor) else {
         return run_session(Session::new(caller), socket).await;
     };
@@ -86,6 +88,7 @@ async fn run_session(mut session: Session, socket: impl AsyncRead + AsyncWrite) 
     let (reader, mut writer) = tokio::io::split(socket);
     let (replies, mut pending) = mpsc::channel::<PendingResponse>(PENDING_RESPONSES_MAX);
     let mut reader = BufReader::new(reader);
+
     let read = async {
         let running = session.caller.broker.server.shutdown_signal();
         tokio::select! {
@@ -98,6 +101,7 @@ async fn run_session(mut session: Session, socket: impl AsyncRead + AsyncWrite) 
         }
         drop(replies);
     };
+
     let write = async {
         let mut is_open = true;
         // Await all responses even after the client disconnects, because that drives their appends to completion.
@@ -112,6 +116,7 @@ async fn run_session(mut session: Session, socket: impl AsyncRead + AsyncWrite) 
         }
         let _best_effort = timeout(UNAUTHENTICATED_TIMEOUT, writer.shutdown()).await;
     };
+
     tokio::join!(read, write);
     // Drain unread requests. Closing a socket with unread data sends a TCP reset, and the client could lose its last
     // responses.
@@ -158,6 +163,7 @@ async fn read_request(
     } else {
         (REQUEST_BYTES_MAX, IDLE_TIMEOUT)
     };
+
     let Ok(Ok(len)) = timeout(idle_max, reader.read_u32()).await else { return Ok(None) };
     if len.to_be_bytes().starts_with(&TLS_HELLO) {
         return Err(
@@ -170,12 +176,14 @@ async fn read_request(
             "the request exceeds {bytes_max} bytes, or does not use the Kafka protocol"
         )));
     }
+
     let server = &session.caller.broker.server;
     let may_append = permissions.is_some_and(|permissions| permissions.allows_any(Scope::Append));
     let pool = if may_append { &server.budget.bodies } else { &server.read_requests };
     let mut reservation = Reservation::default();
     let mut upload = UploadTimer::default();
     let mut request = Vec::with_capacity(len.min(UNRESERVED_PREFIX_BYTES));
+
     while request.len() < len {
         let is_large = request.len() >= UNRESERVED_PREFIX_BYTES;
         if is_large && reservation.bytes() == 0 {

@@ -129,6 +129,7 @@ pub(super) fn with_group_reserving<T>(
     let pool = &caller.broker.server.budget.clients;
     let permissions = &caller.sender.permissions;
     let now = Clock::system().monotonic();
+
     let mut state = locked(&caller.broker.coordinator.state);
     let mut existing = state.groups.remove(name);
     if let Some(entry) = &mut existing {
@@ -143,6 +144,7 @@ pub(super) fn with_group_reserving<T>(
         reservation: Reservation::default(),
     };
     let mut entry = existing.filter(|entry| !entry.group.is_unused()).unwrap_or_else(new_entry);
+
     let mut try_reserve =
         || bytes == 0 || pool.try_grow(&mut entry.reservation, entry.group.memory_usage() + bytes);
     let mut has_memory = try_reserve();
@@ -150,6 +152,7 @@ pub(super) fn with_group_reserving<T>(
         state.expire_members(now);
         has_memory = try_reserve();
     }
+
     let result = if !entry.is_authorized(permissions) {
         Err(caller.log_error(
             ErrorCode::GroupAuthorizationFailed
@@ -163,6 +166,7 @@ pub(super) fn with_group_reserving<T>(
                 .with_message("the memory budget for group members is exhausted"),
         ))
     };
+
     if entry.group.take_dirty() {
         state.dirty.insert(name.to_owned());
     }

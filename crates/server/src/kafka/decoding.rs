@@ -102,12 +102,14 @@ impl BatchSchemas {
         if key_ids.is_empty() && value_ids.is_empty() {
             return Ok(None);
         }
+
         let mut schemas = BatchSchemas {
             by_id: HashMap::new(),
             typed_keys: HashSet::new(),
             keeps_sent_values: stream.settings().cleanup != CleanupPolicy::Delete,
         };
         schemas.look_up(caller, &value_ids, OtherRegistry::Required).await?;
+
         // Binary keys often look framed, and must not make a topic depend on another server.
         let has_keys = stream.has_schema_that(is_key_digest);
         let has_values = stream.has_schema_that(|_| true);
@@ -117,6 +119,7 @@ impl BatchSchemas {
             (false, false, true) => OtherRegistry::NotAsked,
         };
         schemas.look_up(caller, &key_ids, other).await?;
+
         let definitions = caller.broker.streams.definitions().map_err(to_kafka_error)?;
         let versions =
             Registry(&definitions).versions(&format!("{}-key", stream.name()), true).unwrap_or_default();
@@ -137,6 +140,7 @@ impl BatchSchemas {
         let url = broker.server.current().config.kafka.schema_registry.clone();
         let mut url = url.filter(|_| other != OtherRegistry::NotAsked);
         let mut misses = 0;
+
         for &id in ids {
             if self.by_id.contains_key(&id) {
                 continue;
@@ -204,6 +208,7 @@ impl<'s> Decoder<'s> {
             part.schema = self.schemas.by_id.get(&framed.id).map(|lookup| (framed.id, lookup));
             part.variant = None;
         }
+
         // A table reads JSON without help, if at most a numeric id precedes it.
         let is_plain_frame = framed.is_in_header() || matches!(framed.id, SchemaId::Number(_));
         let known = match part.schema {
@@ -214,6 +219,7 @@ impl<'s> Decoder<'s> {
             }
             _ => return Ok(false),
         };
+
         part.json.clear();
         if role == Role::Value {
             part.json.push(0);
@@ -224,6 +230,7 @@ impl<'s> Decoder<'s> {
         let decoded = known.schema.decode(framed, role, &mut part.json, &mut room);
         // Failures count too, so that the room also bounds the CPU time.
         self.room -= bytes_max - room;
+
         match decoded {
             Ok(variant) => {
                 if role == Role::Key && self.schemas.typed_keys.contains(&framed.id) {

@@ -57,6 +57,7 @@ pub(super) async fn fetch(
     let deadline = Instant::now() + Duration::from_millis(wait_ms.try_into().unwrap_or(0)).min(WAIT_MAX);
     let pool = &caller.broker.server.budget.responses;
     cache.clear_if_stale(&caller.sender.permissions);
+
     let responses = loop {
         let progress = FetchProgress::new(
             pool,
@@ -77,6 +78,7 @@ pub(super) async fn fetch(
                 Err(_) => break responses,
             }
         }
+
         if written >= to_usize(bytes_min) || progress.is_truncated || has_failed || Instant::now() >= deadline
         {
             *reservation = progress.reservation;
@@ -92,6 +94,7 @@ pub(super) async fn fetch(
             () = sleep_until(deadline) => {}
         }
     };
+
     cache.clear_if_stale(&caller.sender.permissions);
     responses
 }
@@ -127,6 +130,7 @@ async fn read_topics(
             responses.push(Arc::default());
         }
     }
+
     if unread.is_empty() {
         return (responses, progress);
     }

@@ -53,8 +53,10 @@ fn list_topic(caller: &Caller, name: &str, requests: &[(i32, i64)]) -> Vec<(i32,
         Ok(resolved) => resolved,
         Err(error) => return requests.iter().map(|(index, _)| (*index, Err(error.clone()))).collect(),
     };
+
     let mut search = TimestampSearch::new(&topic, requests);
     let searched = search.run(&stream, &topic).map_err(to_kafka_error);
+
     let epochs = topic.epochs();
     let list = |index: i32, timestamp: i64| {
         let partition = caller.validate_partition(&stream, topic.partitions, index)?;
@@ -82,6 +84,7 @@ fn list_topic(caller: &Caller, name: &str, requests: &[(i32, i64)]) -> Vec<(i32,
         };
         Ok(ListedOffset { timestamp: found.timestamp, offset: found.offset.cast_signed(), leader_epoch })
     };
+
     requests.iter().map(|&(index, timestamp)| (index, list(index, timestamp))).collect()
 }
 
@@ -109,10 +112,12 @@ impl TimestampSearch {
         let earliest_append = UNIX_EPOCH
             + Duration::from_millis(earliest.min(Envelope::TIMES.end).unsigned_abs())
                 .saturating_sub(TIMESTAMP_SKEW_MAX);
+
         let unreadable = stream.unreadable_records()?;
         let mut position =
             topic.entry_at(topic.log.seek_time(earliest_append)?.unwrap_or(topic.ids().end))?;
         let mut batches = batches_skipping_lost(&topic.log, &unreadable, position.id()..topic.ids().end);
+
         while self.needs_records_after(&position, topic)
             && let Some(batch) = batches.next().transpose()?
         {

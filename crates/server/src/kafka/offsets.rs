@@ -133,6 +133,7 @@ async fn commit_topic(
         let partition = caller.validate_partition(stream, stream.partitions(), index)?;
         parse_commit(partition, commit).map_err(|error| caller.log_error(error))
     };
+
     let mut offsets = Vec::new();
     let mut results = Vec::new();
     for (index, commit) in partitions {
@@ -147,9 +148,11 @@ async fn commit_topic(
     if offsets.is_empty() {
         return (topic, results);
     }
+
     if let Ok(stream) = &stream {
         offsets.extend(fetch_starts(caller, group, stream, &offsets));
     }
+
     let submitted = results.iter_mut().map(|(_, result)| result).filter(|result| result.is_ok());
     match caller.change(Target::Name(&topic), CommitGroup { group: group.to_owned(), offsets }).await {
         Ok(GroupCommitted { outcomes: stored, had_position, has_position }) => {
@@ -241,6 +244,7 @@ pub(super) fn fetch_committed(caller: &Caller, group: &str, topics: Option<PerPa
             }
         }
     };
+
     let mut results = Vec::new();
     if let Some(topics) = topics {
         let mut seen = HashSet::new();
@@ -273,5 +277,6 @@ pub(super) fn fetch_committed(caller: &Caller, group: &str, topics: Option<PerPa
             }
         }
     }
+
     Response::OffsetFetch { status, offsets: results }
 }

@@ -103,6 +103,7 @@ pub(super) async fn produce(
         }
         queued.push((topic, appends));
     }
+
     let caller = caller.clone();
     let correlation_id = header.correlation_id;
     let version = header.version;
@@ -194,6 +195,7 @@ async fn enqueue(
         let records = decompress(caller, &batch, memory).await?;
         let count = batch.count;
         let size = records.size() + count * ENVELOPE_BYTES;
+
         let body = if let Some(schemas) = BatchSchemas::find(caller, stream, &records).await? {
             let batch = BatchToDecode { records, count, size, stamp, schemas };
             Box::pin(decode(caller, stream, Arc::new(batch), memory)).await?
@@ -205,9 +207,11 @@ async fn enqueue(
                 encode_envelopes(&records, stamp, size, None)?
             }
         };
+
         let bytes = (MEMORY_COPIES - 1) * body.len() + count * RECORD_OVERHEAD;
         memory.reserve(caller, bytes).await?;
         memory.used += bytes;
+
         let sequence = batch.producer.map(|ProducerSequence { id, epoch, sequence }| BatchSequence {
             producer: id ^ PRODUCER_ID_MULTIPLIER.wrapping_mul(partition.into()),
             epoch,
@@ -272,6 +276,7 @@ async fn decode(
     let room_max =
         JSON_BYTES_MAX.min(usize::try_from(caller.broker.server.budget.bytes / 16).unwrap_or(usize::MAX));
     let mut room = if batch.schemas.has_any() { batch.size } else { 0 };
+
     loop {
         room = (room * JSON_GROWTH).min(room_max);
         memory
@@ -285,11 +290,13 @@ async fn decode(
                 encode_envelopes(&batch.records, batch.stamp, batch.size + room / 2, Some(&mut decoder));
             (body, decoder.first_failure.take(), decoder.into_used())
         };
+
         let (body, failure, used) =
             if is_large { caller.run_blocking(attempt).await } else { attempt(caller) };
         if room < room_max && body.as_ref().is_err_and(|error| error.code == ErrorCode::MessageTooLarge) {
             continue;
         }
+
         let mut body = body?;
         body.shrink_to_fit();
         if let Some(cause) = failure {

@@ -179,6 +179,7 @@ pub(super) fn scan(
             .get_mut(cursor.partition as usize)
             .is_some_and(|first| *first.get_or_insert(index) == index);
     }
+
     while let Some(from) = cursors
         .iter()
         .filter(|cursor| cursor.is_open)
@@ -229,6 +230,7 @@ fn read_from(
         if !progress.try_reserve(len) {
             break;
         }
+
         let batch = batches.next().transpose()?;
         if topic.skip_lost(position, batch.as_ref().map_or(topic.ids().end, RecordBatch::first))? {
             for cursor in cursors.iter_mut() {
@@ -236,6 +238,7 @@ fn read_from(
             }
         }
         let Some(batch) = batch else { break };
+
         for record in batch.records() {
             let (partition, offset) = position.partition_and_offset(record);
             if let Some(&Some(index)) = cursor_by_partition.get(partition as usize)

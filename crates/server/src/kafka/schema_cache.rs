@@ -94,10 +94,12 @@ impl SchemaCache {
         if let Some(known) = self.cached(&key) {
             return Ok(known);
         }
+
         let fetched = match self.client.get_or_init(|| outbound::client(&server.current().config)) {
             Ok(client) => ExternalRegistry { client, url }.fetch(id).await,
             Err(cause) => Err(FetchError::Unavailable(cause.clone())),
         };
+
         let copy_key = format!("external/{id}");
         let definitions = server.streams.definitions().map_err(to_kafka_error)?;
         let stored = definitions.get(&copy_key).and_then(|copy| StoredCopy::deserialize(copy).ok());
@@ -118,6 +120,7 @@ impl SchemaCache {
                 return Ok(self.insert(key, Err(format!("{registry} was asked for it, and {cause}")), 0));
             }
         };
+
         let number = if let SchemaId::Number(number) = id { number } else { 0 };
         self.compile(key, (number, false), source).await
     }

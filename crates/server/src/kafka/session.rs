@@ -84,11 +84,13 @@ impl Session {
         let respond = |bytes, is_last, reservation| {
             Ok((ready(EncodedResponse { bytes, is_last, reservation }).boxed(), is_last))
         };
+
         self.last_response_was_large = false;
         if std::mem::take(&mut self.expects_raw_sasl) {
             self.authenticate(&request)?;
             return respond(vec![0; 4], false, Reservation::default());
         }
+
         let (header, body) = RequestHeader::decode(request)?;
         let RequestHeader { correlation_id: correlation, version, .. } = header;
         self.caller.client_id.clone_from(&header.client_id);
@@ -104,6 +106,7 @@ impl Session {
             }
             api => api?,
         };
+
         let needs_token =
             !matches!(api, ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate);
         if needs_token {
@@ -111,6 +114,7 @@ impl Session {
                 .permissions()
                 .ok_or_else(|| ErrorCode::SaslAuthenticationFailed.with_message(NO_TOKEN))?;
         }
+
         let len = body.len();
         let mut memory = Reservation::default();
         let listing_body = LISTING_APIS.contains(&api).then(|| body.clone());
@@ -144,6 +148,7 @@ impl Session {
             ),
             request => Box::pin(dispatch(&self.caller, request)).await?,
         };
+
         let is_last =
             matches!(response, Response::SaslHandshake(Err(_)) | Response::SaslAuthenticate(Err(_)));
         let mut bytes = response.encode(correlation, version);
@@ -158,12 +163,14 @@ impl Session {
                 bytes = Box::pin(dispatch(&self.caller, request)).await?.encode(correlation, version);
             }
         }
+
         // Check the token again: a fetch or a join may have waited for long, and must not return data that arrived
         // after a revocation.
         if needs_token && self.permissions().as_ref() != Some(&self.caller.sender.permissions) {
             return Err(ErrorCode::SaslAuthenticationFailed
                 .with_message("a reload removed or changed the token while the request was waiting"));
         }
+
         self.last_response_was_large = reserved_bytes(&bytes) > 0;
         memory.shrink(reserved_bytes(&bytes));
         pool.grow_or_reject(&mut memory, reserved_bytes(&bytes)).map_err(busy_error)?;

@@ -52,6 +52,7 @@ pub(super) async fn metadata(
             streams.named().into_iter().filter(|stream| caller.sender.permissions.can_see(stream.name()));
         return visible.map(|stream| (stream.name().to_owned(), Ok(topic_metadata(&stream)))).collect();
     };
+
     // Deduplicate the names, so that a small request cannot amplify into many copies of a large topic.
     let mut seen = std::collections::HashSet::new();
     for name in names.into_iter().filter(|name| seen.insert(name.clone())) {
@@ -64,6 +65,7 @@ pub(super) async fn metadata(
             results.push((name, Err(error)));
             continue;
         }
+
         let found = match streams.find(&name) {
             Err(Error::NoStream(_))
                 if may_create && caller.sender.permissions.allows(Scope::Append, &name) =>
@@ -127,6 +129,7 @@ async fn create_topic(caller: &Caller, topic: &NewTopic, is_dry_run: bool) -> Ka
         }
         return Err(already_exists());
     }
+
     let log_error = |error: KafkaError| {
         caller.log_error(
             error.code.with_message(format!("the topic {:?} was not created: {error}", topic.name)),
@@ -137,11 +140,13 @@ async fn create_topic(caller: &Caller, topic: &NewTopic, is_dry_run: bool) -> Ka
     if is_dry_run {
         return Ok(());
     }
+
     streams
         .change(Target::Name(&topic.name), Create(settings.clone()))
         .await
         .map_err(to_kafka_error)
         .map_err(log_error)?;
+
     // Read the topic's settings back, because another client may have created it concurrently with different ones.
     let created = effective_settings(caller, &topic.name)?;
     let is_stored = |setting: &Setting| {

@@ -69,15 +69,18 @@ pub(super) async fn serve(port: Arc<Port>, socket: TcpStream, peer: IpAddr, slot
         write_timeout: Some(WRITE_TIMEOUT),
         ..response_timeouts([&budget.responses, read_requests])
     };
+
     let socket = SharedSocket::new(socket);
     let timed = TimeoutSocket::new(socket.clone(), slot.clone(), timeouts);
     let key = port.new_key();
     let mut connection = Connection::new(timed, credentials.tls.clone(), credentials.tokens.is_some(), key);
+
     let end = tokio::select! {
         biased;
         () = wait_closed(port.server.shutdown_signal()) => End::Shutdown,
         end = log_in_and_run(&port, &mut connection, &socket, peer, key, &slot) => end,
     };
+
     let error = match end {
         End::Closed => None,
         End::Fatal(error) => {
@@ -109,12 +112,14 @@ async fn log_in_and_run(
         }
         None => return End::Closed,
     };
+
     let registration = match authorize(&port.server, &token).and_then(|_| port.register(key)) {
         Ok(registration) => registration,
         Err(error) => return End::Fatal(error),
     };
     slot.set_idle(false);
     connection.protocol.authenticate(Ok(()));
+
     let mut session = Session {
         server: &port.server,
         port,
@@ -129,6 +134,7 @@ async fn log_in_and_run(
         upload: Default::default(),
         read_ahead_bytes: 0,
     };
+
     loop {
         if let Err(end) = session.handle_next_request().await {
             return end;

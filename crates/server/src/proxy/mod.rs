@@ -136,6 +136,7 @@ pub(crate) async fn proxy_tcp<F: Future<Output = ()> + Send>(
 ) {
     let Some(listener) = listener else { return };
     let slots = Arc::new(tokio::sync::Semaphore::new(connections_max));
+
     loop {
         let accepted = tokio::select! {
             () = wait_closed(running.clone()) => return,
@@ -147,6 +148,7 @@ pub(crate) async fn proxy_tcp<F: Future<Output = ()> + Send>(
             sleep(RETRY_DELAY).await;
             continue;
         };
+
         let route = route.clone();
         let running = running.clone();
         let reject = reject.clone();

@@ -100,6 +100,7 @@ impl EngineProcess {
         if spill_dir.is_none() {
             mode = MemoryMode::InMemory;
         }
+
         let failed = |reason: &dyn std::fmt::Display| {
             QueryError::new(QueryErrorKind::Busy, format!("cannot start the query engine: {reason}"))
         };
@@ -112,6 +113,7 @@ impl EngineProcess {
             .stderr(Stdio::piped())
             .process_group(0)
             .kill_on_drop(true);
+
         let mut process = command.spawn().map_err(|error| failed(&error))?;
         let (input, output) =
             process.stdin.take().zip(process.stdout.take()).ok_or_else(|| failed(&"it has no pipes"))?;
@@ -164,10 +166,12 @@ impl EngineProcess {
             has_started: AtomicBool::new(false),
             has_output: AtomicBool::new(false),
         };
+
         let first = new_attempt();
         let result = self.execute(&first, cores.clone()).await;
         self.is_spent = first.spill.is_used();
         let Err(error) = result else { return Ok(()) };
+
         let can_retry = self.mode.spills() && !first.has_output.load(Ordering::Relaxed);
         let mode = match error.cause {
             QueryErrorKind::Memory if can_retry => MemoryMode::LowMemory,
@@ -175,6 +179,7 @@ impl EngineProcess {
             QueryErrorKind::Disk if can_retry => MemoryMode::InMemory,
             _ => return Err(error),
         };
+
         let _has_ended = self.process.kill().await;
         self.has_started = false;
         *self = EngineProcess::start_in(mode, limits, &tables.streams).await?;
@@ -267,6 +272,7 @@ async fn drive_query(
     attempt: &Attempt<'_>,
 ) -> io::Result<Result<(), QueryError>> {
     send(input, attempt.query, &[]).await?;
+
     let mut query_error = None;
     // It is dropped with the stream's state when the query has ended.
     let (running, ended) = watch::channel(());
@@ -274,6 +280,7 @@ async fn drive_query(
         stream::try_unfold((output, &mut query_error, running), |(output, error, running)| async move {
             Ok(next_request(output, attempt, error).await?.map(|request| (request, (output, error, running))))
         });
+
     let reply = |(id, request)| {
         let mut ended = ended.clone();
         async move {
@@ -293,6 +300,7 @@ async fn drive_query(
             }
         }
     };
+
     requests.try_for_each_concurrent(ENGINE_REQUESTS_MAX, reply).await?;
     match query_error {
         Some(error) => Ok(Err(error)),

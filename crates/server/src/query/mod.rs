@@ -180,6 +180,7 @@ impl QueryPool {
                 format!("this server does not run SQL, because it {reason}"),
             ));
         }
+
         let admission = match self.queue.try_admit() {
             Some(permit) => Admission::Admitted(permit),
             None => self.wait_in_queue(&query, tables).await?,
@@ -191,12 +192,14 @@ impl QueryPool {
                 return Ok(());
             }
         };
+
         let lease = self.lease(&self.regular_engines, tables).await?;
         let stream =
             |pieces| delivery::stream(pieces, sender, progress_timeout, || self.queue.has_overdue_queries());
         let result = timeout(self.limits.timeout, self.execute(lease, query, tables, stream))
             .await
             .map_err(|_| delivery::timeout_error(self.limits.timeout))?;
+
         result.map_err(|error| match error.cause {
             QueryErrorKind::Memory => QueryError::new(
                 QueryErrorKind::Memory,
@@ -213,6 +216,7 @@ impl QueryPool {
         let mut admitted = pin!(place.admitted());
         let mut usage = Usage::default();
         let mut was_preempted = false;
+
         while usage.is_short(self.limits.progress_timeout) {
             // A preempted turn is wasted CPU time, which slows the regular engines. So while they work off a burst, such
             // as the panels of a dashboard, each query gets only its first turn.
@@ -227,6 +231,7 @@ impl QueryPool {
                 permit = &mut admitted => return permit.map(Admission::Admitted),
                 turn = next_turn => turn,
             };
+
             // A regular engine that becomes free waits for one time slice, in which a short query finishes.
             let admitted_later = async {
                 sleep(SLICE_MIN).await;
@@ -236,6 +241,7 @@ impl QueryPool {
                 outcome = self.take_turn(&turn, &mut usage, query, tables) => outcome,
                 permit = admitted_later => Some(Ok(Admission::Admitted(permit?))),
             };
+
             // The next attempt takes new snapshots, because those of this one may expire in the queue.
             tables.close_all();
             match outcome {
@@ -244,6 +250,7 @@ impl QueryPool {
                 None => was_preempted = true,
             }
         }
+
         admitted.await.map(Admission::Admitted)
     }
 

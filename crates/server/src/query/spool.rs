@@ -132,6 +132,7 @@ impl Spool<'_> {
     ) -> Option<ResultPiece> {
         let has_waiters = self.has_waiters;
         let mut idle = pin!(stalled_between_fetches(is_fetching, &has_waiters));
+
         loop {
             if let Err(error) = self.push(&mut piece).await {
                 return Some(Err(error));

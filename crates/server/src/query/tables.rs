@@ -128,6 +128,7 @@ impl QueryTables {
             EngineRequest::Read(..) | EngineRequest::Aggregates(_) => None,
             _ => reads.reserved_share().await,
         };
+
         let bytes = match request {
             EngineRequest::Names => json(&self.names().await?),
             EngineRequest::List => json(&self.list().await?),
@@ -282,11 +283,13 @@ impl QueryTables {
         let limited = if self.permissions.allows_all(Scope::Read) { "" } else { " that this token may read" };
         let not_found =
             || QueryError::new(QueryErrorKind::NoTable, format!("there is no table {full_name}{limited}"));
+
         let namespace =
             namespace.or_else(|| self.local_namespace().map(str::to_owned)).ok_or_else(not_found)?;
         if !self.may_read(&namespace, name) {
             return Err(not_found());
         }
+
         let key = self.key_of(Some(namespace), name);
         let (count, existing) = {
             let open = locked(&self.open);
@@ -297,12 +300,14 @@ impl QueryTables {
         if let Some((number, table)) = existing {
             return Ok(TableSnapshot { number, schema: table.schema(), uses_cache });
         }
+
         if count >= TABLES_MAX {
             return Err(QueryError::new(
                 QueryErrorKind::Query,
                 format!("a query can read at most {TABLES_MAX} tables"),
             ));
         }
+
         let table = self.open(&key).await?.ok_or_else(not_found)?;
         locked(&self.read).tables.insert(key.clone());
         let schema = table.schema();

@@ -89,9 +89,11 @@ impl OpenBucket {
         let peers = if is_remote { worker.peers.as_ref() } else { None };
         let held = worker.local_files.as_ref().map(|held| Arc::new(held.for_bucket(url)) as Arc<dyn Copies>);
         let (cached, store, for_peers) = build_read_path(url, &source, cache, held, peers);
+
         let alias = alias_of(name);
         let layer = SnapshotLayer { objects: objects.clone(), url: format!("s3://{alias}") };
         let store: AnyStore = Arc::new(LayeredStore { layer, store });
+
         let (lister, plain, listing_quota): (Arc<dyn Lister>, _, _) = match &source.kind {
             SourceKind::Directory(directory) => {
                 let lister = CacheConsistentLister {
@@ -120,6 +122,7 @@ impl OpenBucket {
             }
         };
         let plain = plain.with_lister(Arc::clone(&lister));
+
         let state = Arc::new(BucketHealth::new(name, url, source.outage));
         let watch = || {
             let watch = Arc::clone(&state).monitor(Arc::clone(&source.store), Notes::new(&config.settings));
@@ -127,6 +130,7 @@ impl OpenBucket {
             [Task::spawn(runtime, watch), Task::spawn(runtime, compare)]
         };
         let tasks = is_remote.then(watch);
+
         let catalogued =
             CatalogBucket::new(name.clone(), alias.clone(), url.clone(), source.store, config.stale_max);
         let for_peers = for_peers.map(|(name, bucket)| (name, bucket.for_peers(&plain)));

@@ -109,6 +109,7 @@ async fn evict_deleted_chunks(cache: &Cache, name: &str, store: &AnyStore) -> io
         scanned_cache.remove_where(&scanned_name, collect)?;
         io::Result::Ok(by_dataset)
     });
+
     let mut deleted = BTreeSet::new();
     for (parent, mut folders) in cached.await?? {
         let parent = Path::parse(parent).map_err(io::Error::other)?;
@@ -117,6 +118,7 @@ async fn evict_deleted_chunks(cache: &Cache, name: &str, store: &AnyStore) -> io
         }
         deleted.append(&mut folders);
     }
+
     let cache = cache.clone();
     let name = name.to_owned();
     spawn_blocking(move || {

@@ -168,6 +168,7 @@ impl DirectoryWalker {
         let Some(entries) = ignore_missing(std::fs::read_dir(self.directory.root.join(folder)))? else {
             return Ok(keys);
         };
+
         for entry in entries {
             let entry = entry?;
             let Some(mut key) = entry.file_name().to_str().map(|name| [folder, name].concat()) else {
@@ -181,6 +182,7 @@ impl DirectoryWalker {
             {
                 continue;
             }
+
             let kind = match ignore_missing(entry.file_type())? {
                 Some(kind) if kind.is_symlink() => {
                     ignore_missing(entry.path().metadata())?.map(|found| found.file_type())
@@ -188,6 +190,7 @@ impl DirectoryWalker {
                 kind => kind,
             };
             let Some(kind) = kind.filter(|kind| kind.is_dir() || kind.is_file()) else { continue };
+
             if kind.is_dir() {
                 key.push('/');
             }

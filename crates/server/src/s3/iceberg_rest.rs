@@ -97,6 +97,7 @@ impl IcebergRest {
             && request.uri().path().trim_end_matches('/').ends_with("/oauth/tokens");
         let if_none_match: Vec<HeaderValue> =
             request.headers().get_all(IF_NONE_MATCH).iter().cloned().collect();
+
         let (status, body, etag) = match self.dispatch(request).await {
             Ok((_, Some(etag))) if etag_matches(&etag, &if_none_match) => {
                 (StatusCode::NOT_MODIFIED, None, Some(etag))
@@ -114,6 +115,7 @@ impl IcebergRest {
                 (status, if is_head { None } else { Some(error) }, None)
             }
         };
+
         let text = body.map(|body| body.to_string()).unwrap_or_default();
         let (status, text) = match reserve_for(&self.memory, text.into()) {
             Ok(text) => (status, text),
@@ -122,10 +124,12 @@ impl IcebergRest {
                 (StatusCode::SERVICE_UNAVAILABLE, error.to_string().into())
             }
         };
+
         let class = usize::from(status.as_u16() / 100).saturating_sub(3);
         if let Some(count) = self.responses.get(class) {
             count.fetch_add(1, Ordering::Relaxed);
         }
+
         let mut response = Response::new(full_body(text));
         if status == StatusCode::SERVICE_UNAVAILABLE {
             response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
@@ -153,6 +157,7 @@ impl IcebergRest {
         let parts = path.split('/').skip(2).map(|part| percent_decode_str(part).decode_utf8_lossy());
         let parts: Vec<_> = parts.collect();
         let parts: Vec<&str> = parts.iter().map(AsRef::as_ref).collect();
+
         if head.method == Method::POST && parts == ["oauth", "tokens"] {
             let Ok(form) = timeout(FORM_TIMEOUT, Limited::new(body, FORM_BYTES_MAX).collect()).await else {
                 let message = "the request body was not received within 10 seconds".to_owned();
@@ -165,13 +170,16 @@ impl IcebergRest {
             let message = "this catalog is read-only: tables are created by sealing logs".to_owned();
             return Err(IcebergError(StatusCode::NOT_ACCEPTABLE, "UnsupportedOperationException", message));
         }
+
         let (access, permissions) = self.authenticate(&head.headers)?;
         self.ensure_visible(&permissions, &parts)?;
+
         let mut query = url::form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes());
         // Only the `parent` query parameter is read. The Iceberg REST specification allows a server to ignore the
         // others, such as those for pagination.
         let parent = query.find(|(name, value)| name == "parent" && !value.is_empty());
         let parent = parent.map(|(_, parent)| parent.into_owned());
+
         let plain = |value: Value| Ok((value, None));
         match parts.as_slice() {
             ["config"] => plain(json!({"defaults": access, "overrides": {}, "endpoints": ENDPOINTS})),

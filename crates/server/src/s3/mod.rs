@@ -154,17 +154,20 @@ impl S3Service {
         let notes = Notes::new(&config.settings);
         let Some(address) = self.address else { return Ok(OpenBuckets::default()) };
         let _inside = runtime.enter();
+
         let previous = previous.map(|previous| &previous.buckets);
         let dir = worker.first_dir.join(CACHE_DIR);
         let cache = match previous.and_then(|previous| previous.cache.as_ref()) {
             Some(existing) if existing.dir == dir => existing.cache.clone(),
             _ => open_cache(config, &dir)?,
         };
+
         let weak_worker = Arc::downgrade(worker);
         let shared_settings = format!("{:?}", (&config.bucket_endpoint, config.stale_max));
         let reusable = previous.filter(|previous| {
             previous.worker.ptr_eq(&weak_worker) && previous.shared_settings == shared_settings
         });
+
         let mut open = Vec::new();
         let mut skipped = Vec::new();
         for bucket in &config.buckets {
@@ -185,6 +188,7 @@ impl S3Service {
                 }
             }
         }
+
         for message in &skipped {
             notes.note(message);
         }
@@ -195,6 +199,7 @@ impl S3Service {
                 iceberg_rest::CATALOG_PREFIX
             ));
         }
+
         Ok(OpenBuckets {
             open,
             has_streams: config.location.is_some(),
@@ -235,11 +240,13 @@ impl S3Service {
                 quota.set(listing_bytes / quotas.len() as u64);
             }
         }
+
         let searched = buckets
             .open
             .iter()
             .filter(|bucket| !(buckets.has_streams && bucket.argument.name == location::STREAMS_BUCKET));
         self.catalog.set_buckets(searched.map(|bucket| Arc::clone(&bucket.catalog_bucket)).collect());
+
         let all = buckets.open.iter().flat_map(|bucket| bucket.s3_buckets(served, &self.objects));
         let mut endpoint = Endpoint::new(all).with_server(self.server.clone()).rejecting_own_requests();
         if let Some(keys) = &self.keys {
@@ -255,6 +262,7 @@ impl S3Service {
         if buckets.open.iter().all(|bucket| bucket.argument.name != iceberg_rest::CATALOG_PREFIX) {
             endpoint = endpoint.with_route(iceberg_rest::CATALOG_PREFIX, self.rest.route());
         }
+
         // Under socket activation, the S3 socket exists even if no bucket is configured.
         let has_buckets = !buckets.open.is_empty() || !buckets.skipped.is_empty();
         let address = if has_buckets { self.address } else { None };

@@ -103,12 +103,14 @@ impl NamespaceProxy {
         *copy.method_mut() = request.method().clone();
         *copy.uri_mut() = request.uri().clone();
         copy.headers_mut().clone_from(request.headers());
+
         async move {
             if let Some(Message::Challenge(token)) = Message::authenticate(copy.headers(), &self.streams) {
                 let mut response = Response::new(Body::default());
                 *response.headers_mut() = peer::respond_to_challenge(&self.streams, token).await;
                 return Some(response);
             }
+
             let (namespace, resource) = resource?;
             // Catalog requests are authorized here, before they are proxied. For a file request, the namespace's owner
             // verifies the S3 signature.
@@ -147,6 +149,7 @@ impl NamespaceProxy {
             .map_err(|error| format!("cannot be identified: {error}"))?;
         let Some(owner) = owner else { return Ok(None) };
         let Some(endpoints) = &owner.endpoints else { return Ok(None) };
+
         if request.headers().contains_key(FORWARDED) {
             return Err("is no longer at its advertised address".to_owned());
         }
@@ -154,6 +157,7 @@ impl NamespaceProxy {
             return Err("requires no key: give both servers the same --keys".to_owned());
         }
         let address = endpoints.engines.as_ref().ok_or("has no catalog and S3 address")?;
+
         let exchange = async {
             let peer = self.peer_of(namespace, &owner, endpoints, address).await?;
             let connection = match peer.connection().await {

@@ -51,6 +51,7 @@ pub(super) fn open_store(
     if url.scheme() == "file" {
         return open_directory(url);
     }
+
     let settings = buckets::Settings::from_environment();
     let source = endpoint.cloned().or_else(|| Url::parse(settings.s3_endpoint()?).ok());
     if url.scheme() == "s3" && source.is_some_and(|source| points_at(&source, local_address)) {
@@ -61,6 +62,7 @@ pub(super) fn open_store(
              --source, such as https://s3.eu-west-1.amazonaws.com",
         ));
     }
+
     let trust = || {
         BucketConnector::from_pem_files(&config.settings.source_options().ca_files)
             .map_err(CommandError::usage)
@@ -79,6 +81,7 @@ pub(super) fn open_store(
         },
         connector: trust()?,
     };
+
     // A second client, with a short timeout and no retries, checks whether the store is reachable.
     let fail_fast = BucketOptions {
         endpoint: access.endpoint.clone(),
@@ -86,6 +89,7 @@ pub(super) fn open_store(
         connector: trust()?.fail_fast(),
         ..BucketOptions::default()
     };
+
     let bucket = url.host_str().unwrap_or_default();
     let open = |access| {
         let store = settings.open_with_lister(url.scheme(), bucket, access);
@@ -93,6 +97,7 @@ pub(super) fn open_store(
     };
     let (store, lists) = open(access)?;
     let outage = Arc::new(Outage::remembering(config.stale_max).reached_by(open(fail_fast)?.0));
+
     let prefix = object_store::path::Path::from_url_path(url.path())
         .map_err(|error| CommandError::usage(format!("{}: {error}", redact_urls(url.as_str()))))?;
     let name = format!("{} at {}", redact_urls(url.as_str()), endpoint.map_or("", Url::as_str));

@@ -69,6 +69,7 @@ impl StatusSource {
             };
             return context.access(open)?.run(operation);
         };
+
         let result = current_thread_runtime()?.block_on(async {
             let Overview { mut seen, has_streams } = match get(client, "overview", &[]).await {
                 // A token with only the `monitor` scope may not read the full report at `/v1/overview`, so fall back to

@@ -177,6 +177,7 @@ fn hold_lines(report: &StatusReport) -> Vec<(&'static str, String)> {
     if chunks.partial > 0 {
         parts.push(format!("{} partial ({})", chunks.partial, show_bytes(chunks.partial_bytes)));
     }
+
     let mut lines = vec![("chunks", parts.join(", "))];
     lines.extend(report.data_dirs.iter().map(|dir| {
         let chunks = show_bytes(dir.ready_bytes);
@@ -188,6 +189,7 @@ fn hold_lines(report: &StatusReport) -> Vec<(&'static str, String)> {
         };
         ("disk", format!("{}: {chunks} of chunks,{staged} {free} free", dir.path.as_str()))
     }));
+
     lines.extend(report.datasets.iter().map(|dataset| ("dataset", dataset_line(dataset))));
     lines.extend(
         report.missing.iter().take(MISSING_SHOWN_MAX).map(|chunk| ("missing", missing_chunk_line(chunk))),

@@ -36,6 +36,7 @@ pub(crate) fn run(interval: Duration, watched: &WatchedArguments, settings: Sett
     let is_screen = context.settings.format == OutputFormat::Table && stdout().is_terminal();
     let mut previous: Option<DownloadSample> = None;
     let source = StatusSource::from_arguments(watched, &context)?;
+
     loop {
         let snapshot = source.fetch_status(&context, &StatusOperation::Quickly);
         let now = clock.monotonic();
@@ -45,6 +46,7 @@ pub(crate) fn run(interval: Duration, watched: &WatchedArguments, settings: Sett
                 .and_then(|()| stdout().flush())
                 .map_err(|error| CommandError::io("printing", &error))?;
         }
+
         match (snapshot, previous) {
             (Ok(snapshot), _) => {
                 let fetched_bytes = snapshot.fetched_bytes;
@@ -63,6 +65,7 @@ pub(crate) fn run(interval: Duration, watched: &WatchedArguments, settings: Sett
             }
             (Err(failure), _) => return Err(failure),
         }
+
         if let Ok(exit) = runtime.block_on(async { timeout(interval, stop.received()).await }) {
             return Ok(exit);
         }

@@ -67,11 +67,13 @@ pub(crate) fn import(
         }
         _ => {}
     }
+
     let mut bytes = as_utf8(location.read(context)?);
     let digest: Digest = Sha256::digest(&bytes).into();
     if last_digest.as_deref().is_some_and(|last_digest| *last_digest == Some(digest)) {
         return Ok(false);
     }
+
     if format == ImportFormat::Auto
         && let Some(url) = assignment_url(&bytes)
     {
@@ -79,6 +81,7 @@ pub(crate) fn import(
         location = ListLocation::Url(url);
         bytes = location.read(context)?;
     }
+
     match if format == ImportFormat::Auto { detect(&bytes) } else { format } {
         ImportFormat::Manifest => {
             import_manifest(context, arguments, &location, &bytes)?.into_iter().try_for_each(sink)?;
@@ -89,6 +92,7 @@ pub(crate) fn import(
         }
         _ => import_assignment(context, arguments, &location, bytes, sink)?,
     }
+
     if let Some(last_digest) = &mut last_digest {
         **last_digest = Some(digest);
     }
@@ -185,9 +189,11 @@ fn import_listing(
                 .hint("give --dataset NAME"));
         }
     };
+
     let objects = list(&context.settings, url)?;
     let listing =
         read_listing(&dataset, objects).map_err(|problem| invalid_input(&redacted(url), &problem))?;
+
     let notes = &context.notes;
     if let Some(example) = &listing.foreign_example {
         notes.note(&format!(
@@ -206,6 +212,7 @@ fn import_listing(
     if listing.overlaps > 0 {
         notes.note(&format!("found {} overlapping the previous chunk", counted(listing.overlaps, "chunk")));
     }
+
     if listing.chunks.is_empty() {
         return Err(CommandError::new(
             Exit::NotFound,
@@ -249,6 +256,7 @@ fn import_assignment(
         Some(Ok(())) => context.notes.note("the assignment's digest matches the digest in its name"),
         None => {}
     }
+
     let bytes = decompress(published).map_err(|problem| invalid_input(&shown, &problem))?;
     let parse_error = |problem: String| {
         invalid_input(&shown, &problem).hint(
@@ -256,6 +264,7 @@ fn import_assignment(
         )
     };
     let assignment = Assignment::parse(&bytes).map_err(parse_error)?;
+
     let mut selection = ChunkFilter { dataset: arguments.dataset.clone(), worker: None };
     if let Some(peer) = &arguments.worker {
         let number = assignment.worker_index(peer).map_err(parse_error)?;
@@ -267,6 +276,7 @@ fn import_assignment(
             )
         })?);
     }
+
     let mut is_empty = true;
     let mut sink_error = None;
     let skipped = assignment.for_each_chunk(&selection, |chunk| {
@@ -280,6 +290,7 @@ fn import_assignment(
             .notes
             .note(&format!("skipped {}, because the id {reason}: {example}", counted(count, "chunk")));
     }
+
     if is_empty {
         const NAMES_MAX: usize = 8;
         let names = assignment.dataset_names(NAMES_MAX).map_err(parse_error)?.join(", ");

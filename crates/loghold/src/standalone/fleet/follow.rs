@@ -41,6 +41,7 @@ fn follow(arguments: &FollowArguments, context: &Context, access: &HoldAccess) -
     let _stop = StopFlag::listen(move |exit| {
         let _receiver_dropped = stop_sender.send(exit);
     })?;
+
     let mut out = OutputWriter::new(context.settings.format);
     let mut last_digest = None;
     let mut chunks = None;
@@ -48,6 +49,7 @@ fn follow(arguments: &FollowArguments, context: &Context, access: &HoldAccess) -
     let mut last_problem = WarningDeduplicator::default();
     let clock = Clock::system();
     let mut read_at: Option<Duration> = None;
+
     loop {
         if read_at.is_none_or(|at| clock.monotonic().saturating_sub(at) >= arguments.every) {
             let problem = match apply_list(arguments, context, access, &mut last_digest) {
@@ -67,6 +69,7 @@ fn follow(arguments: &FollowArguments, context: &Context, access: &HoldAccess) -
             last_problem.report(&context.notes, problem);
             read_at = Some(clock.monotonic());
         }
+
         let missing = access.run(&AssignOperation::Missing)?;
         let progress = chunks.map(|chunks| Progress { chunks, chunks_missing: missing });
         if progress != last_printed
@@ -77,6 +80,7 @@ fn follow(arguments: &FollowArguments, context: &Context, access: &HoldAccess) -
             out.print_line(&progress, &line)?;
             last_printed = Some(progress);
         }
+
         match stopped.recv_timeout(POLL_INTERVAL.min(arguments.every)) {
             Err(RecvTimeoutError::Timeout) => {}
             Ok(exit) => return Ok(exit),

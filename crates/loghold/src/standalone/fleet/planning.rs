@@ -133,6 +133,7 @@ pub(super) fn run(arguments: &RunArguments, settings: &Settings) -> CommandResul
     if arguments.silent_after > arguments.lost_after {
         return Err(CommandError::usage("--lost-after is shorter than --silent-after"));
     }
+
     let PlanningArguments { meeting, copies, .. } = &arguments.planning;
     let notes = Notes::new(settings);
     let rules = open_fleet(meeting, settings)?.replication_rules()?;
@@ -141,11 +142,13 @@ pub(super) fn run(arguments: &RunArguments, settings: &Settings) -> CommandResul
                        fleet copies`";
         notes.note(message);
     }
+
     let timeouts = Timeouts { silent: arguments.silent_after, lost: arguments.lost_after };
     let mut planner =
         build_planner(&arguments.planning, timeouts, settings)?.with_poll_interval(arguments.every);
     let mut out = OutputWriter::new(settings.format);
     let mut last_problem = WarningDeduplicator::default();
+
     run_until_stopped(current_thread_runtime()?, Cancellation::default(), async {
         loop {
             let (round, returned) =

@@ -57,6 +57,7 @@ pub(super) fn status(meeting: &Meeting, settings: &Settings) -> CommandResult<Ex
             row.conditions.join(" "),
         ]
     })?;
+
     let notes = Notes::new(settings);
     if fleet.plan == 0 {
         notes.note("there is no placement yet: start a planner with `loghold fleet run`");
@@ -72,6 +73,7 @@ pub(super) fn status(meeting: &Meeting, settings: &Settings) -> CommandResult<Ex
             );
         }
     }
+
     if fleet.copies_short > 0 {
         notes.note(&format!(
             "{} copies are missing, because no worker has disk space for them",
@@ -88,6 +90,7 @@ pub(super) fn status(meeting: &Meeting, settings: &Settings) -> CommandResult<Ex
         let sharing = fleet.copies_sharing;
         notes.note(&format!("{sharing} copies still share a rack with another copy of the same chunk"));
     }
+
     Ok(if fleet.copies_missing > 0 { Exit::Incomplete } else { Exit::Done })
 }
 
@@ -136,6 +139,7 @@ fn worker_roles(arguments: &BlockArguments, settings: &Settings) -> CommandResul
         }
         let chunk = chain.live_from(0, arguments.block);
         let Some(chunk) = chunk.filter(|chunk| chunk.first_block <= arguments.block) else { continue };
+
         let shares = view.fleet_store.shares(&view.plan)?;
         let role = |(worker, share): (&PlannedWorker, &Arc<Share>)| {
             let has = |lists: &[fleet::Ranges]| {
@@ -160,6 +164,7 @@ fn worker_roles(arguments: &BlockArguments, settings: &Settings) -> CommandResul
         };
         return Ok(view.plan.workers.iter().zip(&shares).map(role).collect());
     }
+
     let message = format!(
         "block {} of {} is not in any chunk of this fleet",
         arguments.block,

@@ -129,12 +129,14 @@ impl<'a> Assignment<'a> {
     ) -> ReadResult<Option<(usize, String)>> {
         let mut indexes_left = WORKER_INDEXES_MAX;
         let mut skipped = None;
+
         for table in self.datasets.iter_tables() {
             let table = table?;
             let dataset = Dataset::parse(required_string(table, slot::DATASET_ID, "a dataset's id")?)?;
             if selection.dataset.as_ref().is_some_and(|wanted| wanted.id != dataset.id) {
                 continue;
             }
+
             // Chunks may cover the same blocks, but duplicates are rejected: otherwise a small file could repeat one
             // chunk without limit.
             let mut seen_paths = HashSet::new();

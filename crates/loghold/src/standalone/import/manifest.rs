@@ -58,6 +58,7 @@ pub(crate) fn read_manifest(text: &[u8], dataset: Option<&Dataset>, base: &Url) 
     if text.len() > MANIFEST_BYTES_MAX {
         return Err(format!("it is larger than {} MiB", MANIFEST_BYTES_MAX >> 20));
     }
+
     let document: ManifestDocument =
         serde_json::from_slice(text).map_err(|error| match parse_descriptors(text) {
             Ok(found) if !found.is_empty() => {
@@ -74,17 +75,20 @@ pub(crate) fn read_manifest(text: &[u8], dataset: Option<&Dataset>, base: &Url) 
     if entries.len() > CHUNKS_MAX {
         return Err(format!("it lists more than {CHUNKS_MAX} files"));
     }
+
     let dataset = match (dataset, document.name) {
         (Some(dataset), _) => dataset.clone(),
         (None, Some(name)) => Dataset::parse(&name)?,
         (None, None) => return Err("it has no name: give one with --dataset".to_string()),
     };
+
     let mut unchecked_digests = 0;
     let mut chunks = Vec::with_capacity(entries.len());
     for entry in entries {
         unchecked_digests += usize::from(entry.hash.is_some());
         chunks.push(chunk_descriptor(&dataset, &entry, base)?);
     }
+
     chunks.sort_by_key(|chunk| chunk.block_range.start);
     let overlapping = chunks.windows(2).find_map(|pair| match pair {
         [previous, next] if previous.block_range.end > next.block_range.start => next.files.keys().next(),

@@ -54,6 +54,7 @@ pub(crate) fn read_listing(
             return Err(format!("more than {CHUNKS_MAX} chunks: list a part of the dataset"));
         }
     }
+
     let mut covered_to: Option<u64> = None;
     for ((start, end, path), files) in chunks {
         if !files.contains_key(LAST_FILE) {

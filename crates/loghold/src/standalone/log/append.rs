@@ -40,14 +40,17 @@ pub(crate) fn run(context: &LogContext, arguments: AppendArguments) -> CommandRe
     if let Some(served) = context.find_server()? {
         return append_remote::run(context, &served, arguments);
     }
+
     let scheduling = context.apply_scheduling(arguments.scheduling);
     let log = context.writer(&Options { level: arguments.durability.into(), scheduling, ..options })?;
     let _retention = start_retention(&log, arguments.keep.clone(), context.notes.clone())?;
+
     let (sender, events) = sync_channel(IN_FLIGHT_MAX);
     let on_stop = sender.clone();
     // A stop signal reaches the thread that prints the ids through the same bounded channel as the appends, so the ids
     // of earlier appends are printed first.
     let stop = StopFlag::listen(move |exit| drop(on_stop.send(Event::Ended(Ok(exit)))))?;
+
     let writer = log.clone();
     let notes = context.notes.clone();
     let type_no = TypeNo(arguments.type_no);
@@ -66,6 +69,7 @@ pub(crate) fn run(context: &LogContext, arguments: AppendArguments) -> CommandRe
         });
         drop(sender.send(Event::Ended(read.map(|()| Exit::Done))));
     })?;
+
     let mut printer = IdPrinter::new(context.format, &context.notes);
     // Append a last line without a line feed only if no stop signal has arrived: Ctrl-C usually also kills the program
     // that writes to stdin, in the middle of a line. The signal is sent before stdin closes, but the kernel delivers it
@@ -77,6 +81,7 @@ pub(crate) fn run(context: &LogContext, arguments: AppendArguments) -> CommandRe
         }
     };
     let result = printer.print_events(&events, append_unterminated);
+
     let finished = printer.finish();
     // Closing the log waits for all appends in flight. The reading thread may still be blocked on stdin, but it can no
     // longer append.

@@ -103,9 +103,11 @@ pub(super) fn run(
         .hint("give --keep to `loghold serve`"));
     }
     ensure_same_parameters(context, &arguments)?;
+
     let durability = arguments.durability.to_possible_value();
     let durability = durability.as_ref().map(PossibleValue::get_name).unwrap_or_default();
     let query = format!("type={}&durability={durability}", arguments.type_no);
+
     let buffer = Arc::new(InputBuffer::default());
     let reader_buffer = Arc::clone(&buffer);
     let on_stop = Arc::clone(&buffer);
@@ -117,6 +119,7 @@ pub(super) fn run(
         });
         reader_buffer.close(read.map(|()| Exit::Done));
     })?;
+
     let mut printer = IdPrinter::new(context.format, &context.notes);
     let started_at = host::unix_time(Clock::system().wall()).as_nanos();
     let mut requests = 0_u64;
@@ -130,6 +133,7 @@ pub(super) fn run(
         printer.print_ids(first..first + appended.records, bytes)?;
         printer.flush()
     };
+
     let result = loop {
         let frames = match buffer.next() {
             NextInput::Records(frames) => frames,
@@ -144,6 +148,7 @@ pub(super) fn run(
             break Err(failure);
         }
     };
+
     let finished = printer.finish();
     let exit = result?;
     finished?;

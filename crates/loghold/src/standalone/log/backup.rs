@@ -29,6 +29,7 @@ struct BackupReport {
 pub(crate) fn run(context: &LogContext, to: &Path) -> CommandResult<Exit> {
     let reader = context.reader()?;
     let meter = ProgressMeter::new(&context.notes, "copying");
+
     // If the backup's target directory exists and is empty, give it the log's permissions. A target that the backup
     // creates is already private, and a non-empty one is rejected below and must stay untouched.
     let entries = host::Disk::open_existing(to).and_then(|disk| disk.list(Path::new("")));
@@ -37,9 +38,11 @@ pub(crate) fn run(context: &LogContext, to: &Path) -> CommandResult<Exit> {
     {
         context.notes.note(&format!("cannot copy the log's permissions to {}: {error}", to.display()));
     }
+
     let target = to.to_owned();
     let copied = run_with_progress(meter, || 0, move || reader.backup(target))?;
     let copied = copied.map_err(|error| backup_error(error, to))?;
+
     let ids = copied.findings.ids;
     let report = BackupReport {
         path: PathReport::new(to),
@@ -59,6 +62,7 @@ pub(crate) fn run(context: &LogContext, to: &Path) -> CommandResult<Exit> {
             ("bytes", format!("{} ({})", report.bytes, show_bytes(report.bytes))),
         ]
     })?;
+
     if copied.findings.is_sound() {
         return Ok(Exit::Done);
     }

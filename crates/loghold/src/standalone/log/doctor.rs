@@ -38,6 +38,7 @@ pub(crate) fn run(context: &LogContext, dir: Option<&Path>) -> CommandResult<Exi
         }
         other => other.into(),
     })?;
+
     let report = DoctorReport {
         path: PathReport::new(&measured.path),
         file_system: measured.file_system.clone(),
@@ -48,6 +49,7 @@ pub(crate) fn run(context: &LogContext, dir: Option<&Path>) -> CommandResult<Exi
         large_p50_us: measured.large.p50.as_micros(),
         warnings: measured.warnings.clone(),
     };
+
     let percentiles = |sample: Sample| {
         format!("{} (99th percentile {})", format_latency(sample.p50), format_latency(sample.p99))
     };

@@ -47,13 +47,16 @@ pub(crate) fn run(context: &LogContext, arguments: &ImportLogArguments) -> Comma
     if is_same_dir(&arguments.from, context.dir()?) {
         return Err(CommandError::usage("cannot import a log into itself"));
     }
+
     let options = open_options(arguments.create, &arguments.parameters)?;
     let scheduling = context.apply_scheduling(arguments.scheduling);
     let log = context.writer(&Options { scheduling, ..options })?;
     let meter = ProgressMeter::new(&context.notes, "imported");
     let disk = context.disk()?;
+
     let marker = resume_or_new_marker(context, &log, &disk, &arguments.from)?;
     marker.write(&disk)?;
+
     let to = log.clone();
     let log_to_close = log.clone();
     // On a signal, close the log. Further appends then fail, which aborts the import.
@@ -67,8 +70,10 @@ pub(crate) fn run(context: &LogContext, arguments: &ImportLogArguments) -> Comma
         (Ok(imported), Ok(())) => imported,
         (Err(error), _) | (_, Err(error)) => return Err(import_error(error, stop.exit(), &marker, last_id)),
     };
+
     // All imported records are synced, so remove the marker file from which an interrupted import would resume.
     ImportMarker::remove(&disk)?;
+
     let report = ImportReport {
         records: imported.records,
         found: imported.found,
@@ -85,6 +90,7 @@ pub(crate) fn run(context: &LogContext, arguments: &ImportLogArguments) -> Comma
             ("lost", report.lost.to_string()),
         ]
     })?;
+
     if imported.lost == 0 && imported.damaged.is_empty() {
         return Ok(Exit::Done);
     }

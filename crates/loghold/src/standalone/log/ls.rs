@@ -48,6 +48,7 @@ pub(crate) fn run(context: &LogContext) -> CommandResult<Exit> {
     let next = reader.next_id();
     let first = reader.first().filter(|first| *first < next);
     let data_files = data_file_stats(&disk).map_err(|error| CommandError::io("listing the log", &error))?;
+
     let overview = Overview {
         path: PathReport::new(disk.root()),
         first,
@@ -60,6 +61,7 @@ pub(crate) fn run(context: &LogContext) -> CommandResult<Exit> {
         consumers: reader.consumers()?.len(),
         gaps: reader.gaps()?,
     };
+
     print_object(context.format, &overview, || {
         let gaps = overview.gaps.iter().map(|(first, last)| format!("{first}..={last}")).collect::<Vec<_>>();
         let mut parts = vec![

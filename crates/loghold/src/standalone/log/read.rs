@@ -222,6 +222,7 @@ pub(crate) fn last_records_range(
     if types.is_empty() || count == 0 {
         return end.saturating_sub(count).max(start)..end;
     }
+
     // Scan id ranges of doubling size, moving back from the end of the log. The first range has only `count` ids,
     // because records may be large.
     let mut window_end = end;

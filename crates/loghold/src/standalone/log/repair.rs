@@ -21,6 +21,7 @@ pub(crate) fn run(context: &LogContext, arguments: &RepairArguments) -> CommandR
     let full_plan = plan_repair(disk.root(), &findings)?;
     let plan = if arguments.give_up { full_plan.clone() } else { full_plan.clone().without_giving_up() };
     let repaired = if arguments.yes { Some(repair(disk.root(), &plan)?) } else { None };
+
     let state = if arguments.yes { "done" } else { "planned" };
     let mut steps = Vec::new();
     for action in &plan.actions {
@@ -35,6 +36,7 @@ pub(crate) fn run(context: &LogContext, arguments: &RepairArguments) -> CommandR
     print_rows(context.format, &["STATE", "WHAT"], &steps, |step| {
         vec![step.state.to_string(), step.what.clone()]
     })?;
+
     let Some(repaired) = repaired else {
         if steps.is_empty() {
             context.notes.note("nothing needs repair");
@@ -50,6 +52,7 @@ pub(crate) fn run(context: &LogContext, arguments: &RepairArguments) -> CommandR
         });
         return Ok(if findings.is_sound() { Exit::Done } else { Exit::Corrupt });
     };
+
     check::print_summary(context, &repaired.findings);
     if repaired.findings.is_sound() {
         return Ok(Exit::Done);

@@ -175,6 +175,7 @@ impl LogTail<'_> {
         let clock = Clock::system();
         let mut last_record_at = clock.monotonic();
         let mut is_idle = false;
+
         while !self.reached_max() {
             let idle_for = clock.monotonic().saturating_sub(last_record_at);
             let remaining = timeout.map_or(POLL_INTERVAL, |timeout| timeout.saturating_sub(idle_for));
@@ -195,6 +196,7 @@ impl LogTail<'_> {
                 // consumer's position.
                 return Ok(exit);
             }
+
             is_idle = records.is_empty();
             if is_idle {
                 if !follow {
@@ -203,6 +205,7 @@ impl LogTail<'_> {
                 // Ignore a failure to flush stdout: `StopFlag` also detects a closed stdout, and ends the loop.
                 drop(self.out.flush());
             }
+
             let count_before = self.count;
             let last_processed = self.process_batch(&records)?;
             if self.count > count_before {
@@ -274,6 +277,7 @@ fn exec(
         .stdin(Stdio::piped())
         .spawn()
         .map_err(|error| CommandError::io("running `sh`", &error))?;
+
     if let Some(stdin) = child.stdin.take() {
         // The table format is meant for humans, so the `--exec` command gets raw records instead.
         let format = if format == OutputFormat::Table { OutputFormat::Raw } else { format };
@@ -288,6 +292,7 @@ fn exec(
             return Err(failure);
         }
     }
+
     let status = child.wait().map_err(|error| CommandError::io("waiting for the command", &error))?;
     if status.success() {
         return Ok(());

@@ -175,6 +175,7 @@ impl Cluster {
                 None => options.token(user),
             };
         }
+
         let client = options.connect(servers).await.map_err(|error| match error.kind() {
             ConnectErrorKind::AuthorizationViolation | ConnectErrorKind::Authentication => Error::Unsafe(format!(
                 "NATS authentication failed ({error}): give --creds FILE, or put the user and password in \
@@ -183,6 +184,7 @@ impl Cluster {
             ConnectErrorKind::Configuration | ConnectErrorKind::ServerParse => Error::Unsafe(error.to_string()),
             _ => transient(error),
         })?;
+
         let version = client.server_info().version;
         if parse_version(&version) < VERSION_MIN.to_vec() {
             let [major, minor, patch] = VERSION_MIN;
@@ -192,6 +194,7 @@ impl Cluster {
             );
             return Err(Error::Unsafe(message));
         }
+
         let mut unreachable = Vec::new();
         for monitor in &self.monitors {
             match ensure_sync_always(monitor).await {
@@ -215,6 +218,7 @@ impl Cluster {
                  monitoring addresses with --monitor",
             );
         }
+
         let context = jetstream::ContextBuilder::new()
             .timeout(REQUEST_TIMEOUT)
             .ack_timeout(ACK_TIMEOUT)
@@ -323,10 +327,12 @@ async fn ensure_sync_always(monitor: &str) -> Result<(), Error> {
         .await
         .map_err(|_| Error::Transient(format!("{address} does not respond")))?;
     let response = response.map_err(|error| Error::Transient(format!("{address}: {error}")))?;
+
     let body = response.split_once("\r\n\r\n").map(|(_, body)| body).unwrap_or_default();
     let status: Value = serde_json::from_str(body).map_err(|_| {
         Error::Unsafe(format!("{address} is not the monitoring address of a NATS server with JetStream"))
     })?;
+
     if status.pointer("/config/sync_always") == Some(&Value::Bool(true)) {
         return Ok(());
     }

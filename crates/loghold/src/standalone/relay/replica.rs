@@ -79,6 +79,7 @@ impl Replica {
         let context = self.cluster.connect().await?;
         let stream = self.cluster.stream(&context, None).await?;
         let state = stream.get_info().await.map_err(transient)?.state;
+
         let mut last = self.log.next_id().get() - 1;
         if state.last_sequence < last {
             return Err(transient(format!(
@@ -90,6 +91,7 @@ impl Replica {
         if state.first_sequence > last + 1 {
             return Err(Error::Gone { first: last + 1, last: state.first_sequence - 1 });
         }
+
         // Start delivery at the local log's last record instead of the next one, to check that the JetStream stream has
         // the same record there.
         let start_sequence = last.max(state.first_sequence).max(1);
@@ -99,12 +101,14 @@ impl Replica {
         };
         let consumer = stream.create_consumer(config).await.map_err(transient)?;
         self.cluster.log_connected(state.last_sequence);
+
         // The timeline (writer epoch) of the last local record. The next record must be on the same timeline, or name
         // it as its predecessor.
         let mut timeline = TransId::new(last).map_or(0, |last| self.log.reader().place(last).timeline());
         if last >= end {
             return Ok(());
         }
+
         let mut batches = consumer.messages().await.map_err(transient)?.ready_chunks(BATCH_RECORDS_MAX);
         loop {
             let Ok(next) = tokio::time::timeout(IDLE_TIMEOUT, batches.next()).await else {
@@ -116,6 +120,7 @@ impl Replica {
                 continue;
             };
             let messages = next.ok_or_else(|| transient("the NATS servers closed the subscription"))?;
+
             let mut records: Vec<(TypeNo, Message)> = Vec::new();
             for message in messages {
                 let message = message.map_err(transient)?;
@@ -143,6 +148,7 @@ impl Replica {
                     return Err(transient(format!("record {id} arrived out of order")));
                 }
             }
+
             last = self.append(last, timeline, &records)?;
             if last >= end {
                 return Ok(());

@@ -80,12 +80,14 @@ impl Relay {
             Some(context) => context.clone(),
             None => self.context.insert(self.cluster.connect().await?).clone(),
         };
+
         self.log.refresh()?;
         let first = self.log.place(self.log.first_id());
         let stream = self.cluster.stream(&context, Some(first)).await?;
         let StreamEnd { last, mut timeline, accepted_timeline: mut taken_by } =
             self.resume_position(&stream).await?;
         self.cluster.log_connected(last);
+
         let mut records = follow(&self.log, last + 1);
         let mut acks = FuturesOrdered::new();
         let mut commits = tokio::time::interval(COMMIT_INTERVAL);
@@ -137,12 +139,14 @@ impl Relay {
         self.log.refresh()?;
         let first = self.log.first_id().get();
         let end = self.log.next_id().get() - 1;
+
         let taken_by = self.cluster.accepted_timeline(&info.config);
         // This relay is fenced if the local log never had the timeline (writer epoch) that the JetStream stream now
         // accepts. The record id does not matter for that lookup, so `TransId::FIRST` is a placeholder.
         if taken_by > 0 && self.log.look(Place::new(TransId::FIRST, taken_by))? == Likeness::Other {
             return Err(self.fenced_error(stream, &info.config).await);
         }
+
         let remote = match stream.get_raw_message(last).await {
             Ok(remote) => Some(remote),
             // The JetStream stream was purged, so it has no last message from which to read the timeline (writer
@@ -151,6 +155,7 @@ impl Relay {
             Err(error) => return Err(transient(error)),
         };
         let timeline = remote.as_ref().map_or(taken_by, |remote| self.cluster.timeline_of(&remote.subject));
+
         if let Some(id) = TransId::new(last).filter(|_| timeline > 0) {
             match self.log.look(Place::new(id, timeline))? {
                 Likeness::Same => {}
@@ -175,6 +180,7 @@ impl Relay {
                 .notes
                 .note(&format!("{what}, which they had acknowledged: resending them from this log"));
         }
+
         if let (Some(id), Some(remote)) = (TransId::new(last).filter(|id| id.get() >= first), remote) {
             let type_no = message::verify(last, Some(&remote.headers), &remote.payload);
             let type_no = type_no.map_err(|what| Error::OtherLog { id: last, what })?;
@@ -183,6 +189,7 @@ impl Relay {
                 return Err(Error::OtherLog { id: last, what: "its bytes differ".to_owned() });
             }
         }
+
         self.consumer.reset(TransId::new(last))?;
         self.acked = last;
         Ok(StreamEnd { last, timeline, accepted_timeline: taken_by })

@@ -90,6 +90,7 @@ fn check(url: &str, endpoints: &[String], depth: Depth, settings: &Settings) -> 
     let checked = store.check_beside(&others.collect::<Result<Vec<_>, _>>()?)?;
     // Credentials that cannot delete can still verify the objects, so this error waits until after the report.
     let deletion = store.check_deletion();
+
     let mut meter = ProgressMeter::new(&notes, "checked");
     let mut audit_store =
         |store: &_| audit(store, depth, &mut |done, total| meter.show(done, Some(total), String::new));
@@ -111,6 +112,7 @@ fn check(url: &str, endpoints: &[String], depth: Depth, settings: &Settings) -> 
         }
     }
     drop(meter);
+
     let hint = if journal_damage.is_empty() { DAMAGE_HINT } else { JOURNAL_HINT };
     let in_journals = journal_damage.into_iter().map(|Damage { name, what }| ProblemReport { name, what });
     let in_tables =
@@ -126,11 +128,13 @@ fn check(url: &str, endpoints: &[String], depth: Depth, settings: &Settings) -> 
         bytes: found.bytes,
         problems: in_journals.chain(in_tables).collect(),
     };
+
     let exit = print_rows(settings.format, &CHECK_HEADINGS, std::slice::from_ref(&report), |report| {
         let counts = [report.races, report.writers, report.winners_max, report.chunks, report.files];
         let counts = counts.into_iter().chain([report.problems.len()]).map(|count| count.to_string());
         [report.url.clone()].into_iter().chain(counts).collect()
     })?;
+
     let Some((first, others)) = report.problems.split_first() else {
         if report.manifests == 0 {
             notes.note(&format!(
@@ -192,6 +196,7 @@ fn continue_with_log(arguments: &ContinueArguments, settings: &Settings) -> Comm
     let mut options = Continuation::default();
     options.from = arguments.from.and_then(TransId::new);
     options.accepts_loss = arguments.force;
+
     let store = open_store_to_read(&plan.store, settings)?;
     let Continued { is_changed, first_in_log, first_in_store, unsealed, lost, first_late, .. } =
         continue_store(&plan, &log, &store, options).map_err(continue_error)?;
@@ -201,6 +206,7 @@ fn continue_with_log(arguments: &ContinueArguments, settings: &Settings) -> Comm
              all records before the first new block"
         ));
     }
+
     let report = ContinueReport {
         changed: is_changed,
         first_in_log: first_in_log.get(),

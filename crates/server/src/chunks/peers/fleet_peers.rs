@@ -149,6 +149,7 @@ impl FleetPeers {
             let key = object.strip_prefix(base_url(bucket))?.strip_prefix('/')?;
             Some((peer_bucket_name(bucket), Path::from_url_path(key).ok()?))
         })?;
+
         let holders = self.peers_with(object);
         // A new client loads the system's certificates, which must not count against the peer's timeout.
         let clients: Vec<_> = holders.iter().map(|address| self.client(address, &bucket)).collect();
@@ -158,6 +159,7 @@ impl FleetPeers {
                 GetOptions { range: options.range.clone(), head: options.head, ..GetOptions::default() };
             async move { Some((client?.get_opts(&key, options).await, address)) }
         };
+
         let mut untried = holders.iter().cloned().zip(clients);
         let mut unresponsive = holders.clone();
         let first = async {
@@ -183,6 +185,7 @@ impl FleetPeers {
                 }
             }
         };
+
         let response = tokio::time::timeout(PEER_TIMEOUT, first).await;
         if response.is_err() {
             for address in &unresponsive {

@@ -76,6 +76,7 @@ pub(crate) fn runs(
         worst: Part::Here,
     };
     let mut intervals: Vec<Interval> = starts.map(new_interval).collect();
+
     for range in readable {
         for interval in overlapping(&mut intervals, range) {
             interval.readable_count +=
@@ -87,6 +88,7 @@ pub(crate) fn runs(
             interval.worst = interval.worst.max(*state);
         }
     }
+
     let mut runs: Vec<Run> = Vec::new();
     for Interval { blocks: Range { start, end }, readable_count, worst } in intervals {
         let part = worst.max(match readable_count {

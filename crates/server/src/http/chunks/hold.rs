@@ -395,6 +395,7 @@ pub(crate) async fn assign(
     if body.trim_ascii().is_empty() {
         return Err(Problem::invalid("the request has no descriptors: to delete all chunks, send `[]`"));
     }
+
     blocking(move || {
         let Worker { hold, pending_downloads: wishes, .. } = &*now.worker;
         let _reservation = reservation;
@@ -405,12 +406,14 @@ pub(crate) async fn assign(
         for descriptor in &descriptors {
             hold.note_dataset(descriptor.dataset.text());
         }
+
         let chunks = descriptors
             .iter()
             .map(|descriptor| (descriptor.chunk(), Priority(descriptor.priority)))
             .collect();
         hold.apply(Assignment { id: name.unwrap_or_default(), chunks, ..Assignment::default() })
             .map_err(CommandError::from)?;
+
         // Persist the descriptors of chunks that are still to be downloaded, so that the downloads resume after a
         // restart. Prune those of chunks that are no longer wanted.
         let io_error = |error| CommandError::io("saving the requested chunks", &error);

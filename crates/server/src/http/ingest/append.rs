@@ -51,6 +51,7 @@ pub(crate) async fn append(call: RequestContext, params: AppendParams) -> Result
         let key = single_header(&headers, IDEMPOTENCY_KEY)?.map(str::to_owned);
         let sources = parse_header(&headers, SOURCES_HEADER, parse_parts)?.unwrap_or_default();
         streams.node_config().ok_or_else(Problem::no_streams)?;
+
         let event_headers = EventHeaders::extract(&headers);
         let bytes_max = body_bytes_max(client);
         let mut notes = Vec::new();
@@ -76,6 +77,7 @@ pub(crate) async fn append(call: RequestContext, params: AppendParams) -> Result
         if let Some(EachParam(each)) = each {
             body = Box::pin(intake::unnest(&api, form, body, &mut reservation, each)).await?;
         }
+
         let mut append = LogAppendParams { type_no, durability, behind }
             .reserve_and_build(&api, form, body, &mut reservation, key)
             .await?;
@@ -85,6 +87,7 @@ pub(crate) async fn append(call: RequestContext, params: AppendParams) -> Result
         let name = stream.unwrap_or_default();
         Box::pin(ensure_client_can_resume(&api, &name, &headers, &sources)).await?;
         append.sources = sources;
+
         let wait = AppendWait::new(&api);
         let mut appended = Appended::from(
             streams.change_with_backoff(Target::Name(&name), append, reservation, &wait).await?,

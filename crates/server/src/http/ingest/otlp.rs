@@ -98,6 +98,7 @@ async fn ingest(
     let streams = api.streams();
     let name = stream.as_deref().unwrap_or(signal.default_stream());
     let mut keys = AppendKeys::from_headers(&headers)?;
+
     // JSON is first copied without its line breaks, through a buffer of the same size.
     let copies = if encoding == Encoding::Json { 2 * body.len() } else { 0 };
     let estimate = (EXPANSION_FACTOR * body.len()).clamp(ESTIMATE_BYTES_MIN, copies + PIECE_MEMORY.start);
@@ -119,6 +120,7 @@ async fn ingest(
         }
         append_pieces(&api, Target::Name(name), &keys, &wait, lines, later_pieces, reservation).await?;
     }
+
     keys.finish();
     if let Some(rejected) = &rejected {
         api.record_rejection(name, &sender, &Problem::invalid(&rejected.why));

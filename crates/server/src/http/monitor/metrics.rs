@@ -115,11 +115,13 @@ impl MetricsSnapshot {
         let consumers =
             log.and_then(|log| Some(LogReport::of(log, log.state(CONSUMERS_MAX).ok()?).consumers));
         let scratch = server.streams.objects().scratch();
+
         let mut sealers: Vec<Backlog> = server.streams.all().iter().flat_map(Stream::backlogs).collect();
         // Two plans may use the same dataset name, but a series must be unique. Keep the larger backlog.
         sealers.sort_by(|a, b| a.dataset.cmp(&b.dataset).then(b.records.cmp(&a.records)));
         sealers.dedup_by(|a, b| a.dataset == b.dataset);
         let conditions = server.health.conditions(hold);
+
         MetricsSnapshot {
             streams: server
                 .streams
@@ -303,6 +305,7 @@ impl MetricsSnapshot {
         let totals = &self.totals;
         let mut build = writer.0.encode_descriptor("build", "The Loghold version", None, MetricType::Info)?;
         build.encode_info(&[("version", env!("CARGO_PKG_VERSION"))])?;
+
         let states = [
             ("ready", totals.ready),
             ("queued", totals.queued),
@@ -313,6 +316,7 @@ impl MetricsSnapshot {
             ("removing", totals.removing),
         ];
         writer.gauges("chunks", "Chunks by state", None, "state", states)?;
+
         let sum = |value: fn(&SourceStatus) -> u64| self.sources.iter().map(value).sum();
         let resting = "Sources that are temporarily paused after failures";
         let resting_now = sum(|source| source.closed_for.is_some().into());
@@ -329,6 +333,7 @@ impl MetricsSnapshot {
             ("request_failures", "Failed requests to sources", None, &counter(sum(|source| source.failures))),
             ("sources_resting", resting, None, &gauge(resting_now)),
         ])?;
+
         let sources = self.sources.iter().take(SOURCES_MAX);
         let ago = sources.filter_map(|source| Some((&source.source, source.answered_ago?.as_secs())));
         writer.gauges("source_answered", "Time since a source last responded", SECONDS, "source", ago)?;
@@ -358,6 +363,7 @@ impl MetricsSnapshot {
         let help = "Age of a consumer's oldest unread record";
         let waits = consumers.map(|consumer| (&consumer.name, consumer.lag_ms.unwrap_or_default() / 1000));
         writer.gauges("log_consumer_wait", help, SECONDS, "consumer", waits)?;
+
         let sealers = self.sealers.iter();
         let lags = sealers.clone().map(|backlog| (&backlog.dataset, backlog.records));
         writer.gauges("sealer_lag", "Sealer lag in records", None, "dataset", lags)?;
@@ -376,10 +382,12 @@ impl MetricsSnapshot {
             "dataset",
             rejected,
         )?;
+
         let help = "Size of the temporary files for unsealed records and snapshots, which exist only in \
             this process";
         let scratch = [("memory", self.scratch_memory_bytes), ("disk", self.scratch_disk_bytes)];
         writer.gauges("snapshot", help, BYTES, "place", scratch)?;
+
         let followers = self.followers.iter();
         let help = "Records that are sealed in a store, but not yet downloaded by its follower";
         let lags = followers.clone().map(|(store, lag)| (store, lag.records));
@@ -431,6 +439,7 @@ impl MetricsSnapshot {
                 ("answers_from_memory", from_memory, None, &counter(self.stale_responses)),
             ])?;
         }
+
         if let Some(endpoint) = &self.endpoint {
             let help = "S3 responses to engines, by bucket and status class";
             let mut metric = writer.0.encode_descriptor("s3_answers", help, None, MetricType::Counter)?;
@@ -441,6 +450,7 @@ impl MetricsSnapshot {
                 }
             }
         }
+
         if self.endpoint.is_some() {
             let help = "Catalog responses, by status class";
             let mut metric =
@@ -449,6 +459,7 @@ impl MetricsSnapshot {
                 counter(responses).encode(metric.encode_family(&[("status", class)])?)?;
             }
         }
+
         if let Some(rejected) = self.appends_rejected {
             writer.write(&[(
                 "log_appends_refused",
@@ -457,6 +468,7 @@ impl MetricsSnapshot {
                 &counter(rejected),
             )])?;
         }
+
         let mut write_latencies = |name: &str, histogram: &LatencyHistogram| {
             let LatencySnapshot { buckets, sum_micros } = histogram.snapshot();
             writer.histogram(name, "Latency until a response starts", &buckets, sum_micros)
@@ -465,6 +477,7 @@ impl MetricsSnapshot {
             write_latencies("s3_answer", &endpoint.latencies())?;
         }
         write_latencies("http_answer", &self.http_latencies)?;
+
         if let Some(free) = self.log_free_bytes {
             writer.write(&[(
                 "log_disk_free",

@@ -221,6 +221,7 @@ pub(crate) fn events(call: &RequestContext, params: EventsParams) -> Result<Resp
     let after =
         parse_header(&call.headers, LAST_EVENT_ID, |id| EventId::parse(id).ok_or("the event id is invalid"))?;
     let permit = api.event_streams.try_acquire()?;
+
     if !call.sender.permissions.allows_all(Scope::Read) {
         // Events of the hold (chunk cache) need read access to all streams. A token for only some streams gets just the
         // periodic `/v1/overview` body, filtered by its permissions.
@@ -245,6 +246,7 @@ pub(crate) fn events(call: &RequestContext, params: EventsParams) -> Result<Resp
             Body::from_stream(overviews.take_until(wait_closed(api.server.shutdown_signal()))),
         ));
     }
+
     let snapshot = |id_line: &str| {
         if with_overview {
             encode_event(id_line, "overview", &overview(api))
@@ -258,6 +260,7 @@ pub(crate) fn events(call: &RequestContext, params: EventsParams) -> Result<Resp
     };
     let overviews = with_overview.then(|| api.events.overview.subscribe());
     let subscription = api.events.subscribe(after, snapshot);
+
     let events = unfold((subscription, permit), |(mut subscription, permit)| async {
         Some((subscription.next().await?, (subscription, permit)))
     });
@@ -276,6 +279,7 @@ pub(crate) fn overview(api: &ApiState) -> Overview {
     let hold = &current.worker.hold;
     let status = StatusReport::collect(hold, &api.server.health);
     let floor = hold.limits().free_bytes_min;
+
     let cache = current.s3.cache().map(|(cache, held_bytes_max)| {
         let counters = cache.counters();
         CacheReport {
@@ -286,6 +290,7 @@ pub(crate) fn overview(api: &ApiState) -> Overview {
             source_bytes: counters.source_bytes,
         }
     });
+
     let sealers = current.logs.sealers.iter().map(|(job, output)| JobReport {
         name: format!(
             "the sealer of {}",
@@ -296,6 +301,7 @@ pub(crate) fn overview(api: &ApiState) -> Overview {
     });
     let full_in_ms =
         (0..status.data_dirs.len()).map(|disk| locked(&api.history).full_in_ms(disk, floor)).collect();
+
     Overview {
         version: env!("CARGO_PKG_VERSION"),
         began_unix_ms: api.events.started_ms,

@@ -69,6 +69,7 @@ pub(crate) fn ready(call: &RequestContext, params: ProbeParams) -> Result<Respon
             checks.push(Check { name: condition.code.to_string(), failure: Some(condition.what.clone()) });
         }
     }
+
     let is_ready = checks.iter().all(|check| check.failure.is_none());
     let mut lines = Vec::new();
     for Check { name, failure } in &checks {
@@ -83,6 +84,7 @@ pub(crate) fn ready(call: &RequestContext, params: ProbeParams) -> Result<Respon
     }
     let verdict = if is_ready { "ready" } else { "not ready" };
     lines.push(verdict.to_owned());
+
     let mut response = text("text/plain", lines.join("\n") + "\n");
     if !is_ready {
         *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;

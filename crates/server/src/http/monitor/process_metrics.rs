@@ -24,11 +24,13 @@ impl Collector for ProcessMetrics {
         let stat = read("/proc/self/stat");
         let system_stat = read("/proc/stat");
         let status = read("/proc/self/status");
+
         let ticks = |field| ticks(&stat, field);
         if let Some((user, system)) = ticks(14).zip(ticks(15)) {
             let cpu = ConstCounter::new((user + system) / TICKS_PER_SECOND);
             writer.write(&[("cpu", "CPU time", SECONDS, &cpu)])?;
         }
+
         let booted =
             system_stat.lines().find_map(|line| line.strip_prefix("btime ")?.trim().parse::<f64>().ok());
         if let Some((booted, started)) = booted.zip(ticks(22)) {
@@ -40,6 +42,7 @@ impl Collector for ProcessMetrics {
                 &ConstGauge::new(booted + started / TICKS_PER_SECOND),
             )])?;
         }
+
         let bytes = |field: &str| {
             let kib = status.lines().find_map(|line| line.strip_prefix(field)?.trim().strip_suffix(" kB"))?;
             Some(gauge(kib.trim().parse::<u64>().ok()? << 10))
@@ -55,6 +58,7 @@ impl Collector for ProcessMetrics {
                 ),
             ])?;
         }
+
         if let Ok(files) = std::fs::read_dir("/proc/self/fd") {
             // Subtract the file descriptor that is open only to list `/proc/self/fd`.
             let open = gauge(files.count().saturating_sub(1) as u64);

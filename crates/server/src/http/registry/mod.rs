@@ -19,6 +19,7 @@ pub(super) fn routes() -> Vec<Route> {
     let put = |path| RouteSpec::new(Method::PUT, path, Some(Administer), "");
     let delete = |path| RouteSpec::new(Method::DELETE, path, Some(Administer), "");
     let version = "/subjects/{subject}/versions/{version}";
+
     let mut routes = vec![
         get("/contexts").async_handler(|call, params| serve(call, params, schemas::contexts)),
         get("/schemas").async_handler(|call, params| serve(call, params, schemas::list)),
@@ -45,6 +46,7 @@ pub(super) fn routes() -> Vec<Route> {
         get("/subjects/{subject}/versions/{version}/referencedby")
             .async_handler(|call, params| serve(call, params, subjects::referrers)),
     ];
+
     for path in
         ["/compatibility/subjects/{subject}/versions", "/compatibility/subjects/{subject}/versions/{version}"]
     {
@@ -62,5 +64,6 @@ pub(super) fn routes() -> Vec<Route> {
     routes.push(
         delete("/mode/{subject}").async_handler(|call, params| serve(call, params, settings::unset_mode)),
     );
+
     routes.into_iter().map(|route| route.consumes(REGISTRY_JSON).emulated()).collect()
 }

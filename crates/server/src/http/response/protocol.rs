@@ -60,12 +60,14 @@ impl Protocol {
             // with curl can read it.
             return Protocol::Otlp(Encoding::parse(content_type()).unwrap_or(Encoding::Json));
         }
+
         if content_type().starts_with(GRPC) {
             return Protocol::Grpc;
         }
         if is_for_registry(request) {
             return Protocol::Registry;
         }
+
         let is_elastic = match path.split('/').nth(2) {
             _ if path == "/" => wants_version(request.headers()),
             None if matches!(*request.method(), Method::HEAD | Method::PUT) && !path.starts_with("/_") => {
@@ -118,12 +120,14 @@ impl Protocol {
         if self == Protocol::Native {
             return response;
         }
+
         let problem = response.extensions_mut().remove::<Problem>();
         let (mut head, mut body) = response.into_parts();
         if problem.is_some() {
             head.headers.remove(CONTENT_LENGTH);
         }
         let is_success = header(&head.headers, GRPC_STATUS) == Some("0");
+
         let mut set_header = |name, value| head.headers.insert(name, HeaderValue::from_static(value));
         match (self, problem) {
             (Protocol::Otlp(encoding), Some(problem)) => {
@@ -182,6 +186,7 @@ impl Protocol {
             }
             _ => {}
         }
+
         Response::from_parts(head, body)
     }
 }

@@ -26,6 +26,7 @@ pub(crate) fn authenticate(
     {
         return Err(Problem::invalid(format!("the header {name} is given twice")));
     }
+
     let host = header(headers, HOST).unwrap_or_default();
     let origin = header(headers, ORIGIN).and_then(|origin| origin.split_once("://"));
     // To detect a cross-origin request, prefer `Sec-Fetch-Site` to comparing `Origin` with `Host`: browsers send it
@@ -41,6 +42,7 @@ pub(crate) fn authenticate(
     if is_cross_origin {
         return Err(Problem::new("other_origin", "cross-origin requests are not allowed"));
     }
+
     let Some(tokens) = tokens else {
         if !is_loopback_host(host) {
             let detail = "only requests to localhost, 127.0.0.1 and [::1] are accepted";

@@ -64,6 +64,7 @@ async fn read_frames(
 ) -> Result<(Bytes, Reservation), Problem> {
     let (mut bytes, mut reservation, mut upload) =
         (Vec::new(), Reservation::default(), UploadTimer::default());
+
     // `is_end_stream` is true as soon as a body of known length has delivered its last byte, which saves one more poll.
     while !body.is_end_stream() {
         let held_pool = (bytes.len() > UNRESERVED_PREFIX_BYTES).then_some(pool);
@@ -78,6 +79,7 @@ async fn read_frames(
         let Ok(data) = frame.map_err(|_| Problem::invalid("the body is incomplete"))?.into_data() else {
             continue;
         };
+
         let len = bytes.len() + data.len();
         if len > bytes_max {
             return Err(too_large(bytes_max));
@@ -93,6 +95,7 @@ async fn read_frames(
         upload.record_bytes(data.len());
         bytes.extend_from_slice(&data);
     }
+
     reservation.shrink(cost(bytes.len()));
     Ok((bytes.into(), reservation))
 }

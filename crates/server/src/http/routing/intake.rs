@@ -40,12 +40,14 @@ pub(crate) async fn read_records(
     let is_untyped = headers.get_all(CONTENT_TYPE).iter().all(HeaderValue::is_empty);
     let content_type = if is_untyped { None } else { single_header(headers, CONTENT_TYPE.as_str())? };
     let media = MediaType::parse(content_type.unwrap_or_default())?;
+
     let (body, mut reservation) = read_decompressed(&api.body_pool, headers, body, bytes_max).await?;
     let declared = match media {
         MediaType::SingleRecord => return Ok((BodyFormat::Whole, body, reservation)),
         MediaType::LengthPrefixed => return Ok((BodyFormat::Frames, body, reservation)),
         MediaType::Text(declared) => declared,
     };
+
     // The expected size of the body once it is split into records. Uncompressed JSON and plain lines do not grow when
     // they are split, so for them the first output buffer is large enough.
     let expected =
@@ -54,6 +56,7 @@ pub(crate) async fn read_records(
         Cow::Borrowed(_) => Ok(body.clone()),
         Cow::Owned(lines) => Ok(lines.into()),
     };
+
     let is_form =
         content_type.is_some_and(|name| name.contains("form-urlencoded")) && starts_like_form(&body);
     match convert(&api.body_pool, &mut reservation, body, expected..bytes_max, split).await {

@@ -48,6 +48,7 @@ fn operation(route: &Route, schemas: &mut SchemaGenerator) -> Value {
             })
             .collect(),
     };
+
     // OTLP defines its own error body, in the encoding of the request.
     let problem = if is_otlp {
         contents.clone().into()
@@ -58,6 +59,7 @@ fn operation(route: &Route, schemas: &mut SchemaGenerator) -> Value {
         route.status.as_str(): { "description": route.summary, "content": contents },
         "default": { "description": "The reason for the failure", "content": problem },
     });
+
     let parameters: Vec<Value> =
         route.parameters.schemas.iter().map(|(name, schema)| parameter(route, name, schema)).collect();
     let mut operation = BTreeMap::from([

@@ -34,6 +34,7 @@ impl RawParams {
         {
             return Err(Problem::invalid(format!("{name} has an empty value: expected true or false")));
         }
+
         let mut params: Vec<(String, Value)> = Vec::new();
         for (name, value) in form_urlencoded::parse(query.as_bytes()) {
             let schema = match schemas.get(&*name) {

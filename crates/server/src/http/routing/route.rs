@@ -136,11 +136,13 @@ impl RouteSpec {
             .get("required")
             .and_then(|names| serde_json::from_value(names.clone()).ok())
             .unwrap_or_default();
+
         if path.contains("{stream}") {
             let description = "The name of the stream: 1 to 249 of A-Z a-z 0-9 . _ -";
             properties.insert(STREAM.to_owned(), json!({ "type": "string", "description": description }));
             required.push(STREAM.to_owned());
         }
+
         let is_destructive = method == Method::DELETE || scope == Some(Scope::Administer);
         Route {
             method,
@@ -233,6 +235,7 @@ impl Route {
             Some(query) => self.parse_query(query)?,
             None => RawParams::default(),
         };
+
         let mut stream = None;
         if !self.path_params.is_empty() {
             // The `RawPathParams` extractor is always ready at the first poll, so it needs no `await`.
@@ -246,6 +249,7 @@ impl Route {
                 }
             }
         }
+
         let mut call = RequestContext {
             reloadable: api.server.current(),
             stream,
@@ -256,11 +260,13 @@ impl Route {
             client,
             sender,
         };
+
         let partial = self.authorize(&call)?;
         self.ensure_supported_headers(&call.headers)?;
         if self.request_type.is_some() {
             std::mem::swap(&mut call.body, &mut body);
         }
+
         let is_allowed = self.reauthorizer(&call, partial);
         // Only `GET` routes with the `read` scope can have large responses, so only they reserve memory. Health probes
         // and metric scrapes are exempt from backpressure.
@@ -268,6 +274,7 @@ impl Route {
         if body.is_end_stream() && is_allowed.is_none() && !is_report {
             return Ok((self.handler)(call, raw_params));
         }
+
         let route = Arc::clone(self);
         let pool = call.api.server.budget.responses.clone();
         Ok(Box::pin(async move {

@@ -62,6 +62,7 @@ impl Router {
         let path = request.uri().path();
         let is_public = ui::is_static_file(path) || matches!(path, "/livez" | "/readyz");
         let file = if protocol == Protocol::Native { ui::static_file(path) } else { None };
+
         let permissions = match client {
             ClientKind::LocalUser => Ok(Permissions::all()),
             ClientKind::Network => {
@@ -74,6 +75,7 @@ impl Router {
             header(headers, "x-forwarded-for").and_then(|list| list.rsplit(',').next()?.trim().parse().ok());
         let sender =
             ClientInfo { permissions: permissions.clone().unwrap_or_default(), address, forwarded_for };
+
         let is_append = protocol.append_target(request.method(), path).is_some();
         let append = is_append.then(|| (Arc::clone(&self.api), request.uri().clone(), sender.clone()));
         let admitted = match permissions {
@@ -85,6 +87,7 @@ impl Router {
             Ok(Some(file)) => Box::pin(ready(Ok(file))),
             Err(problem) => reject(problem),
         };
+
         handling.map(move |result| {
             let response = into_response(result);
             if let Some((api, uri, sender)) = append
@@ -161,6 +164,7 @@ fn build_axum_router(routes: Vec<Arc<Route>>, api: &Arc<ApiState>) -> axum::Rout
     for route in routes {
         by_path.entry(route.path).or_default().push(route);
     }
+
     let native = by_path.iter().filter(|(_, routes)| routes.iter().any(|route| !route.is_emulated));
     let native_paths = native.map(|(path, _)| *path).collect::<Vec<_>>().join(" ");
     let not_found = move |request: Request| {
@@ -171,6 +175,7 @@ fn build_axum_router(routes: Vec<Arc<Route>>, api: &Arc<ApiState>) -> axum::Rout
         };
         ready(Problem::new("not_found", detail).to_response())
     };
+
     let mut axum_router = axum::Router::new().fallback(not_found.clone());
     for (path, routes) in by_path {
         let methods = routes.iter().map(|route| route.method.as_str()).collect::<Vec<_>>().join(", ");
@@ -191,6 +196,7 @@ fn build_axum_router(routes: Vec<Arc<Route>>, api: &Arc<ApiState>) -> axum::Rout
         }
         axum_router = axum_router.route(path, method_router);
     }
+
     // Without `with_state`, axum rebuilds a route's service for every request.
     axum_router.with_state(())
 }

@@ -66,6 +66,7 @@ impl ApiState {
         let event_streams = limit(EVENT_STREAMS_MAX, 2);
         let readers = limit(READERS_MAX, 8);
         let followers = limit(READERS_MAX, 4);
+
         let semaphores = [&event_streams, &readers, &followers].map(|limit| Arc::clone(&limit.0));
         let response_pool = budget.responses.clone();
         // While requests wait for response memory, or a concurrency limit is reached, clients that stop reading are
@@ -75,6 +76,7 @@ impl ApiState {
                 || semaphores.iter().any(|semaphore| semaphore.available_permits() == 0)
         };
         let timeouts = Timeouts { write_timeout: None, has_waiters: Some(Arc::new(has_waiters)) };
+
         ApiState {
             server: Arc::clone(server),
             rest_catalog: Arc::clone(rest),

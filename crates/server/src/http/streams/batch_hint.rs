@@ -44,6 +44,7 @@ pub(crate) fn hint(columns: &[ShapedColumn]) -> Option<String> {
                 .to_owned(),
         );
     }
+
     let leaves = columns.iter().filter(|column| !matches!(column.kind, Kind::Struct | Kind::List));
     let is_batch = |key: &&str| {
         let prefix = format!("{key}[].");
@@ -58,6 +59,7 @@ pub(crate) fn hint(columns: &[ShapedColumn]) -> Option<String> {
         .filter(|column| column.kind == Kind::List && !column.path.contains('['))
         .map(|column| column.path.as_str())
         .find(is_batch)?;
+
     Some(format!(
         "records look like batches wrapped in an object: for one row per element, send them with \
          ?each={key}, or with `loghold append --each {}`",

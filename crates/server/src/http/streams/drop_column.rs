@@ -42,6 +42,7 @@ pub(crate) async fn drop_column(
     let pin = stream.resolve_pin(&table, Pin::dropped(&column).map_err(Problem::invalid)?)?;
     let path = pin.path();
     let effect = table.shape().unwrap_or(&Shape::empty()).effect_of_drop(&pin);
+
     let purges_log = is_on(purge_log.as_ref());
     if !is_on(dry_run.as_ref()) {
         if !is_on(yes.as_ref()) {
@@ -54,6 +55,7 @@ pub(crate) async fn drop_column(
         }
         table = stream.snapshot().await?;
     }
+
     let settings = stream.info().settings;
     let keep = settings.views.into_iter().find(|view| view.name == "keep");
     Ok(Json(DropReport {

@@ -110,6 +110,7 @@ pub(crate) async fn erase(
             format!("an erasure may contain at most {ERASED_MAX} records"),
         ));
     }
+
     let name = stream.unwrap_or_default();
     let stream = api.streams().get(&name);
     let record_ids = records.clone();
@@ -117,6 +118,7 @@ pub(crate) async fn erase(
     // ones. A failure to count them fails only a dry run: a real erasure proceeds without the count.
     let others_leaving_log: Result<_, Problem> =
         blocking(move || Ok(stream?.other_records_trimmed_by(&record_ids)?)).await;
+
     let as_of = as_of.map(|at| at.0);
     if is_on(dry_run.as_ref()) {
         let stream = api.streams().get(&name)?;
@@ -136,6 +138,7 @@ pub(crate) async fn erase(
             ..erasing.into()
         }));
     }
+
     let erasing = api.streams().change(Target::Name(&name), Erase(records, as_of)).await?;
     Ok(Json(ErasingReport { others_leaving_log: others_leaving_log.unwrap_or_default(), ..erasing.into() }))
 }

@@ -178,6 +178,7 @@ pub(crate) async fn read(call: RequestContext, params: ReadParams) -> Result<Res
         consumer: params.consumer,
         start,
     };
+
     let follows = is_on(params.follow.as_ref());
     let options = ReadOptions {
         types: params.types.iter().map(|type_no| type_no.0).collect(),
@@ -187,9 +188,11 @@ pub(crate) async fn read(call: RequestContext, params: ReadParams) -> Result<Res
         follows,
         is_sse: accepts(&call.headers, EVENT_STREAM),
     };
+
     let stream = target_stream(&call)?;
     let server = &call.api.server;
     let permit = if follows { call.api.followers.try_acquire() } else { call.api.readers.try_acquire() }?;
+
     // A new consumer holds back log retention, so a `HEAD` request must not create one.
     if call.method == Method::GET
         && let Some(name) = read.consumer.clone()
@@ -208,6 +211,7 @@ pub(crate) async fn read(call: RequestContext, params: ReadParams) -> Result<Res
             log_new_consumer(&call, &stream, &name);
         }
     }
+
     let media_type = if options.is_sse { EVENT_STREAM } else { NDJSON };
     let running = server.shutdown_signal();
     let (sender, receiver) = mpsc::channel(QUEUED_BATCHES_MAX);
@@ -219,11 +223,13 @@ pub(crate) async fn read(call: RequestContext, params: ReadParams) -> Result<Res
         Ok::<_, Problem>((follow, rollback, stream))
     });
     let (follow, rollback, stream) = opened.await?;
+
     let pool = server.budget.responses.clone();
     let sending = tokio::task::spawn_blocking(move || {
         let _permit = permit;
         RecordStream::new(stream, follow, options, sender, pool).send(rollback.as_ref(), &running)
     });
+
     // If a read without `follow` stops early, abort the connection, so that the truncated response cannot look
     // complete. A read with `follow` just ends: it never implies completeness, and its client reconnects.
     let end = once(async move {

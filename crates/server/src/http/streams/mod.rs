@@ -281,6 +281,7 @@ fn describe(
     let info = stream.info();
     let schema = table.as_ref().ok().and_then(|table| table.shape());
     let columns = schema.map(Shape::columns).unwrap_or_default();
+
     let mut notes = Vec::new();
     if let Err(error) = table {
         notes.push(format!("the table cannot be read: {error}"));
@@ -294,6 +295,7 @@ fn describe(
         notes.extend(stream.notes_on_formats(schema));
     }
     notes.extend(batch_hint::hint(&columns));
+
     let (guesses, pins): (Vec<_>, Vec<_>) =
         schema.iter().flat_map(|schema| schema.pins()).partition(|pin| pin.is_guess());
     let report = |pin: &Pin| PinReport {
@@ -301,6 +303,7 @@ fn describe(
         kind: pin.unversioned_type_text(),
         version: pin.format_version(),
     };
+
     Ok(Json(StreamReport {
         row: StreamRow::new(stream, namespace),
         log: LogReport::of(stream, stream.state(usize::MAX)?),

@@ -98,6 +98,7 @@ impl RecordStream {
         {
             return false;
         }
+
         let mut idle_polls = 0;
         while self.remaining > 0 {
             let first = self.follow.position();
@@ -112,6 +113,7 @@ impl RecordStream {
                 }
                 next => next,
             };
+
             idle_polls = if matches!(next, Ok(None)) { idle_polls + 1 } else { 0 };
             let should_continue = match next {
                 Ok(None) if idle_polls % POLLS_PER_KEEP_ALIVE == POLLS_PER_KEEP_ALIVE - 1 => {
@@ -126,6 +128,7 @@ impl RecordStream {
                 return false;
             }
         }
+
         self.out.flush().is_ok()
     }
 

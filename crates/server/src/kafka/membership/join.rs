@@ -83,6 +83,7 @@ impl Group {
         if request.protocol_type.is_empty() {
             return Err(ErrorCode::InconsistentGroupProtocol.with_message("the protocol type is empty"));
         }
+
         // Unlike in Kafka, a member's own earlier protocols do not count, so a single member can change its assignor.
         let mut common: BTreeSet<_> = request.protocols.iter().map(|(name, _)| name.as_str()).collect();
         let mut is_same_type = true;
@@ -92,6 +93,7 @@ impl Group {
                 common = state.protocols().filter(|name| common.contains(name)).collect();
             }
         }
+
         if is_same_type && !common.is_empty() {
             return Ok(());
         }

@@ -86,6 +86,7 @@ impl Group {
             let client = ClientInfo { id: member.client, host: member.host };
             MemberState { assignment: decode(member.assignment), ..MemberState::new(request, client, now) }
         };
+
         let members = members.into_iter().map(restore_member).collect();
         let mut group = Group {
             state: GroupState::Stable,
@@ -95,6 +96,7 @@ impl Group {
             members,
             ..Group::default()
         };
+
         if !is_stable {
             group.prepare_rebalance(now);
         }

@@ -97,6 +97,7 @@ fn write_fields(out: &mut Vec<u8>, kept: KeptFields, item: &BulkItem, outcome: &
         push_json_string(out, item.index.as_bytes());
         out.push(b',');
     }
+
     if kept.id {
         let _cannot_fail = match (&item.id, outcome) {
             // Invalid UTF-8 in an id is replaced. A client could otherwise fail to parse the response, and resend all
@@ -106,9 +107,11 @@ fn write_fields(out: &mut Vec<u8>, kept: KeptFields, item: &BulkItem, outcome: &
             (None, Err(_)) => write!(out, r#""_id":null,"#),
         };
     }
+
     if kept.result && outcome.is_ok() {
         out.extend_from_slice(br#""result":"created","#);
     }
+
     if kept.status {
         let status = match outcome {
             Ok(_) => 201,
@@ -118,6 +121,7 @@ fn write_fields(out: &mut Vec<u8>, kept: KeptFields, item: &BulkItem, outcome: &
         };
         let _cannot_fail = write!(out, r#""status":{status},"#);
     }
+
     if let Err(problem) = outcome
         && (kept.error_type || kept.error_reason)
     {
