@@ -143,7 +143,8 @@ fn each_complete_row_of_a_changing_directory_is_loaded_once_or_its_file_is_refus
         names: 0,
         written: BTreeSet::new(),
     };
-    let (mut required, mut refusals) = (BTreeSet::new(), Vec::new());
+    let mut required = BTreeSet::new();
+    let mut refusals = Vec::new();
     for run in 1..=RUNS {
         for _ in 0..=directory.random.below(5) {
             directory.change();

@@ -2,18 +2,24 @@
 
 use crate::harness::{SEAL_AT_ONCE, TestServer};
 
-const BIGINT: (u32, &str) = (20, "bigint");
-const NUMERIC: (u32, &str) = (1700, "numeric");
+#[derive(Clone, Copy)]
+struct PostgresType {
+    oid: u32,
+    name: &'static str,
+}
+
+const BIGINT: PostgresType = PostgresType { oid: 20, name: "bigint" };
+const NUMERIC: PostgresType = PostgresType { oid: 1700, name: "numeric" };
 
 /// Checks that a result and the catalog have the same type for `big`, and that the values are these.
 #[track_caller]
-fn assert_column(server: &TestServer, (oid, name): (u32, &str), values: &[&str]) {
+fn assert_column(server: &TestServer, expected: PostgresType, values: &[&str]) {
     let mut client = server.postgres("");
     let response = client.query("SELECT big FROM t WHERE big > 0 ORDER BY _record");
-    assert_eq!(response.columns, [("big".to_owned(), oid)]);
+    assert_eq!(response.columns, [("big".to_owned(), expected.oid)]);
     assert_eq!(response.rows.concat(), values);
     let listed = "SELECT data_type FROM information_schema.columns WHERE column_name = 'big'";
-    assert_eq!(client.rows(listed), [[name]]);
+    assert_eq!(client.rows(listed), [[expected.name]]);
 }
 
 #[test]

@@ -46,7 +46,8 @@ pub(crate) struct RunningQuery {
 pub(super) async fn run(rule: Arc<Rule>, run_query: impl QueryRunner) {
     let mut logged_error = None;
     loop {
-        let (config, started_at) = (rule.state().config.clone(), Instant::now());
+        let config = rule.state().config.clone();
+        let started_at = Instant::now();
         let Some(evaluation) = evaluate(&config.sql, &run_query).await else { return };
         if let Some(error) = evaluation.error.as_ref().filter(|_| evaluation.error != logged_error) {
             tracing::warn!("the alert rule {} fails: {error}", config.name);

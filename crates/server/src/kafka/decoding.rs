@@ -91,7 +91,8 @@ impl BatchSchemas {
         stream: &NamedStream,
         records: &Records,
     ) -> KafkaResult<Option<BatchSchemas>> {
-        let (mut key_ids, mut value_ids) = (Vec::new(), Vec::new());
+        let mut key_ids = Vec::new();
+        let mut value_ids = Vec::new();
         records.try_for_each(|record| {
             for (role, ids) in [(Role::Key, &mut key_ids), (Role::Value, &mut value_ids)] {
                 let id = framed(record, role).map(|framed| framed.id);

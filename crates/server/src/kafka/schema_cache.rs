@@ -75,7 +75,7 @@ impl SchemaCache {
             return Ok(Some(known));
         }
         Ok(match registry.schema(id).map(|stored| registry.source(&stored)) {
-            Some(Ok(source)) => Some(self.compile(key, (id, true), source).await?),
+            Some(Ok(source)) => Some(self.compile(key, id, true, source).await?),
             Some(Err(error)) => Some(Err(error.message)),
             None => None,
         })
@@ -122,7 +122,7 @@ impl SchemaCache {
         };
 
         let number = if let SchemaId::Number(number) = id { number } else { 0 };
-        self.compile(key, (number, false), source).await
+        self.compile(key, number, false, source).await
     }
 
     fn cached(&self, key: &str) -> Option<Lookup> {
@@ -131,7 +131,7 @@ impl SchemaCache {
         (lookup.is_ok() || since.elapsed() < MISSING_TTL).then(|| lookup.clone())
     }
 
-    async fn compile(&self, key: String, (id, is_own): (u32, bool), source: Source) -> KafkaResult<Lookup> {
+    async fn compile(&self, key: String, id: u32, is_own: bool, source: Source) -> KafkaResult<Lookup> {
         let compile = move || {
             let text = serde_json::to_vec(&source).unwrap_or_default();
             let digest = blake3::hash(&text).to_hex().chars().take(32).collect();

@@ -174,7 +174,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn slow_queries_run_in_order_until_the_queue_timeout() {
-        let (queue, started_at) = (queue(), Instant::now());
+        let queue = queue();
+        let started_at = Instant::now();
         let run = |_| async {
             let place = queue.enter(&query(10)).unwrap();
             let permit = place.admitted().await;
@@ -193,7 +194,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_query_is_stalled_when_the_queue_stops_or_is_too_long() {
         for (admissions, expected_seconds) in [(1, 2), (4, 5), (30, 10)] {
-            let (queue, started_at) = (queue(), Instant::now());
+            let queue = queue();
+            let started_at = Instant::now();
             let place = queue.enter(&query(10)).unwrap();
             let admit_each_second = async {
                 for _ in 0..admissions {

@@ -316,7 +316,8 @@ impl QueryTables {
         Ok(TableSnapshot { number: open.len() - 1, schema, uses_cache })
     }
 
-    async fn open(&self, (namespace, name): &TableKey) -> Result<Option<OpenTable>, QueryError> {
+    async fn open(&self, key: &TableKey) -> Result<Option<OpenTable>, QueryError> {
+        let (namespace, name) = key;
         let catalog = &self.catalog;
         if let Some(owner) = catalog.owner_of(namespace).await.map_err(|error| to_query_error(&error))? {
             let address = owner.endpoints.and_then(|endpoints| endpoints.http).unwrap_or(owner.location);

@@ -234,7 +234,8 @@ impl Cluster {
             ensure_durable_config(&stream.cached_info().config, 1)?;
             return Ok(stream);
         };
-        let (first, timeline) = (first.id.get(), first.timeline());
+        let timeline = first.timeline();
+        let first = first.id.get();
         let config = Config {
             name: self.stream.clone(),
             subjects: vec![self.subject(timeline)],

@@ -122,7 +122,10 @@ impl PostgresClient {
             match tag {
                 b'Z' => return response,
                 b'K' => self.cancel_key = body,
-                b'T' => (response.columns, response.rows) = (parse_columns(&body), Vec::new()),
+                b'T' => {
+                    response.columns = parse_columns(&body);
+                    response.rows = Vec::new();
+                }
                 b'D' => response.rows.push(parse_row(&body)),
                 b'E' => response.error = Some(format_error(&body)),
                 b's' => response.is_suspended = true,

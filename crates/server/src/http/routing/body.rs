@@ -62,8 +62,9 @@ async fn read_frames(
     content_length: Option<usize>,
     bytes_max: usize,
 ) -> Result<(Bytes, Reservation), Problem> {
-    let (mut bytes, mut reservation, mut upload) =
-        (Vec::new(), Reservation::default(), UploadTimer::default());
+    let mut bytes = Vec::new();
+    let mut reservation = Reservation::default();
+    let mut upload = UploadTimer::default();
 
     // `is_end_stream` is true as soon as a body of known length has delivered its last byte, which saves one more poll.
     while !body.is_end_stream() {

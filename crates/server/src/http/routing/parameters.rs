@@ -141,7 +141,8 @@ fn parse_start(text: &str) -> Result<StartPosition, String> {
     }
 }
 
-pub(crate) fn format_cursor((dataset, start, end, id): &ChunkCursor) -> String {
+pub(crate) fn format_cursor(cursor: &ChunkCursor) -> String {
+    let (dataset, start, end, id) = cursor;
     format!("{}.{start}.{end}.{}", hex_id(dataset), hex_id(id))
 }
 
