@@ -1,5 +1,4 @@
-//! The control socket: runs the commands of other `loghold` processes on the hold (chunk cache) that the server has
-//! open.
+//! The control socket: runs the commands of other `loghold` processes on the data manager that the server has open.
 
 use std::io;
 use std::path::Path;

@@ -1,5 +1,5 @@
-//! `loghold serve`: the server's startup, main loop and shutdown. The server owns the streams and a hold (chunk cache),
-//! and translates HTTP, S3, Kafka, `PostgreSQL` and command-line requests into calls on them.
+//! `loghold serve`: the server's startup, main loop and shutdown. The server owns the streams and a data manager, and
+//! translates HTTP, S3, Kafka, `PostgreSQL` and command-line requests into calls on them.
 
 mod aggregate_cache;
 mod alerts;
@@ -52,8 +52,9 @@ use crate::startup::{print_usage_hint, report_startup};
 use crate::state::ServerState;
 use crate::supervisor::Supervisor;
 
-/// The timeout for closing the hold (chunk cache) and the logs at shutdown. In-flight responses get 8 s before that, so
-/// a shutdown takes at most 10 s, plus up to 3 s for the audit of a journal. Whatever is still open then is left as after a crash, which loses no data.
+/// The timeout for closing the data manager and the logs at shutdown. In-flight responses get 8 s before that, so a
+/// shutdown takes at most 10 s, plus up to 3 s for the audit of a journal. Whatever is still open then is left as after
+/// a crash, which loses no data.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// The timeout for writing the handover (which lets a standby take over at once) to the journal, counted from the stop
@@ -196,7 +197,7 @@ async fn serve(
     let result = tokio::select! {
         exit = stop.received() => Ok(exit),
         () = reload_loop(&supervisor, &server, hangups) => Ok(Exit::Terminated),
-        // `Supervisor` raises the shutdown signal if it cannot reopen the hold (chunk cache).
+        // `Supervisor` raises the shutdown signal if it cannot reopen the data manager.
         () = wait_closed(server.shutdown_signal()) => Ok(Exit::Error),
         reason = server.streams.wait_for_fatal_error() => Err(reason),
         () = listening.as_mut().then(|()| std::future::pending()) => Ok(Exit::Error),

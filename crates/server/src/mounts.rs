@@ -9,8 +9,7 @@ use crate::state::ServerState;
 /// How often the mounts are checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Waits until the set of unmounted data directories differs from the set at the time the hold (chunk cache) was
-/// opened.
+/// Waits until the set of unmounted data directories differs from the set at the time the data manager was opened.
 pub(crate) async fn wait_for_change(server: &ServerState) {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -18,8 +17,7 @@ pub(crate) async fn wait_for_change(server: &ServerState) {
         let has_changed = move || {
             let Ok(options) = current.config.settings.hold_options() else { return false };
             let unmounted = away_dirs(&options);
-            // Ignore a change that leaves no data directory mounted, because the hold (chunk cache) cannot open without
-            // one.
+            // Ignore a change that leaves no data directory mounted, because the data manager cannot open without one.
             unmounted.len() < options.data_dirs.len()
                 && !unmounted.iter().map(|entry| &entry.dir).eq(current
                     .worker

@@ -275,7 +275,7 @@ impl ServerState {
         })
     }
 
-    /// Returns the context for running an operation on the hold (chunk cache).
+    /// Returns the context for running an operation on the data manager.
     pub(crate) fn operation_context(&self, notes: Notes, until: Cancellation) -> OperationContext {
         let current = self.current();
         current.worker.operation_context(&current.config.settings, &self.health, notes, until)

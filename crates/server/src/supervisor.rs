@@ -44,12 +44,12 @@ pub(crate) struct Supervisor {
     s3_service: S3Service,
     runtime: Handle,
     jobs: Vec<Job>,
-    /// The background tasks that use the hold (chunk cache). `None` while the hold is closed.
+    /// The background tasks that use the data manager. `None` while it is closed.
     worker_tasks: Option<WorkerTasks>,
     log_socket: Option<LogSocket>,
 }
 
-/// The background tasks that run while the hold (chunk cache) is open. Dropping this stops them.
+/// The background tasks that run while the data manager is open. Dropping this stops them.
 #[derive(Debug)]
 struct WorkerTasks {
     /// Dropping this sender closes the Unix socket on which CLI commands request operations on the hold, and cancels
@@ -75,8 +75,8 @@ impl Supervisor {
         runtime: &Handle,
     ) -> CommandResult<(Supervisor, Sockets)> {
         let credentials = Credentials::read(&config.auth)?;
-        // Create the data directory first, with private permissions. If opening the hold (chunk cache) created it as a
-        // parent directory, other users could access it. A failure here is reported later, when the streams open the
+        // Create the data directory first, with private permissions. If opening the data manager created it as a parent
+        // directory, other users could access it. A failure here is reported later, when the streams open the
         // directory.
         if let Some(location) = &config.location {
             drop(Disk::open(&location.dir));
@@ -94,7 +94,7 @@ impl Supervisor {
         worker: Arc<Worker>,
         runtime: &Handle,
     ) -> CommandResult<(Supervisor, Sockets)> {
-        // Bind the ports after opening the hold (chunk cache): if another server is running, the hold's lock gives a
+        // Bind the ports after opening the data manager: if another server is running, the data manager's lock gives a
         // clearer error than "address in use".
         let (sockets, after_failover) = match promoted {
             Some((sockets, if_claimed)) => (sockets, Some(if_claimed)),
@@ -201,7 +201,7 @@ impl Supervisor {
         Receivers::new(config, address.map(|address| config.page_url(address))).map(Some)
     }
 
-    /// Reopens the hold (chunk cache) with the disks that are currently mounted.
+    /// Reopens the data manager with the disks that are currently mounted.
     pub(crate) fn apply_mount_changes(&mut self) {
         let config = Arc::clone(&self.server.current().config);
         if let Err(error) = self.apply(Arc::clone(&config), &config) {
@@ -209,7 +209,7 @@ impl Supervisor {
         }
     }
 
-    /// Applies a configuration. If that fails after the hold (chunk cache) was closed for the change, rolls back to
+    /// Applies a configuration. If that fails after the data manager was closed for the change, rolls back to
     /// `previous`. If the rollback fails too, stops the server.
     fn apply(&mut self, config: Arc<ServerConfig>, previous: &Arc<ServerConfig>) -> CommandResult<()> {
         let result = self.try_apply(config);
@@ -311,7 +311,7 @@ impl Supervisor {
             });
         }
 
-        // Run no `[[seal]]` or `[[apply]]` job while a disk of the hold (chunk cache) is unmounted, because a job would
+        // Run no `[[seal]]` or `[[apply]]` job while a disk of the data manager is unmounted, because a job would
         // download that disk's chunks again.
         if !worker.unmounted.is_empty() {
             jobs.clear();

@@ -1,5 +1,5 @@
-//! `loghold apply`: downloads the sealed chunks of a store into the hold (the local chunk cache), as its desired state.
-//! It can also follow the store and download new chunks as they are sealed.
+//! `loghold apply`: downloads the sealed chunks of a store into the data manager, as its desired state. It can also
+//! follow the store and download new chunks as they are sealed.
 
 use api::chunk_operations::apply::{open, print};
 use api::chunk_operations::context::Context;
@@ -14,8 +14,8 @@ pub(crate) fn run(mut arguments: ApplyArguments, settings: &Settings) -> Command
     arguments.log = arguments.log.map(|log| std::path::absolute(&log).unwrap_or(log));
     let context = Context::new(settings.clone());
     let access = context.access(|context| {
-        // Open the store before the hold (the local chunk cache), so that a missing store does not leave a new, empty
-        // hold behind.
+        // Open the store before the data manager, so that a missing store does not leave a new, empty data directory
+        // behind.
         open(&arguments, settings)?;
         context.open_for_store(&arguments.from)
     })?;

@@ -86,8 +86,8 @@ async fn acquire_lease(
     })
 }
 
-/// Runs one operation on the hold (the local chunk cache), directly or through the server that has it open. While
-/// another process has locked the data directory, retries until `lock_timeout` has passed or a signal arrives.
+/// Runs one operation on the data manager, directly or through the server that has it open. While another process has
+/// locked the data directory, retries until `lock_timeout` has passed or a signal arrives.
 async fn run_operation<O>(
     context: &Context,
     open: fn(&Context) -> CommandResult<Hold>,
@@ -211,8 +211,8 @@ impl LeaseHolder {
         lock_timeout: Duration,
     ) -> CommandResult<LeaseReport> {
         let context = Context { notes: Notes::quiet(), ..self.context.clone() };
-        // `open_or_create` skips the check that the data directory contains a hold (chunk cache). That check passed
-        // when the lease was acquired, and repeating it gives other processes time to lock the directory.
+        // `open_or_create` skips the check that the data directory belongs to a data manager. That check passed when
+        // the lease was acquired, and repeating it gives other processes time to lock the directory.
         let mut reports =
             run_operation(&context, Context::open_or_create, command.clone(), lock_timeout, pending).await?;
         reports.pop().ok_or_else(|| CommandError::new(Exit::NotFound, "the lease no longer exists"))

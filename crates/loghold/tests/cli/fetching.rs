@@ -285,7 +285,7 @@ fn a_damaged_chunk_from_a_signed_address_says_what_to_do() {
     assert_eq!(run.code, 0, "{run:?}");
     let path = row(&run, 1)["path"].as_str().unwrap().to_string();
     damage(&std::path::Path::new(&path).join("blocks.parquet"));
-    // The source answers as it does to a request without a signature.
+    // The source responds as it does to a request without a signature.
     served.origin.set_fault("one", Plan::always(Fault::Status(403)));
     let run = program.run(&["chunk", "verify", "--json", "--allow-private"]);
     assert_eq!(run.code, 5, "{run:?}");

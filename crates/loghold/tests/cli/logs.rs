@@ -1,5 +1,5 @@
-//! Tests of `loghold log`: its output, its exit codes, and its answers to wrong command lines. Kills, power
-//! cuts and full disks are in `tests/external`.
+//! Tests of `loghold log`: its output, its exit codes, and its errors for invalid command lines. Kills, power cuts and
+//! full disks are in `tests/external`.
 
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Write};

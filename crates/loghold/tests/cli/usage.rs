@@ -1,5 +1,5 @@
-//! Tests help, completions, man pages, and the answers to wrong command lines, as far as users or scripts
-//! depend on them.
+//! Tests help, completions, man pages, and the errors for invalid command lines, as far as users or scripts depend on
+//! them.
 
 use std::io::{BufRead, BufReader};
 use std::path::PathBuf;

@@ -212,7 +212,7 @@ fn a_removal_is_finished_after_a_crash() {
     assert!(!server.exists("data/store/default/orders"));
 }
 
-/// Brings the chunk cache `worker` up to date with a stream's table.
+/// Brings the data manager `worker` up to date with a stream's table.
 fn download(server: &TestServer, stream: &str) {
     server.run(&format!("--data-dir worker apply --from '{}'", text(&server.show(stream)["store"])));
 }

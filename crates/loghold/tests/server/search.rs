@@ -14,7 +14,8 @@ fn id(number: u64) -> String {
     blake3::hash(&number.to_le_bytes()).to_hex()[..32].to_owned()
 }
 
-/// Seals one file of `s`, which ends with `special`. Its random numbers leave room for a whole filter.
+/// Seals one file of `s`, which ends with `special`. Its random numbers make the file large enough for a full-size
+/// filter.
 fn seal_file(server: &TestServer, special: &[Value]) {
     let ordinary =
         |n: u64| json!({"message": "all is well", "noise": u64::from_str_radix(&id(n)[..15], 16).unwrap()});

@@ -1,5 +1,5 @@
-//! The first rows by key, and the window functions that depend only on a row's position. Each query is compared with
-//! an equivalent one that `DataFusion`'s own operators answer.
+//! The first rows by key, and the window functions that depend only on a row's position. Each query is compared with an
+//! equivalent one that `DataFusion`'s own operators execute.
 
 use serde_json::json;
 

@@ -1,6 +1,5 @@
-//! Background jobs inside `serve`: followers, which download a store's new chunks into the hold (chunk cache), and the
-//! fleet worker, which downloads the chunks assigned to this server. A job that exits is restarted with exponential
-//! backoff.
+//! Background jobs inside `serve`: followers, which download a store's new chunks into the data manager, and the fleet
+//! worker, which downloads the chunks assigned to this server. A job that exits is restarted with exponential backoff.
 
 use std::net::SocketAddr;
 use std::sync::mpsc::{Receiver, sync_channel};
@@ -155,7 +154,7 @@ impl JobState {
     }
 
     /// Samples the download progress of a job that follows a store, to detect a stall. `fetched_bytes` is the total
-    /// that the hold (chunk cache) has downloaded.
+    /// that the data manager has downloaded.
     pub(crate) fn sample_progress(&self, fetched_bytes: u64) {
         let missing_records = self.lag().map_or(0, |(_, lag)| lag.records);
         self.report_age();

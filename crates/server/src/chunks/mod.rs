@@ -1,4 +1,4 @@
-//! The hold (chunk cache) inside the server, its background jobs, and the exchange of chunks between workers.
+//! The data manager inside the server, its background jobs, and the exchange of chunks between workers.
 
 pub(crate) mod jobs;
 pub(crate) mod peers;

@@ -1,4 +1,4 @@
-//! `Worker`: the server's hold (chunk cache), with its pending downloads and its fleet membership.
+//! `Worker`: the server's data manager, with its pending downloads and its fleet membership.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -41,8 +41,8 @@ pub(crate) struct Worker {
 }
 
 impl Worker {
-    /// Opens the hold (chunk cache). It always accepts local files as download sources, because a follower job may
-    /// follow a store in a directory. `chunk get` still requires `--allow-files` for them.
+    /// Opens the data manager. It always accepts local files as download sources, because a follower job may follow a
+    /// store in a directory. `chunk get` still requires `--allow-files` for them.
     pub(crate) fn open(
         config: &ServerConfig,
         unmounted: Vec<AwayDir>,

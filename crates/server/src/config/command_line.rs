@@ -141,9 +141,8 @@ fn resolve_location(
     arguments.bucket.push(NamedBucket { name: STREAMS_BUCKET.to_owned(), url: location.store_url()? });
     arguments.http.get_or_insert(SocketAddr::from(([127, 0, 0, 1], API_PORT)));
 
-    // The hold (chunk cache) defaults to a subdirectory of DIR. That also applies if `LOGHOLD_DATA_DIR` names DIR
-    // itself, as it can in the container image, because the hold's directory lock would conflict with that of the
-    // streams.
+    // The data manager defaults to a subdirectory of DIR. That also applies if `LOGHOLD_DATA_DIR` names DIR itself, as
+    // it can in the container image, because its directory lock would conflict with that of the streams.
     let is_free = |dirs: OsString| dirs.is_empty() || location.dir == Path::new(&dirs);
     if global.data_dir.is_empty() && std::env::var_os(DATA_DIR_VARIABLE).is_none_or(is_free) {
         global.data_dir.push(location.dir.join(HOLD_DIR));

@@ -1,7 +1,7 @@
 //! Standby mode and failover: while another server owns the namespace, this server proxies its clients to the owner,
 //! and waits to take over.
 //!
-//! A standby opens no stream, log or chunk cache. It keeps its sockets when it becomes the owner, so no connection is
+//! A standby opens no stream, log or data manager. It keeps its sockets when it becomes the owner, so no connection is
 //! rejected during a failover.
 
 pub(crate) mod monitor;

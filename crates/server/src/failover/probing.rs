@@ -62,7 +62,7 @@ impl Probes {
             let namespace = self.config.location.as_ref().map_or("", |location| &location.namespace);
             return peer::ensure_same_store(&self.owner, peer, namespace).await;
         }
-        // An owner of an earlier version answers no challenge, so its heartbeats have to do.
+        // An owner of an earlier version does not respond to challenges, so rely on its heartbeats instead.
         let mut has_seen_writes = self.has_seen_writes.clone();
         let is_seen = timeout(HEARTBEAT_TIMEOUT, has_seen_writes.wait_for(|is_seen| *is_seen)).await.is_ok();
         if is_seen { Ok(()) } else { Err(peer::other_store_error()) }

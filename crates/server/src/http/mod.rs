@@ -1,5 +1,5 @@
-//! The HTTP API: ingestion (native, OTLP, Elasticsearch), SQL, stream administration, the Schema Registry, the hold (chunk cache), metrics,
-//! health probes, and the web UI.
+//! The HTTP API: ingestion (native, OTLP, Elasticsearch), SQL, stream administration, the Schema Registry, the data
+//! manager, metrics, health probes, and the web UI.
 //!
 //! - Authentication is in `authentication`. Authorization is in `route` (the scope of each route) and `context` (the
 //!   scope check).

@@ -43,7 +43,7 @@ const IGNORED_NUMERIC_CONFIGS: [&str; 11] = [
     "segment.ms",
 ];
 
-/// Configs that are accepted only with the value at which they ask for nothing. `MirrorMaker` copies them.
+/// Configs that are accepted only with the value at which they have no effect. `MirrorMaker` copies them.
 const NEUTRAL_CONFIGS: [(&str, &str); 9] = [
     ("local.retention.bytes", "-2"),
     ("local.retention.ms", "-2"),

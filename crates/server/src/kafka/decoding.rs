@@ -21,8 +21,8 @@ const RECORD_JSON_BYTES_MAX: usize = (16 << 20) - 8;
 /// How long a producer waits for the rewrite of a table. After that, queries show new values of a promoted column late.
 const PROMOTION_WAIT: Duration = Duration::from_secs(5);
 
-/// After so many unknown ids among the keys or the values of one batch, the other registry is not asked again: they are
-/// binary data by chance.
+/// After so many unknown ids among the keys or the values of one batch, the external registry is not queried again: the
+/// ids are binary data that only looks like a schema id.
 const MISSES_MAX: usize = 64;
 
 /// The schemas of one batch.
@@ -229,7 +229,7 @@ impl<'s> Decoder<'s> {
         let bytes_max = self.room.min(self.record_bytes_max);
         let mut room = bytes_max;
         let decoded = known.schema.decode(framed, role, &mut part.json, &mut room);
-        // Failures count too, so that the room also bounds the CPU time.
+        // Failures count too, so that the byte budget (`room`) also limits the CPU time.
         self.room -= bytes_max - room;
 
         match decoded {

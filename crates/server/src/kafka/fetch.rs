@@ -146,7 +146,7 @@ async fn read_topics(
 }
 
 impl TopicFetch {
-    /// Answers the fetch of one topic without blocking. Returns `None` if the topic's log has to be read.
+    /// Serves the fetch of one topic without blocking. Returns `None` if the topic's log has to be read.
     fn try_without_reading(&self, caller: &Caller) -> Option<PartitionResults> {
         let stream = match &self.stream {
             Ok(stream) => stream,

@@ -88,7 +88,7 @@ fn list_topic(caller: &Caller, name: &str, requests: &[(i32, i64)]) -> Vec<(i32,
     requests.iter().map(|&(index, timestamp)| (index, list(index, timestamp))).collect()
 }
 
-/// The searches by timestamp in one topic. Its partitions share a log, so one pass answers them all.
+/// The searches by timestamp in one topic. Its partitions share a log, so one pass resolves them all.
 struct TimestampSearch {
     /// The timestamps that have no match yet, by partition.
     pending: Vec<BTreeSet<i64>>,

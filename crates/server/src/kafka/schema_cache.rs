@@ -25,7 +25,7 @@ const TEXT_BYTES_MAX: usize = 4 << 20;
 /// What an entry counts besides its text.
 const ENTRY_BYTES: usize = 256;
 
-/// How long the other registry is not asked again for an id that it lacks.
+/// How long a failed lookup is cached, so that the external registry is not queried again for a missing id.
 const MISSING_TTL: Duration = Duration::from_secs(10);
 
 /// A schema, or why values with its id cannot be decoded.

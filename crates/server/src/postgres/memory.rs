@@ -133,7 +133,7 @@ fn resize(
     }
     let more = bytes - before;
     let left_free = pool.capacity_bytes().saturating_sub(pool.reserved_bytes() + more + spare_bytes);
-    // This reservation counts twice, so a large one leaves room for the token's small ones.
+    // This reservation counts twice, so a large one leaves memory for the token's small ones.
     let held = token_bytes.load(Ordering::Relaxed) + more + bytes;
     let is_granted = held <= SHARE_RATIO * left_free && pool.try_grow(reservation, bytes);
     token_bytes.fetch_add(reservation.bytes() - before, Ordering::Relaxed);

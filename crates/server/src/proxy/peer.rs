@@ -30,7 +30,7 @@ const NOTICE_PERIOD: Duration = Duration::from_hours(24);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Message {
-    /// Asks whether the owner's store has the object of a challenge.
+    /// Checks whether the owner's store has the object of a challenge.
     Challenge(String),
     /// The sender has taken the namespace over.
     Failover,

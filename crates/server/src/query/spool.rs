@@ -36,7 +36,7 @@ const PIECE_BYTES_MAX: usize = 64 << 10;
 /// The size limit of a piece that bypasses the buffer, and so has no reservation.
 const UNBUFFERED_BYTES_MAX: usize = 8 << 10;
 
-/// How soon a full buffer asks for disk space again. Each refusal measures the disk.
+/// How soon a full buffer requests disk space again. Each rejected request measures the disk.
 const GRANT_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 const HINT: &str = "read the result in one piece, without a fetch size or a cursor";

@@ -25,7 +25,8 @@ const EVICTION_INTERVAL: Duration = Duration::from_hours(1);
 /// the disk has as much to spare as the cache has taken, plus this.
 const FILL_SPARE_BYTES_MIN: u64 = 1 << 30;
 
-/// A sealer waits this long for the cache, plus a second for each few megabytes, and then asks the bucket itself.
+/// A sealer waits this long for the cache, plus a second for each few megabytes, and then reads from the bucket
+/// directly.
 const FILL_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 const FILL_BYTES_PER_SECOND: u64 = 4 << 20;
 

@@ -72,7 +72,7 @@ pub(crate) struct OpenBuckets {
     skipped: Vec<String>,
     /// The bucket cache. `None` if the S3 port is not open.
     cache: Option<BucketCache>,
-    /// The `Worker` (the open chunk cache) that the buckets were opened with. A reload reuses the buckets only if it
+    /// The `Worker` (the open data manager) that the buckets were opened with. A reload reuses the buckets only if it
     /// keeps that `Worker`.
     worker: Weak<Worker>,
     /// A fingerprint of the settings that apply to all buckets. A reload reuses the buckets only if it is unchanged.

@@ -45,7 +45,7 @@ enum ResourceKind {
     /// Loading a table. Does not fall back to the store if the namespace's owner is unreachable, because only the owner
     /// has the newest rows.
     Table,
-    /// Listing tables or checking that one exists. If the namespace's owner is unreachable, this server answers from
+    /// Listing tables or checking that one exists. If the namespace's owner is unreachable, this server responds from
     /// the store, as for `File`, so that one unreachable owner does not fail a listing of all tables.
     Names,
     File,

@@ -1,5 +1,5 @@
-//! Formats the status for humans: the overall health, then the streams and tables, and the hold (the local chunk cache)
-//! if it is in use.
+//! Formats the status for humans: the overall health, then the streams and tables, and the data manager if it is in
+//! use.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ const NAME_END_MAX: usize = 16;
 const MINUTES_PER_BAR: usize = 5;
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
-/// Prints the output of `loghold status`. `download_rate` is shown in the section about the hold (chunk cache).
+/// Prints the output of `loghold status`. `download_rate` is shown in the section about the data manager.
 pub(super) fn print_status(
     format: OutputFormat,
     snapshot: &StatusSnapshot,

@@ -1,4 +1,4 @@
-//! `loghold chunk`: the commands that manage the hold (the local chunk cache).
+//! `loghold chunk`: the commands that manage the data manager's local chunks.
 
 mod files;
 pub(crate) mod get;

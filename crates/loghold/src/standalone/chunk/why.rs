@@ -12,7 +12,7 @@ use cli::text::block_range::format_block_range;
 use quantity::{show_bytes, show_duration};
 
 pub(crate) fn run(context: &Context, arguments: &WhyArguments) -> CommandResult<Exit> {
-    // Validate the arguments before opening the hold (the local chunk cache).
+    // Validate the arguments before opening the data manager.
     Subject::parse(arguments)?;
     let reports = context.access(Context::open_for_reading)?.run(arguments)?;
     print_lines(context.settings.format, &reports, |report| format_report(report).into_bytes())

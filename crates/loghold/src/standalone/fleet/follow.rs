@@ -1,4 +1,4 @@
-//! `loghold fleet follow`: polls a published chunk list, and keeps the hold (the local chunk cache) in sync with it.
+//! `loghold fleet follow`: polls a published chunk list, and keeps the data manager in sync with it.
 
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::Duration;

@@ -27,7 +27,7 @@ pub(crate) fn run(command: &FleetCommand, settings: &Settings) -> CommandResult<
     }
 }
 
-/// Opens the fleet's board: the objects in the store through which workers and planners coordinate.
+/// Opens the `FleetStore`: the objects in the store through which workers and planners coordinate.
 fn open_fleet(meeting: &Meeting, settings: &Settings) -> CommandResult<FleetStore> {
     Ok(FleetStore::new(&open_fleet_store(meeting, settings)?))
 }

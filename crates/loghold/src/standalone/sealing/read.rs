@@ -71,8 +71,8 @@ fn open(arguments: &ReadLineArguments, settings: &Settings) -> CommandResult<(Re
     Ok((Reading::new(&store, plan.zip(log), blocks.clone()), blocks))
 }
 
-/// Makes the store read chunks from the hold (the local chunk cache), if one is configured, to save requests. The store
-/// has every chunk, so a missing or unreadable hold is not an error.
+/// Makes the store read chunks from the data manager, if one is configured, to save requests. The store has every
+/// chunk, so a missing or unreadable data directory is not an error.
 fn with_chunk_cache(store: Store, settings: &Settings) -> Store {
     if settings.data_dirs().is_empty() {
         return store;

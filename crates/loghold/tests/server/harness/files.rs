@@ -174,7 +174,7 @@ fn find(bytes: &[u8], needle: &str) -> Option<usize> {
     memchr::memmem::find(bytes, needle.as_bytes())
 }
 
-/// Skips `hold`, the chunk cache with the control socket.
+/// Skips `hold`, the data manager's directory with the control socket.
 fn copy_tree(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {

@@ -43,7 +43,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// How many peers are tried for an object before falling back to the store.
 const PEERS_PER_OBJECT: usize = 3;
 
-/// How many peers are asked for their cached copy of a bucket listing, and the timeout for their responses.
+/// How many peers are queried for their cached copy of a bucket listing, and the timeout for their responses.
 const PEERS_PER_LISTING: usize = 32;
 const LISTING_TIMEOUT: Duration = Duration::from_millis(800);
 

@@ -1,4 +1,4 @@
-//! An index of the files in the hold (chunk cache) by source URL, so that S3 reads are served from local disk.
+//! An index of the files in the data manager by source URL, so that S3 reads are served from local disk.
 
 use std::collections::HashMap;
 use std::path::Path;

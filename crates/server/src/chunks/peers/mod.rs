@@ -1,4 +1,4 @@
-//! Reads objects from sources closer than their bucket: the local hold (chunk cache), and the other workers of a fleet.
+//! Reads objects from sources closer than their bucket: the local data manager, and the other workers of a fleet.
 
 pub(crate) mod fleet_peers;
 pub(crate) mod layered_store;

@@ -190,7 +190,7 @@ impl StoreFirst {
             Ok(response) => response,
             Err(_) => peers.get(&format!("{address}/{location}"), options).await?.0,
         };
-        // Sealed chunks are immutable, so any copy is the version that the client asked for, and may carry that
+        // Sealed chunks are immutable, so any copy is the version that the client requested, and may carry that
         // version's `ETag`.
         let reader = options
             .extensions

@@ -1,5 +1,5 @@
-//! Handlers for the hold (the local chunk cache): chunks, files, leases, assignments and download limits. The JSON
-//! field names are a stable API.
+//! Handlers for the data manager: chunks, files, leases, assignments and download limits. The JSON field names are a
+//! stable API.
 
 use std::time::Duration;
 

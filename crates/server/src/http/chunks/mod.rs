@@ -1,4 +1,4 @@
-//! The routes of the hold (chunk cache).
+//! The routes of the data manager.
 
 pub(crate) mod coverage;
 #[expect(clippy::unnecessary_wraps, clippy::needless_pass_by_value, reason = "all routes have one signature")]

@@ -1,5 +1,5 @@
-//! `/metrics`: Prometheus metrics of the hold (chunk cache), the bucket cache, the logs and the fleet, in the
-//! `OpenMetrics` format. Labels have low cardinality, so there are no per-chunk series.
+//! `/metrics`: Prometheus metrics of the data manager, the bucket cache, the logs and the fleet, in the `OpenMetrics`
+//! format. Labels have low cardinality, so there are no per-chunk series.
 
 use std::borrow::Cow;
 use std::collections::HashMap;

@@ -148,8 +148,8 @@ pub(crate) fn bundle(call: &RequestContext, _: NoParams) -> Result<Json<Bundle>,
     Ok(Json(Bundle::collect(&call.reloadable.worker.hold, &call.api.server.health)))
 }
 
-/// Filters the status report for a token that can read only some streams. Removes the data of the hold (chunk cache)
-/// and the health conditions of other streams, and reduces server-wide conditions to their code.
+/// Filters the status report for a token that can read only some streams. Removes the data of the data manager and the
+/// health conditions of other streams, and reduces server-wide conditions to their code.
 fn redact_status(mut status: StatusReport, permissions: &Permissions) -> StatusReport {
     status.troubles.retain(|condition| {
         condition.stream.as_ref().is_none_or(|stream| permissions.allows(Scope::Read, stream))
@@ -223,7 +223,7 @@ pub(crate) fn events(call: &RequestContext, params: EventsParams) -> Result<Resp
     let permit = api.event_streams.try_acquire()?;
 
     if !call.sender.permissions.allows_all(Scope::Read) {
-        // Events of the hold (chunk cache) need read access to all streams. A token for only some streams gets just the
+        // Events of the data manager need read access to all streams. A token for only some streams gets just the
         // periodic `/v1/overview` body, filtered by its permissions.
         if !with_overview {
             call.ensure_scope(Scope::Read)?;

@@ -100,8 +100,8 @@ struct Check {
     failure: Option<String>,
 }
 
-/// Returns the readiness checks of the hold (the chunk cache). A full disk and a failing source do not fail readiness,
-/// because queries can still read the local chunks.
+/// Returns the readiness checks of the data manager. A full disk and a failing source do not fail readiness, because
+/// queries can still read the local chunks.
 fn checks(is_scanned: bool, dirs: &[DataDirStatus], unmounted: &[AwayDir]) -> Vec<Check> {
     let scanning = (!is_scanned).then(|| "the data directories are still being scanned".to_owned());
     let mut checks = vec![Check { name: "chunks are known".to_owned(), failure: scanning }];

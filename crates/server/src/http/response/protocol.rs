@@ -26,8 +26,8 @@ pub(crate) const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status"
 const MESSAGE_BYTES_MAX: usize = 500;
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
-/// `User-Agent` substrings of Elasticsearch clients and shippers. They request `/` for the version, and may not ask for
-/// JSON.
+/// `User-Agent` substrings of Elasticsearch clients and shippers. They request `/` for the version, sometimes without
+/// requesting JSON.
 const ELASTIC_USER_AGENTS: [&str; 6] = ["elastic", "opensearch", "logstash", "vector", "fluent", "rsyslog"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

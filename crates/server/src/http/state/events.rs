@@ -1,4 +1,4 @@
-//! `/v1/events`: changes in the hold (the chunk cache), as server-sent events.
+//! `/v1/events`: changes in the data manager, as server-sent events.
 //!
 //! Events are numbered, and the latest are kept in a replay buffer, so that a client can resume with `Last-Event-ID`. A
 //! new client, or one whose position has left the buffer, first gets a state snapshot. A client that reads too slowly
@@ -69,8 +69,8 @@ impl EventBus {
         })
     }
 
-    /// Returns a task that publishes the events of a hold (chunk cache). If a reload has replaced an earlier hold,
-    /// clients first get a `resync` event, which tells them to request the state again.
+    /// Returns a task that publishes the events of a data manager. If a reload has replaced an earlier `Hold`, clients
+    /// first get a `resync` event, which tells them to request the state again.
     pub(crate) fn publish_hold_events(self: &Arc<EventBus>, hold: &Hold) -> impl Future<Output = ()> + use<> {
         let mut watch = hold.watch();
         let events = Arc::clone(self);

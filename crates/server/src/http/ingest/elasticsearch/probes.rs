@@ -135,8 +135,8 @@ pub(crate) fn health_line(call: &RequestContext, _: NoParams) -> Result<Response
     Ok(text("text/plain", format!("0 00:00:00 {NAME} {} 1 1 1 1 0 0 0 0 0 - 100.0%\n", health_status(call)?)))
 }
 
-/// Node discovery ("sniffing"). Clients replace their address by the published one. So it is the address that they
-/// asked, which also works through a proxy, a load balancer or a standby.
+/// Node discovery ("sniffing"). Clients replace their address by the published one. So the response publishes the
+/// address that the request was sent to, which also works through a proxy, a load balancer or a standby.
 pub(crate) fn nodes(call: &RequestContext, params: Params) -> ProbeResult {
     let authority = header(&call.headers, HOST).unwrap_or("localhost");
     let host = without_port(authority);
