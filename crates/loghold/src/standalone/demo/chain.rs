@@ -1,5 +1,5 @@
-//! Generates the chain of the demo: blocks that are linked by hashes, with transactions, logs and traces,
-//! divided into chunks. Every call generates the same bytes.
+//! Generates a synthetic blockchain for the demo: hash-linked blocks with transactions, logs and traces, divided into
+//! chunks. The output is deterministic.
 
 use sha2::{Digest, Sha256};
 
@@ -12,7 +12,7 @@ const CHUNK_BLOCKS: u64 = 16;
 /// hundreds.
 const CHUNK_KIB: [u64; 10] = [12_700, 43, 11_760, 8_750, 140, 3_530, 1_830, 285, 1_340, 870];
 
-/// How many of a thousand bytes are logs and traces. Transactions take the rest, and blocks add a little.
+/// The shares of logs and traces in a chunk's size, per mille. Transactions take the rest, and blocks add a little.
 const LOGS_PER_MILLE: u64 = 300;
 const TRACES_PER_MILLE: u64 = 450;
 
@@ -99,7 +99,7 @@ fn hex(bytes: &[u8]) -> String {
     format!("0x{}", hex::encode(bytes))
 }
 
-/// Generates numbers that do not compress well.
+/// A xorshift pseudorandom generator, for values that do not compress well.
 struct Noise(u64);
 
 impl Noise {

@@ -1,4 +1,4 @@
-//! The chunks that the demo serves. They are either generated, or cut from a file with real records.
+//! The chunks that the demo serves. They are either generated, or built from a file of real records.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -6,20 +6,20 @@ use std::ops::Range;
 use bytes::Bytes;
 use serde_json::Value;
 
-/// The number of blocks in a chunk that is cut from a file.
+/// The number of blocks in a chunk that is built from a file.
 const CHUNK_BLOCKS: u64 = 4;
 
 /// One chunk of the demo: a file for each table.
 #[derive(Debug, Clone)]
 pub(super) struct DemoChunk {
-    /// Its blocks.
+    /// The block numbers that the chunk covers.
     pub(super) blocks: Range<u64>,
-    /// The content of its files, by name.
+    /// The contents of the chunk's files, by file name.
     pub(super) files: BTreeMap<String, Bytes>,
 }
 
 impl DemoChunk {
-    /// Returns the total size of its files.
+    /// Returns the total size of the chunk's files.
     pub(super) fn bytes(&self) -> u64 {
         self.files.values().map(|file| u64::try_from(file.len()).unwrap_or(u64::MAX)).sum()
     }
@@ -30,7 +30,7 @@ impl DemoChunk {
 /// unchanged.
 ///
 /// # Errors
-/// When a line belongs to no block. The text names the first such line.
+/// If a line is not JSON with a valid kind and block number. The message names the first such line.
 pub(super) fn cut(text: &[u8]) -> Result<Vec<DemoChunk>, String> {
     let mut chunks: BTreeMap<u64, BTreeMap<String, Vec<u8>>> = BTreeMap::new();
     for (index, line) in text.split(|byte| *byte == b'\n').enumerate() {
@@ -43,6 +43,7 @@ pub(super) fn cut(text: &[u8]) -> Result<Vec<DemoChunk>, String> {
         table.extend_from_slice(line);
         table.push(b'\n');
     }
+
     let chunk = |(group, files): (u64, BTreeMap<String, Vec<u8>>)| DemoChunk {
         blocks: group * CHUNK_BLOCKS..(group + 1) * CHUNK_BLOCKS,
         files: files.into_iter().map(|(name, bytes)| (name, Bytes::from(bytes))).collect(),
@@ -50,6 +51,7 @@ pub(super) fn cut(text: &[u8]) -> Result<Vec<DemoChunk>, String> {
     Ok(chunks.into_iter().map(chunk).collect())
 }
 
+/// Returns a record's kind and block number.
 fn place(line: &[u8]) -> Result<(String, u64), String> {
     let record: Value = serde_json::from_slice(line).map_err(|error| error.to_string())?;
     let kind = record.get("kind").and_then(Value::as_str).ok_or("it has no string in \"kind\"")?;
@@ -57,6 +59,7 @@ fn place(line: &[u8]) -> Result<(String, u64), String> {
     if !is_plain {
         return Err("its \"kind\" is not 1 to 64 of a to z".to_string());
     }
+
     let number = record.get("number").or_else(|| record.get("block_number")).and_then(Value::as_u64);
     let number = number.ok_or("it has no block number in \"number\" or \"block_number\"")?;
     if number >= u64::MAX - CHUNK_BLOCKS {

@@ -1,4 +1,4 @@
-//! The step with an S3 client: it reads an object while the bucket replaces it.
+//! The demo's S3 step: a client reads an object through the bucket cache while the object is replaced in the bucket.
 
 use std::error::Error;
 use std::path::Path;
@@ -13,13 +13,14 @@ use quantity::show_bytes;
 use s3_endpoint::{Bucket, Endpoint};
 use tokio::net::TcpListener;
 
-/// Returns the proof.
+/// Runs the step with a bucket cache in `dir`, and returns the text that reports its result.
 pub(crate) async fn read_while_replaced(dir: &Path, object: Vec<u8>) -> Result<String, Box<dyn Error>> {
     let bucket = Arc::new(InMemory::new());
     bucket.put(&key(), object.clone().into()).await?;
     let cache = Cache::open(dir, CacheOptions::default())?;
     let store = CachedStore::new(&cache, "memory://demo", Arc::clone(&bucket) as Arc<dyn ObjectStore>);
     let endpoint = Endpoint::new([("demo".to_owned(), Bucket::new(Arc::new(store)))]);
+
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = format!("http://{}", listener.local_addr()?);
     let bytes = tokio::select! {
@@ -29,6 +30,7 @@ pub(crate) async fn read_while_replaced(dir: &Path, object: Vec<u8>) -> Result<S
     if bytes != object {
         return Err("a reader got bytes of another version".into());
     }
+
     let read = show_bytes(object.len() as u64);
     let fetched = show_bytes(cache.counters().source_bytes);
     Ok(format!(
@@ -41,7 +43,7 @@ fn key() -> Key {
     Key::from("blocks")
 }
 
-/// Returns the bytes of the second reading. The object is replaced after their first half.
+/// Reads the object twice, and returns the bytes of the second read. Replaces the object halfway through that read.
 async fn read_twice(address: &str, bucket: &InMemory) -> Result<Vec<u8>, Box<dyn Error>> {
     let settings = [
         ("aws_access_key_id", "local"),
@@ -52,9 +54,11 @@ async fn read_twice(address: &str, bucket: &InMemory) -> Result<Vec<u8>, Box<dyn
     let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
     let access = BucketOptions { endpoint: Some(address.to_owned()), ..BucketOptions::default() };
     let client = buckets::Settings::from_variables(settings).open("s3", "demo", access)?;
+
     let first = client.get(&key()).await?;
     let if_match = first.meta.e_tag.clone();
     let len = first.bytes().await?.len() as u64;
+
     let mut bytes = client.get_range(&key(), 0..len / 2).await?.to_vec();
     bucket.put(&key(), vec![0; bytes.len()].into()).await?;
     let rest = GetOptions { range: Some((len / 2..len).into()), if_match, ..GetOptions::default() };

@@ -32,12 +32,14 @@ pub(crate) fn run(arguments: &DemoArguments, settings: &Settings) -> CommandResu
     let notes = Notes::new(settings);
     let dir = DemoDir::choose(arguments, settings)?;
     let result = run_steps(settings.format, &dir.path, chunks);
+
     let removed = if dir.is_kept {
         notes.note(&format!("the data directory is kept: {}", dir.path.display()));
         Ok(())
     } else {
         dir.remove()
     };
+
     result?;
     removed?;
     Ok(Exit::Done)

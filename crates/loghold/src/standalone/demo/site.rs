@@ -1,4 +1,4 @@
-//! `Site`: a web server that serves files, and fails as real ones do.
+//! `FaultyServer`: an HTTP file server with fault injection, from which the demo downloads its chunks.
 
 use std::collections::HashMap;
 use std::io;
@@ -21,10 +21,10 @@ use tokio::net::TcpListener;
 /// How long a body stalls.
 const STILL: Duration = Duration::from_secs(3);
 
-/// What goes wrong at the next request for a file.
+/// A fault that is injected once, into the next response for a file.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Fault {
-    /// The body ends after this many bytes.
+    /// The connection is aborted after this many bytes of the body.
     CutAfter(usize),
     /// The response is a 503 with `Retry-After`.
     Busy,
@@ -34,7 +34,7 @@ pub(crate) enum Fault {
     StillAfter(usize),
 }
 
-/// The web server.
+/// A web server on a loopback port. Its files and pending faults are keyed by URL path.
 #[derive(Debug)]
 pub(crate) struct Site {
     pub(crate) address: SocketAddr,
@@ -56,6 +56,7 @@ impl Site {
             faults: Mutex::new(faults),
             requests: AtomicUsize::new(0),
         });
+
         let answering = Arc::clone(&site);
         let answer = move |request| {
             let site = Arc::clone(&answering);
@@ -85,12 +86,14 @@ impl Site {
         let path = request.uri().path().trim_start_matches('/');
         let file = locked(&self.files).get(path).cloned();
         let Some(file) = file else { return empty(StatusCode::NOT_FOUND) };
+
         let fault = locked(&self.faults).remove(path);
         if let Some(Fault::Busy) = fault {
             let mut busy = empty(StatusCode::SERVICE_UNAVAILABLE);
             busy.headers_mut().insert(RETRY_AFTER, 1.into());
             return busy;
         }
+
         let asked = request.headers().get(RANGE).and_then(|range| asked(range.to_str().ok()?, file.len()));
         let range = asked.clone().unwrap_or(0..file.len());
         let mut answer = Response::new(body(&file.slice(range.clone()), fault));

@@ -1,4 +1,4 @@
-//! The steps of the demo. Each one reports what was done, how long it took, and a proof.
+//! The steps of the demo. Each step reports what it did, how long it took, and the measured result (its `proof`).
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -21,69 +21,69 @@ use crate::standalone::demo::endpoint::read_while_replaced;
 use crate::standalone::demo::site::{Fault, Site};
 use crate::standalone::demo::table::append_and_look;
 
-/// The dataset of the demo, by name; its id is the name's SHA-256.
+/// The name of the demo's dataset. The dataset id is the SHA-256 of this name.
 const DATASET: &str = "demo";
 
-/// How long a step may take before the demo gives up.
+/// The timeout for a chunk to be downloaded or removed.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// How many look-ups are timed together.
+/// The number of lookups over which the lookup latency is averaged.
 const FINDS: u32 = 1_000_000;
 
-/// How many digits of a digest people see. The JSON output has all of them.
+/// How many hex digits of a digest the text output shows. The JSON output has all of them.
 const DIGEST_SHOWN: usize = 16;
 
-/// A step of the demo, and its proof.
+/// The report of a completed step.
 #[derive(Debug)]
 pub(super) struct Step {
-    /// The number of the step, from 1 on.
+    /// The number of the step, starting at 1.
     pub(super) number: usize,
     /// What was done.
     pub(super) what: String,
-    /// The proof, in one or more lines.
+    /// The measurements that show that the step worked, in one or more lines.
     pub(super) proof: String,
-    /// The files of one chunk that were read back and compared. Empty if the step proves something else.
+    /// The files of one chunk whose checksums the step verified. Empty if the step verifies no files.
     pub(super) files: Vec<CheckedFile>,
-    /// How long it took.
+    /// The duration of the step.
     pub(super) seconds: f64,
 }
 
-/// A file that was read back, and has the digest that its descriptor names.
+/// A file that was read back, and whose checksum matches its chunk descriptor.
 #[derive(Debug)]
 pub(super) struct CheckedFile {
-    /// Where it is.
     pub(super) path: PathBuf,
-    /// Its SHA-256, as hexadecimal digits.
+    /// The file's SHA-256, in hex.
     pub(super) sha256: String,
     /// The path below the data directory, with `*` for ids.
     pattern: String,
 }
 
-/// Formats the step for people. The data directory was shown before, and ids are shown as stars.
+/// Formats the step for the text output. File paths omit the data directory, and have `*` in place of ids.
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}. {} ({:.2} s)", self.number, self.what, self.seconds)?;
         write!(f, "\n   {}", self.proof.replace('\n', "\n   "))?;
-        self.files.iter().try_for_each(|file| {
+        for file in &self.files {
             let digest: String = file.sha256.chars().take(DIGEST_SHOWN).collect();
-            write!(f, "\n   sha256 {digest}  {}", file.pattern)
-        })
+            write!(f, "\n   sha256 {digest}  {}", file.pattern)?;
+        }
+        Ok(())
     }
 }
 
 /// Why the demo ended early.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
-    /// A call of the hold failed.
+    /// The data manager returned an error.
     #[error(transparent)]
     Hold(#[from] data_manager::Error),
-    /// A call of the system failed.
+    /// An I/O operation failed. The string names the operation.
     #[error("{0}: {1}")]
     Io(&'static str, io::Error),
-    /// Some bytes differ from those that were served.
+    /// A downloaded file differs from the file that was served.
     #[error("{0}")]
     Corrupt(String),
-    /// Something did not work as promised.
+    /// A step did not have the expected result.
     #[error("{0}")]
     Wrong(String),
     /// The listener ended the demo after this many steps.
@@ -93,7 +93,7 @@ pub(super) enum Error {
 
 type Result<T> = std::result::Result<T, Error>;
 
-/// The demo while it runs.
+/// The state that the steps share.
 struct Story<'a> {
     clock: Clock,
     data_dir: PathBuf,
@@ -103,7 +103,7 @@ struct Story<'a> {
     listener: &'a mut dyn FnMut(&Step) -> bool,
 }
 
-/// The chunks that are served.
+/// The demo's chunks, their descriptors in the same order, and the web server that serves them.
 struct Served {
     site: Arc<Site>,
     chunks: Vec<DemoChunk>,
@@ -117,7 +117,7 @@ fn failed(message: impl Into<String>) -> Error {
 /// Runs all steps in a new data directory. `listener` gets each step, and returns whether to continue.
 ///
 /// # Errors
-/// When something does not work as promised, when the machine fails, and when the listener ends the demo.
+/// If a step has an unexpected result, if I/O or the data manager fails, or if the listener stops the demo.
 pub(super) fn tell(
     data_dir: &Path,
     chunks: Vec<DemoChunk>,
@@ -127,8 +127,10 @@ pub(super) fn tell(
     let data_dir = data_dir.to_path_buf();
     let step_began = clock.monotonic();
     let mut story = Story { clock, data_dir, steps: 0, step_began, runtime: runtime()?, listener };
+
     story.read_as_a_table()?;
     let served = story.serve(chunks)?;
+
     let hold = Hold::open(story.options())?;
     story.download(&hold, &served)?;
     story.find(&hold, &served)?;
@@ -136,11 +138,12 @@ pub(super) fn tell(
     story.delete_under_a_pin(&hold, &served)?;
     story.heal_damage(&hold, &served)?;
     drop(hold);
+
     story.restart(&served)?;
     story.read_through_the_endpoint(&served)
 }
 
-/// Returns a runtime that works while the caller waits for something else.
+/// Builds a runtime with a worker thread, so that the web server runs while the caller blocks on the data manager.
 fn runtime() -> Result<Runtime> {
     let failed = |error| Error::Io("starting the runtime", error);
     host::ensure_handles(host::RUNTIME_HANDLES).map_err(failed)?;
@@ -170,9 +173,9 @@ impl Story<'_> {
         if is_wanted { Ok(()) } else { Err(Error::Stopped(self.steps)) }
     }
 
-    /// Serves the chunks over loopback, with faults.
+    /// Serves the chunks over loopback, with injected faults.
     fn serve(&mut self, chunks: Vec<DemoChunk>) -> Result<Served> {
-        // The files of the first chunk are missing.
+        // The first chunk's files are left out, so requests for them get a 404 until a later step adds them.
         let files = chunks.iter().enumerate().skip(1).flat_map(|(number, chunk)| published(number, chunk));
         let started = self.runtime.block_on(Site::start(files.collect(), faults(&chunks)));
         let site = started.map_err(|error| Error::Io("starting the demo's web server", error))?;
@@ -211,11 +214,12 @@ impl Story<'_> {
         Ok(Served { site, chunks, descriptors })
     }
 
-    /// All chunks except the missing one arrive complete, in spite of the faults.
+    /// Requests all chunks, and checks that all but the missing one are downloaded intact despite the faults.
     fn download(&mut self, hold: &Hold, served: &Served) -> Result<()> {
         for descriptor in &served.descriptors {
             hold.download_chunk(descriptor.clone())?;
         }
+
         let mut bytes = 0;
         let mut files = Vec::new();
         for descriptor in served.descriptors.iter().skip(1) {
@@ -223,6 +227,7 @@ impl Story<'_> {
             bytes += chunk.bytes();
             files.push(check_digests(&chunk, descriptor)?);
         }
+
         let proof = format!(
             "{} ready, {} verified; {} requests, {} received, {} failed requests retried\nfor example, \
              in {}",
@@ -237,7 +242,7 @@ impl Story<'_> {
         self.tell_with("all chunks but one are downloaded, verified by SHA-256 and published", proof, first)
     }
 
-    /// Every block is found, and the reason for a missing one is shown.
+    /// Looks up every downloaded block, measures the lookup latency, and reports why the first chunk is unavailable.
     fn find(&mut self, hold: &Hold, served: &Served) -> Result<()> {
         let dataset = dataset_id(DATASET);
         let mut found = 0;
@@ -249,12 +254,14 @@ impl Story<'_> {
                 found += 1;
             }
         }
+
         let first = served.chunks.get(1).map_or(0, |chunk| chunk.blocks.start);
         let began = self.clock.monotonic();
         for _ in 0..FINDS {
             std::hint::black_box(hold.find_chunk(dataset, std::hint::black_box(first)));
         }
         let each = self.clock.monotonic().saturating_sub(began) / FINDS;
+
         let missing = served.chunks.first().map_or(0, |chunk| chunk.blocks.start);
         let why = hold.why(dataset, missing);
         let reason = why.first().and_then(|status| status.last_error.clone()).unwrap_or_default();
@@ -266,7 +273,7 @@ impl Story<'_> {
         self.tell("every block number is looked up", proof)
     }
 
-    /// The missing object becomes available under another URL.
+    /// Adds the missing chunk to the web server, and downloads it with new URLs, as after renewing presigned URLs.
     fn mend_the_missing(&mut self, hold: &Hold, served: &Served) -> Result<()> {
         let Some(descriptor) = served.descriptors.first() else { return Ok(()) };
         served.site.add(served.chunks.iter().take(1).flat_map(|chunk| published(0, chunk)));
@@ -275,6 +282,7 @@ impl Story<'_> {
             *url = url.replacen('#', "?signature=fresh#", 1);
         }
         hold.download_chunk(refreshed)?;
+
         let chunk = hold.wait_chunk(descriptor.id, PATIENCE)?;
         let files = check_digests(&chunk, descriptor)?;
         let coverage = hold.coverage(dataset_id(DATASET));
@@ -286,15 +294,17 @@ impl Story<'_> {
         )
     }
 
-    /// A deleted chunk stays until its reader is done.
+    /// Checks that a deleted chunk is hidden at once, but that its files remain until the reader drops its pin.
     fn delete_under_a_pin(&mut self, hold: &Hold, served: &Served) -> Result<()> {
         let Some(descriptor) = served.descriptors.get(1) else { return Ok(()) };
         let pin = hold.get_chunk(descriptor.id).ok_or_else(|| failed("a chunk that was ready is gone"))?;
+
         hold.delete_chunk(descriptor.id);
         if hold.find_chunk(descriptor.dataset_id, descriptor.block_range.start).is_some() {
             return Err(failed("a deleted chunk was found"));
         }
         let files = check_digests(&pin, descriptor)?;
+
         let began = self.clock.monotonic();
         drop(pin);
         hold.wait_gone(descriptor.id, PATIENCE)?;
@@ -307,7 +317,7 @@ impl Story<'_> {
         self.tell_with("a chunk is deleted while a reader pins it (holds a reference to it)", proof, files)
     }
 
-    /// A flipped bit on disk is found and repaired.
+    /// Flips a bit on disk, and checks that verification detects it and that the chunk is downloaded again.
     fn heal_damage(&mut self, hold: &Hold, served: &Served) -> Result<()> {
         let Some(descriptor) = served.descriptors.first() else { return Ok(()) };
         let path = {
@@ -316,18 +326,20 @@ impl Story<'_> {
             pin.path().join(descriptor.files.keys().min().map_or("", String::as_str))
         };
         flip_a_bit(&path)?;
+
         let what = Verify { chunks: vec![descriptor.id], ..Verify::default() };
         let report = hold.verify(what)?.wait().ok_or_else(|| failed("the data manager was closed"))?;
         let [(_, reason)] = report.damaged.as_slice() else {
             return Err(failed("the corruption was not detected"));
         };
+
         let chunk = hold.wait_chunk(descriptor.id, PATIENCE)?;
         let files = check_digests(&chunk, descriptor)?;
         let proof = format!("found: {reason}\nquarantined, downloaded again, verified");
         self.tell_with("a bit is flipped on disk, and verification detects and repairs it", proof, files)
     }
 
-    /// After a restart exactly the complete chunks are found.
+    /// Reopens the data manager, and checks that it finds all chunks except the deleted one.
     fn restart(&mut self, served: &Served) -> Result<()> {
         let began = self.clock.monotonic();
         let hold = Hold::open(self.options())?;
@@ -335,6 +347,7 @@ impl Story<'_> {
         let first = served.chunks.first().map_or(0, |chunk| chunk.blocks.start);
         let pin = hold.find_chunk(dataset_id(DATASET), first);
         let took = self.clock.monotonic().saturating_sub(began);
+
         let here = hold.list_chunks().len();
         if here != served.chunks.len() - 1 {
             return Err(failed(format!("{here} chunks were found again, not {}", served.chunks.len() - 1)));
@@ -342,6 +355,7 @@ impl Story<'_> {
         if pin.is_none() {
             return Err(failed(format!("block {first} was not found again")));
         }
+
         let proof = format!(
             "{} found again, the first lookup returned {:.1} ms after the start",
             counted(here, "chunk"),
@@ -350,7 +364,7 @@ impl Story<'_> {
         self.tell("the data manager is closed and reopened", proof)
     }
 
-    /// An S3 client gets a consistent object, although it is replaced in the middle of reading.
+    /// Checks that an S3 client reads one consistent version of an object that is replaced during the read.
     fn read_through_the_endpoint(&mut self, served: &Served) -> Result<()> {
         let files = served.chunks.first().into_iter().flat_map(|chunk| chunk.files.values());
         let object: Vec<u8> = files.flatten().copied().collect();
@@ -359,7 +373,7 @@ impl Story<'_> {
         self.tell("an S3 client reads through the bucket cache while its object is replaced", proof)
     }
 
-    /// An appended record is in SQL at once.
+    /// Checks that an appended record is visible in the log's table at once.
     fn read_as_a_table(&mut self) -> Result<()> {
         let proof = append_and_look(&self.runtime, &self.data_dir.join(".demo"), &self.clock);
         let proof = proof.map_err(|error| failed(format!("the table: {error}")))?;
@@ -387,6 +401,7 @@ fn check_digests(chunk: &ChunkRef, descriptor: &DataChunk) -> Result<Vec<Checked
                 chunk.path().display()
             )));
         }
+
         let first = descriptor.block_range.start;
         let last = descriptor.block_range.end.saturating_sub(1);
         let pattern = format!("*/first_block={first}/last_block={last}/*/{name}");

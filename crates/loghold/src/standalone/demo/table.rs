@@ -1,4 +1,4 @@
-//! The step with a log: a new record is in a table at once, and still exactly once after it was sealed.
+//! The demo's log step: the table combines sealed chunks with unsealed records, so a new record is visible at once.
 
 use std::error::Error;
 use std::path::Path;
@@ -14,7 +14,7 @@ use sealer::{IcebergManifests, LiveStore, Plan, Sealer, Source, Store};
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
-/// The number of records before the last one. Sealing takes only some of them.
+/// The number of records that are appended before sealing. `PLAN` cuts a chunk every 100 records.
 const RECORDS: u64 = 250;
 
 const PLAN: &str = r#"
@@ -28,7 +28,7 @@ file = "readings.parquet"
 columns = [{ name = "value", type = "i64" }]
 "#;
 
-/// Returns the proof.
+/// Runs the step with a log in `dir`, and returns the text that reports its result.
 pub(crate) fn append_and_look(
     runtime: &Runtime,
     dir: &Path,
@@ -36,7 +36,9 @@ pub(crate) fn append_and_look(
 ) -> Result<String, Box<dyn Error>> {
     let log = Log::open(dir, Options::default())?;
     let append = |value: u64| log.append(TypeNo(1), format!("{{\"value\":{value}}}").as_bytes());
-    (0..RECORDS).try_for_each(|value| append(value).map(drop))?;
+    for value in 0..RECORDS {
+        append(value)?;
+    }
 
     let client: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
     let plan = Plan::parse(PLAN)?;
