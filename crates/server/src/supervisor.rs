@@ -292,10 +292,10 @@ impl Supervisor {
             }
             *locked(&self.server.control_socket_warning) = warning;
             let mut tasks = Vec::new();
-            if let (Some(peers), Some(board)) = (&worker.peers, &worker.fleet) {
+            if let (Some(peers), Some(fleet_store)) = (&worker.peers, &worker.fleet) {
                 tasks.push(Task::spawn(
                     &runtime,
-                    Arc::clone(peers).track_placements(board.clone(), health.fleet.clone()),
+                    Arc::clone(peers).track_placements(fleet_store.clone(), health.fleet.clone()),
                 ));
             }
             tasks.push(Task::spawn(&runtime, self.http.publish_hold_events(&worker.hold)));

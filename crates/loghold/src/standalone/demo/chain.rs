@@ -63,29 +63,29 @@ impl Tables {
 r#"{{"number":{number},"hash":"{hash_text}","parent_hash":"{parent_text}","gas_used":{gas},"transaction_count":{transactions}}}"#
 ));
 
-        let mut noise = Noise(number.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        let mut random = Xorshift(number.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
         for index in 0..transactions {
-            let from = noise.next();
-            let to = noise.next();
-            let value = noise.next();
+            let from = random.next();
+            let to = random.next();
+            let value = random.next();
             self.transactions.push(format!(
 r#"{{"block_number":{number},"index":{index},"hash":"0x{from:016x}{to:016x}{value:016x}{index:016x}","from":"0x{from:040x}","to":"0x{to:040x}","value":"{value}","gas_used":21000}}"#
 ));
         }
 
         for index in 0..logs {
-            let address = noise.next();
-            let topic = noise.next();
-            let data = noise.next();
+            let address = random.next();
+            let topic = random.next();
+            let data = random.next();
             self.logs.push(format!(
 r#"{{"block_number":{number},"log_index":{index},"address":"0x{address:040x}","topics":["0x{topic:064x}"],"data":"0x{data:064x}{topic:064x}"}}"#
 ));
         }
 
         for index in 0..traces {
-            let from = noise.next();
-            let to = noise.next();
-            let gas = noise.next() % 1_000_000;
+            let from = random.next();
+            let to = random.next();
+            let gas = random.next() % 1_000_000;
             self.traces.push(format!(
 r#"{{"block_number":{number},"index":{index},"call":"delegate","from":"0x{from:040x}","to":"0x{to:040x}","gas":{gas},"input":"0x{to:016x}{from:016x}"}}"#
 ));
@@ -100,9 +100,9 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 /// A xorshift pseudorandom generator, for values that do not compress well.
-struct Noise(u64);
+struct Xorshift(u64);
 
-impl Noise {
+impl Xorshift {
     fn next(&mut self) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;

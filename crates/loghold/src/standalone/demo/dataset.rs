@@ -31,13 +31,14 @@ impl DemoChunk {
 ///
 /// # Errors
 /// If a line is not JSON with a valid kind and block number. The message names the first such line.
-pub(super) fn cut(text: &[u8]) -> Result<Vec<DemoChunk>, String> {
+pub(super) fn split_into_chunks(text: &[u8]) -> Result<Vec<DemoChunk>, String> {
     let mut chunks: BTreeMap<u64, BTreeMap<String, Vec<u8>>> = BTreeMap::new();
     for (index, line) in text.split(|byte| *byte == b'\n').enumerate() {
         if line.trim_ascii().is_empty() {
             continue;
         }
-        let (kind, number) = place(line).map_err(|reason| format!("line {}: {reason}", index + 1))?;
+        let (kind, number) =
+            parse_kind_and_block(line).map_err(|reason| format!("line {}: {reason}", index + 1))?;
         let table =
             chunks.entry(number / CHUNK_BLOCKS).or_default().entry(format!("{kind}s.jsonl")).or_default();
         table.extend_from_slice(line);
@@ -52,7 +53,7 @@ pub(super) fn cut(text: &[u8]) -> Result<Vec<DemoChunk>, String> {
 }
 
 /// Returns a record's kind and block number.
-fn place(line: &[u8]) -> Result<(String, u64), String> {
+fn parse_kind_and_block(line: &[u8]) -> Result<(String, u64), String> {
     let record: Value = serde_json::from_slice(line).map_err(|error| error.to_string())?;
     let kind = record.get("kind").and_then(Value::as_str).ok_or("it has no string in \"kind\"")?;
     let is_plain = !kind.is_empty() && kind.len() <= 64 && kind.bytes().all(|byte| byte.is_ascii_lowercase());
@@ -75,7 +76,7 @@ mod tests {
     #[test]
     fn records_are_cut_by_block_and_kind_with_their_bytes_kept() {
         let text = b"{\"kind\":\"block\",\"number\":7}\n{\"kind\":\"log\", \"block_number\":7}\n{\"kind\":\"block\",\"number\":8}";
-        let chunks = cut(text).unwrap();
+        let chunks = split_into_chunks(text).unwrap();
         assert_eq!(chunks.iter().map(|chunk| chunk.blocks.clone()).collect::<Vec<_>>(), [4..8, 8..12]);
         assert_eq!(chunks[0].files["logs.jsonl"], "{\"kind\":\"log\", \"block_number\":7}\n");
     }
@@ -84,7 +85,7 @@ mod tests {
     fn a_line_without_a_block_is_named() {
         for bad in ["{\"kind\":\"block\"}", "{\"number\":1}", "[", "{\"kind\":\"../x\",\"number\":1}"] {
             let text = format!("{{\"kind\":\"block\",\"number\":7}}\n{bad}\n");
-            assert!(cut(text.as_bytes()).unwrap_err().starts_with("line 2: "), "{bad}");
+            assert!(split_into_chunks(text.as_bytes()).unwrap_err().starts_with("line 2: "), "{bad}");
         }
     }
 }

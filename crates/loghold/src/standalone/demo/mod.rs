@@ -4,8 +4,8 @@
 mod chain;
 mod dataset;
 mod endpoint;
-mod site;
-mod story;
+mod faulty_server;
+mod steps;
 mod table;
 
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ use host::Disk;
 use serde::Serialize;
 
 use crate::standalone::demo::dataset::DemoChunk;
-use crate::standalone::demo::story::Step;
+use crate::standalone::demo::steps::Step;
 
 /// The size limit of the input file.
 const INPUT_BYTES_MAX: usize = 512 << 20;
@@ -75,18 +75,18 @@ fn run_steps(format: OutputFormat, data_dir: &Path, chunks: Vec<DemoChunk>) -> C
     let stop = StopFlag::listen(|_| {})?;
     let mut out = OutputWriter::new(format);
     let mut printed = Ok(());
-    let result = story::tell(data_dir, chunks, &mut |step| {
+    let result = steps::run(data_dir, chunks, &mut |step| {
         printed = out.print_line(&StepReport::new(step), &step.to_string());
         printed.is_ok() && stop.exit().is_none()
     });
     printed?;
     out.finish()?;
     result.map_err(|error| match error {
-        story::Error::Hold(error) => error.into(),
-        story::Error::Io(message, error) => CommandError::io(message, &error),
-        story::Error::Corrupt(message) => CommandError::new(Exit::Corrupt, message),
-        story::Error::Wrong(message) => CommandError::new(Exit::Error, message),
-        stopped @ story::Error::Stopped(_) => {
+        steps::Error::Hold(error) => error.into(),
+        steps::Error::Io(message, error) => CommandError::io(message, &error),
+        steps::Error::Corrupt(message) => CommandError::new(Exit::Corrupt, message),
+        steps::Error::CheckFailed(message) => CommandError::new(Exit::Error, message),
+        stopped @ steps::Error::Stopped(_) => {
             CommandError::new(stop.exit().unwrap_or(Exit::Error), stopped.to_string())
         }
     })
@@ -95,14 +95,14 @@ fn run_steps(format: OutputFormat, data_dir: &Path, chunks: Vec<DemoChunk>) -> C
 fn load_chunks(arguments: &DemoArguments) -> CommandResult<Vec<DemoChunk>> {
     let Some(input) = &arguments.input else { return Ok(chain::chain(arguments.chunks)) };
     let text = read_text(input, INPUT_BYTES_MAX)?;
-    let cut = dataset::cut(&text)
+    let chunks = dataset::split_into_chunks(&text)
         .map_err(|reason| CommandError::usage(format!("{}: {reason}", input.display())))?;
-    if cut.len() < 2 {
+    if chunks.len() < 2 {
         return Err(CommandError::usage(
             "the input has blocks for one chunk only, and the demo needs two: give more blocks",
         ));
     }
-    Ok(cut)
+    Ok(chunks)
 }
 
 /// The demo's data directory, and whether it is kept afterwards.

@@ -29,7 +29,7 @@ columns = [{ name = "value", type = "i64" }]
 "#;
 
 /// Runs the step with a log in `dir`, and returns the text that reports its result.
-pub(crate) fn append_and_look(
+pub(crate) fn append_and_count_rows(
     runtime: &Runtime,
     dir: &Path,
     clock: &Clock,
@@ -58,9 +58,9 @@ pub(crate) fn append_and_look(
 
     let before = rows()?;
     append(RECORDS)?;
-    let began = clock.monotonic();
+    let started_at = clock.monotonic();
     let after = rows()?;
-    let took = clock.monotonic().saturating_sub(began).as_secs_f64() * 1e3;
+    let took = clock.monotonic().saturating_sub(started_at).as_secs_f64() * 1e3;
     let chunks = counted(chunks, "chunk");
     log.close()?;
 

@@ -19,51 +19,51 @@ use hyper::{Request, Response, StatusCode};
 use tokio::net::TcpListener;
 
 /// How long a body stalls.
-const STILL: Duration = Duration::from_secs(3);
+const STALL_DURATION: Duration = Duration::from_secs(3);
 
 /// A fault that is injected once, into the next response for a file.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Fault {
     /// The connection is aborted after this many bytes of the body.
-    CutAfter(usize),
+    TruncateAfter(usize),
     /// The response is a 503 with `Retry-After`.
     Busy,
     /// One bit of the byte at this offset is flipped.
     FlipAt(usize),
     /// The body stalls after this many bytes.
-    StillAfter(usize),
+    StallAfter(usize),
 }
 
 /// A web server on a loopback port. Its files and pending faults are keyed by URL path.
 #[derive(Debug)]
-pub(crate) struct Site {
+pub(crate) struct FaultyServer {
     pub(crate) address: SocketAddr,
     files: Mutex<HashMap<String, Bytes>>,
     faults: Mutex<HashMap<String, Fault>>,
     requests: AtomicUsize,
 }
 
-impl Site {
+impl FaultyServer {
     /// Starts the server on the current tokio runtime. It runs as long as the runtime.
     pub(crate) async fn start(
         files: HashMap<String, Bytes>,
         faults: HashMap<String, Fault>,
-    ) -> io::Result<Arc<Site>> {
+    ) -> io::Result<Arc<FaultyServer>> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let site = Arc::new(Site {
+        let server = Arc::new(FaultyServer {
             address: listener.local_addr()?,
             files: Mutex::new(files),
             faults: Mutex::new(faults),
             requests: AtomicUsize::new(0),
         });
 
-        let answering = Arc::clone(&site);
-        let answer = move |request| {
-            let site = Arc::clone(&answering);
-            async move { site.answer(&request) }
+        let shared = Arc::clone(&server);
+        let handler = move |request| {
+            let server = Arc::clone(&shared);
+            async move { server.respond(&request) }
         };
-        tokio::spawn(async move { Server::default().serve(listener, answer, std::future::pending()).await });
-        Ok(site)
+        tokio::spawn(async move { Server::default().serve(listener, handler, std::future::pending()).await });
+        Ok(server)
     }
 
     pub(crate) fn url(&self, path: &str) -> String {
@@ -78,7 +78,7 @@ impl Site {
         locked(&self.files).extend(files);
     }
 
-    fn answer(
+    fn respond(
         &self,
         request: &Request<Incoming>,
     ) -> Response<impl Body<Data = Bytes, Error = io::Error> + use<>> {
@@ -94,23 +94,25 @@ impl Site {
             return busy;
         }
 
-        let asked = request.headers().get(RANGE).and_then(|range| asked(range.to_str().ok()?, file.len()));
-        let range = asked.clone().unwrap_or(0..file.len());
-        let mut answer = Response::new(body(&file.slice(range.clone()), fault));
-        let headers = answer.headers_mut();
+        let requested =
+            request.headers().get(RANGE).and_then(|range| parse_range(range.to_str().ok()?, file.len()));
+        let range = requested.clone().unwrap_or(0..file.len());
+        let mut response = Response::new(body(&file.slice(range.clone()), fault));
+        let headers = response.headers_mut();
         headers.insert(CONTENT_LENGTH, range.len().into());
         headers.insert(ETAG, hyper::header::HeaderValue::from_static("\"1\""));
-        if asked.is_some() {
-            let shown = format!("bytes {}-{}/{}", range.start, range.end.saturating_sub(1), file.len());
-            headers.extend(shown.parse().ok().map(|shown| (CONTENT_RANGE, shown)));
-            *answer.status_mut() = StatusCode::PARTIAL_CONTENT;
+        if requested.is_some() {
+            let content_range =
+                format!("bytes {}-{}/{}", range.start, range.end.saturating_sub(1), file.len());
+            headers.extend(content_range.parse().ok().map(|content_range| (CONTENT_RANGE, content_range)));
+            *response.status_mut() = StatusCode::PARTIAL_CONTENT;
         }
-        answer
+        response
     }
 }
 
 /// Parses `bytes=FIRST-LAST` and `bytes=FIRST-`.
-fn asked(range: &str, len: usize) -> Option<Range<usize>> {
+fn parse_range(range: &str, len: usize) -> Option<Range<usize>> {
     let (first, last) = range.strip_prefix("bytes=")?.split_once('-')?;
     let end = if last.is_empty() { len } else { last.parse::<usize>().ok()?.saturating_add(1).min(len) };
     let first = first.parse().ok()?;
@@ -120,27 +122,27 @@ fn asked(range: &str, len: usize) -> Option<Range<usize>> {
 type Frames = stream::BoxStream<'static, io::Result<Frame<Bytes>>>;
 
 fn empty(status: StatusCode) -> Response<StreamBody<Frames>> {
-    let mut answer = Response::new(StreamBody::new(stream::empty().boxed()));
-    *answer.status_mut() = status;
-    answer
+    let mut response = Response::new(StreamBody::new(stream::empty().boxed()));
+    *response.status_mut() = status;
+    response
 }
 
 fn body(bytes: &Bytes, fault: Option<Fault>) -> StreamBody<Frames> {
     let part = |range: Range<usize>| Ok(Frame::data(bytes.slice(range)));
     let len = bytes.len();
     StreamBody::new(match fault {
-        Some(Fault::CutAfter(at)) => {
+        Some(Fault::TruncateAfter(at)) => {
             stream::iter([part(0..at.min(len)), Err(io::ErrorKind::ConnectionReset.into())]).boxed()
         }
         Some(Fault::FlipAt(at)) => {
-            let mut wrong = bytes.to_vec();
-            wrong.iter_mut().skip(at).take(1).for_each(|byte| *byte ^= 1);
-            stream::iter([Ok(Frame::data(wrong.into()))]).boxed()
+            let mut corrupted = bytes.to_vec();
+            corrupted.iter_mut().skip(at).take(1).for_each(|byte| *byte ^= 1);
+            stream::iter([Ok(Frame::data(corrupted.into()))]).boxed()
         }
-        Some(Fault::StillAfter(at)) => {
+        Some(Fault::StallAfter(at)) => {
             let rest = part(at.min(len)..len);
             let rest = stream::once(async move {
-                tokio::time::sleep(STILL).await;
+                tokio::time::sleep(STALL_DURATION).await;
                 rest
             });
             stream::iter([part(0..at.min(len))]).chain(rest).boxed()
@@ -155,9 +157,9 @@ mod tests {
 
     #[test]
     fn a_range_is_within_its_file() {
-        assert_eq!(asked("bytes=2-4", 10), Some(2..5));
-        assert_eq!(asked("bytes=2-", 10), Some(2..10));
-        assert_eq!(asked("bytes=2-400", 10), Some(2..10));
-        assert_eq!((asked("bytes=10-", 10), asked("rows=1-2", 10)), (None, None));
+        assert_eq!(parse_range("bytes=2-4", 10), Some(2..5));
+        assert_eq!(parse_range("bytes=2-", 10), Some(2..10));
+        assert_eq!(parse_range("bytes=2-400", 10), Some(2..10));
+        assert_eq!((parse_range("bytes=10-", 10), parse_range("rows=1-2", 10)), (None, None));
     }
 }

@@ -18,20 +18,20 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::standalone::demo::dataset::DemoChunk;
 use crate::standalone::demo::endpoint::read_while_replaced;
-use crate::standalone::demo::site::{Fault, Site};
-use crate::standalone::demo::table::append_and_look;
+use crate::standalone::demo::faulty_server::{Fault, FaultyServer};
+use crate::standalone::demo::table::append_and_count_rows;
 
 /// The name of the demo's dataset. The dataset id is the SHA-256 of this name.
 const DATASET: &str = "demo";
 
 /// The timeout for a chunk to be downloaded or removed.
-const PATIENCE: Duration = Duration::from_mins(1);
+const WAIT_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The number of lookups over which the lookup latency is averaged.
-const FINDS: u32 = 1_000_000;
+const TIMED_LOOKUPS: u32 = 1_000_000;
 
 /// How many hex digits of a digest the text output shows. The JSON output has all of them.
-const DIGEST_SHOWN: usize = 16;
+const DIGEST_DIGITS_SHOWN: usize = 16;
 
 /// The report of a completed step.
 #[derive(Debug)]
@@ -64,7 +64,7 @@ impl fmt::Display for Step {
         write!(f, "{}. {} ({:.2} s)", self.number, self.what, self.seconds)?;
         write!(f, "\n   {}", self.proof.replace('\n', "\n   "))?;
         for file in &self.files {
-            let digest: String = file.sha256.chars().take(DIGEST_SHOWN).collect();
+            let digest: String = file.sha256.chars().take(DIGEST_DIGITS_SHOWN).collect();
             write!(f, "\n   sha256 {digest}  {}", file.pattern)?;
         }
         Ok(())
@@ -85,7 +85,7 @@ pub(super) enum Error {
     Corrupt(String),
     /// A step did not have the expected result.
     #[error("{0}")]
-    Wrong(String),
+    CheckFailed(String),
     /// The listener ended the demo after this many steps.
     #[error("stopped after step {0}")]
     Stopped(usize),
@@ -94,53 +94,53 @@ pub(super) enum Error {
 type Result<T> = std::result::Result<T, Error>;
 
 /// The state that the steps share.
-struct Story<'a> {
+struct Demo<'a> {
     clock: Clock,
     data_dir: PathBuf,
     steps: usize,
-    step_began: Duration,
+    step_started_at: Duration,
     runtime: Runtime,
     listener: &'a mut dyn FnMut(&Step) -> bool,
 }
 
 /// The demo's chunks, their descriptors in the same order, and the web server that serves them.
-struct Served {
-    site: Arc<Site>,
+struct ServedDataset {
+    server: Arc<FaultyServer>,
     chunks: Vec<DemoChunk>,
     descriptors: Vec<DataChunk>,
 }
 
 fn failed(message: impl Into<String>) -> Error {
-    Error::Wrong(message.into())
+    Error::CheckFailed(message.into())
 }
 
 /// Runs all steps in a new data directory. `listener` gets each step, and returns whether to continue.
 ///
 /// # Errors
 /// If a step has an unexpected result, if I/O or the data manager fails, or if the listener stops the demo.
-pub(super) fn tell(
+pub(super) fn run(
     data_dir: &Path,
     chunks: Vec<DemoChunk>,
     listener: &mut dyn FnMut(&Step) -> bool,
 ) -> Result<()> {
     let clock = Clock::system();
     let data_dir = data_dir.to_path_buf();
-    let step_began = clock.monotonic();
-    let mut story = Story { clock, data_dir, steps: 0, step_began, runtime: runtime()?, listener };
+    let step_started_at = clock.monotonic();
+    let mut demo = Demo { clock, data_dir, steps: 0, step_started_at, runtime: runtime()?, listener };
 
-    story.read_as_a_table()?;
-    let served = story.serve(chunks)?;
+    demo.read_log_as_table()?;
+    let served = demo.serve(chunks)?;
 
-    let hold = Hold::open(story.options())?;
-    story.download(&hold, &served)?;
-    story.find(&hold, &served)?;
-    story.mend_the_missing(&hold, &served)?;
-    story.delete_under_a_pin(&hold, &served)?;
-    story.heal_damage(&hold, &served)?;
+    let hold = Hold::open(demo.options())?;
+    demo.download(&hold, &served)?;
+    demo.find(&hold, &served)?;
+    demo.download_missing_chunk(&hold, &served)?;
+    demo.delete_pinned_chunk(&hold, &served)?;
+    demo.repair_corruption(&hold, &served)?;
     drop(hold);
 
-    story.restart(&served)?;
-    story.read_through_the_endpoint(&served)
+    demo.restart(&served)?;
+    demo.read_through_bucket_cache(&served)
 }
 
 /// Builds a runtime with a worker thread, so that the web server runs while the caller blocks on the data manager.
@@ -152,7 +152,7 @@ fn runtime() -> Result<Runtime> {
     Builder::new_multi_thread().worker_threads(1).thread_name("demo").enable_all().build().map_err(failed)
 }
 
-impl Story<'_> {
+impl Demo<'_> {
     fn options(&self) -> Options {
         let mut options = Options::new(&self.data_dir);
         options.network = Network::Private;
@@ -160,25 +160,26 @@ impl Story<'_> {
         options
     }
 
-    fn tell(&mut self, what: &str, proof: String) -> Result<()> {
-        self.tell_with(what, proof, Vec::new())
+    fn report(&mut self, what: &str, proof: String) -> Result<()> {
+        self.report_with_files(what, proof, Vec::new())
     }
 
-    fn tell_with(&mut self, what: &str, proof: String, files: Vec<CheckedFile>) -> Result<()> {
-        let seconds = self.clock.monotonic().saturating_sub(self.step_began).as_secs_f64();
+    fn report_with_files(&mut self, what: &str, proof: String, files: Vec<CheckedFile>) -> Result<()> {
+        let seconds = self.clock.monotonic().saturating_sub(self.step_started_at).as_secs_f64();
         self.steps += 1;
         let step = Step { number: self.steps, what: what.to_owned(), proof, files, seconds };
-        let is_wanted = (self.listener)(&step);
-        self.step_began = self.clock.monotonic();
-        if is_wanted { Ok(()) } else { Err(Error::Stopped(self.steps)) }
+        let should_continue = (self.listener)(&step);
+        self.step_started_at = self.clock.monotonic();
+        if should_continue { Ok(()) } else { Err(Error::Stopped(self.steps)) }
     }
 
     /// Serves the chunks over loopback, with injected faults.
-    fn serve(&mut self, chunks: Vec<DemoChunk>) -> Result<Served> {
+    fn serve(&mut self, chunks: Vec<DemoChunk>) -> Result<ServedDataset> {
         // The first chunk's files are left out, so requests for them get a 404 until a later step adds them.
-        let files = chunks.iter().enumerate().skip(1).flat_map(|(number, chunk)| published(number, chunk));
-        let started = self.runtime.block_on(Site::start(files.collect(), faults(&chunks)));
-        let site = started.map_err(|error| Error::Io("starting the demo's web server", error))?;
+        let files =
+            chunks.iter().enumerate().skip(1).flat_map(|(number, chunk)| files_by_path(number, chunk));
+        let started = self.runtime.block_on(FaultyServer::start(files.collect(), faults(&chunks)));
+        let server = started.map_err(|error| Error::Io("starting the demo's web server", error))?;
 
         let descriptors = chunks
             .iter()
@@ -191,7 +192,7 @@ impl Story<'_> {
                     .files
                     .iter()
                     .map(|(name, bytes)| {
-                        let url = site.url(&format!("{number}/{name}"));
+                        let url = server.url(&format!("{number}/{name}"));
                         let digest = Sha256::digest(bytes);
                         let url = format!("{url}#sha256={}&size={}", hex::encode(digest), bytes.len());
                         (name.clone(), url)
@@ -208,14 +209,14 @@ impl Story<'_> {
             show_bytes(sizes().min().unwrap_or_default()),
             show_bytes(sizes().max().unwrap_or_default()),
             show_bytes(sizes().sum()),
-            site.address,
+            server.address,
         );
-        self.tell("a dataset is generated and served over loopback by an unreliable web server", proof)?;
-        Ok(Served { site, chunks, descriptors })
+        self.report("a dataset is generated and served over loopback by an unreliable web server", proof)?;
+        Ok(ServedDataset { server, chunks, descriptors })
     }
 
     /// Requests all chunks, and checks that all but the missing one are downloaded intact despite the faults.
-    fn download(&mut self, hold: &Hold, served: &Served) -> Result<()> {
+    fn download(&mut self, hold: &Hold, served: &ServedDataset) -> Result<()> {
         for descriptor in &served.descriptors {
             hold.download_chunk(descriptor.clone())?;
         }
@@ -223,7 +224,7 @@ impl Story<'_> {
         let mut bytes = 0;
         let mut files = Vec::new();
         for descriptor in served.descriptors.iter().skip(1) {
-            let chunk = hold.wait_chunk(descriptor.id, PATIENCE)?;
+            let chunk = hold.wait_chunk(descriptor.id, WAIT_TIMEOUT)?;
             bytes += chunk.bytes();
             files.push(check_digests(&chunk, descriptor)?);
         }
@@ -233,17 +234,21 @@ impl Story<'_> {
              in {}",
             counted(served.descriptors.len() - 1, "chunk"),
             show_bytes(bytes),
-            served.site.requests(),
+            served.server.requests(),
             show_bytes(hold.totals().fetched_bytes),
             hold.sources().iter().map(|source| source.failures).sum::<u64>(),
             self.data_dir.display(),
         );
         let first = files.into_iter().next().unwrap_or_default();
-        self.tell_with("all chunks but one are downloaded, verified by SHA-256 and published", proof, first)
+        self.report_with_files(
+            "all chunks but one are downloaded, verified by SHA-256 and published",
+            proof,
+            first,
+        )
     }
 
     /// Looks up every downloaded block, measures the lookup latency, and reports why the first chunk is unavailable.
-    fn find(&mut self, hold: &Hold, served: &Served) -> Result<()> {
+    fn find(&mut self, hold: &Hold, served: &ServedDataset) -> Result<()> {
         let dataset = dataset_id(DATASET);
         let mut found = 0;
         for chunk in served.chunks.iter().skip(1) {
@@ -256,11 +261,11 @@ impl Story<'_> {
         }
 
         let first = served.chunks.get(1).map_or(0, |chunk| chunk.blocks.start);
-        let began = self.clock.monotonic();
-        for _ in 0..FINDS {
+        let started_at = self.clock.monotonic();
+        for _ in 0..TIMED_LOOKUPS {
             std::hint::black_box(hold.find_chunk(dataset, std::hint::black_box(first)));
         }
-        let each = self.clock.monotonic().saturating_sub(began) / FINDS;
+        let each = self.clock.monotonic().saturating_sub(started_at) / TIMED_LOOKUPS;
 
         let missing = served.chunks.first().map_or(0, |chunk| chunk.blocks.start);
         let why = hold.why(dataset, missing);
@@ -270,24 +275,24 @@ impl Story<'_> {
              {missing} is not available:\n{reason}",
             each.as_nanos()
         );
-        self.tell("every block number is looked up", proof)
+        self.report("every block number is looked up", proof)
     }
 
     /// Adds the missing chunk to the web server, and downloads it with new URLs, as after renewing presigned URLs.
-    fn mend_the_missing(&mut self, hold: &Hold, served: &Served) -> Result<()> {
+    fn download_missing_chunk(&mut self, hold: &Hold, served: &ServedDataset) -> Result<()> {
         let Some(descriptor) = served.descriptors.first() else { return Ok(()) };
-        served.site.add(served.chunks.iter().take(1).flat_map(|chunk| published(0, chunk)));
+        served.server.add(served.chunks.iter().take(1).flat_map(|chunk| files_by_path(0, chunk)));
         let mut refreshed = descriptor.clone();
         for url in refreshed.files.values_mut() {
             *url = url.replacen('#', "?signature=fresh#", 1);
         }
         hold.download_chunk(refreshed)?;
 
-        let chunk = hold.wait_chunk(descriptor.id, PATIENCE)?;
+        let chunk = hold.wait_chunk(descriptor.id, WAIT_TIMEOUT)?;
         let files = check_digests(&chunk, descriptor)?;
         let coverage = hold.coverage(dataset_id(DATASET));
         let proof = format!("available blocks: {coverage:?}");
-        self.tell_with(
+        self.report_with_files(
             "the missing object appears: its chunk is requested with new URLs, and downloaded at once",
             proof,
             files,
@@ -295,7 +300,7 @@ impl Story<'_> {
     }
 
     /// Checks that a deleted chunk is hidden at once, but that its files remain until the reader drops its pin.
-    fn delete_under_a_pin(&mut self, hold: &Hold, served: &Served) -> Result<()> {
+    fn delete_pinned_chunk(&mut self, hold: &Hold, served: &ServedDataset) -> Result<()> {
         let Some(descriptor) = served.descriptors.get(1) else { return Ok(()) };
         let pin = hold.get_chunk(descriptor.id).ok_or_else(|| failed("a chunk that was ready is gone"))?;
 
@@ -305,20 +310,24 @@ impl Story<'_> {
         }
         let files = check_digests(&pin, descriptor)?;
 
-        let began = self.clock.monotonic();
+        let started_at = self.clock.monotonic();
         drop(pin);
-        hold.wait_gone(descriptor.id, PATIENCE)?;
-        let took = self.clock.monotonic().saturating_sub(began);
+        hold.wait_gone(descriptor.id, WAIT_TIMEOUT)?;
+        let took = self.clock.monotonic().saturating_sub(started_at);
         let proof = format!(
             "hidden at once; removed {:.1} ms after the pin was dropped; its files were intact while \
              pinned:",
             took.as_secs_f64() * 1e3
         );
-        self.tell_with("a chunk is deleted while a reader pins it (holds a reference to it)", proof, files)
+        self.report_with_files(
+            "a chunk is deleted while a reader pins it (holds a reference to it)",
+            proof,
+            files,
+        )
     }
 
     /// Flips a bit on disk, and checks that verification detects it and that the chunk is downloaded again.
-    fn heal_damage(&mut self, hold: &Hold, served: &Served) -> Result<()> {
+    fn repair_corruption(&mut self, hold: &Hold, served: &ServedDataset) -> Result<()> {
         let Some(descriptor) = served.descriptors.first() else { return Ok(()) };
         let path = {
             let pin =
@@ -327,30 +336,34 @@ impl Story<'_> {
         };
         flip_a_bit(&path)?;
 
-        let what = Verify { chunks: vec![descriptor.id], ..Verify::default() };
-        let report = hold.verify(what)?.wait().ok_or_else(|| failed("the data manager was closed"))?;
+        let request = Verify { chunks: vec![descriptor.id], ..Verify::default() };
+        let report = hold.verify(request)?.wait().ok_or_else(|| failed("the data manager was closed"))?;
         let [(_, reason)] = report.damaged.as_slice() else {
             return Err(failed("the corruption was not detected"));
         };
 
-        let chunk = hold.wait_chunk(descriptor.id, PATIENCE)?;
+        let chunk = hold.wait_chunk(descriptor.id, WAIT_TIMEOUT)?;
         let files = check_digests(&chunk, descriptor)?;
         let proof = format!("found: {reason}\nquarantined, downloaded again, verified");
-        self.tell_with("a bit is flipped on disk, and verification detects and repairs it", proof, files)
+        self.report_with_files(
+            "a bit is flipped on disk, and verification detects and repairs it",
+            proof,
+            files,
+        )
     }
 
     /// Reopens the data manager, and checks that it finds all chunks except the deleted one.
-    fn restart(&mut self, served: &Served) -> Result<()> {
-        let began = self.clock.monotonic();
+    fn restart(&mut self, served: &ServedDataset) -> Result<()> {
+        let started_at = self.clock.monotonic();
         let hold = Hold::open(self.options())?;
         // The first chunk arrived last, and is still here. The second one was deleted.
         let first = served.chunks.first().map_or(0, |chunk| chunk.blocks.start);
         let pin = hold.find_chunk(dataset_id(DATASET), first);
-        let took = self.clock.monotonic().saturating_sub(began);
+        let took = self.clock.monotonic().saturating_sub(started_at);
 
-        let here = hold.list_chunks().len();
-        if here != served.chunks.len() - 1 {
-            return Err(failed(format!("{here} chunks were found again, not {}", served.chunks.len() - 1)));
+        let found = hold.list_chunks().len();
+        if found != served.chunks.len() - 1 {
+            return Err(failed(format!("{found} chunks were found again, not {}", served.chunks.len() - 1)));
         }
         if pin.is_none() {
             return Err(failed(format!("block {first} was not found again")));
@@ -358,31 +371,31 @@ impl Story<'_> {
 
         let proof = format!(
             "{} found again, the first lookup returned {:.1} ms after the start",
-            counted(here, "chunk"),
+            counted(found, "chunk"),
             took.as_secs_f64() * 1e3
         );
-        self.tell("the data manager is closed and reopened", proof)
+        self.report("the data manager is closed and reopened", proof)
     }
 
     /// Checks that an S3 client reads one consistent version of an object that is replaced during the read.
-    fn read_through_the_endpoint(&mut self, served: &Served) -> Result<()> {
+    fn read_through_bucket_cache(&mut self, served: &ServedDataset) -> Result<()> {
         let files = served.chunks.first().into_iter().flat_map(|chunk| chunk.files.values());
         let object: Vec<u8> = files.flatten().copied().collect();
         let proof = self.runtime.block_on(read_while_replaced(&self.data_dir.join(".objects"), object));
         let proof = proof.map_err(|error| failed(format!("reading through the endpoint: {error}")))?;
-        self.tell("an S3 client reads through the bucket cache while its object is replaced", proof)
+        self.report("an S3 client reads through the bucket cache while its object is replaced", proof)
     }
 
     /// Checks that an appended record is visible in the log's table at once.
-    fn read_as_a_table(&mut self) -> Result<()> {
-        let proof = append_and_look(&self.runtime, &self.data_dir.join(".demo"), &self.clock);
+    fn read_log_as_table(&mut self) -> Result<()> {
+        let proof = append_and_count_rows(&self.runtime, &self.data_dir.join(".demo"), &self.clock);
         let proof = proof.map_err(|error| failed(format!("the table: {error}")))?;
-        self.tell("a log is a table: each appended record is visible to the next query", proof)
+        self.report("a log is a table: each appended record is visible to the next query", proof)
     }
 }
 
 /// Returns the files of a chunk with the paths under which they are served.
-fn published(number: usize, chunk: &DemoChunk) -> impl Iterator<Item = (String, Bytes)> {
+fn files_by_path(number: usize, chunk: &DemoChunk) -> impl Iterator<Item = (String, Bytes)> {
     chunk.files.iter().map(move |(name, bytes)| (format!("{number}/{name}"), bytes.clone()))
 }
 
@@ -414,16 +427,16 @@ fn check_digests(chunk: &ChunkRef, descriptor: &DataChunk) -> Result<Vec<Checked
 /// Returns the injected faults, by path. Each affects the first request for one file of a chunk after the first.
 fn faults(chunks: &[DemoChunk]) -> HashMap<String, Fault> {
     let faults = [
-        Fault::CutAfter(1_000),
+        Fault::TruncateAfter(1_000),
         Fault::Busy,
         Fault::FlipAt(17),
-        Fault::CutAfter(500),
-        Fault::StillAfter(100),
+        Fault::TruncateAfter(500),
+        Fault::StallAfter(100),
     ];
-    let planted = chunks.iter().enumerate().skip(1).zip(faults).filter_map(|((number, chunk), fault)| {
+    let by_path = chunks.iter().enumerate().skip(1).zip(faults).filter_map(|((number, chunk), fault)| {
         Some((format!("{number}/{}", chunk.files.keys().next_back()?), fault))
     });
-    planted.collect()
+    by_path.collect()
 }
 
 fn chunk_id(chunk: &DemoChunk) -> ChunkId {
