@@ -252,6 +252,7 @@ pub(super) fn fetch_committed(caller: &Caller, group: &str, topics: Option<PerPa
             // Deduplicate the partitions, so that a small request cannot amplify into many copies of long metadata.
             partitions.retain(|(index, ())| seen.insert((topic.clone(), *index)));
             let offsets = read_offsets(&topic);
+
             let lookup = |index: i32| -> KafkaResult<CommittedOffset> {
                 let offsets = offsets.as_ref().map_err(KafkaError::clone)?;
                 Ok(match u32::try_from(index).ok().and_then(|partition| offsets.get(&partition)) {

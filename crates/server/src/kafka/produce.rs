@@ -92,6 +92,7 @@ pub(super) async fn produce(
                 Ok::<_, KafkaError>((stream, partition, completion))
             }
             .await;
+
             // After a retriable error the client resends the batch. Close the connection, so that later batches that
             // are already in flight cannot overtake it.
             if let Err(error) = &append
@@ -129,6 +130,7 @@ pub(super) async fn produce(
             topics.push((topic, results));
         }
         drop(memory);
+
         // With `acks=0` there is no response, so closing the connection is the only way to signal an error.
         let bytes =
             if acks == 0 { Vec::new() } else { Response::Produce(topics).encode(correlation_id, version) };

@@ -265,9 +265,11 @@ fn read_from(
             } else {
                 progress.skipped += record.bytes.len();
             }
+
             position.advance_past(record.id, partition, offset);
         }
     }
+
     Ok(())
 }
 

@@ -81,6 +81,7 @@ pub(super) async fn metadata(
             }
             found => found,
         };
+
         let result =
             found.map(|stream| topic_metadata(&stream)).map_err(to_kafka_error).map_err(|error| match error
                 .code

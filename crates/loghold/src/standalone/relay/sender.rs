@@ -108,6 +108,7 @@ impl Relay {
                     let (record, place) = read.ok_or_else(|| transient("reopening the log reader"))??;
                     let id = record.id.get();
                     let mut headers = message::headers(id, record.type_no, &record.bytes);
+
                     if place.timeline() != taken_by {
                         while let Some(next) = acks.next().await {
                             self.acked = self.window.on_ack(next)?;
@@ -121,6 +122,7 @@ impl Relay {
                         message::set_previous_timeline(&mut headers, timeline);
                         timeline = place.timeline();
                     }
+
                     let message = PublishMessage::build().payload(record.bytes.into()).headers(headers);
                     let message = message.expected_last_sequence(id - 1);
                     let sent = context.send_publish(self.cluster.subject(timeline), message).await;
