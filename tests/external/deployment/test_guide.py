@@ -76,7 +76,8 @@ def test_the_demo_shows_the_first_commands_and_leaves_nothing_behind(idle: Daemo
         (tools / name).symlink_to(shutil.which(name) or name)
     # The demo must not obey the settings of a real daemon.
     variables = environment(HOME=str(idle.place / "home"), PATH=str(tools), TMPDIR=str(temporary), LOGHOLD_STREAMS_STORE=f"file://{temporary}/real")
-    done = subprocess.run(["sh", ROOT / "crates/loghold/tests/first-run.sh", idle.binary], env=variables, capture_output=True, text=True, timeout=120, check=False)
+    script = ROOT / "crates/loghold/tests/first-run.sh"
+    done = subprocess.run(["sh", script, idle.binary], env=variables, capture_output=True, text=True, timeout=120, check=False)
     assert done.returncode == 0, done
     answer = "count(*) sum(total) 1 19.99"
     assert is_like(f"… appended 3 records to clicks … {answer} … widened: kilos became double at record 3 …", done.stdout), done.stdout
