@@ -275,7 +275,7 @@ impl Log {
     ///
     /// The log stays open. The next write reacquires what it needs, or fails harmlessly with [`Error::NoHandles`].
     /// Reads leave the log suspended, though reads in format 1 keep their files open until this is called again. Open
-    /// consumers hold no file descriptor, but their commits count as writes, and so does the first read of a new
+    /// consumers hold no file descriptor, but their commits count as writes, and so does the creation of a
     /// consumer.
     ///
     /// The log also stays locked, so a second writer is rejected, unless the file `LOCK` is deleted meanwhile. In that
@@ -369,11 +369,18 @@ impl Log {
 
     /// Opens the consumer with this name. Its position commits are part of the log's group commits.
     ///
+    /// A new consumer is stored durably, so retention waits for it from now on, even if it never reads. Open all
+    /// consumers before records are trimmed. [`Reader::remove_consumer`] removes one.
+    ///
     /// # Errors
     /// [`Error::Locked`] while the consumer is open elsewhere, in any process; [`Error::BadName`]; the error from
-    /// [`Log::failure`].
+    /// [`Log::failure`]. For a new consumer, the errors of [`Log::append`].
     pub fn consumer(&self, name: &str) -> Result<Consumer, Error> {
-        self.inner.reader.consumer(name)
+        let mut consumer = self.inner.reader.consumer(name)?;
+        if consumer.is_new() {
+            consumer.reset(None)?;
+        }
+        Ok(consumer)
     }
 
     /// Returns the position in another log that [`Batch::position`] committed under this name.

@@ -19,6 +19,7 @@ use crate::bytes::{has_crc, u64_at, with_crc};
 use crate::consumer_name::ConsumerName;
 use crate::control::{LogState, Position};
 use crate::error::Error;
+use crate::ids::TransId;
 use crate::rewrite;
 
 /// Returns the positions of all consumers, from the log and from their files.
@@ -32,6 +33,20 @@ pub(crate) fn all(disk: &Disk, state: &LogState) -> Result<BTreeMap<ConsumerName
     }
     positions.retain(|_, position| !position.is_removed);
     Ok(positions)
+}
+
+/// The consumer that holds back trims the most.
+#[derive(Debug)]
+pub(crate) struct Slowest {
+    pub(crate) name: ConsumerName,
+    /// The first record that it has not processed.
+    pub(crate) next: TransId,
+}
+
+/// Returns the consumer with the lowest position, or `None` if the log has no consumer.
+pub(crate) fn slowest(disk: &Disk, state: &LogState) -> Result<Option<Slowest>, Error> {
+    let lowest = all(disk, state)?.into_iter().min_by_key(|(_, position)| position.transid);
+    Ok(lowest.map(|(name, position)| Slowest { name, next: TransId::after(TransId::new(position.transid)) }))
 }
 
 /// Returns the position with the higher generation. The one from the file is first rebased onto the current timeline.

@@ -265,6 +265,20 @@ impl Store {
         if written.as_ref().is_err_and(Error::is_retryable) { Ok(()) } else { written }
     }
 
+    /// Returns the total length of the data files that have no records: prepared ones, and those kept for recycling.
+    pub(crate) fn unused_bytes(&self) -> u64 {
+        match self {
+            Store::Format1(_) => 0,
+            Store::Format2(writer) => writer.pool.unused_bytes(),
+        }
+    }
+
+    pub(crate) fn fit_files_to_retention(&mut self, bytes_max: u64) {
+        if let Store::Format2(writer) = self {
+            writer.fit_files_to_retention(bytes_max);
+        }
+    }
+
     /// Returns true if the format can store controls in its batches, as format 2 does.
     pub(crate) fn has_controls(&self) -> bool {
         matches!(self, Store::Format2(_))

@@ -164,6 +164,14 @@ impl SegmentPool {
         Ok(())
     }
 
+    /// Returns the total length of the files that are prepared or kept for recycling.
+    pub(crate) fn unused_bytes(&self) -> u64 {
+        self.with_state(|state| {
+            let retired = state.retired.len() as u64 * self.parameters.max_size_data_file;
+            retired + state.spare.as_ref().map_or(0, |(_, spare)| spare.len())
+        })
+    }
+
     /// Returns true if the next file is ready.
     pub(crate) fn is_prepared(&self, number: u64) -> bool {
         self.with_state(|state| state.spare.as_ref().is_some_and(|(spare, _)| *spare == number))

@@ -54,8 +54,15 @@ const SYNCS_TO_ZERO: u32 = 16;
 /// file.
 const GROWTH: u64 = 4;
 
-/// How many files fit on a disk at least, after [`Writer::fit_files_to_disk`].
+/// How many files fit on a disk at least, so that preallocation cannot fill a small one.
 const FILES_PER_DISK_MIN: u64 = 64;
+
+/// How many files fit into a size limit at least. Disk space is freed in whole files.
+const FILES_PER_LIMIT_MIN: u64 = 8;
+
+/// Each file repeats the log's state. It has space for this many times as many bytes of batches, whatever limits its
+/// length otherwise, so that the snapshots cost a fixed fraction of what is appended.
+const BYTES_PER_SNAPSHOT_BYTE: u64 = 3;
 
 /// The writing side of a log.
 #[derive(Debug)]
@@ -75,8 +82,11 @@ pub(crate) struct Writer {
     active: Option<ActiveFile>,
     /// The current length of data files, which grows with use.
     file_bytes: u64,
-    /// A limit on that length, derived from the size of the disk.
-    file_bytes_max: u64,
+    /// The limits on that length that follow from the size of the disk, and from the last retention by size.
+    file_bytes_of_disk: u64,
+    file_bytes_of_retention: u64,
+    /// The size of the snapshot in the last file that this writer has begun.
+    snapshot_bytes: u64,
     /// Earlier files with bytes that are not synced yet.
     unsynced: Vec<WatchedFile>,
     /// The next batch, in the file that is being written.
@@ -155,7 +165,9 @@ pub(crate) fn open(
         segments: Arc::clone(&segments),
         pool: Arc::clone(&pool),
         file_bytes: active.as_ref().map_or(0, |active| active.segment.map.len()).max(FIRST_BYTES),
-        file_bytes_max: u64::MAX,
+        file_bytes_of_disk: u64::MAX,
+        file_bytes_of_retention: u64::MAX,
+        snapshot_bytes: 0,
         active,
         unsynced: Vec::new(),
         at: found.at,
@@ -166,6 +178,7 @@ pub(crate) fn open(
         jobs: Vec::new(),
     };
 
+    writer.fit_files_to_disk();
     writer.state.first = first;
     writer.drop_before(first);
     writer.note_missing_indexes(&found.slots);
@@ -220,6 +233,16 @@ fn rewrite(file: &File, segment: &Segment, from: u64, to: u64) -> Result<(), Err
         in_pieces(&bytes, window.start, |piece, at| file.rewrite_at(piece, at))?;
     }
     Ok(())
+}
+
+/// Returns the size of a batch before compression.
+fn batch_bytes(batch: &PendingBatch) -> u64 {
+    batch.buffer.len().saturating_add(control::len_of(&batch.controls)) as u64
+}
+
+/// Returns the space after the snapshot of a file that is begun for a batch of `len` bytes, or for none.
+fn space_for(len: u64, snapshot_bytes: u64) -> u64 {
+    if len == 0 { 0 } else { len.max(snapshot_bytes.saturating_mul(BYTES_PER_SNAPSHOT_BYTE)) }
 }
 
 impl ActiveFile {
@@ -318,9 +341,9 @@ impl Writer {
             outgoing.controls.insert(0, Control::Fork(Fork { timeline, after, is_rollback: false }));
         }
 
-        let len = outgoing.buffer.len().saturating_add(control::len_of(&outgoing.controls));
-        if !self.has_space(len as u64, outgoing) {
-            self.rotate(self.at.next, len as u64)?;
+        let len = batch_bytes(outgoing);
+        if !self.has_space(len, outgoing) {
+            self.rotate(self.at.next, len)?;
         }
         self.write_here(outgoing)?;
         if has_records {
@@ -561,7 +584,7 @@ impl Writer {
         let number = active.segment.header.number.saturating_add(1);
         let is_requested = self.jobs.iter().any(|job| matches!(job, BackgroundJob::Prepare { .. }));
         if self.is_half_full(0) && !is_requested && !self.pool.is_prepared(number) {
-            let len = self.next_file_bytes(0);
+            let len = self.prepared_bytes();
             let is_zeroed = self.syncs >= SYNCS_TO_ZERO;
             self.jobs.push(BackgroundJob::Prepare { number, len, is_zeroed });
         }
@@ -577,16 +600,39 @@ impl Writer {
     /// A `pending` batch counts as use, or batches of just under half a file would each get a file of their own.
     fn next_file_bytes(&self, pending: u64) -> u64 {
         let growth = if self.is_half_full(pending) { GROWTH } else { 1 };
-        self.file_bytes
-            .saturating_mul(growth)
-            .min(self.segments.parameters.max_size_data_file)
-            .min(self.file_bytes_max)
+        self.file_bytes.saturating_mul(growth).min(self.file_bytes_max())
+    }
+
+    fn file_bytes_max(&self) -> u64 {
+        let of_parameters = self.segments.parameters.max_size_data_file;
+        of_parameters.min(self.file_bytes_of_disk).min(self.file_bytes_of_retention)
+    }
+
+    /// Returns the length of a prepared file. It leaves a margin for a state that grows until the file is used.
+    fn prepared_bytes(&self) -> u64 {
+        let of_state = self.snapshot_bytes.saturating_mul(BYTES_PER_SNAPSHOT_BYTE + 2);
+        self.next_file_bytes(0).max(of_state)
     }
 
     pub(crate) fn fit_files_to_disk(&mut self) {
-        if let Ok(space) = self.segments.disk.space() {
-            self.file_bytes_max = (space.total / FILES_PER_DISK_MIN).max(FIRST_BYTES);
+        // Some network and FUSE file systems report no size.
+        if let Ok(space) = self.segments.disk.space()
+            && space.total > 0
+        {
+            self.file_bytes_of_disk = (space.total / FILES_PER_DISK_MIN).max(FIRST_BYTES);
         }
+    }
+
+    /// Shortens the new files of a log that retention keeps at `bytes_max`.
+    pub(crate) fn fit_files_to_retention(&mut self, bytes_max: u64) {
+        self.file_bytes_of_retention = (bytes_max / FILES_PER_LIMIT_MIN).max(FIRST_BYTES);
+    }
+
+    /// Returns the shortest file that holds a snapshot, and then `len` bytes.
+    fn file_bytes_for(&self, snapshot_bytes: u64, len: u64) -> u64 {
+        let block = self.segments.parameters.data_blk_size;
+        let parts = [first_batch_at(block), snapshot_bytes, len, self.reserve(), 2 * u64::from(block)];
+        parts.into_iter().fold(0, u64::saturating_add)
     }
 
     /// Rotates to a new data file, which begins at record `first` with a snapshot of the log's state, and has space
@@ -602,17 +648,19 @@ impl Writer {
         let mut first_batch = PendingBatch::new(first, Vec::new(), Vec::new());
         first_batch.controls = self.state.controls();
         first_batch.appended_at = self.time;
-        let snapshot = control::len_of(&first_batch.controls).saturating_add(first_batch.buffer.len());
+        let snapshot_bytes = batch_bytes(&first_batch);
         let block = u64::from(self.segments.parameters.data_blk_size);
-        let needed = [start, snapshot as u64, len, self.reserve(), block, block]
-            .into_iter()
-            .fold(0, u64::saturating_add);
+        let needed = self.file_bytes_for(snapshot_bytes, len);
+        let wanted = self.file_bytes_for(snapshot_bytes, space_for(len, snapshot_bytes));
 
         let is_synced_often = self.active.is_none() || self.syncs >= SYNCS_TO_ZERO;
         if self.unsynced.len() >= UNSYNCED_MAX.min(spare_handles()) {
             self.sync().map_err(Error::non_retryable)?;
         }
-        let file = self.pool.take(number, needed, file_bytes, is_synced_often)?;
+        let file = match self.pool.take(number, wanted, file_bytes, is_synced_often) {
+            Err(Error::DiskFull(_)) if needed < wanted => self.pool.take(number, needed, needed, false)?,
+            taken => taken?,
+        };
 
         let now = micros_of(self.clock.wall());
         let header = SegmentHeader {
@@ -656,6 +704,7 @@ impl Writer {
         self.at = batch.after(start, block);
         self.segments.note_written(self.at.seq);
         self.syncs = 0;
+        self.snapshot_bytes = snapshot_bytes;
         self.file_bytes = file_bytes.max(segment.map.len());
         // Nothing in the new file is durable yet, and `tail` now refers to that file.
         self.durable.position = 0;

@@ -30,15 +30,15 @@ impl GroupCommit {
         self.reserve(StoreAccess::Exclusive, |store| self.work_on(store, work))
     }
 
-    /// Calls `read` with the store between two rounds, under the queue's lock.
+    /// Calls `read` with the store between two rounds, under the queue's lock. It must do no I/O.
     ///
     /// # Errors
     /// If the log is shut down. The store's state may then never have been durable, or another writer may have
     /// changed it.
-    pub(crate) fn inspect_store<T>(&self, read: impl FnOnce(&Store) -> T) -> Result<T, Error> {
+    pub(crate) fn inspect_store<T>(&self, read: impl FnOnce(&mut Store) -> T) -> Result<T, Error> {
         let mut queue = self.wait_for_store();
         queue.exclusive_waiters -= 1;
-        let result = queue.store.as_ref().map(read);
+        let result = queue.store.as_mut().map(read);
         self.wake_successor(queue);
         self.ensure_open().and(result.ok_or(Error::Closed))
     }

@@ -48,8 +48,8 @@ impl Log {
         self.inner.commit.with_store(|store| writer_of(store)?.remove_freed_files())
     }
 
-    /// Limits the new files of this writer to a 64th of the disk, so that preallocation cannot fill a small one. Does
-    /// nothing in format 1, or if the size of the disk is unknown.
+    /// Measures the disk again, after it was resized. Opening a log limits its new files to a 64th of the disk, so that
+    /// preallocation cannot fill a small one. Does nothing in format 1, or if the size of the disk is unknown.
     ///
     /// # Errors
     /// The error from [`Log::failure`].

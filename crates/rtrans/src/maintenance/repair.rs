@@ -245,7 +245,7 @@ fn while_open(log: &Log, action: &Action) -> Result<(), Error> {
         }
         Action::MendPosition { consumer } => {
             // Each write goes to the slot that the previous one did not use.
-            let mut consumer = log.consumer(consumer)?;
+            let mut consumer = log.reader().consumer(consumer)?;
             let position = consumer.position();
             consumer.write_file(position)?;
             consumer.write_file(position)

@@ -7,13 +7,17 @@ use crate::control::Control;
 use crate::error::Error;
 use crate::ids::TransId;
 use crate::log::Log;
+use crate::positions;
 use crate::store::Segments;
 
 /// A retention policy. Every limit that is set applies. The oldest records are removed first, and disk space is freed
 /// in whole files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retention {
-    /// The limit on the total size of the data files, in bytes. The last file is always kept. Format 2 only.
+    /// The limit on the total size of the data files, in bytes, with those that are preallocated. The last file is
+    /// always kept, and [`Log::retain`] makes new files an eighth of this size, or 256 KiB. Format 2 only.
+    ///
+    /// The log grows between two calls. [`Log::limit_size`] enforces a limit at all times.
     pub bytes_max: Option<u64>,
     /// The maximum age of a record, by the writer's clock. Format 2 only.
     pub age_max: Option<Duration>,
@@ -65,7 +69,19 @@ impl Log {
     /// # Errors
     /// [`Error::BeyondEnd`] if `first` is after the end of the log, and the errors of [`Log::append`].
     pub fn trim_before(&self, first: TransId) -> Result<Trimmed, Error> {
-        self.inner.commit.with_store(|store| {
+        self.trim(first, Consumers::Ignore)
+    }
+
+    fn trim(&self, mut first: TransId, consumers: Consumers) -> Result<Trimmed, Error> {
+        let trimmed = self.inner.commit.with_store(|store| {
+            // A consumer may have been opened or rewound since the caller chose `first`.
+            if consumers == Consumers::Protect {
+                match positions::slowest(self.disk(), store.state()) {
+                    Ok(slowest) => first = slowest.map_or(first, |slowest| first.min(slowest.next)),
+                    Err(error) => return Ok(Err(error)),
+                }
+            }
+
             let (old_first, old_next) = self.reader().segments.bounds();
             // The log cannot be rolled back during this check. A first id after the end would hide records
             // that are appended later.
@@ -80,11 +96,12 @@ impl Log {
             }
 
             let (new_first, new_next) = self.reader().segments.bounds();
-            Ok(Trimmed {
+            Ok(Ok(Trimmed {
                 first: TransId::new(new_first).filter(|_| new_first < new_next),
                 records: new_first.saturating_sub(old_first),
-            })
-        })
+            }))
+        });
+        trimmed.flatten()
     }
 
     /// Applies a retention policy: removes the records that exceed its limits.
@@ -92,8 +109,12 @@ impl Log {
     /// # Errors
     /// [`Error::Unsupported`] for an age or size limit in format 1, and the errors of [`Log::trim_before`].
     pub fn retain(&self, policy: &Retention) -> Result<Trimmed, Error> {
-        match self.first_kept(policy)? {
-            Some(first) => self.trim_before(first),
+        let first = self.first_kept(policy)?;
+        if let Some(bytes_max) = policy.bytes_max {
+            self.inner.commit.inspect_store(|store| store.fit_files_to_retention(bytes_max))?;
+        }
+        match first {
+            Some(first) => self.trim(first, policy.consumers),
             None => Ok(Trimmed { first: self.first(), records: 0 }),
         }
     }
@@ -231,7 +252,7 @@ impl Log {
             });
         };
         let slots = set.slots();
-        let mut bytes = 0u64;
+        let mut bytes = self.inner.commit.inspect_store(|store| store.unused_bytes())?;
         let mut first = None;
         // The last file is always kept. A file with one large record is larger than the others.
         for slot in slots.iter().rev() {

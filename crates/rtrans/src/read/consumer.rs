@@ -93,6 +93,10 @@ struct WriteOutcome {
 impl Reader {
     /// Opens the consumer of this name, in this process.
     ///
+    /// Unlike [`Log::consumer`](crate::Log::consumer), this stores nothing, so that the caller can choose where a
+    /// [new](Consumer::is_new) consumer starts. Retention waits for that one from its first read or
+    /// [`Consumer::reset`] on.
+    ///
     /// # Errors
     /// [`Error::Locked`] while another consumer uses the name, in this process or in another one. [`Error::BadName`].
     /// The error from [`Log::failure`](crate::Log::failure) if this process was the writer.
@@ -351,7 +355,7 @@ impl Consumer {
     }
 
     #[cfg(not(feature = "async"))]
-    #[expect(clippy::unused_self, reason = "without futures there are no errands")]
+    #[expect(clippy::unused_self, reason = "without futures no write is pending")]
     fn wait_for_pending_write(&mut self) {}
 }
 

@@ -71,9 +71,6 @@ impl LogLocation {
         if matches!(self, LogLocation::Named { .. }) {
             log.never_reuse_files()?;
         }
-        if matches!(self, LogLocation::Named { simulated: None, .. }) {
-            log.fit_files_to_disk()?;
-        }
         Ok(log)
     }
 

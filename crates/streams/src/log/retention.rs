@@ -65,16 +65,12 @@ impl LogRetention {
     /// # Errors
     /// Those of [`Log::retain`].
     pub fn apply(rules: &[LogRetention], log: &Log) -> Result<(), Error> {
-        let mut first = None;
         for policy in rules.iter().filter_map(|rule| rule.policy) {
             // The rule `unseen` (keep only unread records) trims nothing from a log without consumers, because no
             // record counts as read there.
             if policy.records_max.is_none() || !log.consumers()?.is_empty() {
-                first = first.max(log.first_kept(&policy)?);
+                log.retain(&policy)?;
             }
-        }
-        if let Some(first) = first {
-            log.trim_before(first)?;
         }
         Ok(())
     }
