@@ -20,9 +20,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         (0..PRODUCERS).map(|one| one * MESSAGES_EACH..(one + 1) * MESSAGES_EACH).collect();
     let mut delivered = BTreeSet::new();
     for restarts in 0..=RESTARTS_MAX {
-        let at = dir.clone();
-        // Opening reads the end of the log, so it does not belong on a thread of the runtime.
-        let log = tokio::task::spawn_blocking(|| Log::open(at, Options::default())).await??;
+        let log = Log::open_async(&dir, Options::default()).await?;
 
         let mut producers = JoinSet::new();
         for mut messages in unsent.drain(..) {
@@ -60,8 +58,7 @@ async fn send(log: &Log, message: u64) -> Result<(), Error> {
 
 /// Delivers messages until all are there. The receiver is a set, so it takes a message that comes twice for one.
 async fn deliver(log: &Log, receiver: &mut BTreeSet<Vec<u8>>) -> Result<(), Error> {
-    // Opening a consumer waits for the disk too.
-    let mut consumer = tokio::task::block_in_place(|| log.consumer("delivery"))?;
+    let mut consumer = log.consumer_async("delivery").await?;
     while (receiver.len() as u64) < PRODUCERS * MESSAGES_EACH {
         let records = consumer.batch(100).await?;
         receiver.extend(records.iter().map(|record| record.bytes.clone()));
@@ -71,5 +68,5 @@ async fn deliver(log: &Log, receiver: &mut BTreeSet<Vec<u8>>) -> Result<(), Erro
     }
     // A record goes when it is older than this, and every consumer has seen it.
     let retention = Retention { age_max: Some(Duration::from_hours(1)), ..Retention::default() };
-    tokio::task::block_in_place(|| log.retain(&retention)).map(drop)
+    log.retain_async(&retention).await.map(drop)
 }

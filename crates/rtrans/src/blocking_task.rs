@@ -8,6 +8,7 @@ use std::thread;
 
 use host::{Scheduling, locked};
 
+use crate::options::Threads;
 use crate::worker::Worker;
 
 /// The future result of blocking work. Dropping it does not cancel the work.
@@ -30,6 +31,17 @@ pub(crate) fn worker() -> Worker {
     Worker::new("rtrans-errand", Scheduling::Inherited)
 }
 
+/// Runs `work` on a thread of its own, or at once with [`Threads::None`].
+pub(crate) fn run<T: Send + 'static>(
+    threads: Threads,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> BlockingTask<T> {
+    match threads {
+        Threads::None => BlockingTask::done(work()),
+        Threads::Own => BlockingTask::start(&worker(), work),
+    }
+}
+
 impl<T: Send + 'static> BlockingTask<T> {
     pub(crate) fn start(worker: &Worker, work: impl FnOnce() -> T + Send + 'static) -> BlockingTask<T> {
         let state = Mutex::new(State { result: None, waker: None });
@@ -50,7 +62,7 @@ impl<T: Send + 'static> BlockingTask<T> {
     }
 
     /// Returns a task that has already completed.
-    pub(crate) fn done(result: T) -> BlockingTask<T> {
+    fn done(result: T) -> BlockingTask<T> {
         let state = Mutex::new(State { result: Some(Ok(result)), waker: None });
         BlockingTask { shared: Arc::new(Shared { state, done: Condvar::new() }) }
     }

@@ -109,6 +109,19 @@ pub enum Error {
         /// The limit on bytes in flight.
         in_flight_bytes_max: u64,
     },
+    /// The log has reached its [size limit](crate::Log::limit_size), and the append has changed nothing. Retry once the
+    /// consumer has committed more records.
+    #[error("the log has reached its size limit of {bytes_max} bytes, and {}", match consumer {
+        Some(consumer) => format!("the consumer {consumer} has not processed its oldest records"),
+        None => "no consumer has processed its records".to_owned(),
+    })]
+    #[non_exhaustive]
+    SizeLimit {
+        /// The limit, in bytes.
+        bytes_max: u64,
+        /// The slowest consumer, or `None` if the log has none.
+        consumer: Option<String>,
+    },
     /// The log does not end with the record that the conditional append expected.
     #[error("the last record is {}, not {}", or_none(*found), or_none(*expected))]
     Conflict {
@@ -309,7 +322,7 @@ impl Error {
     pub fn is_transient(&self) -> bool {
         match self {
             Error::Locked { path, .. } => Lock::of(path) != Lock::Lost,
-            _ => self.is_retryable() || matches!(self, Error::Full { .. }),
+            _ => self.is_retryable() || matches!(self, Error::Full { .. } | Error::SizeLimit { .. }),
         }
     }
 }

@@ -223,6 +223,20 @@ impl PendingBatch {
         self.offsets.is_empty() && self.controls.is_empty()
     }
 
+    /// Returns the highest position that the batch commits for a consumer.
+    pub(crate) fn highest_position(&self) -> Option<u64> {
+        let position = |control: &Control| match control {
+            Control::Position { position, .. } => Some(position.transid),
+            _ => None,
+        };
+        self.controls.iter().filter_map(position).max()
+    }
+
+    pub(crate) fn has_only_positions(&self) -> bool {
+        self.offsets.is_empty()
+            && self.controls.iter().all(|control| matches!(control, Control::Position { .. }))
+    }
+
     /// The total length of the payloads.
     pub(crate) fn payload_bytes(&self) -> u64 {
         (self.pushed as u64).saturating_sub(self.count().saturating_mul(FRAME_HEADER_BYTES as u64))

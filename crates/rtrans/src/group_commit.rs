@@ -15,6 +15,7 @@
 //! | Module | Purpose |
 //! |---|---|
 //! | [`admission`] | adds an entry to the open round, with backpressure |
+//! | [`size_limit`] | makes space for an entry under a size limit |
 //! | [`reservation`] | exclusive access to the store: trims, rollbacks, suspending and closing |
 //! | [`commit_thread`] | the on-demand thread that leads the rounds of tickets |
 //! | [`shutdown`] | why the log was shut down, which every later call returns |
@@ -27,6 +28,7 @@ mod queue;
 mod reservation;
 mod round;
 mod shutdown;
+mod size_limit;
 mod unreported;
 
 use std::sync::{Arc, PoisonError, Weak};
@@ -78,10 +80,13 @@ pub(crate) struct GroupCommit {
     pub(crate) clock: Clock,
     tail: TailFile,
     jobs: BackgroundJobs,
+    /// Makes space for the appends of futures.
+    #[cfg(feature = "async")]
+    space_worker: crate::worker::Worker,
     syncs: LatencyHistogram,
     /// The latency from the end of a round until each waiting caller runs again.
     wakes: LatencyHistogram,
-    /// Wakes followers after each round that had records.
+    /// Wakes followers after each round that had records, and appends that wait for space after each trim.
     pub(crate) changed: Signal,
     pub(crate) shutdown: Shutdown,
     /// The locks on consumer names, which are released together with the directory lock.
@@ -108,6 +113,8 @@ impl GroupCommit {
             clock: clock.clone(),
             tail,
             jobs,
+            #[cfg(feature = "async")]
+            space_worker: crate::blocking_task::worker(),
             syncs: LatencyHistogram::default(),
             wakes: LatencyHistogram::default(),
             changed: Signal::default(),
@@ -294,10 +301,13 @@ impl GroupCommit {
         let mut error = failure
             .or_else(|| self.resume(&mut store).and_then(|()| self.ensure_intact(&store, level)).err());
         let mut synced = None;
-        let before = store.next();
+        let first_before = store.state().first;
+        let next_before = store.next();
+        let mut committed = None;
         for mut batch in batches {
             if error.is_none() {
                 error = store.write(&mut batch).err();
+                committed = committed.max(batch.highest_position());
             }
             self.recycle_batch(batch, error.is_none());
         }
@@ -314,7 +324,11 @@ impl GroupCommit {
         }
 
         let upto = if error.as_ref().is_none_or(Error::is_retryable) { store.next() } else { 0 };
-        let has_moved = store.next() != before;
+        if let Some(committed) = committed.filter(|_| error.is_none()) {
+            // After a retryable error, a later commit or append trims the files.
+            error = store.trim_processed_files(committed).err().filter(|error| !error.is_retryable());
+        }
+        let has_moved = store.next() != next_before || store.state().first != first_before;
         if is_open {
             // `tail` is written after the fsync, so that it never claims more than is durable.
             self.write_tail(&store.tail_after_round(), error.as_ref());
@@ -331,7 +345,12 @@ impl GroupCommit {
         if synced.is_some() {
             queue.metrics.sync_waiters += waiters.len() as u64;
         }
-        queue.delay.record(waiters.len(), store.next().saturating_sub(before), synced.unwrap_or_default());
+        queue.delay.record(
+            waiters.len(),
+            store.next().saturating_sub(next_before),
+            synced.unwrap_or_default(),
+        );
+        queue.first = store.state().first;
         queue.store = Some(store);
         queue.committed.end_round();
         let failed_next = error.as_ref().map(|error| queue.fail(error, tickets_need > upto));

@@ -21,6 +21,9 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
+//! A log keeps all records until it is trimmed. [`Log::limit_size`] makes it a bounded queue, which trims what all
+//! consumers have committed.
+//!
 //! | Type | Purpose |
 //! |---|---|
 //! | [`Log`] | the writer: appends, retention, rollback |
@@ -36,13 +39,18 @@
 //!
 //! # Features
 //!
-//! - `async` adds futures for any runtime. A [`Ticket`] is a future, and a [`Follow`] is a stream. `Log::enqueue`,
-//!   `Log::sync_async`, `Log::close_async`, `Consumer::batch` and `Consumer::save` wait without blocking.
+//! - `async` adds futures for any runtime. A [`Ticket`] is a future, and a [`Follow`] is a stream. `Log::open_async`,
+//!   `Log::enqueue`, `Log::consumer_async`, `Consumer::batch` and `Consumer::save` open, append, read and commit without
+//!   blocking.
 //! - `serde` serializes ids, records and reports.
 //!
 //! No future waits for an fsync on the thread that polls it, except with [`Threads::None`]. Records are read on that
 //! thread, usually from the page cache. [`Log::first_id`], [`Log::next_id`] and [`Log::last`] only read memory.
 //! Dropping the last clone of an open log blocks until its writes are synced, so await `Log::close_async` first.
+#![cfg_attr(
+    feature = "async",
+    doc = concat!("\n# An outbox with two backends\n\n```\n", include_str!("../examples/two_backends.rs"), "```")
+)]
 
 mod append;
 mod append_key;
@@ -77,6 +85,7 @@ mod read_limit;
 mod record;
 mod recovery;
 mod rewrite;
+mod size_limit;
 mod snapshot;
 mod sources;
 mod store;
@@ -113,6 +122,7 @@ pub use read::reader::{Moment, Reader};
 pub use read::scan::{Batches, Scan, ScanRev};
 pub use record::{IntoRecords, Peeked, Record, RecordBatch, RecordRef, Records};
 pub use recovery::{Clamped, Recovery, Torn};
+pub use size_limit::{AtLimit, Dropped};
 pub use sources::{SourceKey, SourceLabel, SourceProgress, SourceSpan, Sources};
 pub use ticket::Ticket;
 pub use timelines::Likeness;

@@ -11,7 +11,7 @@ use host::{Clock, Disk, if_exists};
 use crate::append::{Ack, Appended, Batch};
 use crate::append_key::KeyedAppend;
 #[cfg(feature = "async")]
-use crate::blocking_task::{self, BlockingTask};
+use crate::blocking_task;
 use crate::bytes::micros_of;
 use crate::consumer_name::ConsumerName;
 use crate::control::{Control, Position};
@@ -49,6 +49,9 @@ use crate::unshare::unshare;
 /// returns the reason, and the directory can be reopened. Infallible calls, such as [`Log::last`], return the final
 /// state.
 ///
+/// Most programs need only [`Log::open`], [`Log::append`], [`Log::consumer`], and [`Log::limit_size`] or [`Log::retain`].
+/// The methods are grouped by subject, with those for replication last.
+///
 /// ```
 /// use rtrans::{Log, Options, TransId, TypeNo};
 ///
@@ -77,6 +80,7 @@ pub(crate) struct Inner {
     closed: Mutex<Option<Result<(), Error>>>,
 }
 
+/// # Opening and closing
 impl Log {
     /// Opens the log in a directory for writing. Creates the log if it is missing, and runs crash recovery if it was
     /// not closed cleanly.
@@ -89,14 +93,15 @@ impl Log {
         Log::open_dir(dir.as_ref(), options, false)
     }
 
-    /// Opens a follower (a replica of another log), in order to replicate more records into it.
-    ///
-    /// [`Log::open`] fails for a follower, so that no program appends records of its own.
+    /// Like [`Log::open`], but does not block its thread. If the future is dropped, the log may stay locked until it has
+    /// been opened and closed again.
     ///
     /// # Errors
     /// Same as [`Log::open`].
-    pub fn open_follower(dir: impl AsRef<Path>, options: Options) -> Result<Log, Error> {
-        Log::open_dir(dir.as_ref(), options, true)
+    #[cfg(feature = "async")]
+    pub async fn open_async(dir: impl AsRef<Path>, options: Options) -> Result<Log, Error> {
+        let dir = dir.as_ref().to_owned();
+        blocking_task::run(options.threads, move || Log::open(dir, options)).await
     }
 
     /// Opens the log at the root of `disk`, with timestamps from `clock`. Both may be simulated.
@@ -104,7 +109,47 @@ impl Log {
         Log::open_as(disk, clock, options, false)
     }
 
-    fn open_dir(dir: &Path, options: Options, may_follow: bool) -> Result<Log, Error> {
+    /// Returns what crash recovery found and repaired when the log was opened.
+    pub fn recovery(&self) -> &Recovery {
+        &self.inner.recovery
+    }
+
+    /// Makes all records durable and closes the log. The log is closed even if this returns an error.
+    ///
+    /// When this returns, any process can reopen the directory and the consumers. Clones of the handle, readers,
+    /// `Follow` iterators and consumers get [`Error::Closed`], even if they have unread records. Closing another clone
+    /// does nothing, and returns the same result.
+    ///
+    /// Dropping the last clone does the same, and waits as long, but reports no error.
+    ///
+    /// # Errors
+    /// The error from [`Log::failure`] if the log has failed. The errors of [`Log::append`] for records that could not
+    /// be written, now or earlier if their [`Ticket`] has not reported the failure. Closing a log suspended by
+    /// `Log::rest` needs no free file descriptor.
+    pub fn close(self) -> Result<(), Error> {
+        self.inner.close()
+    }
+
+    /// Like [`Log::close`], but does not block its thread. Closing starts with this call, and continues even if the
+    /// future is dropped. The directory is unlocked when the future is ready.
+    ///
+    /// # Errors
+    /// Same as [`Log::close`].
+    #[cfg(feature = "async")]
+    pub fn close_async(self) -> impl Future<Output = Result<(), Error>> + Send + 'static {
+        blocking_task::run(self.inner.commit.options.threads, move || self.close())
+    }
+
+    /// Returns why the log is no longer usable; `None` while it is open.
+    ///
+    /// The error is [`Error::Closed`], or a failure: [`Error::Poisoned`], [`Error::Replaced`] or [`Error::Locked`]. A
+    /// failed log has released the locks on its directory and its consumer names, so it can be reopened without being
+    /// closed.
+    pub fn failure(&self) -> Option<Error> {
+        self.inner.commit.failure()
+    }
+
+    pub(crate) fn open_dir(dir: &Path, options: Options, may_follow: bool) -> Result<Log, Error> {
         let disk = if options.create == Create::Never { open_dir(dir)? } else { Disk::open(dir)? };
         Log::open_as(&disk, &Clock::system(), options, may_follow)
     }
@@ -146,12 +191,10 @@ impl Log {
         let reader = Reader::new(segments, parameters, Source::GroupCommit(Arc::clone(&commit)));
         Ok(Log { inner: Arc::new(Inner { reader, commit, recovery, closed: Mutex::new(None) }) })
     }
+}
 
-    /// Returns what crash recovery found and repaired when the log was opened.
-    pub fn recovery(&self) -> &Recovery {
-        &self.inner.recovery
-    }
-
+/// # Appending
+impl Log {
     /// Appends a record at the durability level set in the options. By default the record is durable when this returns.
     ///
     /// Concurrent appends share one fsync (group commit). The records are committed when that fsync returns.
@@ -159,8 +202,8 @@ impl Log {
     /// # Errors
     /// [`Error::TooLarge`]. [`Error::DiskFull`] and [`Error::NoHandles`], which leave the log unchanged.
     /// [`Error::Poisoned`] if a write or an fsync has failed, now or earlier: the record may or may not exist after a
-    /// restart. [`Error::Full`] if the write queue is full and the options say not to wait. [`Error::Closed`] after the
-    /// log was closed. [`Error::Replaced`] and [`Error::Locked`] if this writer no longer owns the log.
+    /// restart. [`Error::Full`] if the write queue is full and the options say not to wait. [`Error::SizeLimit`].
+    /// [`Error::Closed`] after the log was closed. [`Error::Replaced`] and [`Error::Locked`] if this writer no longer owns the log.
     pub fn append(&self, type_no: TypeNo, bytes: &[u8]) -> Result<TransId, Error> {
         self.append_at(self.inner.commit.options.level, type_no, bytes).map(|ack| ack.id)
     }
@@ -179,8 +222,8 @@ impl Log {
     /// Appends a record at the durability level set in the options, without waiting for the write. Queued appends are
     /// combined into one write.
     ///
-    /// This call blocks only while the write queue is full, or while a rollback or a fence is in progress. A task that
-    /// must never block uses `enqueue` (feature `async`).
+    /// This call blocks only while the write queue is full, while a rollback or a fence is in progress, or while a size
+    /// limit makes space. A task that must never block uses `enqueue` (feature `async`).
     ///
     /// # Errors
     /// Same as [`Log::append`], from this call or from the ticket.
@@ -232,7 +275,7 @@ impl Log {
         let commit = &self.inner.commit;
         let controls = self.controls_of(batch)?;
         let entry = self.entry_of(batch, &controls)?;
-        let queued = std::future::poll_fn(|context| commit.poll_put(entry, context.waker())).await?;
+        let queued = commit.put_async(entry).await?;
         Ok(Ticket::new(queued, commit))
     }
 
@@ -263,68 +306,74 @@ impl Log {
     pub async fn sync_async(&self) -> Result<Option<TransId>, Error> {
         let commit = &self.inner.commit;
         let synced = async {
-            let queued =
-                std::future::poll_fn(|context| commit.poll_put(Entry::default(), context.waker())).await?;
+            let queued = commit.put_async(Entry::default()).await?;
             Ticket::new(queued.clone(), commit).await.map(|_| queued)
         };
         commit.after_sync(synced.await)
     }
 
-    /// Suspends an idle log: makes all records durable, and releases the log's file descriptors and buffers. For
-    /// programs with many logs.
-    ///
-    /// The log stays open. The next write reacquires what it needs, or fails harmlessly with [`Error::NoHandles`].
-    /// Reads leave the log suspended, though reads in format 1 keep their files open until this is called again. Open
-    /// consumers hold no file descriptor, but their commits count as writes, and so does the creation of a
-    /// consumer.
-    ///
-    /// The log also stays locked, so a second writer is rejected, unless the file `LOCK` is deleted meanwhile. In that
-    /// case this writer detects the other one before it writes anything, and fails permanently with [`Error::Locked`]
-    /// or [`Error::Replaced`].
-    ///
-    /// On overlayfs, APFS and NFS, each lock keeps a file descriptor open. On FUSE and unknown file systems, the log
-    /// keeps all its file descriptors open.
+    /// Returns the position in another log that [`Batch::position`] committed under this name.
     ///
     /// # Errors
-    /// Same as [`Log::append`].
-    pub fn rest(&self) -> Result<(), Error> {
-        self.inner.commit.suspend()
+    /// [`Error::BadName`]; the error from [`Log::failure`].
+    pub fn position(&self, name: &str) -> Result<Option<TransId>, Error> {
+        let name = ConsumerName::new(name)?;
+        let position =
+            self.inner.commit.inspect_store(|store| store.state().external_positions.get(&name).copied())?;
+        Ok(position.and_then(|position| TransId::new(position.transid)))
     }
 
-    /// Frees the buffers kept for future appends. They can take several megabytes, which matters with many logs.
-    pub fn free_buffers(&self) {
-        self.inner.commit.free_buffers();
+    /// Returns the most recent appends with an idempotency key, in order: up to 1,024, plus the last eight of each of
+    /// up to 4,096 [series](crate::AppendKey::in_series).
+    ///
+    /// # Errors
+    /// The error from [`Log::failure`].
+    pub fn keyed_appends(&self) -> Result<Vec<KeyedAppend>, Error> {
+        self.inner.commit.inspect_store(|store| store.state().keys.all())
+    }
+}
+
+/// # Consumers
+impl Log {
+    /// Opens the consumer with this name. Its position commits are part of the log's group commits.
+    ///
+    /// A new consumer is stored durably, so retention waits for it from now on, even if it never reads. Open all
+    /// consumers before records are trimmed. [`Reader::remove_consumer`] removes one.
+    ///
+    /// # Errors
+    /// [`Error::Locked`] while the consumer is open elsewhere, in any process; [`Error::BadName`]; the error from
+    /// [`Log::failure`]. For a new consumer, the errors of [`Log::append`].
+    pub fn consumer(&self, name: &str) -> Result<Consumer, Error> {
+        let mut consumer = self.inner.reader.consumer(name)?;
+        if consumer.is_new() {
+            consumer.reset(None)?;
+        }
+        Ok(consumer)
     }
 
+    /// Like [`Log::consumer`], but does not block its thread. If the future is dropped, the consumer may still be
+    /// created.
+    ///
+    /// # Errors
+    /// Same as [`Log::consumer`].
+    #[cfg(feature = "async")]
+    pub async fn consumer_async(&self, name: &str) -> Result<Consumer, Error> {
+        let name = name.to_owned();
+        self.unblocked(move |log| log.consumer(&name)).await
+    }
+
+    /// Same as [`Reader::consumers`].
+    pub fn consumers(&self) -> Result<Vec<ConsumerStatus>, Error> {
+        self.inner.reader.consumers()
+    }
+}
+
+/// # Reading
+impl Log {
     /// Returns the log's reader, which can be cloned. The reader stops working when the log is closed or fails: use
     /// [`Reader::open`] to read such a log.
     pub fn reader(&self) -> &Reader {
         &self.inner.reader
-    }
-
-    /// Same as [`Reader::parameters`].
-    pub fn parameters(&self) -> Parameters {
-        self.inner.reader.parameters()
-    }
-
-    /// Same as [`Reader::first`].
-    pub fn first(&self) -> Option<TransId> {
-        self.inner.reader.first()
-    }
-
-    /// Same as [`Reader::last`].
-    pub fn last(&self) -> Option<TransId> {
-        self.inner.reader.last()
-    }
-
-    /// Same as [`Reader::first_id`].
-    pub fn first_id(&self) -> TransId {
-        self.inner.reader.first_id()
-    }
-
-    /// Same as [`Reader::next_id`].
-    pub fn next_id(&self) -> TransId {
-        self.inner.reader.next_id()
     }
 
     /// Same as [`Reader::read`].
@@ -352,116 +401,85 @@ impl Log {
         self.inner.reader.tail(count)
     }
 
-    /// Same as [`Reader::seek_time`].
-    pub fn seek_time(&self, time: SystemTime) -> Result<Option<TransId>, Error> {
-        self.inner.reader.seek_time(time)
-    }
-
     /// Same as [`Reader::follow`].
     pub fn follow(&self, from: TransId) -> Follow {
         self.inner.reader.follow(from)
     }
 
-    /// Same as [`Reader::consumers`].
-    pub fn consumers(&self) -> Result<Vec<ConsumerStatus>, Error> {
-        self.inner.reader.consumers()
+    /// Same as [`Reader::seek_time`].
+    pub fn seek_time(&self, time: SystemTime) -> Result<Option<TransId>, Error> {
+        self.inner.reader.seek_time(time)
     }
 
-    /// Opens the consumer with this name. Its position commits are part of the log's group commits.
-    ///
-    /// A new consumer is stored durably, so retention waits for it from now on, even if it never reads. Open all
-    /// consumers before records are trimmed. [`Reader::remove_consumer`] removes one.
-    ///
-    /// # Errors
-    /// [`Error::Locked`] while the consumer is open elsewhere, in any process; [`Error::BadName`]; the error from
-    /// [`Log::failure`]. For a new consumer, the errors of [`Log::append`].
-    pub fn consumer(&self, name: &str) -> Result<Consumer, Error> {
-        let mut consumer = self.inner.reader.consumer(name)?;
-        if consumer.is_new() {
-            consumer.reset(None)?;
-        }
-        Ok(consumer)
+    /// Same as [`Reader::first`].
+    pub fn first(&self) -> Option<TransId> {
+        self.inner.reader.first()
     }
 
-    /// Returns the position in another log that [`Batch::position`] committed under this name.
-    ///
-    /// # Errors
-    /// [`Error::BadName`]; the error from [`Log::failure`].
-    pub fn position(&self, name: &str) -> Result<Option<TransId>, Error> {
-        let name = ConsumerName::new(name)?;
-        let position =
-            self.inner.commit.inspect_store(|store| store.state().external_positions.get(&name).copied())?;
-        Ok(position.and_then(|position| TransId::new(position.transid)))
+    /// Same as [`Reader::last`].
+    pub fn last(&self) -> Option<TransId> {
+        self.inner.reader.last()
     }
 
-    /// Promotes a follower to a leader, so that programs can append to it.
-    ///
-    /// # Errors
-    /// If the promotion cannot be written to disk; the error from [`Log::failure`].
-    pub fn take_back(&self) -> Result<(), Error> {
-        self.inner.commit.ensure_open()?;
-        ownership::take_back(self.disk())
+    /// Same as [`Reader::first_id`].
+    pub fn first_id(&self) -> TransId {
+        self.inner.reader.first_id()
     }
 
-    /// Returns a new timeline number for [`Batch::timeline`].
-    ///
-    /// # Errors
-    /// The error from [`Log::failure`].
-    pub fn new_timeline(&self) -> Result<u64, Error> {
-        let now = micros_of(self.inner.commit.clock.wall());
-        self.inner.commit.inspect_store(|store| store.state().timelines.next(now))
+    /// Same as [`Reader::next_id`].
+    pub fn next_id(&self) -> TransId {
+        self.inner.reader.next_id()
     }
 
-    /// Returns the most recent appends with an idempotency key, in order: up to 1,024, plus the last eight of each of
-    /// up to 4,096 [series](crate::AppendKey::in_series).
-    ///
-    /// # Errors
-    /// The error from [`Log::failure`].
-    pub fn keyed_appends(&self) -> Result<Vec<KeyedAppend>, Error> {
-        self.inner.commit.inspect_store(|store| store.state().keys.all())
+    /// Same as [`Reader::parameters`].
+    pub fn parameters(&self) -> Parameters {
+        self.inner.reader.parameters()
     }
+}
 
+/// # Metrics and idle logs
+impl Log {
     /// Returns the counters of the log since it was opened.
     pub fn metrics(&self) -> Metrics {
         self.inner.commit.metrics()
     }
 
-    /// Returns why the log is no longer usable; `None` while it is open.
+    /// Suspends an idle log: makes all records durable, and releases the log's file descriptors and buffers. For
+    /// programs with many logs.
     ///
-    /// The error is [`Error::Closed`], or a failure: [`Error::Poisoned`], [`Error::Replaced`] or [`Error::Locked`]. A
-    /// failed log has released the locks on its directory and its consumer names, so it can be reopened without being
-    /// closed.
-    pub fn failure(&self) -> Option<Error> {
-        self.inner.commit.failure()
-    }
-
-    /// Makes all records durable and closes the log. The log is closed even if this returns an error.
+    /// The log stays open. The next write reacquires what it needs, or fails harmlessly with [`Error::NoHandles`].
+    /// Reads leave the log suspended, though reads in format 1 keep their files open until this is called again. Open
+    /// consumers hold no file descriptor, but their commits count as writes, and so does the creation of a
+    /// consumer.
     ///
-    /// When this returns, any process can reopen the directory and the consumers. Clones of the handle, readers,
-    /// `Follow` iterators and consumers get [`Error::Closed`], even if they have unread records. Closing another clone
-    /// does nothing, and returns the same result.
+    /// The log also stays locked, so a second writer is rejected, unless the file `LOCK` is deleted meanwhile. In that
+    /// case this writer detects the other one before it writes anything, and fails permanently with [`Error::Locked`]
+    /// or [`Error::Replaced`].
     ///
-    /// Dropping the last clone does the same, and waits as long, but reports no error.
+    /// On overlayfs, APFS and NFS, each lock keeps a file descriptor open. On FUSE and unknown file systems, the log
+    /// keeps all its file descriptors open.
     ///
     /// # Errors
-    /// The error from [`Log::failure`] if the log has failed. The errors of [`Log::append`] for records that could not
-    /// be written, now or earlier if their [`Ticket`] has not reported the failure. Closing a log suspended by
-    /// `Log::rest` needs no free file descriptor.
-    pub fn close(self) -> Result<(), Error> {
-        self.inner.close()
+    /// Same as [`Log::append`].
+    pub fn rest(&self) -> Result<(), Error> {
+        self.inner.commit.suspend()
     }
 
-    /// Like [`Log::close`], but does not block its thread. Closing starts with this call, and continues even if the
-    /// future is dropped. The directory is unlocked when the future is ready.
-    ///
-    /// # Errors
-    /// Same as [`Log::close`].
+    /// Frees the buffers kept for future appends. They can take several megabytes, which matters with many logs.
+    pub fn free_buffers(&self) {
+        self.inner.commit.free_buffers();
+    }
+}
+
+impl Log {
+    /// Runs a blocking call for a future.
     #[cfg(feature = "async")]
-    pub fn close_async(self) -> impl Future<Output = Result<(), Error>> + Send + 'static {
-        match self.inner.commit.options.threads {
-            Threads::None => BlockingTask::done(self.close()),
-            Threads::Own => BlockingTask::start(&blocking_task::worker(), move || self.close()),
-        }
+    pub(crate) async fn unblocked<T: Send + 'static>(
+        &self,
+        call: impl FnOnce(&Log) -> T + Send + 'static,
+    ) -> T {
+        let log = self.clone();
+        blocking_task::run(self.inner.commit.options.threads, move || call(&log)).await
     }
 
     pub(crate) fn disk(&self) -> &Disk {

@@ -1,12 +1,20 @@
-//! The maintenance of a log: checks, repairs, backups, imports, and the removal of records.
+//! The maintenance of a log: the removal of records, checks, repairs, backups, imports and replication.
+//!
+//! rustdoc lists the methods of `Log` in the order of these modules, so the common ones come first.
+
+mod size_limit;
+
+pub(crate) mod retention;
 
 pub(crate) mod backup;
 pub(crate) mod check;
-pub(crate) mod cut;
 mod erasure;
-mod gaps;
 pub(crate) mod import;
-mod reconcile;
 pub(crate) mod repair;
-pub(crate) mod retention;
+
+mod replication;
+
+pub(crate) mod cut;
+mod gaps;
+mod reconcile;
 mod source_progress;

@@ -19,6 +19,7 @@ use crate::parameters::Parameters;
 use crate::positions;
 use crate::record::{Peeked, RUN_BYTES, Record, RecordBatch, SelectedRecords};
 use crate::recovery::{Clamped, Recovery};
+use crate::size_limit::Quota;
 use crate::tail_file::Tail;
 use crate::timelines::PublishedTimelines;
 use crate::watched_file::CheckLevel;
@@ -265,11 +266,19 @@ impl Store {
         if written.as_ref().is_err_and(Error::is_retryable) { Ok(()) } else { written }
     }
 
-    /// Returns the total length of the data files that have no records: prepared ones, and those kept for recycling.
-    pub(crate) fn unused_bytes(&self) -> u64 {
+    /// Returns what the queue may admit, or `None` if the log has no size limit.
+    pub(crate) fn quota(&self) -> Option<Quota> {
         match self {
-            Store::Format1(_) => 0,
-            Store::Format2(writer) => writer.pool.unused_bytes(),
+            Store::Format1(_) => None,
+            Store::Format2(writer) => writer.quota(),
+        }
+    }
+
+    /// Under a size limit, trims the files that all consumers have processed, after one has committed this position.
+    pub(crate) fn trim_processed_files(&mut self, committed: u64) -> Result<(), Error> {
+        match self {
+            Store::Format1(_) => Ok(()),
+            Store::Format2(writer) => writer.trim_processed_files(committed),
         }
     }
 
@@ -542,6 +551,11 @@ pub(crate) fn adopt_positions(
         ));
     }
 
+    if let Store::Format2(writer) = store
+        && writer.keep_in_position_files(&controls)?
+    {
+        return Ok(clamped);
+    }
     if !controls.is_empty() {
         store.write_controls(controls)?;
     }

@@ -253,11 +253,39 @@ pub struct AppendArguments {
     #[arg(help = KEEP_HELP)]
     #[arg(long, value_name = "BOUND", value_parser = LogRetention::parse)]
     pub keep: Vec<LogRetention>,
+    /// Limit all files of the log to this size, such as 1GiB, and delete records once every consumer has read them
+    #[arg(long, value_name = "SIZE", value_parser = parse_bytes)]
+    pub size_max: Option<u64>,
+    /// What to do at --size-max while a consumer has not read the oldest records
+    #[arg(long, value_name = "ACTION", value_enum, default_value_t, requires = "size_max")]
+    pub at_limit: LimitAction,
     /// The CPU scheduling priority of appends; falls back to the next lower class if not permitted
     #[arg(long, value_name = "CLASS", default_value = "short-slice", value_parser = scheduling_parser(), hide = true)]
     pub scheduling: Scheduling,
     #[command(flatten)]
     pub parameters: ParametersArguments,
+}
+
+/// The values of `--at-limit`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
+pub enum LimitAction {
+    /// Stop with exit code 7
+    #[default]
+    Refuse,
+    /// Wait for the consumer
+    Wait,
+    /// Delete the oldest records, with a warning
+    DropOldest,
+}
+
+impl From<LimitAction> for rtrans::AtLimit {
+    fn from(action: LimitAction) -> rtrans::AtLimit {
+        match action {
+            LimitAction::Refuse => rtrans::AtLimit::Refuse,
+            LimitAction::Wait => rtrans::AtLimit::Wait,
+            LimitAction::DropOldest => rtrans::AtLimit::DropOldest,
+        }
+    }
 }
 
 /// How the bytes of records are printed.

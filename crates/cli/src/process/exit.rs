@@ -82,6 +82,8 @@ pub enum Cause {
     Request,
     /// The server rejected a request, because the token lacks a scope.
     MissingScope,
+    /// A log has reached its size limit.
+    SizeLimit,
     /// An input file lacks its end, as it does while it is being written.
     UnfinishedFile,
 }
@@ -262,6 +264,13 @@ impl From<rtrans::Error> for CommandError {
             Log::DiskFull(_) | Log::Full { .. } => {
                 (Exit::DiskFull, Some("the records in the log are safe, and trims and reads still work"))
             }
+            Log::SizeLimit { .. } => (
+                Exit::DiskFull,
+                Some(
+                    "the records with printed ids are stored, and no others: let the consumers catch up, remove \
+                     an abandoned one with `loghold log consumers rm NAME`, or use --at-limit wait",
+                ),
+            ),
             Log::Locked { .. } => (Exit::Locked, Some("stop the other process; the log can still be read")),
             Log::Follower { .. } => (
                 Exit::Error,
@@ -312,7 +321,8 @@ impl From<rtrans::Error> for CommandError {
             | Log::Unsupported { .. } => (Exit::Usage, None),
             _ => (Exit::Error, None),
         };
-        CommandError { hint: hint.map(str::to_owned), ..CommandError::new(exit, message) }
+        let cause = if matches!(error, Log::SizeLimit { .. }) { Cause::SizeLimit } else { Cause::Other };
+        CommandError { exit, message, hint: hint.map(str::to_owned), cause }
     }
 }
 

@@ -95,3 +95,38 @@ fn a_dry_run_in_format_1_says_that_more_may_stay() {
     let aged = trim(&program, &["--older-than", "1d"]);
     assert!(aged.code == 2 && aged.stderr.contains("format 2"), "{aged:?}");
 }
+
+/// Returns 3 MB in 300 lines.
+fn long_lines() -> String {
+    format!("{}\n", "x".repeat(9_999)).repeat(300)
+}
+
+#[test]
+fn an_append_stops_at_its_size_limit_until_the_slowest_consumer_is_gone() {
+    let program = with_ten();
+    assert_eq!(log(&program, &["commit", "slow", "1"], "").code, 0);
+    assert_eq!(log(&program, &["commit", "fast", "10"], "").code, 0);
+    let full = log(&program, &["append", "--size-max", "1MiB"], &long_lines());
+    assert!(full.code == 7 && full.stderr.contains("the consumer slow has not"), "{full:?}");
+    assert!(full.stderr.contains("`loghold log consumers rm NAME`"), "{full:?}");
+
+    let last = full.stdout.lines().last().unwrap();
+    assert_eq!(log(&program, &["commit", "fast", last], "").code, 0);
+    assert_eq!(log(&program, &["consumers", "rm", "slow"], "").code, 0);
+    let next = log(&program, &["append", "--size-max", "1MiB"], &long_lines()[..100_000]);
+    assert_eq!(next.code, 0, "{next:?}");
+    assert_eq!(next.stdout.lines().next().unwrap(), (last.parse::<u64>().unwrap() + 1).to_string());
+}
+
+#[test]
+fn an_append_that_drops_the_oldest_records_says_how_many() {
+    let program = with_ten();
+    let run = log(
+        &program,
+        &["append", "--quiet", "--size-max", "1MiB", "--at-limit", "drop-oldest"],
+        &long_lines(),
+    );
+    assert_eq!((run.code, run.stdout.lines().count()), (0, 300), "{run:?}");
+    let dropped = first(&trim(&program, &["--before", "1"])).unwrap() - 1;
+    assert!(run.stderr.contains(&format!("and {dropped} that no consumer had read")), "{run:?}");
+}

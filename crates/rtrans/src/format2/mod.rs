@@ -5,6 +5,7 @@ pub(crate) mod absent;
 mod audit;
 mod batch;
 mod batch_scanner;
+mod disk_usage;
 mod index_file;
 pub(crate) mod jobs;
 pub(crate) mod pool;

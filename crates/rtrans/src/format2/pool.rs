@@ -132,6 +132,12 @@ impl SegmentPool {
         self.claim(number).map(drop)
     }
 
+    /// Deletes the prepared file with this number, if there is one.
+    pub(crate) fn discard_prepared(&self, number: u64) -> Result<(), Error> {
+        self.forget_prepared(number)?;
+        self.discard(&[number])
+    }
+
     /// Closes the prepared file. It is opened again when it is taken.
     pub(crate) fn suspend(&self) {
         self.with_state(|state| {
@@ -164,12 +170,16 @@ impl SegmentPool {
         Ok(())
     }
 
-    /// Returns the total length of the files that are prepared or kept for recycling.
-    pub(crate) fn unused_bytes(&self) -> u64 {
-        self.with_state(|state| {
-            let retired = state.retired.len() as u64 * self.parameters.max_size_data_file;
-            retired + state.spare.as_ref().map_or(0, |(_, spare)| spare.len())
-        })
+    /// Removes the empty directories before that of file `kept`.
+    pub(crate) fn remove_dirs_before(&self, kept: u64) -> Result<(), Error> {
+        let dirs: Vec<u64> = numbered(&self.disk, Path::new(""), Kind::Dir, "")?;
+        for dir in
+            dirs.into_iter().filter(|dir| *dir < kept / u64::from(self.parameters.index_file_num_per_dir))
+        {
+            // A directory with other files stays.
+            drop(self.disk.remove_dir(Path::new(&dir.to_string())));
+        }
+        Ok(())
     }
 
     /// Returns true if the next file is ready.

@@ -435,8 +435,9 @@ pub(crate) fn data_files(disk: &Disk, parameters: &Parameters) -> Result<Vec<u64
 pub(crate) fn files_in_dirs(disk: &Disk) -> Result<Vec<(u64, u64)>, Error> {
     let mut files = Vec::new();
     for dir in numbered::<u64>(disk, Path::new(""), Kind::Dir, "")? {
-        let numbers = numbered(disk, Path::new(&dir.to_string()), Kind::File, "data.")?;
-        files.extend(numbers.into_iter().map(|file| (dir, file)));
+        // A writer with a size limit removes the directories that it has emptied.
+        let numbers = host::if_exists(numbered(disk, Path::new(&dir.to_string()), Kind::File, "data."))?;
+        files.extend(numbers.into_iter().flatten().map(|file| (dir, file)));
     }
     Ok(files)
 }

@@ -1,6 +1,8 @@
 //! The write side of format 2. Batches are appended to the last data file, and an fsync makes them durable. When that
 //! file is full, the writer rotates to a new one, which begins with a snapshot of the log's state.
 
+mod size_limit;
+
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
@@ -18,6 +20,7 @@ use crate::format2::recover::{self, ScannedLog};
 use crate::format2::segment::{Segment, data_path};
 use crate::format2::segment_header::{SEGMENT_HEADER_BYTES, SegmentHeader};
 use crate::format2::segments::{SegmentSet, Slot, next_time};
+use crate::format2::writer::size_limit::SizeLimit;
 use crate::frame::{BATCH_HEADER_BYTES, PendingBatch};
 use crate::ids::unique_number;
 use crate::options::{Level, Threads};
@@ -87,6 +90,9 @@ pub(crate) struct Writer {
     file_bytes_of_retention: u64,
     /// The size of the snapshot in the last file that this writer has begun.
     snapshot_bytes: u64,
+    limit: Option<SizeLimit>,
+    /// Whether the last file was begun after the limit had made space for it.
+    is_file_within_limit: bool,
     /// Earlier files with bytes that are not synced yet.
     unsynced: Vec<WatchedFile>,
     /// The next batch, in the file that is being written.
@@ -168,6 +174,8 @@ pub(crate) fn open(
         file_bytes_of_disk: u64::MAX,
         file_bytes_of_retention: u64::MAX,
         snapshot_bytes: 0,
+        limit: None,
+        is_file_within_limit: false,
         active,
         unsynced: Vec::new(),
         at: found.at,
@@ -343,6 +351,9 @@ impl Writer {
 
         let len = batch_bytes(outgoing);
         if !self.has_space(len, outgoing) {
+            if self.limit.is_some() && outgoing.has_only_positions() {
+                return self.write_to_position_files(outgoing);
+            }
             self.rotate(self.at.next, len)?;
         }
         self.write_here(outgoing)?;
@@ -463,7 +474,7 @@ impl Writer {
             return;
         }
         // Files that a rollback has superseded are not in the list, and are retired together with their neighbours.
-        let mut kept = self.segments.slots().first().map_or(0, |slot| slot.header.number);
+        let mut kept = self.first_file_number();
         while let Some(before) = kept.checked_sub(1)
             && self.segments.disk.stat(&data_path(&self.segments.parameters, before)).is_ok()
         {
@@ -499,7 +510,15 @@ impl Writer {
     /// Removes the files that have only trimmed records.
     pub(crate) fn remove_freed_files(&mut self) -> Result<(), Error> {
         self.drop_before(self.state.first);
-        self.pool.remove_before(self.segments.slots().first().map_or(0, |slot| slot.header.number))
+        self.pool.remove_before(self.first_file_number())
+    }
+
+    fn first_file_number(&self) -> u64 {
+        self.segments.slots().first().map_or(0, |slot| slot.header.number)
+    }
+
+    fn next_file_number(&self) -> u64 {
+        self.active.as_ref().map_or(0, |active| active.segment.header.number.saturating_add(1))
     }
 
     /// If all records are trimmed, continues in a short file and removes the others.
@@ -538,6 +557,8 @@ impl Writer {
         let kept = match count {
             0 if is_trim() => 0,
             0 => (self.reserve() / TRIMS_OF_RESERVE).max(TRIM_BYTES),
+            // The queue has admitted the batch with the full reserve, but trims may have been written since.
+            _ if self.limit.is_some() => self.reserve() / 2,
             _ => self.reserve(),
         };
         let end = self.at.position.saturating_add(len).saturating_add(kept);
@@ -546,7 +567,8 @@ impl Writer {
     }
 
     fn reserve(&self) -> u64 {
-        RESERVE_BYTES_MAX.min(self.segments.parameters.max_size_data_file / 16)
+        let of_limit = self.limit.as_ref().map_or(u64::MAX, SizeLimit::file_bytes_max);
+        RESERVE_BYTES_MAX.min(self.segments.parameters.max_size_data_file.min(of_limit) / 16)
     }
 
     fn write_here(&mut self, outgoing: &mut PendingBatch) -> Result<(), Error> {
@@ -574,7 +596,9 @@ impl Writer {
             self.state.apply(control);
         }
         self.segments.timelines.put(&self.state.timelines);
-        self.request_next_file();
+        if outgoing.count() > 0 {
+            self.request_next_file();
+        }
         Ok(())
     }
 
@@ -583,7 +607,7 @@ impl Writer {
         let Some(active) = &self.active else { return };
         let number = active.segment.header.number.saturating_add(1);
         let is_requested = self.jobs.iter().any(|job| matches!(job, BackgroundJob::Prepare { .. }));
-        if self.is_half_full(0) && !is_requested && !self.pool.is_prepared(number) {
+        if self.is_half_full(0) && !is_requested && !self.pool.is_prepared(number) && self.may_prepare() {
             let len = self.prepared_bytes();
             let is_zeroed = self.syncs >= SYNCS_TO_ZERO;
             self.jobs.push(BackgroundJob::Prepare { number, len, is_zeroed });
@@ -605,7 +629,8 @@ impl Writer {
 
     fn file_bytes_max(&self) -> u64 {
         let of_parameters = self.segments.parameters.max_size_data_file;
-        of_parameters.min(self.file_bytes_of_disk).min(self.file_bytes_of_retention)
+        let of_limit = self.limit.as_ref().map_or(u64::MAX, SizeLimit::file_bytes_max);
+        of_parameters.min(self.file_bytes_of_disk).min(self.file_bytes_of_retention).min(of_limit)
     }
 
     /// Returns the length of a prepared file. It leaves a margin for a state that grows until the file is used.
@@ -626,6 +651,10 @@ impl Writer {
     /// Shortens the new files of a log that retention keeps at `bytes_max`.
     pub(crate) fn fit_files_to_retention(&mut self, bytes_max: u64) {
         self.file_bytes_of_retention = (bytes_max / FILES_PER_LIMIT_MIN).max(FIRST_BYTES);
+        if self.file_bytes_of_retention < self.segments.parameters.max_size_data_file {
+            // A recycled file has the full length.
+            self.pool.never_reuse();
+        }
     }
 
     /// Returns the shortest file that holds a snapshot, and then `len` bytes.
@@ -643,7 +672,7 @@ impl Writer {
 
     /// Like [`Writer::rotate`], with the planned length of the new file.
     fn rotate_to(&mut self, first: u64, len: u64, file_bytes: u64) -> Result<(), Error> {
-        let number = self.active.as_ref().map_or(0, |active| active.segment.header.number.saturating_add(1));
+        let number = self.next_file_number();
         let start = first_batch_at(self.segments.parameters.data_blk_size);
         let mut first_batch = PendingBatch::new(first, Vec::new(), Vec::new());
         first_batch.controls = self.state.controls();
@@ -692,6 +721,7 @@ impl Writer {
         segment.update_table(|in_memory| in_memory.push(&batch, start, &[], &[]));
 
         // From here on nothing can fail, and the new file takes over.
+        self.count_rotation(number, segment.map.len());
         let active = ActiveFile { segment: Arc::clone(&segment), watched, is_dirty: true };
         self.ownership.watch_dir(active.dir());
         if let Some(full) = self.active.replace(active) {

@@ -1,16 +1,20 @@
 //! Admission: adds an entry to the open round. The caller waits while the queue is full (backpressure), and during
 //! work that may change the next id, such as a rollback.
 
+#[cfg(feature = "async")]
+use std::sync::Arc;
 use std::sync::PoisonError;
 #[cfg(feature = "async")]
 use std::task::{Poll, Waker};
 
 use super::GroupCommit;
-use super::queue::{Entry, Queue, QueuedEntry};
+use super::queue::{Admission, Entry, Queue, QueuedEntry};
 #[cfg(feature = "async")]
 use super::round::WAKERS_MAX;
 use crate::error::Error;
 use crate::options::{Level, Threads};
+#[cfg(feature = "async")]
+use crate::size_limit::FileSpace;
 use crate::sync::MutexGuard;
 use crate::sync::atomic::Ordering;
 
@@ -28,18 +32,35 @@ impl GroupCommit {
         Ok(self.push_ticket(self.admit(&entry)?, &entry))
     }
 
-    /// Like [`GroupCommit::put`], but registers `waker` instead of blocking for admission.
+    /// Like [`GroupCommit::put`], but does not block its thread.
     #[cfg(feature = "async")]
-    pub(crate) fn poll_put(&self, entry: Entry<'_>, waker: &Waker) -> Poll<Result<QueuedEntry, Error>> {
+    pub(crate) async fn put_async(self: &Arc<Self>, entry: Entry<'_>) -> Result<QueuedEntry, Error> {
         if self.options.threads == Threads::None {
             // No other thread would drain the queue.
-            return Poll::Ready(self.put(entry));
+            return self.put(entry);
+        }
+        loop {
+            match std::future::poll_fn(|context| self.poll_put(entry, context.waker())).await? {
+                Ok(queued) => return Ok(queued),
+                Err(wanted) => self.make_space_async(wanted).await?,
+            }
+        }
+    }
+
+    /// Adds the entry, returns the space that it needs first, or registers `waker` for its admission.
+    #[cfg(feature = "async")]
+    fn poll_put(
+        &self,
+        entry: Entry<'_>,
+        waker: &Waker,
+    ) -> Poll<Result<Result<QueuedEntry, FileSpace>, Error>> {
+        let mut queue = self.queue();
+        match queue.admits(&entry, &self.options)? {
+            Admission::Now => return Poll::Ready(Ok(Ok(self.push_ticket(queue, &entry)))),
+            Admission::NeedsSpace(wanted) => return Poll::Ready(Ok(Err(wanted))),
+            Admission::Later => {}
         }
 
-        let mut queue = self.queue();
-        if queue.admits(&entry, &self.options)? {
-            return Poll::Ready(Ok(self.push_ticket(queue, &entry)));
-        }
         if queue.admission_wakers.len() >= WAKERS_MAX {
             drop(queue);
             waker.wake_by_ref();
@@ -93,16 +114,24 @@ impl GroupCommit {
     /// leads rounds to free space.
     fn admit(&self, entry: &Entry<'_>) -> Result<MutexGuard<'_, Queue>, Error> {
         let mut queue = self.queue();
-        while !queue.admits(entry, &self.options)? {
-            if queue.is_free() && !queue.has_thread {
-                self.lead(queue);
-                queue = self.queue();
-            } else {
-                self.admission_waiters.fetch_add(1, Ordering::Relaxed);
-                queue = self.admission_ready.wait(queue).unwrap_or_else(PoisonError::into_inner);
-                self.admission_waiters.fetch_sub(1, Ordering::Relaxed);
+        loop {
+            match queue.admits(entry, &self.options)? {
+                Admission::Now => return Ok(queue),
+                Admission::Later if queue.is_free() && !queue.has_thread => {
+                    self.lead(queue);
+                    queue = self.queue();
+                }
+                Admission::Later => {
+                    self.admission_waiters.fetch_add(1, Ordering::Relaxed);
+                    queue = self.admission_ready.wait(queue).unwrap_or_else(PoisonError::into_inner);
+                    self.admission_waiters.fetch_sub(1, Ordering::Relaxed);
+                }
+                Admission::NeedsSpace(wanted) => {
+                    drop(queue);
+                    self.make_space(wanted)?;
+                    queue = self.queue();
+                }
             }
         }
-        Ok(queue)
     }
 }

@@ -10,12 +10,13 @@ use super::round::Round;
 use super::unreported::UnreportedFailures;
 use crate::append::Appended;
 use crate::append_key::KeyedAppend;
-use crate::control::Control;
+use crate::control::{self, Control};
 use crate::error::Error;
 use crate::frame::{PendingBatch, UnframedRecord};
 use crate::ids::TransId;
 use crate::metrics::Metrics;
 use crate::options::{Level, Options, WhenFull};
+use crate::size_limit::{FileSpace, Quota};
 use crate::store::Store;
 use crate::sync::thread::{JoinHandle, Thread};
 use crate::timelines::Fork;
@@ -48,6 +49,8 @@ pub(crate) struct Queue {
     pub(crate) epoch: u64,
     /// The first record that is not trimmed.
     pub(crate) first: u64,
+    /// `None` if the log has no size limit.
+    pub(crate) quota: Option<Quota>,
     pub(crate) committed: CommittedPositions,
     /// The number of callers in `GroupCommit::hold_back`, whose positions are not in `committed` yet.
     pub(crate) holding_back: usize,
@@ -81,6 +84,16 @@ pub(crate) enum StoreAccess {
     Reserved,
     /// Work that may change the next id: no append gets an id until it is done.
     Exclusive,
+}
+
+/// Whether an entry can be added to the queue now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Admission {
+    Now,
+    /// The queue is full, or the next id may change.
+    Later,
+    /// The size limit has to make this much space first.
+    NeedsSpace(FileSpace),
 }
 
 /// A round that was taken out of the queue, to be written.
@@ -140,16 +153,30 @@ impl Entry<'_> {
         self.records.iter().map(|record| PendingBatch::bytes_of(record.payload.len())).sum()
     }
 
+    /// Returns the space that the entry takes in a data file, with the `overhead` of its batch.
+    fn space(&self, overhead: u64) -> FileSpace {
+        let bytes = self.bytes().saturating_add(control::len_of(self.controls)) as u64;
+        FileSpace { bytes: bytes.saturating_add(overhead), records: self.records.len() as u64 }
+    }
+
+    fn is_barrier(&self) -> bool {
+        self.records.is_empty() && self.controls.is_empty()
+    }
+
     /// Whether the entry only commits consumer positions. It need not wait for a rollback, because positions are
     /// rebased when they are written.
     fn has_only_positions(&self) -> bool {
+        self.is_commit() && self.expect_id.is_none()
+    }
+
+    fn is_commit(&self) -> bool {
         let is_position = |control: &Control| matches!(control, Control::Position { .. });
-        !self.controls.is_empty() && self.controls.iter().all(is_position) && self.expect_id.is_none()
+        !self.controls.is_empty() && self.controls.iter().all(is_position)
     }
 
     /// Whether the entry only waits until earlier entries are visible.
     fn is_refresh(&self) -> bool {
-        self.records.is_empty() && self.controls.is_empty() && self.level < Level::Disk
+        self.is_barrier() && self.level < Level::Disk
     }
 }
 
@@ -167,12 +194,12 @@ impl Queue {
         }
     }
 
-    /// Returns whether the entry can be added now. Otherwise the caller must wait.
+    /// Returns whether the entry can be added now.
     ///
     /// # Errors
     /// If the log is shut down, if the queue is full and the policy is to reject, or if a precondition of the entry
     /// fails.
-    pub(crate) fn admits(&self, entry: &Entry<'_>, options: &Options) -> Result<bool, Error> {
+    pub(crate) fn admits(&self, entry: &Entry<'_>, options: &Options) -> Result<Admission, Error> {
         if let Some(failure) = &self.failure {
             return Err(failure.clone());
         }
@@ -180,7 +207,7 @@ impl Queue {
             return Err(Error::Closed);
         }
         if self.access == StoreAccess::Exclusive && !entry.has_only_positions() {
-            return Ok(false);
+            return Ok(Admission::Later);
         }
 
         let bytes = entry.bytes();
@@ -188,7 +215,7 @@ impl Queue {
         // An entry that is larger than the limit is accepted when nothing else is in flight.
         if bytes > 0 && self.bytes > 0 && self.bytes.saturating_add(bytes) > bytes_max {
             return match options.when_full {
-                WhenFull::Wait => Ok(false),
+                WhenFull::Wait => Ok(Admission::Later),
                 WhenFull::Refuse => Err(Error::Full { in_flight_bytes_max: bytes_max as u64 }),
             };
         }
@@ -202,7 +229,17 @@ impl Queue {
         if let Some(expected) = entry.expect_last {
             self.ensure_last(expected)?;
         }
-        Ok(true)
+
+        if let Some(quota) = &self.quota
+            && !entry.is_commit()
+            && !entry.is_barrier()
+        {
+            let wanted = entry.space(quota.batch_overhead);
+            if !quota.free.holds(wanted) {
+                return Ok(Admission::NeedsSpace(wanted));
+            }
+        }
+        Ok(Admission::Now)
     }
 
     /// Adds an admitted entry, and assigns ids to its records.
@@ -210,6 +247,9 @@ impl Queue {
         let len = entry.bytes();
         if self.open.pushed.saturating_add(len) > options.batch_bytes_max as usize {
             self.begin_buffer();
+        }
+        if self.quota.is_some() {
+            self.charge(entry);
         }
         let first = self.open.next();
         for record in entry.records {
@@ -233,6 +273,27 @@ impl Queue {
         let has_controls_only = entry.records.is_empty() && !entry.controls.is_empty();
         let needed = next.saturating_add(u64::from(has_controls_only));
         QueuedEntry { round: Arc::clone(&self.round), first, next, needed }
+    }
+
+    /// Takes the space of an entry from the quota.
+    fn charge(&mut self, entry: &Entry<'_>) {
+        let Some(Quota { free, batch_overhead }) = self.quota.filter(|_| !entry.is_barrier()) else { return };
+        if !free.holds(entry.space(batch_overhead)) && !self.open.has_only_positions() {
+            // Only a commit is admitted without space. It must not push the records before it into a new file.
+            self.begin_buffer();
+        }
+        let overhead = if self.open.is_empty() { batch_overhead } else { 0 };
+        self.quota = Some(Quota { free: free.minus(entry.space(overhead)), batch_overhead });
+    }
+
+    /// Sets the quota to that of the store, less the space of the queued batches.
+    pub(crate) fn renew_quota(&mut self) {
+        self.quota = self.store.as_ref().and_then(Store::quota);
+        let Some(quota) = &mut self.quota else { return };
+        for batch in self.full.iter().chain([&self.open]).filter(|batch| !batch.is_empty()) {
+            let bytes = (batch.pushed + control::len_of(&batch.controls)) as u64 + quota.batch_overhead;
+            quota.free = quota.free.minus(FileSpace { bytes, records: batch.count() });
+        }
     }
 
     /// Starts a new batch, unless the open one is empty.

@@ -36,11 +36,17 @@ impl GroupCommit {
     /// If the log is shut down. The store's state may then never have been durable, or another writer may have
     /// changed it.
     pub(crate) fn inspect_store<T>(&self, read: impl FnOnce(&mut Store) -> T) -> Result<T, Error> {
+        let result = self.inspect_closed_store(read);
+        self.ensure_open().and(result.ok_or(Error::Closed))
+    }
+
+    /// Like [`GroupCommit::inspect_store`], but also works after the log was shut down.
+    pub(crate) fn inspect_closed_store<T>(&self, read: impl FnOnce(&mut Store) -> T) -> Option<T> {
         let mut queue = self.wait_for_store();
         queue.exclusive_waiters -= 1;
         let result = queue.store.as_mut().map(read);
         self.wake_successor(queue);
-        self.ensure_open().and(result.ok_or(Error::Closed))
+        result
     }
 
     /// Makes everything durable, and releases all file descriptors and buffers. The next write reacquires them.
@@ -159,9 +165,10 @@ impl GroupCommit {
 
         let mut store = queue.store.take().expect("nobody else takes a store that is reserved");
         drop(queue);
-        let before = store.next();
+        let first_before = store.state().first;
+        let next_before = store.next();
         let done = work(&mut store);
-        let has_moved = store.next() != before;
+        let has_moved = store.next() != next_before || store.state().first != first_before;
         if let Some(error) = done.as_ref().err().map(|error| error.clone().poison()).filter(Error::is_fatal) {
             self.shut_down(&mut store, &error);
         }
@@ -177,6 +184,7 @@ impl GroupCommit {
         // If the log was shut down, the entries that were queued during the work fail too.
         let failed = queue.failure.clone().map(|error| (queue.fail(&error, false), error));
         queue.renumber();
+        queue.renew_quota();
         queue.access = StoreAccess::Free;
         queue.exclusive_waiters -= 1;
         self.wake_successor(queue);

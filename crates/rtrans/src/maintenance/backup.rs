@@ -34,6 +34,7 @@ pub struct BackedUp {
     pub findings: Findings,
 }
 
+/// # Backups
 impl Log {
     /// Takes an online backup: copies everything appended so far into an empty or missing directory, while appends
     /// continue.

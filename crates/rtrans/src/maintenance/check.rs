@@ -158,6 +158,7 @@ impl ScrubStop {
     }
 }
 
+/// # Integrity checks
 impl Log {
     /// Verifies every record and index on disk, and returns all findings. Appends and reads continue meanwhile.
     ///

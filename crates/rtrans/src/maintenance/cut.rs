@@ -47,6 +47,7 @@ pub struct CutFile {
     pub written: Option<(u64, u64)>,
 }
 
+/// # Replication: copying files
 impl Log {
     /// Makes all writes durable, and returns a snapshot manifest. Files numbered below `from` are listed without sizes,
     /// because measuring a file opens it. A log suspended by `Log::rest` stays suspended.
@@ -60,7 +61,7 @@ impl Log {
             let tail = store.tail();
             (tail.durable_seq == set.batches_written()).then(|| (tail, set.slots()))
         };
-        let (tail, slots) = match commit.inspect_store(durable)? {
+        let (tail, slots) = match commit.inspect_store(|store| durable(store))? {
             Some(durable) => durable,
             None => commit.with_store(|store| store.sync().map(|()| (store.tail(), set.slots())))?,
         };

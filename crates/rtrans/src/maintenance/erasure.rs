@@ -7,6 +7,7 @@ use crate::ids::TransId;
 use crate::log::Log;
 use crate::store::Store;
 
+/// # Deleting files
 impl Log {
     /// Disables file recycling: this writer deletes each file that a trim frees. Call this before the first append.
     ///

@@ -7,6 +7,7 @@ use crate::ids::TransId;
 use crate::log::Log;
 use crate::store::Store;
 
+/// # Replication: ids without records
 impl Log {
     /// Durably sets the id of the first record of a new log. Earlier ids count as trimmed.
     ///

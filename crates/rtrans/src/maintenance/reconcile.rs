@@ -24,6 +24,7 @@ use crate::read::reader::Reader;
 use crate::tail_file::TAIL;
 use crate::timelines::Fork;
 
+/// # Replication: reconciling two logs
 impl Log {
     /// Copies the log durably into the new directory `dir` of a disk. Data files before the one that contains record
     /// `first` become [stubs](crate::stand_in). The log must not change during the copy.

@@ -1,4 +1,4 @@
-//! Removal of records by trims, retention and rollbacks, and the guards against it: finalized records. Also fencing.
+//! Removal of records by trims, retention and rollbacks, and the guards against it: finalized records.
 
 use std::time::Duration;
 
@@ -14,10 +14,12 @@ use crate::store::Segments;
 /// in whole files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retention {
-    /// The limit on the total size of the data files, in bytes, with those that are preallocated. The last file is
-    /// always kept, and [`Log::retain`] makes new files an eighth of this size, or 256 KiB. Format 2 only.
+    /// The limit on the total size of the data files with records, in bytes. The last file is always kept. Format 2
+    /// only.
     ///
-    /// The log grows between two calls. [`Log::limit_size`] enforces a limit at all times.
+    /// The log also has a preallocated file, which [`Log::retain`] limits to an eighth of this size, or 256 KiB. If the
+    /// limit is above eight full files, it keeps two more for recycling. [`Log::limit_size`] counts all files, and
+    /// enforces its limit at all times.
     pub bytes_max: Option<u64>,
     /// The maximum age of a record, by the writer's clock. Format 2 only.
     pub age_max: Option<Duration>,
@@ -59,51 +61,8 @@ pub struct Blocker {
     pub records: u64,
 }
 
+/// # Retention
 impl Log {
-    /// Truncates the start of the log (a *trim*): removes the records before `first`. They become unreadable, and a
-    /// file is deleted once all of its records are removed.
-    ///
-    /// The commit point is the fsync of the new first id. In format 1 it is the removal of whole directories, which may
-    /// leave more records than requested.
-    ///
-    /// # Errors
-    /// [`Error::BeyondEnd`] if `first` is after the end of the log, and the errors of [`Log::append`].
-    pub fn trim_before(&self, first: TransId) -> Result<Trimmed, Error> {
-        self.trim(first, Consumers::Ignore)
-    }
-
-    fn trim(&self, mut first: TransId, consumers: Consumers) -> Result<Trimmed, Error> {
-        let trimmed = self.inner.commit.with_store(|store| {
-            // A consumer may have been opened or rewound since the caller chose `first`.
-            if consumers == Consumers::Protect {
-                match positions::slowest(self.disk(), store.state()) {
-                    Ok(slowest) => first = slowest.map_or(first, |slowest| first.min(slowest.next)),
-                    Err(error) => return Ok(Err(error)),
-                }
-            }
-
-            let (old_first, old_next) = self.reader().segments.bounds();
-            // The log cannot be rolled back during this check. A first id after the end would hide records
-            // that are appended later.
-            if first.get() > old_next {
-                return Err(Error::BeyondEnd { id: first, last: TransId::new(old_next.saturating_sub(1)) });
-            }
-            if first.get() > old_first {
-                if store.has_controls() {
-                    store.commit_control(Control::First(first.get()))?;
-                }
-                store.drop_before(first.get())?;
-            }
-
-            let (new_first, new_next) = self.reader().segments.bounds();
-            Ok(Ok(Trimmed {
-                first: TransId::new(new_first).filter(|_| new_first < new_next),
-                records: new_first.saturating_sub(old_first),
-            }))
-        });
-        trimmed.flatten()
-    }
-
     /// Applies a retention policy: removes the records that exceed its limits.
     ///
     /// # Errors
@@ -117,6 +76,28 @@ impl Log {
             Some(first) => self.trim(first, policy.consumers),
             None => Ok(Trimmed { first: self.first(), records: 0 }),
         }
+    }
+
+    /// Like [`Log::retain`], but does not block its thread.
+    ///
+    /// # Errors
+    /// Same as [`Log::retain`].
+    #[cfg(feature = "async")]
+    pub async fn retain_async(&self, policy: &Retention) -> Result<Trimmed, Error> {
+        let policy = *policy;
+        self.unblocked(move |log| log.retain(&policy)).await
+    }
+
+    /// Truncates the start of the log (a *trim*): removes the records before `first`. They become unreadable, and a
+    /// file is deleted once all of its records are removed.
+    ///
+    /// The commit point is the fsync of the new first id. In format 1 it is the removal of whole directories, which may
+    /// leave more records than requested.
+    ///
+    /// # Errors
+    /// [`Error::BeyondEnd`] if `first` is after the end of the log, and the errors of [`Log::append`].
+    pub fn trim_before(&self, first: TransId) -> Result<Trimmed, Error> {
+        self.trim(first, Consumers::Ignore)
     }
 
     /// Returns the first record that [`Log::retain`] would keep, without removing anything.
@@ -166,6 +147,74 @@ impl Log {
         Ok(blockers.filter(|blocker| blocker.records > 0).collect())
     }
 
+    fn trim(&self, mut first: TransId, consumers: Consumers) -> Result<Trimmed, Error> {
+        let trimmed = self.inner.commit.with_store(|store| {
+            // A consumer may have been opened or rewound since the caller chose `first`.
+            if consumers == Consumers::Protect {
+                match positions::slowest(self.disk(), store.state()) {
+                    Ok(slowest) => first = slowest.map_or(first, |slowest| first.min(slowest.next)),
+                    Err(error) => return Ok(Err(error)),
+                }
+            }
+
+            let (old_first, old_next) = self.reader().segments.bounds();
+            // The log cannot be rolled back during this check. A first id after the end would hide records
+            // that are appended later.
+            if first.get() > old_next {
+                return Err(Error::BeyondEnd { id: first, last: TransId::new(old_next.saturating_sub(1)) });
+            }
+            if first.get() > old_first {
+                if store.has_controls() {
+                    store.commit_control(Control::First(first.get()))?;
+                }
+                store.drop_before(first.get())?;
+            }
+
+            let (new_first, new_next) = self.reader().segments.bounds();
+            Ok(Ok(Trimmed {
+                first: TransId::new(new_first).filter(|_| new_first < new_next),
+                records: new_first.saturating_sub(old_first),
+            }))
+        });
+        trimmed.flatten()
+    }
+
+    pub(crate) fn ensure_controls_supported(&self) -> Result<(), Error> {
+        self.reader().ensure_open()?;
+        if self.parameters().format_version > 1 {
+            return Ok(());
+        }
+        Err(Error::Unsupported {
+            what: "format 1 cannot store marks, epochs or positions in other logs",
+            instead: "import the log into a new log of format 2",
+        })
+    }
+
+    /// Returns the first record of the last files that together have at most `bytes_max` bytes.
+    fn first_within(&self, bytes_max: u64) -> Result<u64, Error> {
+        let Segments::Format2(set) = &self.reader().segments else {
+            return Err(Error::Unsupported {
+                what: "retention by size needs format 2",
+                instead: "limit the number of records, or import the log into a new log of format 2",
+            });
+        };
+        let slots = set.slots();
+        let mut bytes = 0u64;
+        let mut first = None;
+        // The last file is always kept. A file with one large record is larger than the others.
+        for slot in slots.iter().rev() {
+            bytes = bytes.saturating_add(set.bytes_of(slot)?);
+            if first.is_some() && bytes > bytes_max {
+                break;
+            }
+            first = Some(slot.header.first);
+        }
+        Ok(first.unwrap_or(0))
+    }
+}
+
+/// # Rollback
+impl Log {
     /// Rolls the log back: durably removes all records after `last`, or all records for `None`. `Follow` iterators get
     /// an error, and consumer positions after `last` are moved back.
     ///
@@ -214,54 +263,5 @@ impl Log {
     /// The error from [`Log::failure`].
     pub fn finalized(&self) -> Result<Option<TransId>, Error> {
         self.inner.commit.inspect_store(|store| TransId::new(store.state().finalized))
-    }
-
-    /// Fences older writers: from now on, the log rejects batches with a lower epoch. The epoch is stored durably. See
-    /// [`Batch::epoch`](crate::Batch::epoch).
-    ///
-    /// # Errors
-    /// [`Error::Fenced`] if the log already has a higher epoch; [`Error::Unsupported`] in format 1.
-    pub fn fence(&self, epoch: u64) -> Result<(), Error> {
-        self.ensure_controls_supported()?;
-        self.inner.commit.without_appends(|store| {
-            let found = store.state().epoch;
-            if found > epoch {
-                return Err(Error::Fenced { epoch: found });
-            }
-            store.commit_control(Control::Epoch(epoch))
-        })
-    }
-
-    pub(crate) fn ensure_controls_supported(&self) -> Result<(), Error> {
-        self.reader().ensure_open()?;
-        if self.parameters().format_version > 1 {
-            return Ok(());
-        }
-        Err(Error::Unsupported {
-            what: "format 1 cannot store marks, epochs or positions in other logs",
-            instead: "import the log into a new log of format 2",
-        })
-    }
-
-    /// Returns the first record of the last files that together have at most `bytes_max` bytes.
-    fn first_within(&self, bytes_max: u64) -> Result<u64, Error> {
-        let Segments::Format2(set) = &self.reader().segments else {
-            return Err(Error::Unsupported {
-                what: "retention by size needs format 2",
-                instead: "limit the number of records, or import the log into a new log of format 2",
-            });
-        };
-        let slots = set.slots();
-        let mut bytes = self.inner.commit.inspect_store(|store| store.unused_bytes())?;
-        let mut first = None;
-        // The last file is always kept. A file with one large record is larger than the others.
-        for slot in slots.iter().rev() {
-            bytes = bytes.saturating_add(set.bytes_of(slot)?);
-            if first.is_some() && bytes > bytes_max {
-                break;
-            }
-            first = Some(slot.header.first);
-        }
-        Ok(first.unwrap_or(0))
     }
 }

@@ -6,6 +6,7 @@ use crate::ids::TransId;
 use crate::log::Log;
 use crate::sources::{SourceKey, SourceLabel, SourceSpan};
 
+/// # Replication: the progress of sources
 impl Log {
     /// Durably imports source progress from a predecessor log: `spans` describes records that were appended there.
     /// `is_incomplete` means that spans may be missing, see [`Sources::is_incomplete`](crate::Sources::is_incomplete).

@@ -142,6 +142,18 @@ impl Reader {
         })
     }
 
+    /// Like [`Reader::consumer`], but does not block its thread.
+    ///
+    /// # Errors
+    /// Same as [`Reader::consumer`].
+    #[cfg(feature = "async")]
+    pub async fn consumer_async(&self, name: &str) -> Result<Consumer, Error> {
+        let threads = self.commit().map_or(Threads::Own, |commit| commit.options.threads);
+        let reader = self.clone();
+        let name = name.to_owned();
+        blocking_task::run(threads, move || reader.consumer(&name)).await
+    }
+
     /// Removes a consumer durably, even while another process writes the log. The consumer no longer holds back
     /// retention, and a later consumer with this name starts afresh. Returns `false` if there was no such consumer.
     ///
@@ -310,14 +322,17 @@ impl Consumer {
     /// position before the first remaining record.
     pub fn reset(&mut self, id: Option<TransId>) -> Result<(), Error> {
         self.wait_for_pending_write();
-        self.tracker.returned_id = 0;
-        self.tracker.returned_timeline = 0;
-        let set = match id {
-            Some(id) => self.tracker.set(Some(id)).inspect(|()| self.tracker.restart_at = Some(id.next())),
-            None => self.tracker.begin(),
-        };
+        let set = self.tracker.reset(id);
         self.reposition();
         set
+    }
+
+    /// Like [`Consumer::reset`], but does not block its thread. If the future is dropped before it is ready, the
+    /// consumer may still be reset.
+    #[cfg(feature = "async")]
+    pub async fn reset_async(&mut self, id: Option<TransId>) -> Result<(), Error> {
+        self.await_pending_write().await;
+        self.write_on_worker(move |tracker| tracker.reset(id)).await
     }
 
     /// Like [`Consumer::commit`], but does not wait. The next group commit writes the position.

@@ -52,7 +52,7 @@ impl PositionTracker {
     }
 
     /// Sets the position before the first record that is left, durably.
-    pub(super) fn begin(&mut self) -> Result<(), Error> {
+    fn begin(&mut self) -> Result<(), Error> {
         // The start id is written first, so that no crash leaves a position without one.
         let first = self.store_start_id();
         let set = self.set(None);
@@ -63,6 +63,16 @@ impl PositionTracker {
             self.restart_at = Some(first);
         }
         set
+    }
+
+    /// Sets the position durably, and makes reading continue after it. `None` is before the first record that is left.
+    pub(super) fn reset(&mut self, id: Option<TransId>) -> Result<(), Error> {
+        self.returned_id = 0;
+        self.returned_timeline = 0;
+        match id {
+            Some(id) => self.set(Some(id)).inspect(|()| self.restart_at = Some(id.next())),
+            None => self.begin(),
+        }
     }
 
     /// Moves the position forward, durably.

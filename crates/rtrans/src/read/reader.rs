@@ -100,6 +100,16 @@ impl Reader {
         Reader::open_on(&open_dir(dir.as_ref())?)
     }
 
+    /// Like [`Reader::open`], but does not block its thread.
+    ///
+    /// # Errors
+    /// Same as [`Reader::open`].
+    #[cfg(feature = "async")]
+    pub async fn open_async(dir: impl AsRef<Path>) -> Result<Reader, Error> {
+        let dir = dir.as_ref().to_owned();
+        crate::blocking_task::run(Threads::Own, move || Reader::open(dir)).await
+    }
+
     pub(crate) fn new(segments: Segments, parameters: Parameters, source: Source) -> Reader {
         let names = match &source {
             Source::GroupCommit(commit) => Arc::clone(&commit.names),

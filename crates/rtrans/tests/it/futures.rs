@@ -164,7 +164,7 @@ fn no_call_of_a_task_waits_for_a_sync_that_is_under_way() {
     let sim = SimDisk::new(6);
     let log = open(&sim, Threads::Own);
     let mut known = log.consumer("known").unwrap();
-    let mut new = log.consumer("new").unwrap();
+    let mut new = log.reader().consumer("new").unwrap();
     log.append(TypeNo(1), b"one").unwrap();
     known.commit(id(1)).unwrap();
     log.append(TypeNo(1), b"two").unwrap();
@@ -310,7 +310,7 @@ fn a_list_of_consumers_has_one_that_is_just_beginning() {
     let sim = SimDisk::new(15);
     let log = open(&sim, Threads::Own);
     log.append(TypeNo(1), b"one").unwrap();
-    let mut consumer = log.consumer("new").unwrap();
+    let mut consumer = log.reader().consumer("new").unwrap();
     let held = sim.hold_syncs();
     assert!(is_pending(pin!(consumer.batch(9))) && held.wait_for_one(PATIENCE));
     thread::scope(|scope| {

@@ -10,6 +10,8 @@ mod leaving;
 mod released;
 mod resting;
 mod reuse;
+mod size_limit;
+mod small_files;
 mod tampering;
 mod unclaimed;
 mod unconfirmed;

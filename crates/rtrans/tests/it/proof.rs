@@ -5,7 +5,7 @@ mod crashes;
 mod damage;
 mod faults;
 mod full;
-mod kit;
+pub(crate) mod kit;
 mod model;
 mod oracle;
 mod processes;

@@ -17,7 +17,10 @@ fn a_record_comes_back_and_what_is_told_of_a_log_is_plain() {
     assert!(from_str::<TransId>("0").is_err());
 
     drop(log.consumer("backend").unwrap());
-    assert_eq!(to_value(log.consumers().unwrap()).unwrap(), json!([]));
+    assert_eq!(
+        to_value(log.consumers().unwrap()).unwrap(),
+        json!([{"name": "backend", "position": null, "lag": 1}])
+    );
     log.consumer("backend").unwrap().commit(id).unwrap();
     let told = json!([{"name": "backend", "position": 1, "lag": 0}]);
     assert_eq!(to_value(log.consumers().unwrap()).unwrap(), told);

@@ -8,18 +8,19 @@ use std::ops::Range;
 use std::sync::mpsc::{Receiver, sync_channel};
 
 use cli::args::OutputFormat;
-use cli::args::log::AppendArguments;
-use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::args::log::{AppendArguments, LimitAction};
+use cli::process::exit::{Cause, CommandError, CommandResult, Exit};
 use cli::process::runtime::spawn_detached;
 use cli::process::stop::StopFlag;
 use cli::terminal::meter::ProgressMeter;
 use cli::terminal::notes::Notes;
 use cli::terminal::output::OutputWriter;
-use rtrans::{Batch, Options, Ticket, TransId, TypeNo};
+use rtrans::{Batch, Log, Options, Ticket, TransId, TypeNo};
 use serde::Serialize;
 
 use crate::standalone::log::records_in::for_each_record;
 use crate::standalone::log::retention::start_retention;
+use crate::standalone::log::size_limit::SizeLimit;
 use crate::standalone::log::{LogContext, append_remote, open_options};
 
 /// The maximum number of appends in flight, whose ids are not printed yet. The log itself limits their total size.
@@ -44,12 +45,18 @@ pub(crate) fn run(context: &LogContext, arguments: AppendArguments) -> CommandRe
     let scheduling = context.apply_scheduling(arguments.scheduling);
     let log = context.writer(&Options { level: arguments.durability.into(), scheduling, ..options })?;
     let _retention = start_retention(&log, arguments.keep.clone(), context.notes.clone())?;
+    let size_limit = SizeLimit::set(&log, &arguments, &context.notes)?;
 
     let (sender, events) = sync_channel(IN_FLIGHT_MAX);
     let on_stop = sender.clone();
     // A stop signal reaches the thread that prints the ids through the same bounded channel as the appends, so the ids
     // of earlier appends are printed first.
-    let stop = StopFlag::listen(move |exit| drop(on_stop.send(Event::Ended(Ok(exit)))))?;
+    let waiting_log = (arguments.at_limit == LimitAction::Wait).then(|| log.clone());
+    let stop = StopFlag::listen(move |exit| {
+        drop(on_stop.send(Event::Ended(Ok(exit))));
+        // That thread may itself be waiting for space, which only closing the log ends. It reports the result.
+        drop(waiting_log.map(Log::close));
+    })?;
 
     let writer = log.clone();
     let notes = context.notes.clone();
@@ -76,9 +83,10 @@ pub(crate) fn run(context: &LogContext, arguments: AppendArguments) -> CommandRe
     // to the main thread, so the thread that reads stdin could not check for it reliably.
     let append_unterminated = |bytes: &[u8], previous| match stop.poll_exit() {
         Some(exit) => Ok(Err(exit)),
-        None => {
-            log.append_batch_async(&batch_after(previous, type_no, bytes)).map(Ok).map_err(CommandError::from)
-        }
+        None => match log.append_batch_async(&batch_after(previous, type_no, bytes)) {
+            Ok(ticket) => Ok(Ok(ticket)),
+            Err(error) => stop.poll_exit().map(Err).ok_or_else(|| error.into()),
+        },
     };
     let result = printer.print_events(&events, append_unterminated);
 
@@ -86,6 +94,7 @@ pub(crate) fn run(context: &LogContext, arguments: AppendArguments) -> CommandRe
     // Closing the log waits for all appends in flight. The reading thread may still be blocked on stdin, but it can no
     // longer append.
     let closed = log.close().map_err(CommandError::from);
+    drop(size_limit);
     let exit = result.map_err(with_resume_hint)?;
     finished.and(closed).map_err(with_resume_hint)?;
     Ok(exit)
@@ -95,7 +104,7 @@ pub(crate) fn run(context: &LogContext, arguments: AppendArguments) -> CommandRe
 /// same command could duplicate them.
 fn with_resume_hint(failure: CommandError) -> CommandError {
     match failure.exit {
-        Exit::DiskFull => failure.hint(
+        Exit::DiskFull if failure.cause != Cause::SizeLimit => failure.hint(
             "records whose ids were printed are stored, and some later ones may be: `loghold log ls` shows \
              the last record",
         ),

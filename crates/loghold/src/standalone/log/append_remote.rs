@@ -102,6 +102,12 @@ pub(super) fn run(
         )
         .hint("give --keep to `loghold serve`"));
     }
+    if arguments.size_max.is_some() {
+        return Err(CommandError::usage(
+            "--size-max has no effect here, because `loghold serve` writes this log",
+        )
+        .hint("give --keep to `loghold serve`, or stop that server"));
+    }
     ensure_same_parameters(context, &arguments)?;
 
     let durability = arguments.durability.to_possible_value();

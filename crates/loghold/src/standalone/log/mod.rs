@@ -16,6 +16,7 @@ pub(crate) mod records_out;
 mod relay;
 mod repair;
 mod retention;
+mod size_limit;
 mod tail;
 pub(crate) mod trim;
 pub(crate) mod truncate;

@@ -187,7 +187,7 @@ fn a_commit_that_found_no_room_does_not_stand_in_the_way_of_a_lower_one() {
     let sim = SimDisk::new(6);
     let log = open_with(&sim.disk(), &of_both_formats()[0]);
     fill(&log, 9);
-    let mut consumer = log.consumer("c").unwrap();
+    let mut consumer = log.reader().consumer("c").unwrap();
     sim.capacity(0);
     assert!(matches!(consumer.commit_async(id(8)).unwrap().wait(), Err(Error::DiskFull(_))));
     sim.capacity(1 << 20);

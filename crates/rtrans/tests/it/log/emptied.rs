@@ -118,7 +118,7 @@ fn a_trim_before_the_first_read_of_a_new_consumer_takes_nothing_from_it() {
         let sim = SimDisk::new(1);
         let log = trimmed(&sim.disk(), &options, 1);
         let beside = Reader::open_on(&sim.disk()).unwrap();
-        let consumers = [log.consumer("here").unwrap(), beside.consumer("beside").unwrap()];
+        let consumers = [log.reader().consumer("here").unwrap(), beside.consumer("beside").unwrap()];
         log.trim_before(id(11)).unwrap();
         for mut consumer in consumers {
             assert_eq!(consumer.next_batch(1).unwrap()[0].id, id(11));
