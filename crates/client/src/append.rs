@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::reports::protocol::{Appended, FRAMES};
+use api::reports::protocol::{Appended, EACH_ADVICE, FRAMES};
 use api::reports::sources::{SOURCES_HEADER, SourcesReport, format_parts};
 use bytes::Bytes;
 use cli::args::OutputFormat;
@@ -268,7 +268,7 @@ async fn try_get<T: DeserializeOwned>(client: &ApiClient, path: &[&str]) -> Opti
 async fn report_misfits(client: &ApiClient, name: &str, is_unwrapped: bool) {
     let Some(stream) = try_get::<StreamDetails>(client, &[name]).await else { return };
     for note in &stream.notes {
-        if !is_unwrapped && note.contains("?each=") {
+        if !is_unwrapped && note.contains(EACH_ADVICE) {
             client.notes.note(note);
         }
     }

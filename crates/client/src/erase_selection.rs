@@ -257,7 +257,9 @@ fn too_scattered(TooScattered(first_excess): TooScattered) -> CommandError {
 /// Converts a query error, and removes its line and column, which refer to the generated SQL instead of the user's
 /// condition.
 fn condition_error(failure: CommandError) -> CommandError {
-    let cause = without_position(&failure.message)
-        .replace("the query cannot go on with WHEN", "the condition is not a single complete expression");
+    let cause = without_position(&failure.message).replace(
+        &format!("{}WHEN", query_wire::UNEXPECTED_TOKEN),
+        "the condition is not a single complete expression",
+    );
     CommandError { message: format!("nothing was erased: {cause}"), ..failure }
 }

@@ -26,6 +26,9 @@ use serde_json::value::RawValue;
 /// and the third is its [`MemoryMode`].
 pub const ENGINE_FLAG: &str = "--be-query-engine";
 
+/// The start of the syntax error for a token after a complete statement. The token follows it.
+pub const UNEXPECTED_TOKEN: &str = "the query cannot go on with ";
+
 /// The command-line argument that makes the binary print the [`Protections`] of an engine as JSON, and exit.
 pub const PROBE_FLAG: &str = "--probe-query-engine";
 

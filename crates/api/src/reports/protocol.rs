@@ -106,6 +106,9 @@ impl From<ProblemResponse> for CommandError {
     }
 }
 
+/// Marks the notes of a stream that advise unwrapping batches. Notes are plain strings in the API.
+pub const EACH_ADVICE: &str = "?each=";
+
 const POSITION_START: &str = " (line ";
 
 /// Returns the end of a query error's message, which gives its position in the SQL text.

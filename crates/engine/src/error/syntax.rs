@@ -3,7 +3,7 @@
 use datafusion::sql::sqlparser::dialect::DuckDbDialect;
 use datafusion::sql::sqlparser::parser::ParserError;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
-use query_wire::{QueryError, QueryErrorKind};
+use query_wire::{QueryError, QueryErrorKind, UNEXPECTED_TOKEN};
 
 /// The keywords that may be suggested for a misspelled word.
 const KEYWORDS: &str = "SELECT DISTINCT FROM JOIN WHERE AND OR NOT LIKE BETWEEN GROUP HAVING ORDER BY ASC DESC LIMIT OFFSET AS ON";
@@ -35,7 +35,7 @@ pub(super) fn syntax_error(error: &ParserError, sql: &str) -> QueryError {
     };
 
     let message = message
-        .replace("Expected: end of statement, found: ", "the query cannot go on with ")
+        .replace("Expected: end of statement, found: ", UNEXPECTED_TOKEN)
         .replace("Expected: ", "syntax error: expected ")
         .replace("found: EOF", "found the end of the query")
         .replace(", found: ", ", found ");

@@ -1,6 +1,7 @@
 //! Detects from a table's schema that whole batches were appended as single records, and suggests how to send them
 //! instead. No I/O.
 
+use api::reports::protocol::EACH_ADVICE;
 use quantity::shell_word;
 use sealer::{Kind, ShapedColumn};
 
@@ -38,11 +39,9 @@ pub(crate) fn hint(columns: &[ShapedColumn]) -> Option<String> {
         );
     }
     if has("streams[].values") {
-        return Some(
-            "records look like whole Loki requests: for one row per line, send them with \
-            ?each=streams[].values"
-                .to_owned(),
-        );
+        return Some(format!(
+            "records look like whole Loki requests: for one row per line, send them with {EACH_ADVICE}streams[].values"
+        ));
     }
 
     let leaves = columns.iter().filter(|column| !matches!(column.kind, Kind::Struct | Kind::List));
@@ -62,7 +61,7 @@ pub(crate) fn hint(columns: &[ShapedColumn]) -> Option<String> {
 
     Some(format!(
         "records look like batches wrapped in an object: for one row per element, send them with \
-         ?each={key}, or with `loghold append --each {}`",
+         {EACH_ADVICE}{key}, or with `loghold append --each {}`",
         shell_word(key)
     ))
 }
