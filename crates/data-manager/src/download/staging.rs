@@ -187,6 +187,7 @@ impl Staging {
         let staged = self.file(file)?;
         let len = staged.len()?;
         if len > total || (len < total && is_long(total)) {
+            // The length is set first, so that a file system without `fallocate` does not write the file twice.
             staged.set_len(total)?;
             if total > 0 {
                 staged.preallocate(total)?;

@@ -9,7 +9,8 @@ use std::path::Path;
 use std::sync::OnceLock;
 
 use rustix::fs::{
-    AtFlags, CWD, FileType, Mode, OFlags, SeekFrom, fcntl_getfl, fcntl_setfl, fstat, open, seek, statat,
+    AtFlags, CWD, FileType, Mode, OFlags, SeekFrom, fcntl_getfl, fcntl_setfl, fstat, fstatvfs, open, seek,
+    statat,
 };
 use rustix::io::{Errno, retry_on_intr};
 
@@ -22,6 +23,9 @@ use crate::mapped::Mapped;
 use crate::platform::{FileAttributes, file_calls, if_supported, process_calls};
 use crate::real::file_system::{Capability, supports};
 use crate::real::{attendance, identity};
+
+/// How many zeros are written at once where `fallocate` is missing.
+const ZEROS_BYTES: usize = 64 << 10;
 
 #[derive(Debug)]
 pub(super) struct RealFile {
@@ -90,7 +94,7 @@ impl FileBackend for RealFile {
             return Ok(());
         }
         let allocated = if_supported(retry_on_intr(|| file_calls().allocate(self.file.as_fd(), len)))?;
-        if allocated.is_none() && self.len()? < len { self.file.set_len(len) } else { Ok(()) }
+        if allocated.is_none() { self.extend_with_zeros(len) } else { Ok(()) }
     }
 
     fn overwrite_in_place(&self) {
@@ -155,6 +159,34 @@ impl FileBackend for RealFile {
 impl RealFile {
     pub(super) fn new(file: fs::File) -> RealFile {
         RealFile { file, direct: OnceLock::new() }
+    }
+
+    /// Reserves space without `fallocate`. Zeros are written only after the end of the file, so that they never replace
+    /// data. After an error the file has its old length, and takes no more space than before.
+    fn extend_with_zeros(&self, len: u64) -> io::Result<()> {
+        let old_len = self.len()?;
+        if len <= old_len {
+            return Ok(());
+        }
+
+        // An attempt that cannot succeed would fill the disk for all other writers. Some file systems report no size.
+        if let Ok(space) = retry_on_intr(|| fstatvfs(&self.file))
+            && space.f_blocks > 0
+            && space.f_bfree.saturating_mul(space.f_frsize) < len - old_len
+        {
+            return Err(Errno::NOSPC.into());
+        }
+
+        let zeros = vec![0; ZEROS_BYTES];
+        for offset in (old_len..len).step_by(ZEROS_BYTES) {
+            let left = usize::try_from(len - offset).unwrap_or(usize::MAX);
+            if let Err(error) = self.write_all_at(zeros.get(..left).unwrap_or(&zeros), offset) {
+                // If this fails too, the zeros stay, as they do after a failed `fallocate`.
+                drop(self.set_len(old_len));
+                return Err(error);
+            }
+        }
+        Ok(())
     }
 
     /// Writes whole blocks, with direct I/O if the file system supports that.
