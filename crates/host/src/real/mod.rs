@@ -246,9 +246,16 @@ impl DiskBackend for RealDisk {
 
     fn other_spelling(&self, path: &Path) -> io::Result<Option<OsString>> {
         let (parent, name) = split(path)?;
+        let mut probes = vec![name.to_ascii_uppercase(), name.to_ascii_lowercase(), name.to_owned()];
+        if !name.as_encoded_bytes().iter().any(u8::is_ascii_alphabetic) {
+            // Such a name leads to another file only if the file system drops its trailing dots.
+            let Some(dotted) = name.to_str().filter(|name| name.ends_with('.')) else { return Ok(None) };
+            probes = vec![format!("{dotted}.").into(), name.to_owned()];
+        }
+
+        // Try other spellings first, so that a file system that distinguishes them needs no listing.
         let root = self.beneath.root()?;
-        // Try other spellings first, so that a case-sensitive file system needs no listing.
-        for spelling in [name.to_ascii_uppercase(), name.to_ascii_lowercase(), name.to_owned()] {
+        for spelling in probes {
             if let Err(Errno::NOENT | Errno::NOTDIR) =
                 file_calls().attributes(root.as_fd(), &parent.join(spelling))
             {

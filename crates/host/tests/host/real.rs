@@ -4,7 +4,7 @@
 
 use std::fs::{self, FileTimes};
 use std::io::{BufRead, BufReader, ErrorKind, Write};
-use std::os::unix::fs::{FileExt, PermissionsExt, symlink};
+use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, symlink};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Barrier;
@@ -158,14 +158,51 @@ fn a_directory_that_is_listed_keeps_its_access_time() {
 
 #[test]
 fn a_preallocated_file_takes_its_room_at_once() {
-    host::needs_linux!("fallocate");
     let root = tempfile::tempdir().unwrap();
     let disk = Disk::open(root.path()).unwrap();
     let file = disk.create_file(path("file")).unwrap();
-    file.preallocate(1 << 20).unwrap();
-    assert_eq!(file.len().unwrap(), 1 << 20);
+    file.write_all_at(b"data", 0).unwrap();
+    let len = (1 << 20) + 1;
+    file.preallocate(len).unwrap();
+    assert!(fs::metadata(root.path().join("file")).unwrap().blocks() * 512 >= len);
+    assert!(file.read_all(u64::MAX).unwrap() == [b"data".as_slice(), &vec![0; (1 << 20) - 3]].concat());
+
     let huge = file.preallocate(1 << 62).unwrap_err();
     assert!(matches!(huge.kind(), ErrorKind::StorageFull | ErrorKind::FileTooLarge), "{huge}");
+}
+
+#[test]
+fn a_preallocated_file_takes_its_room_without_fallocate_too() {
+    let child = Command::new(std::env::current_exe().unwrap())
+        .args(["--exact", "real::a_preallocated_file_takes_its_room_at_once"])
+        .env(host::PORTABLE_VARIABLE, "1")
+        .output()
+        .unwrap();
+    let stdout = String::from_utf8_lossy(&child.stdout);
+    assert!(stdout.contains("1 passed"), "{stdout}");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn the_spelling_of_a_name_without_letters_is_checked_without_a_listing() {
+    use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
+
+    let root = tempfile::tempdir().unwrap();
+    let disk = Disk::open(root.path()).unwrap();
+    let names = ["7", "1-2_3", "8.", "t7"];
+    for name in names {
+        disk.create_file(path(name)).unwrap();
+    }
+    let events = inotify::init(CreateFlags::NONBLOCK).unwrap();
+    inotify::add_watch(&events, root.path(), WatchFlags::ACCESS).unwrap();
+    let was_listed = || rustix::io::read(&events, &mut [0; 4096]).is_ok();
+
+    for name in names {
+        disk.ensure_exact_name(path(name)).unwrap();
+        assert!(!was_listed(), "{name}");
+    }
+    disk.list(path("")).unwrap();
+    assert!(was_listed());
 }
 
 #[test]
