@@ -104,6 +104,8 @@ pub(crate) struct Writer {
     /// The number of fsyncs of the active file.
     syncs: u32,
     pub(crate) state: LogState,
+    /// `state` has positions or timelines that could not be written when the log was opened.
+    pub(crate) has_unwritten_marks: bool,
     jobs: Vec<BackgroundJob>,
 }
 
@@ -183,6 +185,7 @@ pub(crate) fn open(
         time: found.time,
         syncs: 0,
         state: found.state,
+        has_unwritten_marks: false,
         jobs: Vec::new(),
     };
 
