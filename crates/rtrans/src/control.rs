@@ -217,6 +217,12 @@ impl LogState {
             .chain(sources)
             .collect()
     }
+
+    /// Returns the part of the snapshot that has the timelines and the consumers' positions.
+    pub(crate) fn marks(&self) -> Vec<Control> {
+        let is_mark = |control: &Control| matches!(control, Control::Position { .. } | Control::Fork(_));
+        self.controls().into_iter().filter(is_mark).collect()
+    }
 }
 
 /// Keeps the position with the higher generation.

@@ -40,6 +40,8 @@ pub(crate) struct Format1 {
     ownership: Ownership,
     writer: format1::Writer,
     state: LogState,
+    /// `state` has positions or timelines that could not be written when the log was opened.
+    has_unwritten_marks: bool,
     durable_next: u64,
     /// The number of the directory that the lock watches for changes.
     watched_dir: Option<u32>,
@@ -106,6 +108,14 @@ impl Store {
             let what = format!("bug: record {} was to be written as record {}", outgoing.first, self.next());
             return Err(io::Error::other(what).into());
         }
+
+        // New records reuse the ids that a clamped consumer has seen, so none may survive a crash without the fork that
+        // clamps it. Trims and position commits do not depend on the fork, and must work on a full disk.
+        match self.write_unwritten_marks() {
+            Err(error) if error.is_retryable() && outgoing.count() == 0 => {}
+            written => written?,
+        }
+
         self.state().adjust(&mut outgoing.controls);
         match self {
             Store::Format1(one) => one.write(outgoing),
@@ -243,7 +253,7 @@ impl Store {
     }
 
     /// Stores the controls that recovery has derived from position files, with one fsync. If disk space or file
-    /// descriptors run out, the controls are applied in memory only, and the call succeeds.
+    /// descriptors run out, the call succeeds: the controls are applied in memory, and written before the next batch.
     fn write_controls(&mut self, controls: Vec<Control>) -> Result<(), Error> {
         let written = match self {
             Store::Format1(one) => {
@@ -263,7 +273,36 @@ impl Store {
                 written.and_then(|()| writer.sync().map_err(Error::non_retryable))
             }
         };
-        if written.as_ref().is_err_and(Error::is_retryable) { Ok(()) } else { written }
+        if written.as_ref().is_err_and(Error::is_retryable) {
+            *self.has_unwritten_marks() = true;
+            return Ok(());
+        }
+        written
+    }
+
+    /// Makes up for a failure in [`Store::write_controls`]. It writes the current positions and timelines, because
+    /// applying the original controls a second time would undo their clamping.
+    fn write_unwritten_marks(&mut self) -> Result<(), Error> {
+        if !*self.has_unwritten_marks() {
+            return Ok(());
+        }
+        match self {
+            Store::Format1(one) => one.publish_marks()?,
+            Store::Format2(writer) => {
+                let mut outgoing = PendingBatch::new(writer.at.next, Vec::new(), Vec::new());
+                outgoing.controls = writer.state.marks();
+                writer.write(&mut outgoing)?;
+            }
+        }
+        *self.has_unwritten_marks() = false;
+        Ok(())
+    }
+
+    fn has_unwritten_marks(&mut self) -> &mut bool {
+        match self {
+            Store::Format1(one) => &mut one.has_unwritten_marks,
+            Store::Format2(writer) => &mut writer.has_unwritten_marks,
+        }
     }
 
     /// Returns what the queue may admit, or `None` if the log has no size limit.
@@ -324,6 +363,7 @@ impl Format1 {
             watched_dir: None,
             writer: if threads == Threads::Own { writer.with_thread() } else { writer },
             state,
+            has_unwritten_marks: false,
             positions: BTreeMap::new(),
         };
         let store = Store::Format1(Box::new(one));

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use host::{Disk, if_exists};
 
-use crate::control::{self, Control, LogState};
+use crate::control::{self, LogState};
 use crate::error::{Corruption, Error};
 
 /// The name of the file.
@@ -39,10 +39,18 @@ pub(crate) fn read_or_default(disk: &Disk) -> Result<LogState, Error> {
 }
 
 /// Replaces the file atomically and durably with the positions and timelines of `state`.
+///
+/// # Errors
+/// A failed fsync of the directory is not retryable: the file may never become durable under its name.
 pub(crate) fn write(disk: &Disk, state: &LogState) -> Result<(), Error> {
     let mut bytes = Vec::new();
-    let kept = |control: &Control| matches!(control, Control::Position { .. } | Control::Fork(_));
-    let controls: Vec<Control> = state.controls().into_iter().filter(kept).collect();
-    control::encode(&controls, &mut bytes);
-    Ok(disk.publish_file(Path::new(MARKS), &bytes)?)
+    control::encode(&state.marks(), &mut bytes);
+    let Err(error) = disk.publish_file(Path::new(MARKS), &bytes) else { return Ok(()) };
+
+    // Only that fsync follows the rename.
+    let stored = disk.open_file(Path::new(MARKS)).and_then(|file| file.read_all(BYTES_MAX));
+    if stored.is_ok_and(|stored| stored == bytes) && !host::lacks_handles(&error) {
+        return Err(Error::from(error).non_retryable());
+    }
+    Err(error.into())
 }

@@ -1,9 +1,11 @@
 //! Tests a disk that stays full: which calls still work in the reserved space, for how long, and how a trim
 //! helps.
 
+use std::path::Path;
+
 use host::Clock;
-use host::sim::SimDisk;
-use rtrans::{Consumer, Error, Level, Log, Options, Parameters, TransId, TypeNo};
+use host::sim::{Fault, SimDisk, Times};
+use rtrans::{Consumer, Error, Level, Log, Options, Parameters, Reader, TransId, TypeNo};
 
 use crate::proof::kit::{id, small, small_1};
 
@@ -150,5 +152,40 @@ fn a_rollback_of_format_1_needs_no_room() {
         sim.crash();
         drop((consumer, log));
         expect(&open(&sim, &small_1(0)), 1, last - 7, (last - 7).min(count));
+    }
+}
+
+#[test]
+fn a_consumer_that_was_clamped_on_a_full_disk_stays_clamped_after_appends_and_a_crash() {
+    for options in [small(0), small_1(0)] {
+        // The log has two records, and the consumer's file comes from a later state of it.
+        let restored = SimDisk::new(1);
+        let log = open(&restored, &options);
+        let append =
+            |log: &Log, count| (0..count).try_for_each(|_| log.append(TypeNo(1), b"record").map(drop));
+        append(&log, 2).unwrap();
+        log.close().unwrap();
+        let later = restored.fork();
+        append(&open(&later, &options), 2).unwrap();
+        Reader::open_on(&later.disk()).unwrap().consumer("one").unwrap().commit(id(4)).unwrap();
+        let path = Path::new("transid/one");
+        let position = later.disk().open_file(path).unwrap().read_all(u64::MAX).unwrap();
+        restored.disk().ensure_dir(Path::new("transid")).unwrap();
+        restored.disk().publish_file(path, &position).unwrap();
+
+        let counted = restored.fork();
+        let before = counted.calls();
+        let _log = open(&counted, &options);
+        for call in 1..=counted.calls() - before {
+            let sim = restored.fork();
+            sim.fail_call(sim.calls() + call, Fault::Enospc, Times::Once);
+            let Ok(log) = Log::open_on(&sim.disk(), &Clock::system(), options.clone()) else { continue };
+            append(&log, 3).unwrap();
+            sim.crash();
+            drop(log);
+
+            let position = open(&sim, &options).consumer("one").unwrap().position();
+            assert_eq!(position, Some(id(2)), "call {call}, {:?}", options.parameters);
+        }
     }
 }
