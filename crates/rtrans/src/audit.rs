@@ -7,6 +7,7 @@ use crate::control::Position;
 use crate::error::{Corruption, Error};
 use crate::findings::{CheckProgress, Finding, FindingKind, Findings, Severity};
 use crate::ids::TransId;
+use crate::timelines::Timelines;
 
 /// The limit on listed findings. Further findings are dropped.
 const FINDINGS_MAX: usize = 10_000;
@@ -19,6 +20,10 @@ pub(crate) struct Audit<'a> {
     pub(crate) next: u64,
     /// The positions of consumers that are stored in the log itself.
     pub(crate) positions: BTreeMap<ConsumerName, Position>,
+    /// The timelines, including every rollback that `next` reflects.
+    pub(crate) timelines: Timelines,
+    /// In a recheck, the findings to confirm. Only the files and records that they name need to be read.
+    pub(crate) suspects: Option<Vec<Finding>>,
     watch: &'a mut dyn FnMut(CheckProgress) -> Result<(), Error>,
 }
 
@@ -26,7 +31,24 @@ impl<'a> Audit<'a> {
     pub(crate) fn new(watch: &'a mut dyn FnMut(CheckProgress) -> Result<(), Error>) -> Audit<'a> {
         let findings = Findings::default();
         let progress = CheckProgress::default();
-        Audit { findings, progress, next: 1, positions: BTreeMap::new(), watch }
+        let timelines = Timelines::default();
+        Audit { findings, progress, next: 1, positions: BTreeMap::new(), timelines, suspects: None, watch }
+    }
+
+    /// Runs `pass` as a recheck, and keeps only the findings that it repeats. The totals and the progress stay those of
+    /// the first pass.
+    pub(crate) fn recheck(
+        &mut self,
+        pass: impl FnOnce(&mut Audit<'_>) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let watch = &mut |_| (self.watch)(self.progress);
+        let mut again = Audit { suspects: Some(self.findings.list.clone()), ..Audit::new(watch) };
+        pass(&mut again)?;
+
+        let mut repeated = again.findings.list;
+        repeated.retain(|finding| self.findings.list.iter().any(|earlier| finding.repeats(earlier)));
+        self.findings.list = repeated;
+        Ok(())
     }
 
     /// Sets the range of ids in the log to `first..next`.

@@ -89,6 +89,19 @@ impl FindingKind {
     }
 }
 
+impl Finding {
+    /// Returns true if both findings describe the same problem. A trim between them may have shortened its range of ids,
+    /// and changed which file is the first missing one.
+    pub(crate) fn repeats(&self, earlier: &Finding) -> bool {
+        let shares_ids = match (self.gap, earlier.gap) {
+            (Some((first, upto)), Some((from, end))) => first.max(from) < upto.min(end),
+            _ => false,
+        };
+        let is_same_place = || self.at.offset == earlier.at.offset && self.at.path == earlier.at.path;
+        self.kind == earlier.kind && (shares_ids || is_same_place())
+    }
+}
+
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}: {}", self.severity.name(), self.kind.name(), self.at)

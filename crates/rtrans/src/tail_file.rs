@@ -75,6 +75,16 @@ impl TailStatus {
         self.tail.map_or(1, |tail| tail.next)
     }
 
+    /// Returns true if a writer is running and has not failed.
+    pub(crate) fn is_writing(&self) -> bool {
+        self.has_live_writer && self.tail.is_none_or(|tail| !tail.has_failed)
+    }
+
+    /// Returns true if an incomplete write at record `id` may still be in progress, and so is not a torn tail.
+    pub(crate) fn may_be_writing(&self, id: u64) -> bool {
+        self.is_writing() && id >= self.confirmed()
+    }
+
     /// Returns true if no record after the confirmed ones may be read.
     pub(crate) fn is_authoritative(&self) -> bool {
         self.tail.is_some_and(|tail| self.has_live_writer || tail.has_failed)

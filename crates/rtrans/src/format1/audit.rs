@@ -1,40 +1,63 @@
 //! The integrity check of format 1, which reads every record. Also has the helpers for repairs and backups.
 
-use host::Disk;
+use std::ops::Range;
+
+use host::{Disk, if_exists};
 
 use super::files::{Files, last_used_slot, list_dirs, list_files};
 use super::geometry::{FileKind, dir_path};
+use super::marks;
 use super::recover::missing_dirs;
 use super::segments::SegmentSet;
 use super::torn_tail::{UnreadableRange, classify_unreadable, find_unreadable, raise_known_durable};
 use crate::audit::Audit;
 use crate::error::{Corruption, Error};
-use crate::findings::{FindingKind, Severity};
+use crate::findings::{Finding, FindingKind, Severity};
 use crate::parameters::Parameters;
 use crate::snapshot::Snapshot;
-use crate::tail_file::{self, Tail};
+use crate::tail_file::{Tail, TailStatus};
 
 /// Checks a whole log.
 pub(crate) fn audit(disk: &Disk, parameters: &Parameters, audit: &mut Audit<'_>) -> Result<(), Error> {
+    // `tail` is read before the end is searched, so every record that it calls durable is already in the files.
+    let timeline = marks::read_or_default(disk)?.timelines.current();
+    let before = TailStatus::read(disk);
+    let known_durable = before.tail.map(|tail| tail.durable_seq);
     let segments = SegmentSet::as_found(disk, parameters)?;
     let (first, next) = segments.bounds();
-    let last = next.saturating_sub(1);
+
     let found = list_dirs(&segments.files)?;
     for dir in &found.numbers {
         for key in list_files(&segments.files, *dir, FileKind::Data)? {
-            let len = disk.stat(&key.path())?.len;
-            audit.progress.bytes_all = audit.progress.bytes_all.saturating_add(len);
+            // A writer may have trimmed it since the files were listed.
+            let Some(stat) = if_exists(disk.stat(&key.path()))? else { continue };
+            audit.progress.bytes_all = audit.progress.bytes_all.saturating_add(stat.len);
             audit.findings.files += 1;
         }
     }
 
     let missing: Vec<UnreadableRange> = missing_dirs(&segments.format, &found).collect();
-    let bad = find_unreadable(&segments, first..next, u64::MAX, &missing, |batch| {
-        let bytes: usize = batch.records().map(|record| record.bytes.len()).sum();
-        audit.count_records(batch.len() as u64, bytes as u64)
-    })?;
+    let ranges = match &audit.suspects {
+        Some(suspects) => ranges_to_recheck(suspects, first..next, known_durable),
+        None => Vec::from([Range { start: first, end: next }]),
+    };
+    let mut bad = Vec::new();
+    for ids in ranges {
+        bad.extend(find_unreadable(&segments, ids, u64::MAX, &missing, |batch| {
+            let bytes: usize = batch.records().map(|record| record.bytes.len()).sum();
+            audit.count_records(batch.len() as u64, bytes as u64)
+        })?);
+    }
 
-    let known_durable = tail_file::read(disk).map(|tail| tail.durable_seq);
+    // Records that were rolled back meanwhile are not lost. A rollback lowers `tail` before it removes any, and begins
+    // a timeline before `tail` rises again. So one of the two shows it, if they are read in this order.
+    let still_durable = TailStatus::read(disk).tail.map_or(u64::MAX, |tail| tail.durable_seq);
+    audit.timelines = marks::read_or_default(disk)?.timelines;
+    let kept = audit.timelines.rolled_back_to(timeline).unwrap_or(u64::MAX).max(first.saturating_sub(1));
+    let last = next.saturating_sub(1).min(kept);
+    bad.retain(|bad| bad.first <= last);
+
+    let known_durable = known_durable.map(|known_durable| known_durable.min(still_durable).min(kept));
     let known_durable = raise_known_durable(&segments.format, known_durable, first, last);
     let (next, damaged) = classify_unreadable(&segments.format, last, &bad, known_durable);
     audit.set_bounds(first, next);
@@ -44,12 +67,26 @@ pub(crate) fn audit(disk: &Disk, parameters: &Parameters, audit: &mut Audit<'_>)
         }
     }
 
-    if let Some(torn) = bad.iter().find(|bad| bad.last >= next) {
+    if let Some(torn) = bad.iter().find(|bad| bad.last >= next)
+        && !before.may_be_writing(next)
+    {
         let what = format!("an unfinished write: it is truncated when the log is opened ({})", torn.why.what);
         let at = Corruption { what, ids: None, ..torn.why.clone() };
         audit.note(Severity::Note, FindingKind::TornTail, at);
     }
     Ok(())
+}
+
+/// Returns the ranges of `ids` that a recheck reads, in order: the suspected gaps, and the end that may be torn.
+fn ranges_to_recheck(suspects: &[Finding], ids: Range<u64>, known_durable: Option<u64>) -> Vec<Range<u64>> {
+    let mut ranges = Vec::new();
+    let mut start = ids.start;
+    for (first, upto) in suspects.iter().filter_map(|suspect| suspect.gap) {
+        ranges.push(first.max(start)..upto.min(ids.end));
+        start = start.max(upto);
+    }
+    ranges.push(start.max(known_durable.unwrap_or(0).saturating_add(1))..ids.end);
+    ranges
 }
 
 /// Returns how many entries the index files have, if they are stored as these parameters say.

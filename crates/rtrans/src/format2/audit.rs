@@ -2,6 +2,7 @@
 //! helpers for repairs and backups.
 
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -19,15 +20,17 @@ use crate::findings::{FindingKind, Severity};
 use crate::options::Threads;
 use crate::parameters::Parameters;
 use crate::snapshot::Snapshot;
-use crate::tail_file::{self, Tail};
+use crate::tail_file::{self, Tail, TailStatus};
 
 /// Checks a whole log.
 pub(crate) fn audit(disk: &Disk, parameters: &Parameters, audit: &mut Audit<'_>) -> Result<(), Error> {
-    let found = recover::find(disk, parameters, tail_file::read(disk), Threads::None)?;
+    let status = TailStatus::read(disk);
+    let found = recover::find_beside_writer(disk, parameters)?;
     let lowest = found.slots.first().map_or(found.at.next, |slot| slot.header.first);
     let first = found.state.first.max(lowest).max(1);
     audit.set_bounds(first, found.at.next);
     audit.positions.clone_from(&found.state.positions);
+    audit.timelines.clone_from(&found.state.timelines);
 
     for number in data_files(disk, parameters)? {
         let path = data_path(parameters, number);
@@ -38,7 +41,7 @@ pub(crate) fn audit(disk: &Disk, parameters: &Parameters, audit: &mut Audit<'_>)
         let at = Corruption::of(Path::new(""), "a repair has discarded them").with_lost_ids(*from, *last);
         audit.note(Severity::Note, FindingKind::KnownGap, at);
     }
-    Files { disk, parameters, found: &found, first, audit }.read()
+    Files { disk, parameters, found: &found, status, first, audit }.read()
 }
 
 /// The state of a check while it reads the data files.
@@ -46,6 +49,8 @@ struct Files<'a, 'b> {
     disk: &'a Disk,
     parameters: &'a Parameters,
     found: &'a ScannedLog,
+    /// The status of `tail` before the files were listed.
+    status: TailStatus,
     /// Records before this one are trimmed, so their corruption is not reported.
     first: u64,
     audit: &'a mut Audit<'b>,
@@ -64,7 +69,7 @@ impl Files<'_, '_> {
                 let gaps = self.found.gaps.iter().filter(|gap| gap.at.path == segment.path);
                 let lost: Vec<Range<u64>> = gaps.map(|gap| gap.first..gap.upto).collect();
                 self.count(segment, later, end, &lost)?;
-            } else if let Some(later) = later {
+            } else if let Some(later) = later.filter(|_| self.needs_reading(slot.header.number)) {
                 self.read_file(&slot.header, later, end)?;
             }
         }
@@ -82,7 +87,9 @@ impl Files<'_, '_> {
             }
         }
 
-        if let Some(torn) = &self.found.recovery.torn {
+        if let Some(torn) = &self.found.recovery.torn
+            && !self.status.may_be_writing(self.found.at.next)
+        {
             let what = format!(
                 "an unfinished write of {} bytes: it is truncated when the log is opened",
                 torn.bytes
@@ -93,6 +100,18 @@ impl Files<'_, '_> {
         Ok(())
     }
 
+    /// Returns false if this is a recheck, and no suspected finding can come from this full file. Reading a file also
+    /// shows that the next one is missing.
+    fn needs_reading(&self, number: u64) -> bool {
+        let Some(suspects) = &self.audit.suspects else { return true };
+        let paths = [
+            data_path(self.parameters, number),
+            data_path(self.parameters, number.saturating_add(1)),
+            index_file::index_path(self.parameters, number),
+        ];
+        suspects.iter().any(|suspect| paths.contains(&suspect.at.path))
+    }
+
     /// Verifies a full file. `later` is the header of the next file, and records from `end` on were rolled back.
     fn read_file(&mut self, header: &SegmentHeader, later: SegmentHeader, end: u64) -> Result<(), Error> {
         let path = data_path(self.parameters, header.number);
@@ -101,14 +120,17 @@ impl Files<'_, '_> {
         // The check must read the bytes on disk, and not the page cache.
         file.evict()?;
         drop(file);
-        let segment = Segment::open(self.disk, *header, self.parameters)?;
+        let segment = match Segment::open(self.disk, *header, self.parameters) {
+            Err(Error::Io(error)) if error.kind() == ErrorKind::NotFound => return Ok(()),
+            opened => opened?,
+        };
         if absent::is_stand_in(&segment.map) {
             return Ok(());
         }
 
         let lost = segment.scan(later.first_seq, later.first)?;
         for LostRange { position, first, upto } in lost.iter().copied() {
-            if upto <= self.first || self.found.state.is_marked_lost(first, upto) {
+            if upto.min(end) <= self.first || self.found.state.is_marked_lost(first, upto) {
                 continue;
             }
             let missing = header.number.saturating_add(1);
@@ -135,8 +157,8 @@ impl Files<'_, '_> {
         end: u64,
         lost: &[Range<u64>],
     ) -> Result<(), Error> {
-        // If all records of a file are trimmed, its index is removed before the file.
-        if lost.is_empty() && later.is_some_and(|later| later.first > self.first) {
+        // If all records of a file are trimmed or rolled back, its index is removed before the file.
+        if lost.is_empty() && later.is_some() && end > self.first {
             self.compare_index(segment)?;
         }
         let from = segment.header.first.max(self.first);
@@ -151,9 +173,15 @@ impl Files<'_, '_> {
         let Some(table) = segment.memory_table() else { return Ok(()) };
         let path = &index_file::index_path(self.parameters, segment.header.number);
         let file = if_exists(self.disk.open_file(path))?;
-        let what = match file.map(|file| file.read_all(u64::MAX)).transpose()? {
+        let stored = file.map(|file| file.read_all(u64::MAX)).transpose()?;
+        let expected = index_file::encode(&segment.header, &table);
+        let written = stored.as_deref().unwrap_or_default();
+        if written == expected || expected.starts_with(written) && self.is_index_pending(segment)? {
+            return Ok(());
+        }
+
+        let what = match stored {
             None => "the index is missing",
-            Some(bytes) if bytes == index_file::encode(&segment.header, &table) => return Ok(()),
             Some(_) => match IndexFile::open(self.disk, path, &segment.header) {
                 Some(index) if index.verified_body().is_some() => "the index does not agree with its data",
                 _ => "the index does not match its checksums",
@@ -161,6 +189,20 @@ impl Files<'_, '_> {
         };
         self.audit.note(Severity::Mendable, FindingKind::Index, Corruption::of(path, what));
         Ok(())
+    }
+
+    /// Returns true if a running writer may not have finished the index of a full file yet. It writes indexes in the
+    /// background, in the order of their files.
+    fn is_index_pending(&self, segment: &Segment) -> Result<bool, Error> {
+        if !self.status.is_writing() {
+            return Ok(false);
+        }
+        for slot in self.found.slots.iter().filter(|slot| slot.header.number > segment.header.number) {
+            if len_of(self.disk, &index_file::index_path(self.parameters, slot.header.number))?.is_some() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 }
 

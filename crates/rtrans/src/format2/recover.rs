@@ -25,7 +25,11 @@ use crate::names::numbered;
 use crate::options::Threads;
 use crate::parameters::{METADATA, Parameters};
 use crate::recovery::{Recovery, Torn};
-use crate::tail_file::Tail;
+use crate::tail_file::{self, Tail};
+
+/// How often the files are listed again because one has vanished. A writer that trims all the time can win many races
+/// in a row.
+const RETRIES_MAX: usize = 100;
 
 /// The message about corrupt batches.
 pub(crate) const DAMAGED: &str = "synced records do not match their checksums";
@@ -131,6 +135,19 @@ pub(crate) fn find(
     let unknown = found.gaps.iter().filter(|gap| !found.state.is_marked_lost(gap.first, gap.upto));
     found.recovery.damaged = unknown.map(|gap| gap.at.clone()).collect();
     Ok(found)
+}
+
+/// Like [`find`], but lists the files again if one has vanished: a writer replaces a prepared file that is too short for
+/// its batch, and removes trimmed ones.
+pub(crate) fn find_beside_writer(disk: &Disk, parameters: &Parameters) -> Result<ScannedLog, Error> {
+    let scan = || find(disk, parameters, tail_file::read(disk), Threads::None);
+    for _ in 0..RETRIES_MAX {
+        match scan() {
+            Err(Error::Io(error)) if error.kind() == std::io::ErrorKind::NotFound => {}
+            found => return found,
+        }
+    }
+    scan()
 }
 
 impl LogScan<'_> {

@@ -11,14 +11,10 @@ use super::segment_header::SegmentHeader;
 use super::segments::SegmentSet;
 use crate::control::{Control, LogState};
 use crate::error::Error;
-use crate::options::Threads;
 use crate::parameters::Parameters;
 use crate::read_limit::{ReadLimit, reader_sync_result};
-use crate::tail_file::{self, Tail, TailStatus};
+use crate::tail_file::{Tail, TailStatus};
 use crate::timelines::Fork;
-
-/// How often the files are listed again because one has vanished.
-const RETRIES_MAX: usize = 8;
 
 /// The position of a read-only log in its files, and the state replayed up to there.
 #[derive(Debug)]
@@ -186,7 +182,7 @@ impl TailReader {
 
     /// Rescans the log from scratch. Readers keep the files that they are using.
     fn rescan(&mut self) -> Result<(), Error> {
-        let found = self.find()?;
+        let found = recover::find_beside_writer(&self.segments.disk, &self.segments.parameters)?;
         self.segment = found.slots.last().and_then(|slot| slot.get()).cloned();
         self.at = found.at;
         self.state = found.state;
@@ -196,20 +192,6 @@ impl TailReader {
         self.hide_rolled_back();
         self.segments.replace(found.slots);
         Ok(())
-    }
-
-    /// Lists the files again if one has vanished: the writer replaces a prepared file that is too short for its batch,
-    /// and removes trimmed ones.
-    fn find(&self) -> Result<recover::ScannedLog, Error> {
-        let disk = &self.segments.disk;
-        let find = || recover::find(disk, &self.segments.parameters, tail_file::read(disk), Threads::None);
-        for _ in 0..RETRIES_MAX {
-            match find() {
-                Err(Error::Io(error)) if error.kind() == std::io::ErrorKind::NotFound => {}
-                found => return found,
-            }
-        }
-        find()
     }
 }
 

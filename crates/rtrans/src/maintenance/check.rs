@@ -1,13 +1,13 @@
 //! Integrity checks: `check` and `Log::scrub` read a whole log, and report all corruption and inconsistencies.
 
-use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
-use host::{Clock, Disk};
+use host::{Clock, Disk, if_exists};
 
 use crate::audit::Audit;
+use crate::consumer_name::ConsumerName;
 use crate::control::Position;
 use crate::error::{Corruption, Error};
 use crate::findings::{CheckProgress, FindingKind, Findings, Severity};
@@ -15,12 +15,19 @@ use crate::log::Log;
 use crate::parameters::{METADATA, Parameters};
 use crate::positions;
 use crate::read::read_only::{open_dir, read_parameters};
+use crate::tail_file::TailStatus;
 use crate::{format1, format2};
+
+/// How many rechecks must repeat a finding beside a writer. A race that fakes one has ended when the next pass begins.
+/// The second recheck covers two different races at the same file, such as its creation and its removal.
+const RECHECKS: usize = 2;
 
 /// Checks the integrity of the whole log in a directory. Reads bypass the page cache where the operating system allows
 /// it.
 ///
-/// The check also works while a writer is running. The latest write may then be reported as a torn tail.
+/// The check also works while a writer appends, trims and rolls back. It then covers the records that existed when it
+/// began, and confirms each finding against the current files. Work in progress, such as an unfinished write or the
+/// index of the latest full file, is not reported.
 ///
 /// ```
 /// use rtrans::{Log, Options, TypeNo, check};
@@ -54,28 +61,63 @@ pub fn check_watched(
     disk: &Disk,
     watch: &mut dyn FnMut(CheckProgress) -> Result<(), Error>,
 ) -> Result<Findings, Error> {
-    let mut audit = Audit::new(watch);
-    let checked = read_parameters(disk).and_then(|parameters| {
-        if parameters.format_version == 1 {
-            return format1::audit(disk, &parameters, &mut audit);
+    match read_parameters(disk) {
+        Ok(parameters) => check_with(disk, &parameters, watch),
+        Err(error) => {
+            let mut audit = Audit::new(watch);
+            audit.note_metadata(metadata_corruption(error)?);
+            Ok(audit.findings)
         }
-        parameters.validate()?;
-        format2::audit(disk, &parameters, &mut audit)
-    });
-    match checked {
-        Ok(()) => {}
-        Err(Error::Corrupt(at)) if at.path == Path::new(METADATA) => audit.note_metadata(at),
-        Err(error @ Error::BadParameters { .. }) => {
-            audit.note_metadata(Corruption::of(Path::new(METADATA), error.to_string()));
-        }
-        Err(error) => return Err(error),
     }
+}
 
-    // Without parameters no record can be found, and every position would seem to be after the last record.
-    if audit.findings.list.iter().all(|finding| finding.kind != FindingKind::Metadata) {
-        audit_positions(disk, &mut audit)?;
+/// Like [`check_watched`], with given parameters. The file `metadata` need not exist.
+///
+/// A pass reads the files at different moments, so a writer can make them look inconsistent. Real damage stays where it
+/// is, so only the findings that further passes repeat are reported.
+pub(super) fn check_with(
+    disk: &Disk,
+    parameters: &Parameters,
+    watch: &mut dyn FnMut(CheckProgress) -> Result<(), Error>,
+) -> Result<Findings, Error> {
+    let before = TailStatus::read(disk);
+    let mut audit = Audit::new(watch);
+    audit_log(disk, parameters, &mut audit)?;
+
+    if before.has_live_writer || TailStatus::read(disk) != before {
+        for _ in 0..RECHECKS {
+            if audit.findings.list.iter().any(|finding| finding.kind != FindingKind::KnownGap) {
+                audit.recheck(|again| audit_log(disk, parameters, again))?;
+            }
+        }
     }
     Ok(audit.findings)
+}
+
+/// Makes one pass over the records and the position files.
+fn audit_log(disk: &Disk, parameters: &Parameters, audit: &mut Audit<'_>) -> Result<(), Error> {
+    // Positions are read first, so that none refers to a record that was appended after the end of the log was found.
+    let position_files = read_position_files(disk)?;
+
+    let checked = match parameters.format_version {
+        1 => format1::audit(disk, parameters, audit),
+        _ => parameters.validate().and_then(|()| format2::audit(disk, parameters, audit)),
+    };
+    match checked {
+        Ok(()) => audit_positions(&position_files, audit),
+        // Without parameters no record can be found, and every position would seem to be after the last record.
+        Err(error) => audit.note_metadata(metadata_corruption(error)?),
+    }
+    Ok(())
+}
+
+/// Converts an error about the parameters into a corruption of `metadata`. Any other error is returned.
+fn metadata_corruption(error: Error) -> Result<Corruption, Error> {
+    match error {
+        Error::Corrupt(at) if at.path == Path::new(METADATA) => Ok(at),
+        Error::BadParameters { .. } => Ok(Corruption::of(Path::new(METADATA), error.to_string())),
+        _ => Err(error),
+    }
 }
 
 /// Returns true if these parameters fit all data files of a log of format 1, so that every entry of every
@@ -93,32 +135,53 @@ pub(crate) fn is_readable_with(disk: &Disk, parameters: &Parameters) -> Result<b
     }
 }
 
-/// Reports positions that cannot be read, or are after the last record.
-fn audit_positions(disk: &Disk, audit: &mut Audit<'_>) -> Result<(), Error> {
-    let last = audit.next.saturating_sub(1);
+/// What a check has read from a consumer's file.
+struct PositionFile {
+    name: ConsumerName,
+    /// `None` if the file contains no valid position.
+    position: Option<Position>,
+    is_half_damaged: bool,
+}
+
+fn read_position_files(disk: &Disk) -> Result<Vec<PositionFile>, Error> {
+    let is_writing = TailStatus::read(disk).is_writing();
+    let mut files = Vec::new();
     for name in positions::list(disk)? {
-        let path = Path::new(positions::TRANSID).join(name.as_str());
-        let in_log = audit.positions.get(&name).map_or(0, |position| position.generation);
-        let what = match positions::read(disk, &name) {
+        // A new file is empty until its first position is written.
+        let Some(stat) = if_exists(disk.stat(&positions::path_of(&name)))? else { continue };
+        if is_writing && stat.len == 0 {
+            continue;
+        }
+
+        let position = positions::read(disk, &name)?;
+        let is_half_damaged = position.is_some() && positions::is_half_damaged(disk, &name)?;
+        files.push(PositionFile { name, position, is_half_damaged });
+    }
+    Ok(files)
+}
+
+/// Reports positions that cannot be read, or are after the last record.
+fn audit_positions(files: &[PositionFile], audit: &mut Audit<'_>) {
+    let last = audit.next.saturating_sub(1);
+    for file in files {
+        let in_log = audit.positions.get(&file.name).map_or(0, |position| position.generation);
+        // A rollback does not rewrite the files: its timeline sets their positions back.
+        let what = match file.position.map(|position| position.rebased(&audit.timelines)) {
             // A newer position in the log supersedes this one, which may refer to records that were rolled back since.
-            Ok(Some(position)) if position.generation < in_log => continue,
-            Ok(None) => {
-                "it contains no valid position: the consumer resumes at the position stored in the log"
-                    .to_owned()
-            }
-            Ok(Some(Position { transid, .. })) if transid > last => {
+            Some(position) if position.generation < in_log => continue,
+            None => "it contains no valid position: the consumer resumes at the position stored in the log"
+                .to_owned(),
+            Some(Position { transid, .. }) if transid > last => {
                 format!("it is at {transid}, beyond the last record: it is set back when the log is opened")
             }
-            Ok(Some(_)) if positions::is_half_damaged(disk, &name)? => {
+            Some(_) if file.is_half_damaged => {
                 "one of its two slots is corrupt: the other one is used".to_owned()
             }
-            Ok(Some(_)) => continue,
-            Err(Error::Io(error)) if error.kind() == ErrorKind::NotFound => continue,
-            Err(error) => return Err(error),
+            Some(_) => continue,
         };
-        audit.note(Severity::Mendable, FindingKind::Position, Corruption::of(&path, what));
+        let at = Corruption::of(&positions::path_of(&file.name), what);
+        audit.note(Severity::Mendable, FindingKind::Position, at);
     }
-    Ok(())
 }
 
 /// The options of a scrub, an integrity check of an open log.

@@ -1,5 +1,6 @@
 //! Tests the maintenance of logs: checks, repairs, backups, scrubs. Only the public API is used.
 
+mod beside_writer;
 mod ends;
 mod erasing;
 mod importing;
