@@ -5,7 +5,7 @@ use std::path::Path;
 
 use host::Disk;
 
-use super::check::check_on;
+use super::check::check_with;
 use crate::error::Error;
 use crate::findings::Findings;
 use crate::log::Log;
@@ -123,6 +123,7 @@ fn first_of(disk: &Disk) -> Result<u64, Error> {
     Ok(reader.segments.bounds().0)
 }
 
+/// Copies and verifies everything but `metadata`, without which the copy is not a log.
 fn copy_once(from: &Disk, to: &Disk) -> Result<BackedUp, Error> {
     let parameters = read_parameters(from)?;
     // Positions are copied first, so that they are never ahead of the copied records.
@@ -154,11 +155,7 @@ fn copy_once(from: &Disk, to: &Disk) -> Result<BackedUp, Error> {
     TailFile::open(to)?.write_durably(&snapshot.tail)?;
     to.sync_dir(Path::new(""))?;
 
-    // Reading the copy back needs its parameters. Everything else is durable, so a crash here leaves a
-    // complete copy.
-    to.publish_file(Path::new(METADATA), &parameters.encode())?;
-    copied.findings = check_on(to)?;
-    to.remove_file(Path::new(METADATA))?;
+    copied.findings = check_with(to, &parameters, &mut |_| Ok(()))?;
     Ok(copied)
 }
 
@@ -179,4 +176,34 @@ fn clear(disk: &Disk) -> Result<(), Error> {
         disk.remove_tree(Path::new(&entry.name))?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use host::Clock;
+    use host::sim::SimDisk;
+
+    use super::*;
+    use crate::{Options, Parameters, Threads, TypeNo};
+
+    #[test]
+    fn a_copy_that_fails_at_any_call_is_not_a_log() {
+        for parameters in [Parameters::format_1(), Parameters::format_2()] {
+            let from = SimDisk::new(1).disk();
+            let options =
+                Options { parameters: Some(parameters), threads: Threads::None, ..Options::default() };
+            let log = Log::open_on(&from, &Clock::system(), options).unwrap();
+            log.append(TypeNo(1), b"record").unwrap();
+            let whole = SimDisk::new(1);
+            assert_eq!(copy_once(&from, &whole.disk()).unwrap().findings.records, 1);
+
+            for call in 1..=whole.calls() {
+                let to = SimDisk::new(call);
+                to.crash_at(call);
+                drop(copy_once(&from, &to.disk()));
+                to.crash();
+                assert!(to.disk().stat(Path::new(METADATA)).is_err(), "call {call}");
+            }
+        }
+    }
 }
