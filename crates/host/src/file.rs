@@ -177,7 +177,7 @@ impl File {
     /// Reserves the space for `len` bytes, so that `StorageFull` is returned now and not by a later write. A
     /// shorter file is extended with zeros.
     ///
-    /// Without `fallocate`, as on macOS, ext3 and NFSv3, the zeros are written, and holes before the end of the file
+    /// Without `fallocate`, as on macOS, ext3 and NFS 3, the zeros are written, and holes before the end of the file
     /// stay unreserved. Nobody else may extend the file meanwhile. A caller that will write the whole file anyway
     /// avoids that cost by calling [`File::set_len`] first.
     pub fn preallocate(&self, len: u64) -> io::Result<()> {

@@ -158,7 +158,7 @@ fn an_index_is_reported_as_missing_unless_the_writer_may_still_be_writing_it() {
     let log = open(&disk, 2, Threads::None);
     append(&log, 100);
     let is_indexed = |number: &u32| disk.stat(Path::new(&format!("0/index.{number}"))).is_ok();
-    let latest = format!("0/index.{}", (0..).take_while(is_indexed).last().unwrap());
+    let latest = format!("0/index.{}", (0..100).take_while(is_indexed).last().unwrap());
     disk.edit_file(Path::new(&latest)).unwrap().set_len(10).unwrap();
     disk.remove_file(Path::new("0/index.0")).unwrap();
 
@@ -180,7 +180,8 @@ fn write_at_random(disk: &Disk, log: &Log, seed: u64, kept: Option<TransId>) {
     let reader = Reader::open_on(disk).unwrap();
     for step in 0..repetitions(120, 400) {
         let level = if random.once_in(2) { Level::Os } else { Level::Disk };
-        log.append_at(level, TypeNo(1), &vec![7; random.below(1500) as usize]).unwrap();
+        let len = usize::try_from(random.below(1500)).unwrap();
+        log.append_at(level, TypeNo(1), &vec![7; len]).unwrap();
         let last = append(log, 1);
         let first = log.first().unwrap().get();
         let recent = last.saturating_sub(random.below(30)).max(first);
