@@ -97,7 +97,11 @@ impl TailReader {
                 return Ok(header.first_seq > self.at.seq);
             }
 
-            segment = Arc::new(Segment::open(&self.segments.disk, header, &self.segments.parameters)?);
+            segment = match Segment::open(&self.segments.disk, header, &self.segments.parameters) {
+                // The writer has trimmed the file since its header was read.
+                Err(Error::Io(error)) if error.kind() == std::io::ErrorKind::NotFound => return Ok(false),
+                opened => Arc::new(opened?),
+            };
             let mut scanner = segment.scanner();
             let begin = scanner.at;
             let Some(first_batch) = scanner.next_batch()? else { return Ok(true) };
