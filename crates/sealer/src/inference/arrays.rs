@@ -10,23 +10,25 @@ use arrow_schema::{ArrowError, DataType, Fields, SchemaRef};
 
 use crate::inference::schema::id_of;
 
-/// Converts rows to a later schema of the same generation. Missing columns are filled with nulls.
-pub(crate) fn conform(rows: &RecordBatch, later: &SchemaRef) -> Result<RecordBatch, ArrowError> {
-    if rows.schema_ref() == later {
+/// Converts rows to a later schema of the same generation, that is, with no rewriting pin in between. Missing columns
+/// are filled with nulls.
+pub(crate) fn conform(rows: &RecordBatch, later_schema: &SchemaRef) -> Result<RecordBatch, ArrowError> {
+    if rows.schema_ref() == later_schema {
         return Ok(rows.clone());
     }
-    let columns = by_id(rows.schema_ref().fields(), rows.columns(), later.fields(), rows.num_rows())?;
-    RecordBatch::try_new(SchemaRef::clone(later), columns)
+    let columns = columns_by_id(rows.schema_ref().fields(), rows.columns(), later_schema.fields(), rows.num_rows())?;
+    RecordBatch::try_new(SchemaRef::clone(later_schema), columns)
 }
 
-fn by_id(
+/// Returns a column for each of `target_fields`: the converted column with the same field id, or else `len` nulls.
+fn columns_by_id(
     fields: &Fields,
     columns: &[ArrayRef],
-    wanted: &Fields,
+    target_fields: &Fields,
     len: usize,
 ) -> Result<Vec<ArrayRef>, ArrowError> {
-    let known: HashMap<_, _> = fields.iter().map(|field| id_of(field)).zip(columns).collect();
-    let columns = wanted.iter().map(|field| match known.get(&id_of(field)) {
+    let source_columns: HashMap<_, _> = fields.iter().map(|field| id_of(field)).zip(columns).collect();
+    let columns = target_fields.iter().map(|field| match source_columns.get(&id_of(field)) {
         Some(column) => converted(column, field.data_type()),
         None => Ok(new_null_array(field.data_type(), len)),
     });
@@ -35,18 +37,18 @@ fn by_id(
 
 /// Converts a column to another type: a struct with other fields, or longs to doubles, also within lists.
 #[expect(clippy::cast_precision_loss, reason = "a column has a twin only while its numbers have 53 bits")]
-pub(crate) fn converted(column: &ArrayRef, wanted: &DataType) -> Result<ArrayRef, ArrowError> {
-    Ok(match (column.data_type(), wanted) {
-        (own, wanted) if own == wanted => ArrayRef::clone(column),
-        (DataType::Struct(own), DataType::Struct(wanted)) => {
-            let columns = by_id(own, column.as_struct().columns(), wanted, column.len())?;
-            Arc::new(StructArray::try_new(wanted.clone(), columns, column.nulls().cloned())?)
+pub(crate) fn converted(column: &ArrayRef, target: &DataType) -> Result<ArrayRef, ArrowError> {
+    Ok(match (column.data_type(), target) {
+        (source, target) if source == target => ArrayRef::clone(column),
+        (DataType::Struct(source), DataType::Struct(target)) => {
+            let columns = columns_by_id(source, column.as_struct().columns(), target, column.len())?;
+            Arc::new(StructArray::try_new(target.clone(), columns, column.nulls().cloned())?)
         }
-        (DataType::List(_), DataType::List(wanted)) => {
+        (DataType::List(_), DataType::List(target)) => {
             let list = column.as_list::<i32>();
-            let items = converted(list.values(), wanted.data_type())?;
+            let items = converted(list.values(), target.data_type())?;
             Arc::new(ListArray::try_new(
-                Arc::clone(wanted),
+                Arc::clone(target),
                 list.offsets().clone(),
                 items,
                 list.nulls().cloned(),
@@ -55,6 +57,6 @@ pub(crate) fn converted(column: &ArrayRef, wanted: &DataType) -> Result<ArrayRef
         (DataType::Int64, DataType::Float64) => {
             Arc::new(column.as_primitive::<Int64Type>().unary::<_, Float64Type>(|long| long as f64))
         }
-        (own, wanted) => return Err(ArrowError::SchemaError(format!("a column is {own}, and not {wanted}"))),
+        (source, target) => return Err(ArrowError::SchemaError(format!("a column is {source}, and not {target}"))),
     })
 }

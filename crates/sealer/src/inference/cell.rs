@@ -1,4 +1,9 @@
 //! Inference for a single value: the type that it gives a new column, and its conversion to an existing column's type.
+//!
+//! - A *cell* is the converted value. It is *exact* if the original JSON value can be rebuilt from it.
+//! - A *misfit* is a value that the column's type rejects.
+//! - A column's *form* is the notation of its first timestamp, in which its cells are written when they are rebuilt.
+//! - A *guess* is a pin that a producer has declared. Unlike a user's pin, it allows no lossy conversion.
 
 use std::borrow::Cow;
 
@@ -22,7 +27,7 @@ pub(super) fn infer_kind(key: &str, depth: usize, fields_max: usize, value: &Jso
     let kind = match (value, Time::of(value).map(|time| time.form)) {
         (Json::Unparsed(_), _) => Kind::Json,
         (Json::Map(_) | Json::List(_), _) if depth >= DEPTH_MAX => Kind::Json,
-        (Json::Map(all), _) if all.len() > fields_max || all.iter().any(|(key, _)| looks_like_data(key)) => {
+        (Json::Map(entries), _) if entries.len() > fields_max || entries.iter().any(|(key, _)| looks_like_data(key)) => {
             Kind::Json
         }
         (Json::Map(_), _) => Kind::Struct,
@@ -31,11 +36,13 @@ pub(super) fn infer_kind(key: &str, depth: usize, fields_max: usize, value: &Jso
         (_, Some(Form::Day)) => Kind::Date,
         (_, Some(Form::Text { zone, .. })) if zone.is_empty() => Kind::LocalTime,
         (_, Some(Form::Text { .. })) => Kind::Time,
+        // A number such as 2026030109 under a key that ends with `date` is YYYYMMDDHH, and not a Unix timestamp.
         (_, Some(Form::Count(_))) if is_calendar_hour(value) && is_date_key(key) => Kind::Long,
         (_, Some(Form::Count(unit))) if is_time_key(key, &unit) => Kind::Time,
         (Json::Text(_), _) => Kind::Text,
         _ => Number::of(value).map_or(Kind::Text, kind_of_number),
     };
+    // An id never has a fraction, so it needs no twin.
     (kind, kind == Kind::Long && !is_id_key(key))
 }
 
@@ -69,6 +76,7 @@ impl Node {
             }
             (Kind::Bool, Json::Bool(is_true)) => Some((Cell::Bool(*is_true), true)),
             (Kind::Bool, _) if self.is_pinned => Some((Cell::Bool(parse_bool(value)?), false)),
+            // A pin has set the zone, the unit or the format of this column's dates or timestamps.
             _ if self.zone.is_some() => Some((Cell::Integer(self.zoned_micros(value)?.into()), false)),
             _ if let Some(unit) = self.unit => self.counted_cell(unit, value),
             _ if self.format.is_some() => self.formatted_cell(value),
@@ -100,6 +108,7 @@ impl Node {
             _ if self.is_pinned && !self.is_guessed => true,
             Kind::Time => true,
             Kind::LocalTime => has_no_offset,
+            // A date column.
             _ => {
                 time.form == Form::Day
                     || (self.is_guessed && has_no_offset && time.micros % MICROS_IN_DAY == 0)
@@ -125,20 +134,20 @@ impl Node {
     /// Parses a value with the pinned format, or else as RFC 3339. A number is not implicitly a Unix timestamp.
     fn formatted_cell(&mut self, value: &Json<'_>) -> Option<(Cell<'static>, bool)> {
         let format = self.format.as_ref()?;
-        let standard = || Some(Timestamp { micros: Time::of(value)?.micros, offset_minutes: 0 });
-        let read = format.read(&value.comparison_text()?).or_else(|| value.text().and_then(|_| standard()));
+        let as_rfc_3339 = || Some(Timestamp { micros: Time::of(value)?.micros, offset_minutes: 0 });
+        let read = format.read(&value.comparison_text()?).or_else(|| value.text().and_then(|_| as_rfc_3339()));
         let Timestamp { micros, offset_minutes } = read.filter(|read| MICROS.contains(&read.micros))?;
-        let unit = if self.kind == Kind::Date { MICROS_IN_DAY } else { 1 };
+        let micros_per_unit = if self.kind == Kind::Date { MICROS_IN_DAY } else { 1 };
 
-        if self.is_guessed && micros % unit != 0 {
+        if self.is_guessed && micros % micros_per_unit != 0 {
             return None;
         }
         if self.kind != Kind::Date && self.form.is_none() {
             self.form = Some(Form::Pattern { pattern: format.to_string(), minutes: offset_minutes.into() });
         }
 
-        let cell = micros.div_euclid(unit);
-        let is_exact = value.text().is_some_and(|text| format.writes(self.timestamp(cell * unit), text));
+        let cell = micros.div_euclid(micros_per_unit);
+        let is_exact = value.text().is_some_and(|text| format.writes(self.timestamp(cell * micros_per_unit), text));
         Some((Cell::Integer(cell.into()), is_exact))
     }
 
@@ -148,9 +157,9 @@ impl Node {
             Some(count) => unit.read(count)?,
             None => (Time::of(value)?.micros, false),
         };
-        let step = if self.kind == Kind::Date { MICROS_IN_DAY } else { 1 };
-        let is_exact = is_lossless && micros % step == 0 && value.text().is_none();
-        Some((Cell::Integer(micros.div_euclid(step).into()), is_exact))
+        let micros_per_unit = if self.kind == Kind::Date { MICROS_IN_DAY } else { 1 };
+        let is_exact = is_lossless && micros % micros_per_unit == 0 && value.text().is_none();
+        Some((Cell::Integer(micros.div_euclid(micros_per_unit).into()), is_exact))
     }
 
     /// Parses a timestamp for a column with a pinned zone, and converts it to UTC.
@@ -226,14 +235,14 @@ impl Node {
         let scale = if let Kind::Decimal(_, scale) = self.kind { scale } else { 0 };
         let is_time = || Time::of(value).is_some() || value.text().and_then(time_pattern::read).is_some();
         // The column's first value may have been a number, such as a duration, that only looked like a Unix timestamp.
-        let is_count = self.kind == Kind::Time && matches!(self.form, Some(Form::Count(_)));
+        let has_unix_timestamps = self.kind == Kind::Time && matches!(self.form, Some(Form::Count(_)));
 
-        let suggested_kind = match Number::of(value).filter(|_| is_numeric || is_count) {
+        let suggested_kind = match Number::of(value).filter(|_| is_numeric || has_unix_timestamps) {
             _ if self.kind.is_nested() => Kind::Json,
             _ if self.has_pinned_time_syntax() => Kind::Text,
             _ if self.kind == Kind::Bool && parse_bool(value).is_some() => Kind::Bool,
             _ if matches!(self.kind, Kind::Date | Kind::LocalTime | Kind::Time) && is_time() => Kind::Time,
-            Some(number) if is_count => {
+            Some(number) if has_unix_timestamps => {
                 let is_long =
                     number.unscaled(DIGITS_MAX, 0).is_some_and(|integer| i64::try_from(integer).is_ok());
                 if is_long { Kind::Long } else { number.double().map_or(Kind::Text, |_| Kind::Double) }
@@ -246,7 +255,7 @@ impl Node {
         self.tally.misfits.add(record);
         self.tally.suggested_kind =
             Some(match (self.tally.suggested_kind.unwrap_or(suggested_kind), suggested_kind) {
-                (known, _) if known == suggested_kind => suggested_kind,
+                (earlier_kind, _) if earlier_kind == suggested_kind => suggested_kind,
                 (Kind::Long | Kind::Double, Kind::Long | Kind::Double) => Kind::Double,
                 _ => Kind::Text,
             });

@@ -1,4 +1,5 @@
-//! `Choice`: the type of a pin, with its text syntax, which commands and the stored formats share.
+//! `Choice`: what a pin (a user's override of schema inference) does with its column. This file also has its text
+//! syntax, such as `long`, `date(%F)` or `fields(json)`, which commands and the stored formats share.
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,6 +16,7 @@ use crate::inference::time::Unit;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub(super) enum Choice {
+    /// A type without further options.
     Type(Kind),
     /// A date or a timestamp that is read with a format.
     Formatted(Kind, TimeFormat),
@@ -26,7 +28,8 @@ pub(super) enum Choice {
     Number(DecimalMark),
     /// A string that is split into fields.
     Fields(Parser),
-    /// The type is inferred. This choice removes a pin, so a schema stores it only as a guess.
+    /// The type is inferred. From a user, this choice removes a pin. A schema stores it only for a *guess*: a column
+    /// that a producer has declared, here without a type.
     Auto,
     /// The values are left out of the table.
     Dropped,
@@ -40,7 +43,7 @@ pub(super) enum Parser {
 }
 
 impl Choice {
-    /// Explains why this type, although valid, would match hardly any value.
+    /// Returns an explanation if the format is valid but probably a mistake, because it would match hardly any value.
     pub(super) fn mistake(&self) -> Option<String> {
         match self {
             Choice::Formatted(_, format) | Choice::Zoned(Some(format), _) => format.mistake(),
@@ -73,7 +76,7 @@ impl Choice {
 }
 
 impl Parser {
-    /// Returns whether some string can have a field with this key.
+    /// Returns whether this parser can produce a field with this key.
     pub(super) fn may_have(&self, key: &str) -> bool {
         match self {
             Parser::Json => true,
@@ -103,6 +106,7 @@ impl FromStr for Choice {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Choice, String> {
+        // `TYPE in ZONE`. An " in " within the parentheses of a format is part of that format.
         if let Some((kind, zone)) = text.rsplit_once(" in ")
             && !zone.contains(')')
             && (kind.ends_with(')') || !kind.contains(" in "))
@@ -110,6 +114,7 @@ impl FromStr for Choice {
             return Choice::zoned(kind, zone);
         }
 
+        // `NAME` or `NAME(ARGUMENT)`.
         let call = text.trim().strip_suffix(')').and_then(|call| call.split_once('('));
         let (name, argument) = call.map_or((text, None), |(name, argument)| (name, Some(argument)));
         let name = name.trim().to_ascii_lowercase();

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 /// Thousands separators that are never decimal marks.
 const GROUP_SEPARATORS: [char; 4] = [' ', '\u{a0}', '\u{202f}', '\''];
 
+/// The character before the fraction. The other one of the two separates thousands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum DecimalMark {
@@ -13,7 +14,7 @@ pub(super) enum DecimalMark {
 }
 
 impl DecimalMark {
-    /// Returns the number by which a pin names this mark, as in `double(1.234,5)`.
+    /// Returns the example number by which a pin (a type override) names this mark, as in `double(1.234,5)`.
     pub(super) fn example(self) -> &'static str {
         match self {
             DecimalMark::Point => "1,234.5",
@@ -35,26 +36,26 @@ impl DecimalMark {
         let (mark, thousands) = if self == DecimalMark::Point { ('.', ',') } else { (',', '.') };
         let text = text.trim();
         // Accountants write `5-` and `(5)`.
-        let negative = text.strip_prefix(['-', '\u{2212}']).or_else(|| text.strip_suffix('-'));
-        let negative = negative.or_else(|| text.strip_prefix('(')?.strip_suffix(')'));
-        let unsigned = negative.or_else(|| text.strip_prefix('+')).unwrap_or(text);
+        let negated_text = text.strip_prefix(['-', '\u{2212}']).or_else(|| text.strip_suffix('-'));
+        let negated_text = negated_text.or_else(|| text.strip_prefix('(')?.strip_suffix(')'));
+        let unsigned = negated_text.or_else(|| text.strip_prefix('+')).unwrap_or(text);
 
         let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
         let (integer, fraction) = mantissa.split_once(mark).unwrap_or((mantissa, ""));
         let groups: Vec<&str> =
             integer.split(|ch| ch == thousands || GROUP_SEPARATORS.contains(&ch)).collect();
-        let (first, rest) = groups.split_first()?;
-        let is_grouped = (1..=3).contains(&first.len())
-            && !first.starts_with('0')
-            && rest.iter().all(|group| group.len() == 3);
+        let (first_group, later_groups) = groups.split_first()?;
+        let is_grouped = (1..=3).contains(&first_group.len())
+            && !first_group.starts_with('0')
+            && later_groups.iter().all(|group| group.len() == 3);
         let integer = groups.concat();
-        if !(rest.is_empty() || is_grouped)
+        if !(later_groups.is_empty() || is_grouped)
             || !integer.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit())
         {
             return None;
         }
 
-        let sign = if negative.is_some() { "-" } else { "" };
+        let sign = if negated_text.is_some() { "-" } else { "" };
         format!("{sign}{integer}.{fraction}e{exponent}")
             .parse()
             .ok()

@@ -1,5 +1,8 @@
-//! Declarations: the types that a producer wants for columns that do not exist yet. They become pins, but never change
-//! an existing column, and never cause a rewrite.
+//! Declarations: the types that a producer wants for columns that do not exist yet. They become pins (type
+//! overrides), but never change an existing column, and never cause a rewrite.
+//!
+//! A declared pin may be a *guess*, which only sets the column's initial type. An *untyped* guess leaves the type to
+//! the first value, and only sets the column's position.
 
 use crate::inference::document::parse;
 use crate::inference::kind::Kind;
@@ -38,7 +41,7 @@ impl Pin {
         path_text([key].into_iter())
     }
 
-    /// Returns whether a key gets a column only if it is pinned, because it looks like data.
+    /// Returns whether a key gets a column only if it is pinned, because it looks like data, such as an id or a date.
     pub fn is_needed_for(key: &str) -> bool {
         looks_like_data(key)
     }
@@ -57,21 +60,21 @@ impl Shape {
         let shape = shape.unwrap_or(&empty);
         let mut pins = shape.effective_pins(requested);
         // Pins are exempt from the limit on columns, so declarations have to check it themselves.
-        let unused_pins = pins.iter().filter(|pin| matches!(find(&shape.root, &pin.path), Ok(None))).count();
-        let mut columns = shape.root.leaves() + unused_pins;
+        let unused_pin_count = pins.iter().filter(|pin| matches!(find_column(&shape.root, &pin.path), Ok(None))).count();
+        let mut column_count = shape.root.leaves() + unused_pin_count;
 
         let mut states = Vec::new();
         for pin in declared {
-            let is_counted = pins.iter().any(|known| known.path == pin.path);
+            let is_counted = pins.iter().any(|existing_pin| existing_pin.path == pin.path);
             let state = match shape.state_of(pin, &pins) {
-                Declared::New if columns >= LEAVES_MAX && !is_counted => {
+                Declared::New if column_count >= LEAVES_MAX && !is_counted => {
                     Declared::Blocked(format!("a table can have at most {LEAVES_MAX} columns"))
                 }
                 state => state,
             };
             if state == Declared::New {
                 pins.push(pin);
-                columns += usize::from(!is_counted);
+                column_count += usize::from(!is_counted);
             }
             states.push(state);
         }
@@ -83,8 +86,8 @@ impl Shape {
         requested
             .iter()
             .chain(&self.pins)
-            .find(|known| known.path == pin.path)
-            .filter(|known| !known.is_auto())
+            .find(|existing_pin| existing_pin.path == pin.path)
+            .filter(|existing_pin| !existing_pin.is_auto())
     }
 
     /// Returns the pins that the table will have once it has applied those `requested`.
@@ -95,42 +98,44 @@ impl Shape {
         pins
     }
 
-    /// Gives each guess among the `declared` columns its position: the one that it has, or else the next.
+    /// Gives each guess in `declared` its position in the order of declaration: the position that its column already
+    /// has, or else the next unused one.
     pub fn position_guesses(&self, requested: &[Pin], declared: &mut [Pin]) {
-        let mut next =
+        let mut next_position =
             requested.iter().chain(&self.pins).filter_map(Pin::position).max().map_or(0, |last| last + 1);
         for pin in declared {
-            let known = self.effective_pin(requested, pin).and_then(Pin::position);
+            let existing_position = self.effective_pin(requested, pin).and_then(Pin::position);
             if let Some(guess) = &mut pin.guess {
-                guess.position = known.or(Some(next));
-                next += u32::from(known.is_none());
+                guess.position = existing_position.or(Some(next_position));
+                next_position += u32::from(existing_position.is_none());
             }
         }
     }
 
+    /// Returns the state of one declared column. `pins` has the effective pins, and the declarations accepted so far.
     fn state_of(&self, pin: &Pin, pins: &[&Pin]) -> Declared {
         if pin.is_auto() || pin.is_dropped() || pin.parser().is_some() {
             return Declared::Blocked(format!("only `loghold stream pin` accepts {}", pin.type_text()));
         }
         // A guess stays until its column has a value, because its producer may be sending rows that rely on it. A
         // later declaration replaces only an untyped guess.
-        let is_unused = matches!(find(&self.root, &pin.path), Ok(None));
-        if let Some(known) = pins.iter().find(|known| known.path == pin.path)
-            && (!known.is_guess() || (is_unused && (!known.is_untyped() || *known == pin)))
+        let is_unused = matches!(find_column(&self.root, &pin.path), Ok(None));
+        if let Some(existing_pin) = pins.iter().find(|existing_pin| existing_pin.path == pin.path)
+            && (!existing_pin.is_guess() || (is_unused && (!existing_pin.is_untyped() || *existing_pin == pin)))
         {
-            return Declared::Pinned(Pin::clone(known));
+            return Declared::Pinned(Pin::clone(existing_pin));
         }
-        match find(&self.root, &pin.path) {
+        match find_column(&self.root, &pin.path) {
             Ok(Some(column)) => return Declared::Inferred(column.kind),
             Ok(None) => {}
             Err(reason) => return Declared::Blocked(reason),
         }
 
-        let is_in_the_way = |known: &&&Pin| {
-            known.path != pin.path && !known.is_untyped() && are_in_conflict(&known.path, &pin.path)
+        let is_in_the_way = |existing_pin: &&&Pin| {
+            existing_pin.path != pin.path && !existing_pin.is_untyped() && are_in_conflict(&existing_pin.path, &pin.path)
         };
-        if let Some(known) = pins.iter().find(is_in_the_way) {
-            return Declared::Blocked(format!("the stream has the pin of {known}"));
+        if let Some(existing_pin) = pins.iter().find(is_in_the_way) {
+            return Declared::Blocked(format!("the stream has the pin of {existing_pin}"));
         }
         if self.is_rewritten_by(pin) {
             return Declared::Blocked(
@@ -142,7 +147,7 @@ impl Shape {
 }
 
 /// Returns the column at a path. Fails if a column on the way has a type that cannot contain it.
-fn find<'n>(root: &'n Node, path: &[String]) -> Result<Option<&'n Node>, String> {
+fn find_column<'n>(root: &'n Node, path: &[String]) -> Result<Option<&'n Node>, String> {
     let mut node = root;
     for (depth, step) in path.iter().enumerate() {
         let container = if step == ITEMS && depth > 0 { Kind::List } else { Kind::Struct };

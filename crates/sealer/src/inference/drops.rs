@@ -2,6 +2,9 @@
 //!
 //! It edits the record's bytes, so the values cannot reach any part of the row: a cell, a twin, a JSON column, `_rest`,
 //! `_exact` or `_raw`. All other bytes stay. The removal is idempotent, which a rewrite relies on.
+//!
+//! Each edit is a *splice*, which replaces a byte range. A *past drop* is a drop that has ended, and that still
+//! applies to the records up to its end.
 
 use rtrans::Record;
 use text_fields::{Edit, Splice, offset_in};
@@ -21,8 +24,8 @@ use crate::values::json::Json;
 #[derive(Debug)]
 pub struct Drops(Vec<(u64, Filter)>);
 
-/// A tree of the keys to drop from a value. A filter also applies to each item of a list, so misfits lose the same
-/// keys.
+/// A tree of the keys to drop from a value. On a list, the filter applies to each item, so a key is also dropped
+/// where a record has a list instead of the expected object.
 #[derive(Debug, Default)]
 struct Filter {
     is_dropped: bool,
@@ -32,8 +35,8 @@ struct Filter {
 }
 
 impl Shape {
-    /// Returns the last record whose row may lack values because of a dropped column: 0 if none ever was, and
-    /// `u64::MAX` while one is. Such a record cannot be rebuilt from its row.
+    /// Returns the last record whose row may lack values because of a dropped column. That is 0 if no column was ever
+    /// dropped, and `u64::MAX` while a drop is in effect. Such a record cannot be rebuilt from its row.
     pub fn last_incomplete_record(&self) -> u64 {
         if self.pins.iter().any(Pin::is_dropped) {
             return u64::MAX;
@@ -79,35 +82,37 @@ impl Drops {
     pub fn strip(&self, record: &Record) -> Option<Record> {
         let envelope = Envelope::read(record.type_no, &record.bytes);
         let value = Envelope::value_for_table_of(record.type_no, &record.bytes);
-        let kept = self.apply(record.id.get(), value, envelope.is_some())?;
-        let Some(envelope) = envelope else { return Some(Record { bytes: kept, ..*record }) };
+        let stripped_value = self.apply(record.id.get(), value, envelope.is_some())?;
+        let Some(envelope) = envelope else { return Some(Record { bytes: stripped_value, ..*record }) };
         let mut bytes = Vec::new();
         match envelope.decoded_value {
             // Consumers cannot decode a binary value with a part cut out, so the original bytes stay only in the log.
-            Some(_) => Envelope { decoded_value: Some(&kept), keeps_sent_value: false, ..envelope },
-            None => Envelope { value: Some(&kept), ..envelope },
+            Some(_) => Envelope { decoded_value: Some(&stripped_value), keeps_sent_value: false, ..envelope },
+            None => Envelope { value: Some(&stripped_value), ..envelope },
         }
         .write(&mut bytes);
         Some(Record { bytes, ..*record })
     }
 
+    /// Returns the filters of a schema's past drops, and of its current drops, which apply to all records.
     pub(super) fn of(shape: &Shape) -> Drops {
         let past = shape.past_drops.iter().map(|past| (past.last_record, &past.pins));
-        let all = past.chain([(u64::MAX, &shape.pins)]).map(|(last, pins)| (last, Filter::of(pins)));
-        Drops(all.filter(|(_, filter)| !filter.fields.is_empty()).collect())
+        let filters = past.chain([(u64::MAX, &shape.pins)]).map(|(last_record, pins)| (last_record, Filter::of(pins)));
+        Drops(filters.filter(|(_, filter)| !filter.fields.is_empty()).collect())
     }
 
     /// Returns a record's value without the dropped parts, or `None` if it has none.
     pub(super) fn apply(&self, record: u64, value: &[u8], has_envelope: bool) -> Option<Vec<u8>> {
-        let mut kept: Option<Vec<u8>> = None;
-        for (_, filter) in self.0.iter().filter(|(last, _)| record <= *last) {
-            kept = filter.record(kept.as_deref().unwrap_or(value), has_envelope).or(kept);
+        let mut stripped_value: Option<Vec<u8>> = None;
+        for (_, filter) in self.0.iter().filter(|(last_record, _)| record <= *last_record) {
+            stripped_value = filter.strip_value(stripped_value.as_deref().unwrap_or(value), has_envelope).or(stripped_value);
         }
-        kept
+        stripped_value
     }
 }
 
 impl Filter {
+    /// Builds the tree from the drops among `pins`, and attaches the parsers that lie on their paths.
     fn of(pins: &[Pin]) -> Filter {
         let mut root = Filter::default();
         for keys in pins.iter().filter(|pin| pin.is_dropped()).flat_map(Pin::spellings) {
@@ -122,11 +127,11 @@ impl Filter {
     }
 
     fn field(&self, key: &str) -> Option<&Filter> {
-        self.fields.iter().find(|(own, _)| own == key).map(|(_, filter)| filter)
+        self.fields.iter().find(|(field_key, _)| field_key == key).map(|(_, filter)| filter)
     }
 
     fn field_mut(&mut self, key: &str) -> Option<&mut Filter> {
-        self.fields.iter_mut().find(|(own, _)| own == key).map(|(_, filter)| filter)
+        self.fields.iter_mut().find(|(field_key, _)| field_key == key).map(|(_, filter)| filter)
     }
 
     fn field_or_new(&mut self, key: &str) -> &mut Filter {
@@ -136,8 +141,8 @@ impl Filter {
         self.field_mut(key).expect("the field was just added")
     }
 
-    /// Returns `None` if nothing is removed.
-    fn record(&self, value: &[u8], has_envelope: bool) -> Option<Vec<u8>> {
+    /// Returns a record's value without the dropped parts, or `None` if nothing is removed.
+    fn strip_value(&self, value: &[u8], has_envelope: bool) -> Option<Vec<u8>> {
         let drops_lines = self.field(TEXT).is_some_and(|text| text.is_dropped);
         if (drops_lines || self.parser.is_some())
             && is_line(value, has_envelope)
@@ -146,23 +151,24 @@ impl Filter {
             if drops_lines {
                 return Some(b"{}".to_vec());
             }
-            let mut splices = self.string(&line);
+            let mut splices = self.splices_in_string(&line);
             relocate_to_record(&mut splices, value);
             return Splice::apply(&splices, value);
         }
         let json = unframed(value).filter(|_| has_envelope).map_or(value, |(_, json)| json);
-        let mut splices = self.document(json);
+        let mut splices = self.splices_in_document(json);
+        // Shift the splices past the Schema Registry framing.
         Splice::relocate(&mut splices, value.len() - json.len(), []);
         Splice::apply(&splices, value)
     }
 
     /// Returns the splices that remove the dropped values from a JSON text.
-    fn document(&self, json: &[u8]) -> Vec<Splice> {
+    fn splices_in_document(&self, json: &[u8]) -> Vec<Splice> {
         let find = |json: &[u8]| {
-            let whole = simdutf8::basic::from_utf8(json).ok()?;
+            let document = simdutf8::basic::from_utf8(json).ok()?;
             let mut splices = Vec::new();
-            let value = whole.strip_prefix('\u{feff}').unwrap_or(whole).trim_ascii_start();
-            self.value(whole, value, &mut splices).map(|()| splices)
+            let value = document.strip_prefix('\u{feff}').unwrap_or(document).trim_ascii_start();
+            self.value(document, value, &mut splices).map(|()| splices)
         };
         let find_in_repaired = || {
             let mut splices = find(&repaired(json)?)?;
@@ -173,27 +179,27 @@ impl Filter {
     }
 
     /// Returns the splices that remove the dropped fields from a parsed string.
-    fn string(&self, text: &str) -> Vec<Splice> {
+    fn splices_in_string(&self, text: &str) -> Vec<Splice> {
         match &self.parser {
             None => Vec::new(),
-            Some(Parser::Json) => self.document(text.as_bytes()),
+            Some(Parser::Json) => self.splices_in_document(text.as_bytes()),
             Some(Parser::Line(format)) => format.edit(text, |field| match self.field(field.key) {
                 Some(filter) if filter.is_dropped => Edit::Remove,
-                Some(filter) => Edit::Within(filter.string(&field.text)),
+                Some(filter) => Edit::Within(filter.splices_in_string(&field.text)),
                 None => Edit::Keep,
             }),
         }
     }
 
-    /// Adds the splices for a JSON value, which is a slice of `whole`. Returns `None` for invalid JSON.
-    fn value(&self, whole: &str, json: &str, splices: &mut Vec<Splice>) -> Option<()> {
+    /// Adds the splices for `json`, a value that is a slice of `document`. Returns `None` for invalid JSON.
+    fn value(&self, document: &str, json: &str, splices: &mut Vec<Splice>) -> Option<()> {
         match json.as_bytes().first()? {
-            b'{' => self.object(whole, json, splices),
-            b'[' => Json::each_item(json, |item| self.valid_value(whole, item, splices)),
+            b'{' => self.object(document, json, splices),
+            b'[' => Json::each_item(json, |item| self.valid_value(document, item, splices)),
             b'"' if self.parser.is_some() => {
-                let mut within = self.string(Json::scalar_at(json, 0)?.0.text()?);
-                relocate_to_json(&mut within, offset_in(whole, json), json);
-                splices.append(&mut within);
+                let mut string_splices = self.splices_in_string(Json::scalar_at(json, 0)?.0.text()?);
+                relocate_to_json(&mut string_splices, offset_in(document, json), json);
+                splices.append(&mut string_splices);
                 Some(())
             }
             _ => Some(()),
@@ -201,32 +207,35 @@ impl Filter {
     }
 
     /// Like [`Filter::value`], for JSON that the scan of its parent has already validated.
-    fn valid_value(&self, whole: &str, json: &str, splices: &mut Vec<Splice>) {
-        let _is_valid = self.value(whole, json, splices);
+    fn valid_value(&self, document: &str, json: &str, splices: &mut Vec<Splice>) {
+        let _is_valid = self.value(document, json, splices);
     }
 
-    fn object(&self, whole: &str, json: &str, splices: &mut Vec<Splice>) -> Option<()> {
-        let mut end = offset_in(whole, json) + 1;
-        let mut has_kept = false;
+    /// Like [`Filter::value`], for an object.
+    fn object(&self, document: &str, json: &str, splices: &mut Vec<Splice>) -> Option<()> {
+        let mut end = offset_in(document, json) + 1;
+        let mut has_kept_entry = false;
         Json::each_entry(json, |key, value| {
             // An entry begins with the comma before its key.
-            let start = std::mem::replace(&mut end, offset_in(whole, value) + value.len());
+            let start = std::mem::replace(&mut end, offset_in(document, value) + value.len());
             let filter = self.field(&key);
             if filter.is_some_and(|filter| filter.is_dropped) {
                 splices.push(Splice { range: start..end, text: "" });
                 return;
             }
-            if !has_kept && let Some(entry) = whole.split_at(start).1.trim_ascii_start().strip_prefix(',') {
-                splices.push(Splice { range: start..offset_in(whole, entry), text: "" });
+            // If all entries before this one are dropped, it becomes the first, and must lose its comma.
+            if !has_kept_entry && let Some(entry) = document.split_at(start).1.trim_ascii_start().strip_prefix(',') {
+                splices.push(Splice { range: start..offset_in(document, entry), text: "" });
             }
-            has_kept = true;
+            has_kept_entry = true;
             if let Some(filter) = filter {
-                filter.valid_value(whole, value, splices);
+                filter.valid_value(document, value, splices);
             }
         })
     }
 }
 
+/// Returns whether inference would consider this value as a line of text, rather than as a JSON object or array.
 fn is_line(value: &[u8], has_envelope: bool) -> bool {
     let parsed = parse(value, VALUES_MAX);
     let repaired_json = if parsed.is_none() { repaired(value) } else { None };

@@ -1,4 +1,6 @@
 //! `DryRun`: lets a producer preview the schema that its records would get, before it sends them.
+//!
+//! The producer runs inference itself, on an *excerpt*: the part of the table's schema with the columns that it writes.
 
 use rtrans::{RecordRef, TransId, TypeNo};
 
@@ -11,15 +13,18 @@ use crate::inference::tree::{Shape, Trial};
 #[derive(Debug)]
 pub struct DryRun {
     rows: RowBuilder,
-    next: TransId,
+    next_id: TransId,
 }
 
 impl Shape {
-    /// Returns only the top-level columns and pins that `wanted` names, without any counts. A producer without read
-    /// access thus learns only the number of other columns. `requested` has the stream's pins.
+    /// Returns a schema with only the top-level columns and pins that `wanted` names, and with all counts reset. Of
+    /// the other columns, a producer without read access learns only how many there are.
+    ///
+    /// `requested` has the stream's pins, which the table may not have applied yet.
     #[must_use]
     pub fn excerpt(&self, requested: &[Pin], wanted: &[Pin]) -> Shape {
         let is_wanted = |key: Option<&String>| wanted.iter().any(|pin| pin.path.first() == key);
+        // The columns that are parsed from lines of text belong to `_text`.
         let has_lines = is_wanted(Some(&TEXT.to_owned()));
         let mut excerpt = Shape::new(&[]);
         let fields = self
@@ -40,8 +45,8 @@ impl Shape {
         excerpt
     }
 
-    /// After a [`DryRun`], returns the first record with a large number that a double column has rounded. Columns
-    /// that the user has pinned do not count.
+    /// After a [`DryRun`] on an excerpt, returns the first record with a number beyond 2^53 that a double column has
+    /// rounded. Columns that the user has pinned do not count.
     pub fn first_rounded(&self) -> Option<u64> {
         self.trial.as_ref()?.rounded.first
     }
@@ -53,7 +58,7 @@ impl DryRun {
         for pin in pins {
             shape.pin(pin);
         }
-        DryRun { rows: RowBuilder::new(shape), next: TransId::FIRST }
+        DryRun { rows: RowBuilder::new(shape), next_id: TransId::FIRST }
     }
 
     /// Adds the next record.
@@ -61,11 +66,11 @@ impl DryRun {
         if self.rows.is_full() || self.rows.is_full_for(bytes) {
             self.rows.discard();
         }
-        self.rows.add(RecordRef { id: self.next, type_no: TypeNo(0), appended_at: None, bytes });
-        self.next = self.next.next();
+        self.rows.add(RecordRef { id: self.next_id, type_no: TypeNo(0), appended_at: None, bytes });
+        self.next_id = self.next_id.next();
     }
 
-    /// Returns the schema after the last record, with the counts of only these records.
+    /// Returns the schema after the last record. If the run began with an excerpt, it counts only these records.
     pub fn finish(self) -> Shape {
         self.rows.into_shape()
     }

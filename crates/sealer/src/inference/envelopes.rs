@@ -1,4 +1,5 @@
-//! Converts the key, headers and timestamp of an [`Envelope`] to system columns, and back.
+//! Converts the key, headers and timestamp that a Kafka producer sent with a value (its [`Envelope`]) to *cells*, the
+//! values of a row's system columns, and back.
 
 use std::fmt::Write;
 
@@ -20,7 +21,7 @@ pub(super) fn cells<'a>(envelope: &Envelope<'a>) -> [Option<Cell<'a>>; 4] {
 }
 
 /// Splits a JSON object with Schema Registry framing into its schema id and its text. The framing is a zero byte and
-/// a four-byte id.
+/// a four-byte id. Returns `None` for any other value.
 pub(super) fn unframed(value: &[u8]) -> Option<(u32, &[u8])> {
     let ([0, id @ ..], json) = value.split_first_chunk::<5>()? else { return None };
     let json_only = json.trim_ascii();
@@ -32,16 +33,16 @@ fn headers_as_json(envelope: &Envelope<'_>) -> String {
     let text = |bytes| quoted(&Envelope::text_of(bytes));
     let mut json = String::new();
     for (name, value) in &envelope.headers {
-        let before = if json.is_empty() { '{' } else { ',' };
+        let separator = if json.is_empty() { '{' } else { ',' };
         let _cannot_fail =
-            write!(json, "{before}{}:{}", text(name), value.map_or_else(|| "null".to_owned(), text));
+            write!(json, "{separator}{}:{}", text(name), value.map_or_else(|| "null".to_owned(), text));
     }
     json + "}"
 }
 
-/// Serializes an envelope from its `_key` and `_headers` cells and its `others` parts. Returns `None` for invalid
-/// cells.
-pub(super) fn rebuilt(key: Option<&str>, headers: Option<&str>, others: &Envelope<'_>) -> Option<Vec<u8>> {
+/// Serializes an envelope. Its key and headers come from the cells of `_key` and `_headers`, and everything else from
+/// `partial_envelope`. Returns `None` for invalid cells.
+pub(super) fn rebuilt(key: Option<&str>, headers: Option<&str>, partial_envelope: &Envelope<'_>) -> Option<Vec<u8>> {
     let key = match key {
         Some(key) => Some(bytes_of(key)?),
         None => None,
@@ -54,6 +55,6 @@ pub(super) fn rebuilt(key: Option<&str>, headers: Option<&str>, others: &Envelop
     let headers = entries.iter().map(header).collect::<Option<Vec<_>>>()?;
     let headers = headers.iter().map(|(name, value)| (&name[..], value.as_deref())).collect();
     let mut bytes = Vec::new();
-    Envelope { key: key.as_deref(), headers, ..*others }.write(&mut bytes);
+    Envelope { key: key.as_deref(), headers, ..*partial_envelope }.write(&mut bytes);
     Some(bytes)
 }

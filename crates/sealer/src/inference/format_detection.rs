@@ -1,4 +1,5 @@
-//! Detects the format of a column's strings in sample records, and suggests the pin that parses them.
+//! Advises the user on pins (type overrides). It looks for a known format, such as JSON, a log line or a timestamp,
+//! in a column's values in sample records, and suggests the command that parses them.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +23,7 @@ use crate::inference::tree::{Node, Shape};
 use crate::values::envelope::Envelope;
 use crate::values::json::Json;
 
-/// For each column path, the pin type that would parse each sampled value.
+/// For each column path, the pin type that would parse each sampled value, or `None` if the value has no known format.
 type Samples = BTreeMap<Vec<String>, Vec<Option<Choice>>>;
 
 impl Shape {
@@ -45,6 +46,7 @@ impl Shape {
             }
         }
 
+        // A column gets a suggestion if more than half of its samples agree.
         let pins = samples.into_iter().filter_map(|(path, choices)| {
             let count = |choice: &Choice| choices.iter().flatten().filter(|other| *other == choice).count();
             let choice = choices.iter().flatten().find(|choice| 2 * count(choice) > choices.len())?;
@@ -81,18 +83,18 @@ impl Shape {
 }
 
 /// Adds the pin type that would parse a value, or each value within it, to the samples of its column.
-fn sample(parent: &Node, above: &[String], key: &str, value: &Json<'_>, samples: &mut Samples) {
+fn sample(parent: &Node, parent_path: &[String], key: &str, value: &Json<'_>, samples: &mut Samples) {
     let Some(column) = parent.fields.iter().find(|field| field.key == key) else { return };
-    let path = [above, &[key.to_owned()]].concat();
-    let has_odd_values = column.tally.misfits.times + column.tally.conversions > 0;
+    let path = [parent_path, &[key.to_owned()]].concat();
+    let has_misfits_or_conversions = column.tally.misfits.times + column.tally.conversions > 0;
     match (column.kind, value) {
         (Kind::Date | Kind::Time | Kind::LocalTime, _)
-            if has_odd_values && !column.has_pinned_time_syntax() =>
+            if has_misfits_or_conversions && !column.has_pinned_time_syntax() =>
         {
-            samples.entry(path).or_default().extend(time_spelling(column, value).map(Some));
+            samples.entry(path).or_default().extend(time_choice(column, value).map(Some));
         }
         _ if column.is_pinned => {}
-        (Kind::Text, Json::Text(text)) => samples.entry(path).or_default().push(recognize(key, text)),
+        (Kind::Text, Json::Text(text)) => samples.entry(path).or_default().push(text_choice(key, text)),
         (Kind::Struct, Json::Map(entries)) => {
             for (key, value) in entries {
                 sample(column, &path, key, value, samples);
@@ -103,10 +105,10 @@ fn sample(parent: &Node, above: &[String], key: &str, value: &Json<'_>, samples:
 }
 
 /// Returns the pin type for a value that a date or timestamp column rejects, or interprets in another unit.
-fn time_spelling(column: &Node, value: &Json<'_>) -> Option<Choice> {
+fn time_choice(column: &Node, value: &Json<'_>) -> Option<Choice> {
     let form = Time::of(value).map(|time| time.form);
     match (column.kind, &column.form, Number::of(value)) {
-        (Kind::Date, _, None) => day_with_zone(value.text()?),
+        (Kind::Date, _, None) => zoned_date_choice(value.text()?),
         (Kind::Date, _, Some(count)) => {
             Unit::Days.read(count).map(|_| Choice::Counted(Kind::Date, Unit::Days))
         }
@@ -118,13 +120,14 @@ fn time_spelling(column: &Node, value: &Json<'_>) -> Option<Choice> {
 }
 
 /// Recognizes `2026-03-01Z`, which is how Debezium writes a date as text.
-fn day_with_zone(text: &str) -> Option<Choice> {
+fn zoned_date_choice(text: &str) -> Option<Choice> {
     let day = Json::Text(text.strip_suffix('Z')?.into());
     Time::of(&day).filter(|time| time.form == Form::Day).and_then(|_| "date(%FZ)".parse().ok())
 }
 
-fn recognize(key: &str, text: &str) -> Option<Choice> {
-    if let Some(date) = day_with_zone(text) {
+/// Returns the pin type that would parse a string of the text column `key`, if the string has a known format.
+fn text_choice(key: &str, text: &str) -> Option<Choice> {
+    if let Some(date) = zoned_date_choice(text) {
         return Some(date);
     }
     if is_time_key(key, "") && time_pattern::read(text).is_some() {

@@ -1,7 +1,7 @@
 //! Guesses: pins that a producer has declared, as opposed to those that a user has set.
 //!
 //! A guess sets a column's position and initial type before its first value. Unlike a user's pin, it does not fix the
-//! type: the column still widens losslessly, and a value that would need a lossy conversion is a misfit.
+//! type: the column still widens losslessly. A value that would need a lossy conversion goes into `_rest` instead.
 
 use std::collections::HashMap;
 
@@ -22,12 +22,13 @@ const SCALE_FOR_DOUBLES: u8 = 9;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Guess {
-    /// Orders the declared columns. `None` for a column that had values before its guess.
+    /// The column's rank in the order of declaration. `None` for a column that had values before its guess.
     pub(super) position: Option<u32>,
     /// The unit of the column's numbers, such as `us` for durations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) unit: Option<String>,
-    /// Whether it replaces any type, because two schemas disagree about the column.
+    /// Whether the guess replaces the column's type even if that is no lossless widening, because two schemas of the
+    /// producer disagree about the column.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_promotion: bool,
 }
@@ -98,24 +99,26 @@ impl Pin {
 }
 
 impl Kind {
-    /// Returns a wider type that holds all values of this one unchanged, and more values of `wanted`, if there is one.
+    /// Returns the type to which a column of this type should be widened for values of `wanted`. All existing values
+    /// stay unchanged in it. Returns `None` if this type is wide enough, or no such type exists.
     pub fn widened_for(self, wanted: Kind) -> Option<Kind> {
         if (self, wanted) == (Kind::Date, Kind::LocalTime) {
             return Some(wanted);
         }
-        let (whole, scale) = self.digits()?;
-        let (wanted_whole, wanted_scale) = match wanted {
+        let (integer_digits, scale) = self.digits()?;
+        let (wanted_integer_digits, wanted_scale) = match wanted {
             Kind::Double => (DIGITS_MAX, SCALE_FOR_DOUBLES),
             exact => exact.digits()?,
         };
-        let is_enough =
-            self == wanted || (wanted_whole < whole + u8::from(self != Kind::Long) && wanted_scale <= scale);
+        // A decimal holds all numbers with its integer digits, but a long holds only some with 19.
+        let is_wide_enough =
+            self == wanted || (wanted_integer_digits < integer_digits + u8::from(self != Kind::Long) && wanted_scale <= scale);
         // Use the maximum precision at once, because each widening rewrites the table.
-        let wider = Kind::Decimal(DIGITS_MAX, wanted_scale.clamp(scale, DIGITS_MAX - whole));
-        (!is_enough && wider != self).then_some(wider)
+        let wider = Kind::Decimal(DIGITS_MAX, wanted_scale.clamp(scale, DIGITS_MAX - integer_digits));
+        (!is_wide_enough && wider != self).then_some(wider)
     }
 
-    /// Returns the digits before and after the point of an exact number.
+    /// Returns the number of digits before and after the point, for a long or a decimal.
     pub(super) fn digits(self) -> Option<(u8, u8)> {
         match self {
             Kind::Long => Some((LONG_DIGITS, 0)),
@@ -124,6 +127,7 @@ impl Kind {
         }
     }
 
+    /// Returns whether a column of type `other` can be converted to this type without changing any value.
     pub(super) fn has_all_values_of(self, other: Kind) -> bool {
         match (self, self.digits().zip(other.digits())) {
             (Kind::Decimal(..), Some((own, other))) => own.0 >= other.0 && own.1 >= other.1,
@@ -134,7 +138,7 @@ impl Kind {
 
 impl Shape {
     /// Returns the guess that widens the column of `wanted` to its type. `None` if the column has that type already.
-    /// `requested` has the stream's pins.
+    /// `requested` has the stream's pins, which the table may not have applied yet.
     ///
     /// # Errors
     /// The column cannot be widened to that type.
@@ -142,57 +146,59 @@ impl Shape {
         let path = wanted.path();
         let column = self.root.find(&wanted.path);
         let pins = self.effective_pins(requested);
-        let known = pins.iter().copied().find(|known| known.path == wanted.path);
-        let has_format = |known: &Pin| column.map_or(!known.is_plain(), Node::has_pinned_time_syntax);
-        if let Some(pin) = known.filter(|known| !known.is_guess() || has_format(known)) {
+        let existing_pin = pins.iter().copied().find(|existing_pin| existing_pin.path == wanted.path);
+        let has_format = |existing_pin: &Pin| column.map_or(!existing_pin.is_plain(), Node::has_pinned_time_syntax);
+        if let Some(pin) = existing_pin.filter(|existing_pin| !existing_pin.is_guess() || has_format(existing_pin)) {
             return Err(format!("the stream has the pin of {pin}"));
         }
-        let stored =
-            column.map(|column| column.kind).or(known.filter(|known| !known.is_untyped()).map(Pin::kind));
-        let stored = stored.ok_or_else(|| format!("the table has no column {path}"))?;
+        let current_kind =
+            column.map(|column| column.kind).or(existing_pin.filter(|existing_pin| !existing_pin.is_untyped()).map(Pin::kind));
+        let current_kind = current_kind.ok_or_else(|| format!("the table has no column {path}"))?;
 
         match wanted.choice {
-            Choice::Type(kind) if kind == stored => Ok(None),
-            // Each widening rewrites the table, so there are few steps.
+            Choice::Type(kind) if kind == current_kind => Ok(None),
+            // Each widening rewrites the table, so a decimal must go to the maximum precision at once.
             Choice::Type(kind @ (Kind::LocalTime | Kind::Decimal(DIGITS_MAX, _)))
-                if kind.has_all_values_of(stored) =>
+                if kind.has_all_values_of(current_kind) =>
             {
-                let guess = known.and_then(|known| known.guess.clone()).unwrap_or_default();
+                let guess = existing_pin.and_then(|existing_pin| existing_pin.guess.clone()).unwrap_or_default();
                 Ok(Some(Pin { guess: Some(guess), ..wanted.clone() }))
             }
-            _ => Err(format!("{path} is {stored}, which does not widen to {}", wanted.type_text())),
+            _ => Err(format!("{path} is {current_kind}, which does not widen to {}", wanted.type_text())),
         }
     }
 
-    /// Puts the top-level columns in the order of their declaration. A declared column moves only forwards, up to the
-    /// first one that was declared after it. This is not the order of the files, which follows the first values.
+    /// Sorts the top-level columns into the order of their declaration. A declared column only moves towards the
+    /// front, until it precedes all columns that were declared after it. Files keep the order of the first values.
     pub(super) fn sort_declared(&mut self) {
         let fields = &mut self.root.fields;
         let indexes: HashMap<&str, usize> =
-            fields.iter().zip(0..).map(|(field, at)| (field.key.as_str(), at)).collect();
+            fields.iter().zip(0..).map(|(field, index)| (field.key.as_str(), index)).collect();
+        // For each column index, the lowest position that is declared for the column or a field within it.
         let mut positions: HashMap<usize, u32> = HashMap::new();
         for pin in &self.pins {
             if let Some((index, position)) =
                 pin.path.first().and_then(|key| indexes.get(key.as_str())).zip(pin.position())
             {
-                positions.entry(*index).and_modify(|first| *first = position.min(*first)).or_insert(position);
+                positions.entry(*index).and_modify(|lowest| *lowest = position.min(*lowest)).or_insert(position);
             }
         }
 
-        let mut declared: Vec<(u32, usize)> =
+        let mut declared_columns: Vec<(u32, usize)> =
             positions.into_iter().map(|(index, position)| (position, index)).collect();
-        declared.sort_unstable();
-        let mut order: Vec<(usize, u32)> = (0..fields.len()).map(|index| (index, 0)).collect();
-        let mut earliest = usize::MAX;
-        for (position, index) in declared.into_iter().rev() {
-            earliest = earliest.min(index);
-            if let Some(rank) = order.get_mut(index) {
-                *rank = (earliest, position);
+        declared_columns.sort_unstable();
+        // A declared column sorts at the lowest index among itself and those declared later, and then by position.
+        let mut sort_keys: Vec<(usize, u32)> = (0..fields.len()).map(|index| (index, 0)).collect();
+        let mut lowest_index = usize::MAX;
+        for (position, index) in declared_columns.into_iter().rev() {
+            lowest_index = lowest_index.min(index);
+            if let Some(sort_key) = sort_keys.get_mut(index) {
+                *sort_key = (lowest_index, position);
             }
         }
 
-        let mut ranked: Vec<_> = order.into_iter().zip(std::mem::take(fields)).collect();
-        ranked.sort_by_key(|(rank, _)| *rank);
+        let mut ranked: Vec<_> = sort_keys.into_iter().zip(std::mem::take(fields)).collect();
+        ranked.sort_by_key(|(sort_key, _)| *sort_key);
         *fields = ranked.into_iter().map(|(_, field)| field).collect();
     }
 }

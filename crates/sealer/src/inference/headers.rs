@@ -1,4 +1,7 @@
-//! Matches the names in a file's header to a table's columns, ignoring case as SQL does. JSON keys only match exactly.
+//! Matches the column names in the header of a file that is being loaded, such as a CSV file, to a table's columns.
+//!
+//! Inference matches JSON keys exactly. A header's names also match a column's SQL name, and ignore case, so they are
+//! first replaced by the columns' keys. Each name is passed as the path of a [`Pin`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,10 +9,10 @@ use crate::inference::names::plain_name;
 use crate::inference::pins::Pin;
 use crate::inference::tree::{Node, Shape};
 
-/// A column or a pin within one struct.
+/// A field of one struct that a name can match. It is an existing column, or a step in the path of a pin.
 struct Candidate<'a> {
     key: &'a str,
-    /// The names that match, best first: the key, the SQL name, and both in lower case.
+    /// The names that match, best first: the key, the SQL name, and then the SQL name and the key in lower case.
     spellings: [String; 4],
 }
 
@@ -18,8 +21,8 @@ struct Candidate<'a> {
 struct Candidates<'a>(BTreeMap<Vec<String>, Vec<Candidate<'a>>>);
 
 impl Shape {
-    /// Replaces the names in the paths of one header by the keys of the matching columns. `others` has the pins that
-    /// the table may lack, and the columns of earlier headers.
+    /// Replaces the names in the paths of `header` by the keys of the matching columns. `others` has further
+    /// candidates: the pins that the table may not have applied yet, and the columns of earlier headers.
     ///
     /// An exact match wins, and no two names match the same column.
     pub fn match_header(&self, others: &[Pin], header: &mut [Pin]) {
@@ -31,6 +34,7 @@ impl Shape {
             }
         }
 
+        // Match level by level, because the candidates for a name depend on the key that its parent has matched.
         for depth in 0..header.iter().map(|pin| pin.path.len()).max().unwrap_or(0) {
             let mut by_parent: BTreeMap<Vec<String>, Vec<&mut String>> = BTreeMap::new();
             for pin in header.iter_mut() {
@@ -66,26 +70,27 @@ impl<'a> Candidates<'a> {
 
 /// Matches the names within one struct. `names` repeats the name of a nested struct for each column within it.
 fn match_siblings(candidates: &[Candidate<'_>], names: Vec<&mut String>) {
-    let mut found: BTreeMap<String, &str> = BTreeMap::new();
-    let mut taken = BTreeSet::new();
+    let mut key_by_name: BTreeMap<String, &str> = BTreeMap::new();
+    let mut matched_keys = BTreeSet::new();
+    // `rank` is an index into `Candidate::spellings`. All names try a better spelling before any tries a worse one.
     for rank in 0..4 {
         for name in &names {
-            if found.contains_key(name.as_str()) {
+            if key_by_name.contains_key(name.as_str()) {
                 continue;
             }
             let spelling = if rank < 2 { (*name).clone() } else { name.to_lowercase() };
             let is_match = |candidate: &&Candidate<'_>| {
-                candidate.spellings.get(rank) == Some(&spelling) && !taken.contains(candidate.key)
+                candidate.spellings.get(rank) == Some(&spelling) && !matched_keys.contains(candidate.key)
             };
             if let Some(candidate) = candidates.iter().find(is_match) {
-                taken.insert(candidate.key);
-                found.insert((*name).clone(), candidate.key);
+                matched_keys.insert(candidate.key);
+                key_by_name.insert((*name).clone(), candidate.key);
             }
         }
     }
 
     for name in names {
-        if let Some(key) = found.get(name.as_str()) {
+        if let Some(key) = key_by_name.get(name.as_str()) {
             (*key).clone_into(name);
         }
     }

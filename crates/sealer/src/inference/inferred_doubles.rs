@@ -1,17 +1,22 @@
-//! Remembers which pinned columns would be doubles without their pins.
+//! Remembers which pinned columns would be doubles without their pins (type overrides).
 //!
-//! A record that is rebuilt from its row has `20` for `20.0`, so removing a pin would otherwise infer a long.
+//! Removing a pin rewrites the table: each record is rebuilt from its row, and the column's type is inferred again. A
+//! rebuilt record has `20` where the original had `20.0`, so a double column would otherwise come back as a long.
+//!
+//! The flag reuses `Node::is_closed`, which older versions ignore outside structs. They would reject a new key in the
+//! stored schema, and that would break a rolling update. On a leaf column, `is_closed` means that the pin has changed
+//! the type to or from a double.
 
 use crate::inference::kind::Kind;
 use crate::inference::tree::Node;
 
 impl Node {
+    /// Returns whether this column would be a double without its pin.
     pub(super) fn is_inferred_double(&self) -> bool {
         !self.kind.is_nested() && (self.kind == Kind::Double) != self.is_closed
     }
 
-    /// Records whether the pin has changed this column to or from a double. The flag is stored in `is_closed`, which
-    /// older versions ignore outside structs. They would reject a new key, and that would break a rolling update.
+    /// Records whether this column would be a double without its pin. Only a pinned leaf column needs the record.
     pub(super) fn set_inferred_double(&mut self, is_double: bool) {
         if self.is_pinned && !self.kind.is_nested() {
             self.is_closed = (self.kind == Kind::Double) != is_double;
@@ -19,11 +24,11 @@ impl Node {
     }
 
     /// Carries the inferred types over from the columns that the same rows had before a rewrite.
-    pub(super) fn inherit_doubles(&mut self, earlier: &Node) {
-        self.set_inferred_double(earlier.is_inferred_double());
+    pub(super) fn inherit_doubles(&mut self, before_rewrite: &Node) {
+        self.set_inferred_double(before_rewrite.is_inferred_double());
         for field in self.fields.iter_mut().filter(|field| field.is_pinned || field.kind.is_nested()) {
-            if let Some(earlier) = earlier.fields.iter().find(|earlier| earlier.key == field.key) {
-                field.inherit_doubles(earlier);
+            if let Some(before_rewrite) = before_rewrite.fields.iter().find(|column| column.key == field.key) {
+                field.inherit_doubles(before_rewrite);
             }
         }
     }

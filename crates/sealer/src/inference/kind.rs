@@ -1,4 +1,4 @@
-//! `Kind`: the type of a column in an inferred schema.
+//! `Kind`: the type of a column in an inferred schema, and the names by which users and stored schemas refer to it.
 
 use std::fmt;
 use std::str::FromStr;
@@ -51,7 +51,7 @@ const NAMES: [(&str, Kind); 10] = [
 ];
 
 /// The names of the same types in SQL and Iceberg.
-const OTHER_NAMES: [(&str, Kind); 6] = [
+const ALIASES: [(&str, Kind); 6] = [
     ("string", Kind::Text),
     ("varchar", Kind::Text),
     ("boolean", Kind::Bool),
@@ -78,7 +78,7 @@ impl FromStr for Kind {
             let scale = scale.parse().ok()?;
             ((1..=DIGITS_MAX).contains(&digits) && scale <= digits).then_some(Kind::Decimal(digits, scale))
         };
-        let named = NAMES.iter().chain(&OTHER_NAMES).find(|(known, _)| *known == name);
+        let named = NAMES.iter().chain(&ALIASES).find(|(known_name, _)| *known_name == name);
         named.map(|(_, kind)| *kind).or_else(decimal).ok_or_else(|| {
             format!(
                 "{text:?} is not one of the types text, json, bool, long, double, decimal(P,S) with up to \

@@ -1,4 +1,8 @@
-//! Handles records that are not valid JSON: JSON with invalid characters, and lines of text.
+//! Helps inference with records that are not valid JSON: it repairs invalid characters, and tells lines of text from
+//! binary data.
+//!
+//! Dropping a column cuts its values out of a record with *splices*, which replace byte ranges. They are found in
+//! repaired or unescaped text, so this module also translates their offsets back to the original bytes.
 
 use std::borrow::Cow;
 
@@ -7,7 +11,7 @@ use text_fields::Splice;
 use crate::inference::document::PARSED_BYTES_MAX;
 use crate::values::json::Json;
 
-/// A record is binary if its share of control characters exceeds one in this many bytes.
+/// A record is binary if more than one in this many of its bytes is a control character.
 const CONTROLS_ONE_IN: usize = 16;
 
 /// Replaces invalid UTF-8 and escaped lone surrogates by U+FFFD. Returns `None` if the record has neither, or cannot
@@ -18,13 +22,14 @@ pub(super) fn repaired(record: &[u8]) -> Option<Vec<u8>> {
         return None;
     }
     let mut bytes = String::from_utf8_lossy(record).into_owned().into_bytes();
-    let mut at = 0;
-    while let Some(found) = bytes.get(at..).and_then(|rest| memchr::memchr(b'\\', rest)) {
-        at += found;
-        at += match (escaped(&bytes, at), escaped(&bytes, at + 6)) {
+    let mut position = 0;
+    while let Some(distance) = bytes.get(position..).and_then(|rest| memchr::memchr(b'\\', rest)) {
+        position += distance;
+        // Skip a surrogate pair, replace a lone surrogate, and skip any other backslash with the byte after it.
+        position += match (escaped_code_unit(&bytes, position), escaped_code_unit(&bytes, position + 6)) {
             (Some(0xd800..=0xdbff), Some(0xdc00..=0xdfff)) => 12,
             (Some(0xd800..=0xdfff), _) => {
-                bytes.get_mut(at..at + 6)?.copy_from_slice(br"\ufffd");
+                bytes.get_mut(position..position + 6)?.copy_from_slice(br"\ufffd");
                 6
             }
             _ => 2,
@@ -33,26 +38,29 @@ pub(super) fn repaired(record: &[u8]) -> Option<Vec<u8>> {
     (bytes != record).then_some(bytes)
 }
 
-/// Reads an escape such as `\ud83d`.
-fn escaped(bytes: &[u8], at: usize) -> Option<u32> {
-    let digits = bytes.get(at..at + 6)?.strip_prefix(br"\u")?;
+/// Returns the UTF-16 code unit of an escape such as `\ud83d`, if one begins at `position`.
+fn escaped_code_unit(bytes: &[u8], position: usize) -> Option<u32> {
+    let digits = bytes.get(position..position + 6)?.strip_prefix(br"\u")?;
     digits.iter().try_fold(0, |unit, digit| Some(unit * 16 + char::from(*digit).to_digit(16)?))
 }
 
 /// Translates splice offsets from the output of [`repaired`] or [`as_text`] back to the original record.
 pub(super) fn relocate_to_record(splices: &mut [Splice], record: &[u8]) {
+    // Each piece is a pair of lengths: in the repaired text, and in the record.
     let pieces = record.utf8_chunks().flat_map(|chunk| {
-        let valid = chunk.valid().len();
-        let invalid = chunk.invalid().len();
-        [(valid, valid), (if invalid == 0 { 0 } else { char::REPLACEMENT_CHARACTER.len_utf8() }, invalid)]
+        let valid_len = chunk.valid().len();
+        let invalid_len = chunk.invalid().len();
+        [(valid_len, valid_len), (if invalid_len == 0 { 0 } else { char::REPLACEMENT_CHARACTER.len_utf8() }, invalid_len)]
     });
     Splice::relocate(splices, 0, pieces);
 }
 
-/// Translates splice offsets from an unescaped string to the JSON text that has the string as `quoted` at `start`.
+/// Translates splice offsets from an unescaped string to a JSON document, in which the string's literal `quoted`
+/// begins at `start`.
 pub(super) fn relocate_to_json(splices: &mut [Splice], start: usize, quoted: &str) {
+    // The closure returns the lengths of one escape: unescaped, and as written.
     Splice::relocate_escaped(splices, start + 1, quoted.split_at(1).1, |escape| {
-        match escaped(escape.as_bytes(), 0).map(char::from_u32) {
+        match escaped_code_unit(escape.as_bytes(), 0).map(char::from_u32) {
             Some(Some(character)) => (character.len_utf8(), 6),
             // A surrogate pair.
             Some(None) => (4, 12),
@@ -61,8 +69,8 @@ pub(super) fn relocate_to_json(splices: &mut [Splice], start: usize, quoted: &st
     });
 }
 
-/// Returns a record as text, unless it is empty or binary. The text is borrowed unless it has a U+FFFD that the record
-/// lacks.
+/// Returns a record as text, unless it is empty, too long or binary. The text is owned only if invalid UTF-8 had to
+/// be replaced by U+FFFD.
 pub(super) fn as_text(record: &[u8]) -> Option<Cow<'_, str>> {
     // Log lines contain tabs and ANSI colour escapes.
     let controls = record.iter().filter(|byte| **byte < b' ' && !b"\t\n\r\x1b".contains(byte)).count();
@@ -71,8 +79,8 @@ pub(super) fn as_text(record: &[u8]) -> Option<Cow<'_, str>> {
     )
 }
 
-/// Returns whether a record's value counts as a line, provided that it is not binary. `json` is the parsed value, if
-/// any.
+/// Returns whether a record's value may be a line of text: it is not a JSON object or array, and has no Schema
+/// Registry framing. [`as_text`] then rules out binary data. `json` is the parsed value, if it is JSON.
 pub(super) fn may_be_line(value: &[u8], json: Option<&Json<'_>>, has_envelope: bool) -> bool {
     !(matches!(json, Some(Json::Map(_) | Json::List(_) | Json::Unparsed(_)))
         || (has_envelope && is_framed(value)))

@@ -7,7 +7,7 @@
 //! - If a cell holds only a converted form of its value, the row keeps the original as JSON in `_exact`.
 //! - `_raw` keeps the bytes of a record that cannot be rebuilt from the other columns.
 //! - A *pin* ([`Pin`]) overrides a column's type, parses its strings, or drops it. A *guess* is a pin that a producer
-//!   has declared.
+//!   has declared. Unlike a user's pin, it only sets the initial type.
 //! - A *twin* is a hidden double column that shadows an integer column, so that widening it rewrites no file.
 //!
 //! The schema is a fold over the records in log order. Inference never looks ahead, so neither the schema nor a row

@@ -1,4 +1,5 @@
-//! Heuristics on JSON keys: whether a key gets a column, its SQL name, and whether it suggests a timestamp or an id.
+//! The heuristics that schema inference applies to a JSON key: whether the key gets a column, which SQL name that
+//! column gets, and whether the key suggests a timestamp or an id.
 
 /// The reserved top-level names: system columns, names kept for future use, and the metadata columns of engines.
 const RESERVED_TOP_LEVEL_NAMES: [&str; 17] = [
@@ -26,8 +27,8 @@ pub(super) const TEXT: &str = "_text";
 
 const TIME_WORDS: [&str; 8] = ["time", "timestamp", "ts", "at", "date", "datetime", "created", "updated"];
 
-/// Before the word `time`, these name a duration. Counters of milliseconds or nanoseconds often grow to the size of a
-/// Unix time.
+/// Before the word `time`, these words name a duration, as in `cpu_time`. Such counters often grow large enough to
+/// look like a Unix timestamp.
 const DURATION_WORDS: [&str; 12] =
     ["io", "cpu", "gc", "up", "wall", "idle", "busy", "wait", "blocked", "steal", "elapsed", "total"];
 
@@ -56,24 +57,26 @@ pub(super) fn plain_name(key: &str) -> String {
     }
 }
 
-/// Returns a column name that differs from all `others`, ignoring case as SQL does.
+/// Returns a column name for `key` that differs from all `sibling_names`, ignoring case as SQL does. `has_rule_2`
+/// says whether the record follows version 2 or later of the inference algorithm.
 pub(super) fn new_name<'a>(
     key: &str,
-    others: impl Iterator<Item = &'a str>,
+    sibling_names: impl Iterator<Item = &'a str>,
     is_at_top: bool,
     has_rule_2: bool,
 ) -> String {
-    let system = RESERVED_TOP_LEVEL_NAMES.into_iter().filter(|_| is_at_top).map(str::to_owned);
+    let reserved_names = RESERVED_TOP_LEVEL_NAMES.into_iter().filter(|_| is_at_top).map(str::to_owned);
     let plain = plain_name(key);
-    let taken: Vec<String> = others.map(str::to_lowercase).chain(system).collect();
+    let taken_names: Vec<String> = sibling_names.map(str::to_lowercase).chain(reserved_names).collect();
     // ClickHouse rejects a whole table that has a struct field `null`. SQL still finds `Null` by that name.
     let plain = if plain == "null" && !is_at_top && has_rule_2 { "Null".to_owned() } else { plain };
-    let numbered = (2..=taken.len() + 2).map(|number| format!("{plain}_{number}"));
-    let free = [plain.clone()].into_iter().chain(numbered).find(|name| !taken.contains(&name.to_lowercase()));
-    free.expect("there are more names than taken ones")
+    let numbered = (2..=taken_names.len() + 2).map(|number| format!("{plain}_{number}"));
+    let free_name = [plain.clone()].into_iter().chain(numbered).find(|name| !taken_names.contains(&name.to_lowercase()));
+    free_name.expect("there are more names than taken ones")
 }
 
-/// Returns whether a key ends with a word such as `time`, which a unit may follow, and does not name a duration.
+/// Returns whether a key suggests a timestamp: it ends with a word such as `time`, optionally followed by `unit` (as
+/// in `time_ms`), and does not name a duration.
 pub(super) fn is_time_key(key: &str, unit: &str) -> bool {
     let mut words = words(key);
     words.pop_if(|last| last == unit);
@@ -81,7 +84,7 @@ pub(super) fn is_time_key(key: &str, unit: &str) -> bool {
     match words.as_slice() {
         // `read_time` and `write_time` are disk counters, but `last_write_time` is a timestamp.
         [] | ["read" | "write", "time"] => false,
-        [.., before, "time"] => !DURATION_WORDS.contains(before),
+        [.., qualifier, "time"] => !DURATION_WORDS.contains(qualifier),
         [.., last] => TIME_WORDS.contains(last),
     }
 }
@@ -95,17 +98,18 @@ pub(super) fn is_id_key(key: &str) -> bool {
     words(key).last().is_some_and(|last| last == "id" || last == "ids")
 }
 
-/// Returns the words of `created_at`, `createdAt` or `HTTPTime`, in lower case.
+/// Splits a key such as `created_at`, `createdAt` or `HTTPTime` into its words, in lower case.
 fn words(key: &str) -> Vec<String> {
     let mut words = Vec::new();
     for run in key.split(|letter: char| !letter.is_ascii_alphabetic()) {
-        let is_upper = |at: usize| run.as_bytes().get(at).map(u8::is_ascii_uppercase);
-        let begins = |at: &usize| {
-            is_upper(*at) == Some(true)
-                && (is_upper(at - 1) == Some(false) || is_upper(at + 1) == Some(false))
+        let is_upper = |index: usize| run.as_bytes().get(index).map(u8::is_ascii_uppercase);
+        // A capital letter begins a word if it follows or precedes a lower-case letter.
+        let begins_word = |index: &usize| {
+            is_upper(*index) == Some(true)
+                && (is_upper(index - 1) == Some(false) || is_upper(index + 1) == Some(false))
         };
         let mut start = 0;
-        for end in (1..run.len()).filter(begins).chain([run.len()]) {
+        for end in (1..run.len()).filter(begins_word).chain([run.len()]) {
             words.extend(run.get(start..end).filter(|word| !word.is_empty()).map(str::to_ascii_lowercase));
             start = end;
         }

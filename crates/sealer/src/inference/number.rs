@@ -1,4 +1,4 @@
-//! `Number`: a JSON number, parsed without rounding.
+//! `Number`: a JSON number, parsed without rounding, so that inference can tell which column types hold it exactly.
 
 use crate::values::json::{Json, Limits};
 
@@ -8,7 +8,7 @@ pub(super) const EXACT_INTEGER_MAX: u128 = 1 << 53;
 /// The maximum length of a string that is parsed as a number.
 const QUOTED_BYTES_MAX: usize = 88;
 
-/// `digits` times ten to the power of `exponent`.
+/// A number with the value `digits` times ten to the power of `exponent`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Number<'a> {
     /// `None` if the digits do not fit into 128 bits.
@@ -38,35 +38,38 @@ impl<'a> Number<'a> {
     /// Parses a valid JSON number. Trailing zeros go into the exponent.
     fn read(text: &'a str) -> Number<'a> {
         let (mantissa, power) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
-        let far = if power.starts_with('-') { i32::MIN } else { i32::MAX };
-        let fraction = mantissa.split_once('.').map_or(0, |(_, fraction)| fraction.len());
+        // An exponent that overflows an `i32` saturates.
+        let saturated_power = if power.starts_with('-') { i32::MIN } else { i32::MAX };
+        let fraction_len = mantissa.split_once('.').map_or(0, |(_, fraction)| fraction.len());
 
+        // Zeros are multiplied in only when a nonzero digit follows, so trailing zeros cannot overflow `digits`.
         let mut digits = Some(0_i128);
-        let mut zeros = 0_u32;
+        let mut pending_zeros = 0_u32;
         for digit in mantissa.bytes().filter(u8::is_ascii_digit).map(|digit| i128::from(digit - b'0')) {
-            zeros = zeros.saturating_add(1);
+            pending_zeros = pending_zeros.saturating_add(1);
             if digit != 0 {
                 let shifted =
-                    |digits: i128| if digits == 0 { Some(0) } else { digits.checked_mul(ten_to(zeros)?) };
+                    |digits: i128| if digits == 0 { Some(0) } else { digits.checked_mul(ten_to(pending_zeros)?) };
                 digits = digits.and_then(shifted).and_then(|digits| digits.checked_add(digit));
-                zeros = 0;
+                pending_zeros = 0;
             }
         }
 
-        let exponent = i64::from(power.parse().unwrap_or(far)) + i64::from(zeros);
+        let exponent = i64::from(power.parse().unwrap_or(saturated_power)) + i64::from(pending_zeros);
         Number {
             digits: digits.map(|digits| if text.starts_with('-') { -digits } else { digits }),
-            exponent: if digits == Some(0) { 0 } else { exponent - i64::try_from(fraction).unwrap_or(0) },
+            exponent: if digits == Some(0) { 0 } else { exponent - i64::try_from(fraction_len).unwrap_or(0) },
             text: Some(text),
         }
     }
 
-    /// Returns whether it has a point or an exponent.
+    /// Returns whether the number was written with a point or an exponent.
     pub(super) fn is_written_as_fraction(self) -> bool {
         self.text.is_some_and(|text| text.contains(['.', 'e', 'E']))
     }
 
-    /// Multiplies by ten to the power of `scale`, and truncates. Also returns whether the result is exact.
+    /// Multiplies by ten to the power of `scale`, and truncates to an integer. Also returns whether the result is
+    /// exact. Returns `None` on overflow.
     #[inline]
     pub(super) fn scaled(self, scale: i64) -> Option<(i128, bool)> {
         let digits = self.digits?;
@@ -81,7 +84,8 @@ impl<'a> Number<'a> {
         }
     }
 
-    /// Returns the unscaled value for a decimal with this precision and scale, if the conversion is lossless.
+    /// Returns the integer that a `decimal(digits, scale)` column stores for this number, if the conversion is
+    /// lossless.
     #[inline]
     pub(super) fn unscaled(self, digits: u8, scale: u8) -> Option<i128> {
         let (unscaled, is_exact) = self.scaled(scale.into())?;
@@ -100,11 +104,12 @@ impl<'a> Number<'a> {
         if is_short && self.exponent > -300 {
             return Some((double, true));
         }
+        // Otherwise, print the double, and check that this gives the same digits at the same exponent.
         let shortest = format!("{double:e}");
-        let back = Number::read(&shortest);
+        let round_trip = Number::read(&shortest);
         Some((
             double,
-            self.scaled(-back.exponent).is_some_and(|own| Some(own) == back.digits.zip(Some(true))),
+            self.scaled(-round_trip.exponent).is_some_and(|scaled| Some(scaled) == round_trip.digits.zip(Some(true))),
         ))
     }
 }

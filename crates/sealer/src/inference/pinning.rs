@@ -1,4 +1,9 @@
-//! Applies pins to a schema, and decides whether the existing rows must be rewritten.
+//! Applies pins (type overrides, parsers and drops) to a schema, and decides whether existing rows must be rewritten.
+//!
+//! - The pin `auto` removes the pin of its path.
+//! - A *guess* is a pin that a producer has declared. It only sets a column's initial type, or widens it.
+//! - A *past drop* is a drop that has ended. It still applies to the records up to its end.
+//! - The *rule* is the version of the inference algorithm.
 
 use crate::inference::choice::Choice;
 use crate::inference::kind::Kind;
@@ -18,27 +23,28 @@ impl Shape {
         if (pin.is_dropped() || pin.is_auto()) && self.pin_on(&pin.path).is_some() {
             return pin;
         }
-        let shown = self.pins.iter().any(Pin::is_guess).then(|| self.with_unused_pins());
-        let mut fields = shown.as_deref().unwrap_or(self).root.fields.as_slice();
+        let with_placeholders = self.pins.iter().any(Pin::is_guess).then(|| self.with_unused_pins());
+        let mut fields = with_placeholders.as_deref().unwrap_or(self).root.fields.as_slice();
         for step in &mut pin.path {
             let by_name = || fields.iter().find(|field| field.name == *step && field.key != ITEMS);
             let Some(field) = fields.iter().find(|field| field.key == *step).or_else(by_name) else { break };
             step.clone_from(&field.key);
             fields = &field.fields;
         }
+        // A dropped path has no column to take its keys from, so `auto` takes them from a similar drop.
         if pin.is_auto()
             && self.root.find(&pin.path).is_none()
-            && let Some(known) =
-                self.pins.iter().find(|known| known.is_dropped() && is_similar(&known.path, &pin.path))
+            && let Some(table_pin) =
+                self.pins.iter().find(|table_pin| table_pin.is_dropped() && is_similar(&table_pin.path, &pin.path))
         {
-            pin.path.clone_from(&known.path);
+            pin.path.clone_from(&table_pin.path);
         }
         pin
     }
 
-    /// Returns whether the table has this pin. It has the pin `auto` if it has no other one for that path.
+    /// Returns whether the table has this pin. The pin `auto` counts as present if its path has no pin.
     pub fn has_pin(&self, pin: &Pin) -> bool {
-        self.pin_on(&pin.path).map_or_else(|| pin.is_auto(), |known| known == pin)
+        self.pin_on(&pin.path).map_or_else(|| pin.is_auto(), |table_pin| table_pin == pin)
     }
 
     /// Returns the pin that the table has for a path.
@@ -46,6 +52,7 @@ impl Shape {
         self.pins.iter().find(|pin| pin.path() == path)
     }
 
+    /// Like [`Shape::pin_at`], for a path that is already split into steps.
     pub(super) fn pin_on(&self, path: &[String]) -> Option<&Pin> {
         self.pins.iter().find(|pin| pin.path == path)
     }
@@ -55,25 +62,27 @@ impl Shape {
         !self.has_pin(pin) && self.clone().pin(pin)
     }
 
-    /// Like [`Shape::pin`], for a table whose rows end with `last_record`.
+    /// Like [`Shape::pin`], for a table whose rows end with `last_record`. It also upgrades the rule if the pin needs
+    /// that, and turns a drop that the pin replaces into a past drop.
     pub(crate) fn pin_after(&mut self, pin: &Pin, last_record: u64) -> bool {
         if !pin.is_plain() || pin.is_guess() {
             self.upgrade_rule_at(last_record + 1);
         }
-        if let Some(dropped) = self.pin_on(&pin.path).filter(|known| known.is_dropped()) {
+        if let Some(dropped) = self.pin_on(&pin.path).filter(|table_pin| table_pin.is_dropped()) {
             self.add_past_drops(&[self.past_drop(dropped, last_record)], last_record);
         }
         self.pin(pin)
     }
 
-    /// Records the drops that were applied to a chunk's rows as past drops, unless this schema has them. It lacks
-    /// them if it reverts an unfinished drop whose original chunks are lost. `own` is the chunk's schema, and
-    /// `last_record` its end.
-    pub(crate) fn inherit_drops(&mut self, own: &Shape, last_record: u64) {
-        for dropped in own.pins.iter().filter(|pin| pin.is_dropped()) {
-            let is_known = |past: &PastDrop| past.last_record >= last_record && past.pins.contains(dropped);
-            if !self.has_pin(dropped) && !self.past_drops.iter().any(is_known) {
-                let inherited = own.past_drop(dropped, last_record);
+    /// Records each drop of `chunk_shape` that this schema lacks as a past drop, up to `last_record`, the chunk's end.
+    ///
+    /// This matters when an unfinished drop is reverted, but the original chunks are lost: the rewritten chunk stays,
+    /// and its rows no longer have the dropped values.
+    pub(crate) fn inherit_drops(&mut self, chunk_shape: &Shape, last_record: u64) {
+        for dropped in chunk_shape.pins.iter().filter(|pin| pin.is_dropped()) {
+            let covers_chunk = |past: &PastDrop| past.last_record >= last_record && past.pins.contains(dropped);
+            if !self.has_pin(dropped) && !self.past_drops.iter().any(covers_chunk) {
+                let inherited = chunk_shape.past_drop(dropped, last_record);
                 self.past_drops.retain(|past| past.pins != inherited.pins);
                 self.past_drops.push(inherited);
                 self.update_rule();
@@ -86,12 +95,13 @@ impl Shape {
         &self.past_drops
     }
 
+    /// Returns whether the recorded past drops cover `past`. A drop that applies to no record is always covered.
     pub(crate) fn has_past_drop(&self, past: &PastDrop) -> bool {
-        past.last_record == 0 || self.past_drops.iter().any(|known| known.covers(past))
+        past.last_record == 0 || self.past_drops.iter().any(|recorded| recorded.covers(past))
     }
 
-    /// Adds the past drops that this schema lacks. Returns whether its rows, up to `last_record`, may still have
-    /// their values.
+    /// Adds the past drops that this schema lacks. Returns whether the existing rows, which end with `last_record`,
+    /// may still have values that those drops remove.
     pub(crate) fn add_past_drops(&mut self, drops: &[PastDrop], last_record: u64) -> bool {
         let mut concerns_rows = false;
         for past in drops {
@@ -106,14 +116,15 @@ impl Shape {
         concerns_rows
     }
 
-    /// Ends this schema's drops that `pins` no longer has, at the records that `past_drops` names. The schema's rows
-    /// end with `last_record`. A drop that the schema never had is left to the sealer, which must also rewrite those
-    /// rows.
+    /// Catches up with a stream's `pins` and `past_drops`. For each drop of this schema that has ended, it records
+    /// the past drop, and removes the pin unless `pins` has it again. The schema's rows end with `last_record`.
+    ///
+    /// A drop that the schema never had is left to the sealer, which must also rewrite those rows.
     pub(crate) fn follow_drops(&mut self, pins: &[Pin], past_drops: &[PastDrop], last_record: u64) {
-        let is_known = |past: &&PastDrop| past.pins.first().is_some_and(|pin| self.has_pin(pin));
-        let known: Vec<PastDrop> = past_drops.iter().filter(is_known).cloned().collect();
-        self.add_past_drops(&known, last_record);
-        for dropped in known.iter().filter_map(|past| past.pins.first()) {
+        let is_still_pinned = |past: &&PastDrop| past.pins.first().is_some_and(|pin| self.has_pin(pin));
+        let ending_drops: Vec<PastDrop> = past_drops.iter().filter(is_still_pinned).cloned().collect();
+        self.add_past_drops(&ending_drops, last_record);
+        for dropped in ending_drops.iter().filter_map(|past| past.pins.first()) {
             if !pins.contains(dropped) {
                 self.pin(&dropped.removal());
             }
@@ -122,15 +133,15 @@ impl Shape {
 
     /// Returns the [`PastDrop`] that replaces the pin `dropped` if its column accepts values again after `last_record`.
     pub fn past_drop(&self, dropped: &Pin, last_record: u64) -> PastDrop {
-        let parsing = self.pins.iter().filter(|pin| pin.parser().is_some());
-        PastDrop { last_record, pins: [dropped].into_iter().chain(parsing).cloned().collect() }
+        let parsing_pins = self.pins.iter().filter(|pin| pin.parser().is_some());
+        PastDrop { last_record, pins: [dropped].into_iter().chain(parsing_pins).cloned().collect() }
     }
 
     /// Applies a pin. Returns whether the existing rows must be rewritten, which starts with
     /// [`Shape::reset_counts`]. A column that only changes its type keeps its name.
     pub(crate) fn pin(&mut self, pin: &Pin) -> bool {
         let replaced = self.pin_on(&pin.path).cloned();
-        self.pins.retain(|known| known.path != pin.path);
+        self.pins.retain(|table_pin| table_pin.path != pin.path);
         if !pin.is_auto() {
             self.pins.push(pin.clone());
         }
@@ -161,21 +172,22 @@ impl Shape {
 
     /// Gives the pin's type to its column, if that exists. Returns whether the existing rows must be rewritten.
     fn set_type(&mut self, pin: &Pin) -> bool {
-        if let Some(json) = self.inferred_json_above(pin) {
-            return self.remove_column(json);
+        if let Some(json_path) = self.inferred_json_above(pin) {
+            return self.remove_column(json_path);
         }
 
-        let counts_refused_only_data = self.rule_for(0) >= 2;
+        let counts_crowded_separately = self.rule_for(0) >= 2;
         let mut node = &mut self.root;
         for step in &pin.path {
-            // The key may be among those that got no column.
-            let has_refused = if pin.is_guess() && counts_refused_only_data && !looks_like_data(step) {
+            // If the key has no column, earlier rows may have its values in `_rest`, and then need a rewrite. Since
+            // rule 2, a key that does not look like data can only be there if the struct or the table was full.
+            let may_have_values_in_rest = if pin.is_guess() && counts_crowded_separately && !looks_like_data(step) {
                 node.tally.crowded.times > 0
             } else {
                 node.tally.without_column() > 0
             };
             let Some(field) = node.fields.iter_mut().find(|field| field.key == *step) else {
-                return has_refused;
+                return may_have_values_in_rest;
             };
             node = field;
         }
@@ -185,7 +197,7 @@ impl Shape {
         let decimal_mark = pin.decimal_mark();
         let zone = pin.time_zone();
         let unit = pin.time_unit();
-        let is_same = node.kind == kind
+        let is_same_type = node.kind == kind
             && node.format == format
             && node.decimal_mark == decimal_mark
             && node.zone == zone
@@ -193,17 +205,19 @@ impl Shape {
 
         // A guess that comes after the first value changes a column only to widen it.
         let widens = pin.is_promotion() || kind.has_all_values_of(node.kind);
-        if pin.is_guess() && (is_same || pin.is_untyped() || !widens) {
+        if pin.is_guess() && (is_same_type || pin.is_untyped() || !widens) {
             return false;
         }
-        if is_same && kind != Kind::Struct {
+        if is_same_type && kind != Kind::Struct {
             // A pinned column never widens, so it needs no twin.
             node.has_twin = false;
             node.is_pinned = true;
             node.is_guessed = false;
+            // A rewrite may move the values that did not fit from `_rest` into the column.
             return node.tally.misfits.times > 0;
         }
 
+        // The new type needs a new field id. Ids come in pairs, because the odd one is reserved for the twin.
         self.last_id += 2;
         self.changes += 1;
         let keeps_form = node.format.is_none() && format.is_none() && zone.is_none() && unit.is_none();
@@ -219,6 +233,7 @@ impl Shape {
             is_parsed: node.is_parsed,
             ..Node::new(self.last_id, &node.key, node.name.clone(), kind, node.since)
         };
+        // A struct of parsed fields has `_text`, for the strings that do not match.
         if kind == Kind::Struct {
             self.last_id += 2;
             node.fields.push(Node::new(self.last_id, TEXT, TEXT.to_owned(), Kind::Text, node.since));
@@ -230,14 +245,15 @@ impl Shape {
     pub(super) fn inferred_json_above<'p>(&self, pin: &'p Pin) -> Option<&'p [String]> {
         let is_json = |path: &[String]| self.root.find(path).is_some_and(|node| node.kind == Kind::Json);
         let mut splits = (1..pin.path.len()).map(|depth| pin.path.split_at(depth));
-        let (above, below) = splits.find(|(above, _)| is_json(above))?;
-        let is_reachable = !below.iter().any(|step| step == ITEMS)
-            && !below.iter().rev().skip(1).any(|step| looks_like_data(step));
-        let may_change = !pin.is_guess() && self.pin_on(above).is_none() && self.rule_for(0) >= 2;
-        (is_reachable && may_change).then_some(above)
+        let (json_path, inner_steps) = splits.find(|(json_path, _)| is_json(json_path))?;
+        // Inference creates no list for a pin, and no struct for a key that looks like data.
+        let is_reachable = !inner_steps.iter().any(|step| step == ITEMS)
+            && !inner_steps.iter().rev().skip(1).any(|step| looks_like_data(step));
+        let may_change = !pin.is_guess() && self.pin_on(json_path).is_none() && self.rule_for(0) >= 2;
+        (is_reachable && may_change).then_some(json_path)
     }
 
-    /// Returns whether there was such a column.
+    /// Removes the column at `path`, and returns whether it existed.
     fn remove_column(&mut self, path: &[String]) -> bool {
         let is_removed = self.root.remove(path);
         self.changes += u32::from(is_removed);
@@ -252,7 +268,7 @@ impl Shape {
         paths
     }
 
-    /// Returns the paths of all columns but the items of lists.
+    /// Returns the paths of all columns, except for the item columns of lists.
     pub(super) fn column_paths(&self) -> Vec<Vec<String>> {
         let paths = self.root.with_descendants(&[]).into_iter().map(|(path, _)| path);
         paths.filter(|path| path.len() == 1 || path.last().is_some_and(|step| step != ITEMS)).collect()
@@ -268,19 +284,19 @@ impl Shape {
     /// Returns whether all values along a dropped path went into struct or list columns, so that no JSON can contain
     /// it.
     fn has_only_columns_above(&self, pin: &Pin) -> bool {
-        let is_plain = |node: &Node| node.kind.is_nested() && node.tally == Tally::default();
-        self.unread.times == 0 && self.columns_above(pin).iter().all(|(_, node)| is_plain(node))
+        let has_only_child_columns = |node: &Node| node.kind.is_nested() && node.tally == Tally::default();
+        self.unread.times == 0 && self.columns_above(pin).iter().all(|(_, node)| has_only_child_columns(node))
     }
 }
 
 impl Node {
     /// Returns this column, which is at `path`, and all columns within it.
     fn with_descendants(&self, path: &[String]) -> Vec<(Vec<String>, &Node)> {
-        let mut all = vec![(path.to_vec(), self)];
+        let mut columns = vec![(path.to_vec(), self)];
         for field in &self.fields {
-            all.extend(field.with_descendants(&[path, std::slice::from_ref(&field.key)].concat()));
+            columns.extend(field.with_descendants(&[path, std::slice::from_ref(&field.key)].concat()));
         }
-        all
+        columns
     }
 
     pub(super) fn find(&self, path: &[String]) -> Option<&Node> {

@@ -1,4 +1,7 @@
-//! `Pin`: a user's override for a column, which sets its type, parses its strings, or drops it.
+//! `Pin`: an override of schema inference for one column, which sets its type, parses its strings, or drops it.
+//!
+//! A pin names its column by a *path* of *steps*. A step is a JSON key, or `[]` for the items of a list. Users set
+//! most pins. A *guess* is a pin that a producer has declared, and that only sets the initial type.
 
 use std::fmt;
 
@@ -25,6 +28,7 @@ pub struct Pin {
     pub(super) path: Vec<String>,
     #[serde(rename = "type")]
     pub(super) choice: Choice,
+    /// `Some` if the pin is a guess.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) guess: Option<Guess>,
 }
@@ -53,15 +57,16 @@ impl Pin {
         Ok(pin)
     }
 
-    /// Like [`Pin::new`], for a table that has the `stored` pins. `fields(FORMAT)` means the newest version of the
-    /// format, unless one of them is exactly that pin, so repeating a command changes nothing.
+    /// Like [`Pin::new`], for a table that has the `stored` pins. Here `fields(FORMAT)` means the newest version of
+    /// the format. If the column already has version 1 of that format, it keeps it, so repeating a command changes
+    /// nothing.
     ///
     /// # Errors
     /// Those of [`Pin::new`].
     pub fn newest(path: &str, kind: &str, stored: &[Pin]) -> Result<Pin, String> {
         let pin = Pin::new(path, kind)?;
         let is_stored =
-            stored.iter().any(|known| known.choice == pin.choice && is_similar(&known.path, &pin.path));
+            stored.iter().any(|stored_pin| stored_pin.choice == pin.choice && is_similar(&stored_pin.path, &pin.path));
         if is_stored || kind.trim_start().to_ascii_lowercase().starts_with("fields_v1") {
             return Ok(pin);
         }
@@ -79,7 +84,7 @@ impl Pin {
     /// Reads what [`Pin::path`] and [`Pin::type_text`] have written.
     pub(crate) fn parse(path: &str, kind: &str) -> Result<Pin, String> {
         let choice = kind.parse()?;
-        let steps = steps(path).filter(|steps| steps.len() <= DEPTH_MAX).ok_or_else(|| {
+        let steps = parse_steps(path).filter(|steps| steps.len() <= DEPTH_MAX).ok_or_else(|| {
             format!(
                 "{path:?} is not a path of up to {DEPTH_MAX} steps, such as price, user.id, items[].price or \
                  \"a.b\""
@@ -88,6 +93,7 @@ impl Pin {
         Pin::of(steps, choice)
     }
 
+    /// Creates a user's pin. Fails if `choice` is not allowed at this path.
     pub(super) fn of(path: Vec<String>, choice: Choice) -> Result<Pin, String> {
         let is_in_list = |steps: &[String]| steps.iter().any(|step| step == ITEMS);
         let reason = match &choice {
@@ -128,7 +134,8 @@ impl Pin {
         &self.path
     }
 
-    /// Returns the type of its column. That is [`Kind::Json`] for `auto` and for a dropped column, which have none.
+    /// Returns the type of the pin's column. The pin `auto` and a drop have no type, and return [`Kind::Json`]. A
+    /// guess without a type returns [`Kind::Text`].
     pub fn kind(&self) -> Kind {
         match self.choice {
             Choice::Type(kind) | Choice::Formatted(kind, _) | Choice::Counted(kind, _) => kind,
@@ -155,7 +162,7 @@ impl Pin {
         }
     }
 
-    /// Returns the version of its line format, if that has several.
+    /// Returns the version of the pin's line format, if that format has several versions.
     pub fn format_version(&self) -> Option<u32> {
         let Some(Parser::Line(format)) = self.parser() else { return None };
         format.clone().into_v2().is_v2().then(|| if format.is_v2() { 2 } else { 1 })
@@ -169,7 +176,7 @@ impl Pin {
             || matches!(self.parser(), Some(Parser::Line(format)) if format.is_v2() || *format == LineFormat::Cri)
     }
 
-    /// Returns whether it only chooses a [`Kind`]. Any other pin needs later versions of the stored formats.
+    /// Returns whether the pin at most chooses a [`Kind`]: it has no format, unit, zone or parser, and is no drop.
     pub fn is_plain(&self) -> bool {
         matches!(self.choice, Choice::Type(_)) || self.is_untyped()
     }
@@ -190,20 +197,21 @@ impl Pin {
         self.is_dropped() && self.spellings().iter().any(|keys| other_keys().take(keys.len()).eq(keys))
     }
 
-    /// Returns each sequence of keys that a drop of its path removes. Adjacent keys may also be one key with a dot, so
-    /// `a.b` gives `a`, `b` and `"a.b"`. No key is ever split.
+    /// Returns the *spellings* of the pin's path: each sequence of keys that a drop of the path removes. Adjacent
+    /// keys may be joined with a dot, so the path `a.b` has the spellings `["a", "b"]` and `["a.b"]`. No key is ever
+    /// split.
     pub(super) fn spellings(&self) -> Vec<Vec<String>> {
         let mut spellings = vec![Vec::<String>::new()];
         for key in keys_of(&self.path) {
-            let joined = spellings.iter().filter_map(|keys| {
-                let (last, before) = keys.split_last()?;
-                Some([before, &[format!("{last}.{key}")]].concat())
+            let joined_spellings = spellings.iter().filter_map(|keys| {
+                let (last, leading_keys) = keys.split_last()?;
+                Some([leading_keys, &[format!("{last}.{key}")]].concat())
             });
-            let joined: Vec<_> = joined.collect();
+            let joined_spellings: Vec<_> = joined_spellings.collect();
             for keys in &mut spellings {
                 keys.push(key.to_owned());
             }
-            spellings.extend(joined);
+            spellings.extend(joined_spellings);
         }
         spellings
     }
@@ -224,6 +232,7 @@ impl Pin {
         if let Choice::Fields(parser) = &self.choice { Some(parser) } else { None }
     }
 
+    /// Returns whether the pin parses the records that are lines of text, rather than the strings of a key.
     pub(super) fn parses_lines(&self) -> bool {
         self.parser().is_some() && self.path == [TEXT]
     }
@@ -269,7 +278,7 @@ pub(super) fn is_similar(one: &[String], other: &[String]) -> bool {
 }
 
 /// Parses a path into its steps: keys, and [`ITEMS`].
-fn steps(mut text: &str) -> Option<Vec<String>> {
+fn parse_steps(mut text: &str) -> Option<Vec<String>> {
     let mut steps = Vec::new();
     loop {
         let end = if text.starts_with('"') {

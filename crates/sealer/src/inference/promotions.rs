@@ -1,4 +1,7 @@
-//! Type promotions: guesses that widen a column, so that it accepts the values of all versions of a producer's schema.
+//! Type promotion: widens a column, so that it accepts the values of all versions of a producer's schema.
+//!
+//! A producer declares its column types as *guesses*: pins (type overrides) that, unlike a user's, may still widen. A
+//! *promotion* is a guess that replaces the type of an existing column by a common supertype.
 
 use crate::inference::choice::Choice;
 use crate::inference::guesses::Guess;
@@ -10,21 +13,22 @@ impl Kind {
     /// Returns the common supertype of this type and `other`.
     fn common_with(self, other: Kind) -> Kind {
         let is_number = |kind: Kind| kind == Kind::Double || kind.digits().is_some();
-        let rank = |kind| [Kind::Date, Kind::LocalTime, Kind::Time].iter().position(|time| *time == kind);
+        let time_rank = |kind| [Kind::Date, Kind::LocalTime, Kind::Time].iter().position(|time| *time == kind);
         if self == other || matches!(self, Kind::Text | Kind::Json) {
             return self;
         }
-        if let Some(((whole, scale), (other_whole, other_scale))) = self.digits().zip(other.digits()) {
-            let whole = whole.max(other_whole);
+        if let Some(((integer_digits, scale), (other_integer_digits, other_scale))) = self.digits().zip(other.digits()) {
+            let integer_digits = integer_digits.max(other_integer_digits);
             let scale = scale.max(other_scale);
-            return match whole + scale {
-                _ if self == Kind::Long && other_scale == 0 && other_whole < whole => self,
+            return match integer_digits + scale {
+                // A long holds every integer with fewer than its 19 digits.
+                _ if self == Kind::Long && other_scale == 0 && other_integer_digits < integer_digits => self,
                 digits @ ..=DIGITS_MAX => Kind::Decimal(digits, scale),
                 _ => Kind::Text,
             };
         }
-        match rank(self).zip(rank(other)) {
-            Some((own, others)) if own < others => other,
+        match time_rank(self).zip(time_rank(other)) {
+            Some((own_rank, other_rank)) if own_rank < other_rank => other,
             Some(_) => self,
             None if is_number(self) && is_number(other) => Kind::Double,
             None if self.is_nested() || other.is_nested() || other == Kind::Json => Kind::Json,
@@ -34,22 +38,25 @@ impl Kind {
 }
 
 impl Shape {
-    /// Returns the guesses that widen existing columns for the values of the `declared` ones. They rewrite the table.
-    /// `requested` has the stream's pins. A user's pin is never replaced.
+    /// Returns the promotions that existing columns need to hold the `declared` types. Applying them rewrites the
+    /// table.
+    ///
+    /// `requested` has the stream's pins, which the table may not have applied yet. A user's pin is never replaced.
     pub fn promotions(&self, requested: &[Pin], declared: &[Pin]) -> Vec<Pin> {
-        let mut pinned = self.clone();
+        let mut pinned_shape = self.clone();
         for pin in requested.iter().filter(|pin| !self.has_pin(pin)) {
-            pinned.pin(pin);
+            pinned_shape.pin(pin);
         }
-        let shown = pinned.with_unused_pins();
+        // A column that only has a pin so far, and no value, may need a promotion too.
+        let with_placeholders = pinned_shape.with_unused_pins();
         let mut promotions: Vec<Pin> = Vec::new();
-        for (path, kind) in declared.iter().filter_map(|pin| too_narrow(&shown.root, pin)) {
-            let is_chosen = |pin: &Pin| !pin.is_guess() && !pin.is_dropped() && pin.path.starts_with(path);
-            if pinned.pins.iter().any(is_chosen) || promotions.iter().any(|pin| pin.path == path) {
+        for (path, kind) in declared.iter().filter_map(|pin| find_narrow_column(&with_placeholders.root, pin)) {
+            let is_user_pin = |pin: &Pin| !pin.is_guess() && !pin.is_dropped() && pin.path.starts_with(path);
+            if pinned_shape.pins.iter().any(is_user_pin) || promotions.iter().any(|pin| pin.path == path) {
                 continue;
             }
-            let known = pinned.pin_on(path).and_then(|known| known.guess.clone()).unwrap_or_default();
-            let guess = Some(Guess { is_promotion: true, ..known });
+            let existing_guess = pinned_shape.pin_on(path).and_then(|existing_pin| existing_pin.guess.clone()).unwrap_or_default();
+            let guess = Some(Guess { is_promotion: true, ..existing_guess });
             promotions.push(Pin { path: path.to_vec(), choice: Choice::Type(kind), guess });
         }
         promotions
@@ -57,18 +64,18 @@ impl Shape {
 }
 
 /// Returns the column along a declared path that cannot hold the declared values, with the type that it needs.
-fn too_narrow<'p>(root: &Node, declared: &'p Pin) -> Option<(&'p [String], Kind)> {
+fn find_narrow_column<'p>(root: &Node, declared: &'p Pin) -> Option<(&'p [String], Kind)> {
     let mut node = root;
     for (depth, step) in declared.path.iter().enumerate() {
         node = node.fields.iter().find(|field| field.key == *step)?;
-        let (path, below) = declared.path.split_at(depth + 1);
-        let wanted = match below.first() {
+        let (path, remaining_steps) = declared.path.split_at(depth + 1);
+        let needed_kind = match remaining_steps.first() {
             Some(step) if step == ITEMS => Kind::List,
             Some(_) => Kind::Struct,
             None => declared.kind(),
         };
-        if node.kind != wanted {
-            return Some((path, node.kind.common_with(wanted))).filter(|(_, kind)| *kind != node.kind);
+        if node.kind != needed_kind {
+            return Some((path, node.kind.common_with(needed_kind))).filter(|(_, kind)| *kind != node.kind);
         }
     }
     None
@@ -96,10 +103,10 @@ mod tests {
         ] {
             let [stored, declared] = [stored, declared].map(|text| text.split_once(' ').unwrap());
             let guess = |(path, kind)| Pin::guess(path, Some(kind), None).unwrap();
-            let found = Shape::empty().promotions(&[guess(stored)], &[guess(declared)]);
-            assert_eq!(found.first().map(Pin::to_string).as_deref(), promoted, "{stored:?} {declared:?}");
-            let chosen = Pin::new(stored.0, stored.1).unwrap();
-            assert_eq!(Shape::empty().promotions(&[chosen], &[guess(declared)]), []);
+            let promotions = Shape::empty().promotions(&[guess(stored)], &[guess(declared)]);
+            assert_eq!(promotions.first().map(Pin::to_string).as_deref(), promoted, "{stored:?} {declared:?}");
+            let user_pin = Pin::new(stored.0, stored.1).unwrap();
+            assert_eq!(Shape::empty().promotions(&[user_pin], &[guess(declared)]), []);
         }
     }
 }

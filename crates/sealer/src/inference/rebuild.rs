@@ -1,5 +1,9 @@
 //! `Rebuilder`: the inverse of schema inference, which rebuilds records from their rows. All values are preserved, but
 //! not key order, whitespace or number formatting.
+//!
+//! A row with `_raw` has the record's bytes there. Any other row is rebuilt from its *cells* (its column values) and
+//! its *remainder*: the JSON in `_rest`, with the values that fit no column, and in `_exact`, with the originals of
+//! the values that a cell holds only in converted form.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -30,10 +34,10 @@ pub(crate) struct Rebuilder<'s> {
     shape: &'s Shape,
     rows: RecordBatch,
     /// How many system columns come before the user's.
-    system: usize,
+    system_column_count: usize,
 }
 
-/// A value's parts in `_rest` and in `_exact`. They stay unparsed, because they may contain millions of values.
+/// A value's part of `_rest`, and its part of `_exact`. They stay unparsed, because they may have millions of values.
 type Remainder<'n> = [Option<&'n str>; 2];
 
 impl<'s> Rebuilder<'s> {
@@ -42,7 +46,7 @@ impl<'s> Rebuilder<'s> {
         Ok(Rebuilder {
             shape,
             rows: conform(rows, &shape.file_schema())?,
-            system: shape.system_fields().len(),
+            system_column_count: shape.system_fields().len(),
         })
     }
 
@@ -53,6 +57,7 @@ impl<'s> Rebuilder<'s> {
         (0..self.rows.num_rows()).map(|row| self.record(row).ok_or_else(|| error_for(row))).collect()
     }
 
+    /// Rebuilds one record: first its value, and then the envelope around it, if it had one.
     fn record(&self, row: usize) -> Option<Record> {
         let cell = |name| self.rows.column_by_name(name).filter(|column| column.is_valid(row));
         let long = |name| Some(cell(name)?.as_primitive::<Int64Type>().value(row));
@@ -64,11 +69,12 @@ impl<'s> Rebuilder<'s> {
         } else {
             let [rest, exact] =
                 [REST, EXACT].map(|name| cell(name).map(|texts| texts.as_string::<i32>().value(row)));
-            let user_columns = self.rows.columns().get(self.system..)?;
+            let user_columns = self.rows.columns().get(self.system_column_count..)?;
             let json = match rest.filter(|rest| !rest.starts_with('{')) {
-                Some(no_object) => no_object.to_owned(),
-                None => object(&self.shape.root, user_columns, row, [rest, exact])?,
+                Some(non_object) => non_object.to_owned(),
+                None => object_json(&self.shape.root, user_columns, row, [rest, exact])?,
             };
+            // Restore the Schema Registry framing: a zero byte and the four-byte schema id.
             match self.shape.has_schema_ids.then(|| long(self.shape.schema_id_name())).flatten() {
                 Some(id) => [&[0][..], &u32::try_from(id).ok()?.to_be_bytes(), json.as_bytes()].concat(),
                 None => json.into_bytes(),
@@ -82,19 +88,20 @@ impl<'s> Rebuilder<'s> {
                 let sent_at =
                     cell(SENT_AT).map(|times| times.as_primitive::<TimestampMicrosecondType>().value(row));
                 let stamp = long(PARTITION).and_then(|partition| {
-                    let shown = Stamp {
+                    let stamp_with_offset = Stamp {
                         partition: partition.try_into().ok()?,
                         count: long(self.shape.offset_name())?.cast_unsigned(),
                     };
-                    // `Stamp::offset` is its own inverse: given the offset, it returns the count.
-                    Some(Stamp { count: shown.offset(long(RECORD)?.cast_unsigned()), ..shown })
+                    // A stamp stores a count, from which `Stamp::offset` computes the Kafka offset. That function is
+                    // its own inverse, so it also computes the count from the offset.
+                    Some(Stamp { count: stamp_with_offset.offset(long(RECORD)?.cast_unsigned()), ..stamp_with_offset })
                 });
 
                 let shape = self.shape;
                 let encoded = shape.has_encoded_values.then(|| cell(shape.encoded_name())).flatten();
                 let encoded = encoded.map(|values| values.as_binary::<i32>().value(row));
                 let key_json = shape.has_decoded_keys.then(|| text(shape.key_json_name())).flatten();
-                let others = Envelope {
+                let partial_envelope = Envelope {
                     value: encoded.or((!is_tombstone).then_some(&bytes)),
                     decoded_value: encoded.map(|_| bytes.as_slice()),
                     keeps_sent_value: encoded.is_some(),
@@ -103,7 +110,7 @@ impl<'s> Rebuilder<'s> {
                     stamp,
                     ..Envelope::default()
                 };
-                (others.type_no(), envelopes::rebuilt(text(KEY), text(HEADERS), &others)?)
+                (partial_envelope.type_no(), envelopes::rebuilt(text(KEY), text(HEADERS), &partial_envelope)?)
             }
             None => (TypeNo(long(TYPE).unwrap_or(0).try_into().ok()?), bytes),
         };
@@ -119,9 +126,9 @@ impl<'s> Rebuilder<'s> {
 }
 
 /// Returns the value of a column as JSON; `None` if the record did not have its key.
-fn value(node: &Node, column: &ArrayRef, at: usize, remainder: Remainder<'_>) -> Option<String> {
+fn value_json(node: &Node, column: &ArrayRef, cell_index: usize, remainder: Remainder<'_>) -> Option<String> {
     let original = remainder.into_iter().flatten().next();
-    if column.is_null(at) {
+    if column.is_null(cell_index) {
         return original.map(str::to_owned);
     }
 
@@ -134,13 +141,13 @@ fn value(node: &Node, column: &ArrayRef, at: usize, remainder: Remainder<'_>) ->
             Some(string.to_owned())
         }
 
-        (Kind::Struct, _) => object(node, column.as_struct().columns(), at, remainder),
+        (Kind::Struct, _) => object_json(node, column.as_struct().columns(), cell_index, remainder),
         (Kind::List, _) => {
             let field = node.fields.first()?;
-            let items = column.as_list::<i32>().value(at);
-            let parts = by_key(remainder)?;
+            let items = column.as_list::<i32>().value(cell_index);
+            let parts = split_by_key(remainder)?;
             let item = |index: usize| {
-                value(
+                value_json(
                     field,
                     &items,
                     index,
@@ -150,25 +157,26 @@ fn value(node: &Node, column: &ArrayRef, at: usize, remainder: Remainder<'_>) ->
             Some(format!("[{}]", (0..items.len()).map(item).collect::<Option<Vec<_>>>()?.join(",")))
         }
 
-        // No timestamp has three characters or fewer, so this is a quoted string of sub-microsecond digits.
+        // A timestamp in JSON is longer than five bytes. So `_exact` has only its one to three sub-microsecond digits
+        // here, in quotes.
         (Kind::Time | Kind::LocalTime, Some(sub_micros))
             if sub_micros.len() <= 5 && !node.has_pinned_time_syntax() =>
         {
-            let micros = column.as_primitive::<TimestampMicrosecondType>().value(at);
+            let micros = column.as_primitive::<TimestampMicrosecondType>().value(cell_index);
             node.form.as_ref()?.write_with_sub_micros(micros, sub_micros.trim_matches('"'))
         }
         (_, Some(exact)) => Some(exact.to_owned()),
-        (_, None) => scalar(node, column, at),
+        (_, None) => scalar_json(node, column, cell_index),
     }
 }
 
 /// Rebuilds a struct as a JSON object, from its columns and from the keys that only the remainder has.
-fn object(node: &Node, columns: &[ArrayRef], at: usize, remainder: Remainder<'_>) -> Option<String> {
-    let mut parts = by_key(remainder)?;
+fn object_json(node: &Node, columns: &[ArrayRef], cell_index: usize, remainder: Remainder<'_>) -> Option<String> {
+    let mut parts = split_by_key(remainder)?;
     let mut entries = Vec::new();
     for (field, column) in node.fields.iter().zip(columns) {
-        let found = value(field, column, at, parts.remove(field.key.as_str()).unwrap_or_default());
-        entries.extend(found.map(|found| format!("{}:{found}", quoted(&field.key))));
+        let field_json = value_json(field, column, cell_index, parts.remove(field.key.as_str()).unwrap_or_default());
+        entries.extend(field_json.map(|field_json| format!("{}:{field_json}", quoted(&field.key))));
     }
     for (key, remainder) in parts {
         entries.extend(
@@ -179,45 +187,46 @@ fn object(node: &Node, columns: &[ArrayRef], at: usize, remainder: Remainder<'_>
 }
 
 /// Splits the remainder of an object or a list into that of each key or index.
-fn by_key(remainder: Remainder<'_>) -> Option<BTreeMap<Cow<'_, str>, Remainder<'_>>> {
-    let mut all: BTreeMap<_, Remainder<'_>> = BTreeMap::new();
-    for (which, part_text) in remainder.into_iter().enumerate() {
+fn split_by_key(remainder: Remainder<'_>) -> Option<BTreeMap<Cow<'_, str>, Remainder<'_>>> {
+    let mut remainders: BTreeMap<_, Remainder<'_>> = BTreeMap::new();
+    for (side, part_text) in remainder.into_iter().enumerate() {
         let Some(part_text) = part_text.filter(|text| text.starts_with('{')) else { continue };
         Json::each_entry(part_text, |key, part| {
-            if let Some(index) = all.entry(key).or_default().get_mut(which) {
-                *index = Some(part);
+            if let Some(slot) = remainders.entry(key).or_default().get_mut(side) {
+                *slot = Some(part);
             }
         })?;
     }
-    Some(all)
+    Some(remainders)
 }
 
 /// Formats the cell of a leaf column as JSON.
-fn scalar(node: &Node, column: &ArrayRef, at: usize) -> Option<String> {
+fn scalar_json(node: &Node, column: &ArrayRef, cell_index: usize) -> Option<String> {
     match node.kind {
         Kind::Struct | Kind::List => None,
-        Kind::Json => Some(column.as_string::<i32>().value(at).to_owned()),
-        Kind::Text => Some(quoted(column.as_string::<i32>().value(at))),
-        Kind::Bool => Some(column.as_boolean().value(at).to_string()),
-        Kind::Long => Some(column.as_primitive::<Int64Type>().value(at).to_string()),
+        Kind::Json => Some(column.as_string::<i32>().value(cell_index).to_owned()),
+        Kind::Text => Some(quoted(column.as_string::<i32>().value(cell_index))),
+        Kind::Bool => Some(column.as_boolean().value(cell_index).to_string()),
+        Kind::Long => Some(column.as_primitive::<Int64Type>().value(cell_index).to_string()),
         Kind::Double => {
             // A widened column also has integers, which must not get a fraction.
-            let shortest = format!("{:?}", column.as_primitive::<Float64Type>().value(at));
+            let shortest = format!("{:?}", column.as_primitive::<Float64Type>().value(cell_index));
             Some(shortest.strip_suffix(".0").unwrap_or(&shortest).to_owned())
         }
         Kind::Decimal(_, scale) => {
-            Some(decimal_text(column.as_primitive::<Decimal128Type>().value(at), scale.into()))
+            Some(decimal_text(column.as_primitive::<Decimal128Type>().value(cell_index), scale.into()))
         }
         Kind::Date => {
-            time(node, i64::from(column.as_primitive::<Date32Type>().value(at)).checked_mul(MICROS_IN_DAY)?)
+            time_json(node, i64::from(column.as_primitive::<Date32Type>().value(cell_index)).checked_mul(MICROS_IN_DAY)?)
         }
         Kind::Time | Kind::LocalTime => {
-            time(node, column.as_primitive::<TimestampMicrosecondType>().value(at))
+            time_json(node, column.as_primitive::<TimestampMicrosecondType>().value(cell_index))
         }
     }
 }
 
-fn time(node: &Node, micros: i64) -> Option<String> {
+/// Formats a date or a timestamp as JSON: in the pinned format or unit, or else like the column's first value.
+fn time_json(node: &Node, micros: i64) -> Option<String> {
     match &node.format {
         Some(format) => Some(quoted(&format.write(node.timestamp(micros))?)),
         None if let Some(unit) = node.unit => unit.write(micros),

@@ -1,7 +1,8 @@
-//! Rule 2's limits on the values and cells of one record. A list that exceeds them is stored as JSON.
+//! Limits the memory that one record needs while it becomes a row. A list that exceeds the limits is stored as JSON
+//! text (it is *unparsed*). They apply since version 2 of the inference algorithm.
 //!
-//! Each list item needs a cell in every column of its list, even where it has no value. So a few kilobytes of JSON can
-//! expand to millions of cells.
+//! Each list item needs a *cell* (a slot for a value) in every column of its list, even where it has no value. So a
+//! few kilobytes of JSON can expand to millions of cells.
 
 use std::collections::HashMap;
 
@@ -25,6 +26,7 @@ pub(super) const CELLS_MAX: usize = 1 << 20;
 struct CellEstimate<'k> {
     /// Whether this is an existing leaf column, whose values never get child columns.
     is_leaf: bool,
+    /// For a list, the total number of its items, and the estimate of its item column.
     items: usize,
     element: Option<Box<CellEstimate<'k>>>,
     fields: HashMap<&'k str, CellEstimate<'k>>,
@@ -33,12 +35,14 @@ struct CellEstimate<'k> {
 /// Replaces each list of a record by raw JSON if its cells, with those of the lists before it, would exceed
 /// [`CELLS_MAX`].
 pub(super) fn unparse_long_lists(root: &Node, record: &mut Json<'_>) {
+    // Most records have so few items that they stay within the limit even with the maximum number of columns.
     if matches!(record, Json::Map(_)) && items_in(record) * LEAVES_MAX > CELLS_MAX {
         let mut cells_left = CELLS_MAX;
         unparse_within(Some(root), record, &mut cells_left);
     }
 }
 
+/// Returns the number of items in all lists within a value.
 fn items_in(value: &Json<'_>) -> usize {
     match value {
         Json::List(items) => items.len() + items.iter().map(items_in).sum::<usize>(),
@@ -47,6 +51,8 @@ fn items_in(value: &Json<'_>) -> usize {
     }
 }
 
+/// Charges each list within `value` to `cells_left`, and unparses those that do not fit. `column` is the value's
+/// column, if it exists.
 fn unparse_within(column: Option<&Node>, value: &mut Json<'_>, cells_left: &mut usize) {
     let may_be = |kind| column.is_none_or(|column| column.kind == kind);
     match value {
@@ -59,11 +65,12 @@ fn unparse_within(column: Option<&Node>, value: &mut Json<'_>, cells_left: &mut 
         }
         Json::List(_) if may_be(Kind::List) && !is_empty_value(value) => {
             let mut estimate = column.map(CellEstimate::of).unwrap_or_default();
-            let mut new_left = DEPTH_MAX * LEAVES_MAX;
-            estimate.add(value, DEPTH_MAX, &mut new_left);
-            let cells = if new_left == 0 { items_in(value) * LEAVES_MAX } else { estimate.cells() };
+            let mut new_columns_left = DEPTH_MAX * LEAVES_MAX;
+            estimate.add(value, DEPTH_MAX, &mut new_columns_left);
+            // An estimate that ran out of columns is incomplete, so assume the worst case.
+            let cells = if new_columns_left == 0 { items_in(value) * LEAVES_MAX } else { estimate.cells() };
             match cells_left.checked_sub(cells) {
-                Some(less) => *cells_left = less,
+                Some(remaining_cells) => *cells_left = remaining_cells,
                 None => *value = Json::Unparsed(text_of(value).into()),
             }
         }
@@ -84,30 +91,31 @@ impl<'k> CellEstimate<'k> {
         }
     }
 
-    /// Adds a value. `new_left` is how many more columns may be added, which limits the estimate's own memory.
-    fn add(&mut self, value: &'k Json<'_>, depth_left: usize, new_left: &mut usize) {
+    /// Adds a value. `new_columns_left` is how many more columns may be added, which limits the estimate's own memory.
+    fn add(&mut self, value: &'k Json<'_>, depth_left: usize, new_columns_left: &mut usize) {
         let Some(depth_left) = depth_left.checked_sub(1).filter(|_| !self.is_leaf) else { return };
         match value {
             Json::List(items) => {
                 self.items += items.len();
                 let element = self.element.get_or_insert_default();
                 for item in items {
-                    element.add(item, depth_left, new_left);
+                    element.add(item, depth_left, new_columns_left);
                 }
             }
             Json::Map(entries) => {
                 for (key, item) in entries {
                     let is_new = !self.fields.contains_key(&**key);
+                    // Skip a new key that inference would give no column, or for which the estimate has no space.
                     if is_new
-                        && (*new_left == 0
+                        && (*new_columns_left == 0
                             || self.fields.len() >= FIELDS_MAX
                             || is_empty_value(item)
                             || looks_like_data(key))
                     {
                         continue;
                     }
-                    *new_left -= usize::from(is_new);
-                    self.fields.entry(key).or_default().add(item, depth_left, new_left);
+                    *new_columns_left -= usize::from(is_new);
+                    self.fields.entry(key).or_default().add(item, depth_left, new_columns_left);
                 }
             }
             _ => {}
@@ -121,7 +129,7 @@ impl<'k> CellEstimate<'k> {
 
     /// Returns the total number of cells in all lists within this value.
     fn cells(&self) -> usize {
-        let own = self.element.as_ref().map_or(0, |element| self.items * element.width() + element.cells());
-        own + self.fields.values().map(CellEstimate::cells).sum::<usize>()
+        let list_cells = self.element.as_ref().map_or(0, |element| self.items * element.width() + element.cells());
+        list_cells + self.fields.values().map(CellEstimate::cells).sum::<usize>()
     }
 }

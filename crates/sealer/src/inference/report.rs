@@ -1,4 +1,8 @@
-//! Describes a schema to the user: its columns with their misfits, and notes on the values that have no column.
+//! Describes an inferred schema to the user: its columns, and notes on the values that have no column.
+//!
+//! A *misfit* is a value that does not match its column's type. The row keeps it as JSON in `_rest`, like the values
+//! of keys without a column. `_raw` keeps whole records that cannot be rebuilt from their rows. A *guess* is a pin
+//! that a producer has declared.
 
 use std::borrow::Cow;
 
@@ -29,7 +33,7 @@ pub struct ShapedColumn {
     pub is_pinned: bool,
     /// Whether a producer has declared the type.
     pub is_guessed: bool,
-    /// Whether it is a long that a fraction would widen to a double.
+    /// Whether the column is a long that would widen to a double when a value has a fraction.
     pub takes_fractions: bool,
     /// Whether its name has a suffix, because the default name was taken.
     pub is_renamed: bool,
@@ -80,15 +84,16 @@ impl Shape {
 
     /// Returns how many values are in no column, but in `_rest` or `_raw`.
     pub fn misfits(&self) -> u64 {
-        fn below(node: &Node) -> u64 {
+        fn misfits_within(node: &Node) -> u64 {
             node.tally.misfits.times
                 + node.tally.without_column()
-                + node.fields.iter().map(below).sum::<u64>()
+                + node.fields.iter().map(misfits_within).sum::<u64>()
         }
-        self.unread.times + self.framed.times + below(&self.root)
+        self.unread.times + self.framed.times + misfits_within(&self.root)
     }
 
-    /// Returns a sentence for each kind of records and keys that have no column, and one about the pins without one.
+    /// Returns the notes for the user, as sentences: on records and keys without a column, on drops, on values that a
+    /// parser has rejected, and on pins that have no value yet.
     pub fn notes(&self) -> Vec<String> {
         self.notes_on("NAME")
     }
@@ -127,7 +132,7 @@ impl Shape {
         notes
     }
 
-    /// Returns only those of [`Shape::notes_on`] that count records or values without a column.
+    /// Returns only those notes of [`Shape::notes_on`] that count records or values without a column.
     pub fn notes_on_values(&self, stream: &str) -> Vec<String> {
         let mut notes = self.notes_on_records();
         notes.extend(self.pins.iter().filter_map(|pin| self.note_on_unmatched(pin)));
@@ -161,14 +166,15 @@ impl Shape {
         notes
     }
 
-    /// Returns the notes on the values that a dropping or parsing pin has missed.
+    /// Returns the notes on one pin: for a drop, how to end it and which similar columns remain; for a parser, the
+    /// values that it has rejected.
     fn notes_on_pin(&self, stream: &str, pin: &Pin) -> Vec<String> {
         let path = pin.path();
         if pin.is_dropped() {
             let command = format!("{} {} auto", pin_command(stream, &path), shell_word(&path));
-            let similar = self.columns_similar_to(&pin.path).into_iter().map(|other| {
-                let other = path_text(other.iter().map(String::as_str));
-                format!("{other} is not dropped, because its key differs from {path}")
+            let similar = self.columns_similar_to(&pin.path).into_iter().map(|similar_path| {
+                let similar_path = path_text(similar_path.iter().map(String::as_str));
+                format!("{similar_path} is not dropped, because its key differs from {path}")
             });
             return [format!("{path} is dropped; to accept it again: {command}")]
                 .into_iter()
@@ -181,16 +187,17 @@ impl Shape {
     /// Returns the note on the values that a pin's parser has rejected, if there are any.
     fn note_on_unmatched(&self, pin: &Pin) -> Option<String> {
         let path = pin.path();
-        let (node, place) = match pin.parser() {
+        let (node, fallback_column) = match pin.parser() {
             None => return None,
             Some(_) if pin.parses_lines() => (Some(&self.root), path),
             Some(_) => (self.root.find(&pin.path), format!("{path}.{TEXT}")),
         };
-        let what = format!("did not match the pin of {pin}, and went into {place}");
-        count_note(node?.tally.unmatched, "value", &what)
+        let outcome = format!("did not match the pin of {pin}, and went into {fallback_column}");
+        count_note(node?.tally.unmatched, "value", &outcome)
     }
 
-    /// Returns the notes on why keys of a struct have no column, each with the pin that fixes it.
+    /// Returns the notes on why keys of the struct `node` have no column, each with the pin that fixes it. `leaves`
+    /// is the table's number of leaf columns.
     fn notes_on_keys(
         &self,
         stream: &str,
@@ -198,33 +205,35 @@ impl Shape {
         node: &Node,
         leaves: usize,
     ) -> impl Iterator<Item = String> {
+        // Version 1 of the inference algorithm (rule 1) had lower limits, and counted both causes as `refused`.
         let may_have_been_full =
             node.is_closed || (!self.has_newest_rule() && node.was_full_by_rule_1(leaves));
-        let crowded = if !path.is_empty() && node.fields.len() >= FIELDS_MAX {
+        let crowded_cause = if !path.is_empty() && node.fields.len() >= FIELDS_MAX {
             format!("the object has over {FIELDS_MAX} keys")
         } else if may_have_been_full {
             "the object or the table was full".to_owned()
         } else {
             format!("the table has too many columns ({leaves})")
         };
-        let other_cause = if may_have_been_full { format!(", or {crowded}") } else { String::new() };
-        let refused = format!("the key looks like an id, a day or a path{other_cause}");
+        let other_cause = if may_have_been_full { format!(", or {crowded_cause}") } else { String::new() };
+        let refused_cause = format!("the key looks like an id, a day or a path{other_cause}");
 
-        let pin = pin_command(stream, path);
+        let command = pin_command(stream, path);
         let (place, fix) = if path.is_empty() {
-            ("at the top level".to_owned(), format!("to give one of these keys a column: {pin} KEY text"))
+            ("at the top level".to_owned(), format!("to give one of these keys a column: {command} KEY text"))
         } else {
             (
                 format!("of {path}"),
                 format!(
-                    "to give one of these keys a column: {pin} {} text; to have all its keys in one column: {pin} {} json",
+                    "to give one of these keys a column: {command} {} text; to have all its keys in one \
+                     column: {command} {} json",
                     shell_word(&format!("{path}.KEY")),
                     shell_word(path)
                 ),
             )
         };
 
-        [(node.tally.refused, refused), (node.tally.crowded, crowded)].into_iter().filter_map(
+        [(node.tally.refused, refused_cause), (node.tally.crowded, crowded_cause)].into_iter().filter_map(
             move |(count, cause)| {
                 Some(format!(
                     "{}; {fix}",
@@ -235,6 +244,7 @@ impl Shape {
     }
 }
 
+/// Returns the value of [`ShapedColumn::sent_as`].
 fn sent_as(node: &Node) -> Option<(String, i64)> {
     let form = match node.kind {
         Kind::Date => Some(&Form::Day),
@@ -245,23 +255,23 @@ fn sent_as(node: &Node) -> Option<(String, i64)> {
     Some((node.format.as_ref().map_or(pattern, ToString::to_string), minutes))
 }
 
-/// Returns the command that pins a path, up to the stream's name.
+/// Returns the start of the command that pins `path`, up to and including the stream's name.
 pub(super) fn pin_command(stream: &str, path: &str) -> String {
     // A word that begins with a dash would be taken for an option.
     let separator = if stream.starts_with('-') || path.starts_with('-') { "-- " } else { "" };
     format!("loghold stream pin {separator}{}", shell_word(stream))
 }
 
-fn count_note(count: Count, noun: &str, what: &str) -> Option<String> {
-    count.first.map(|first| format!("{} {what}; the first is in record {first}", counted(count.times, noun)))
+fn count_note(count: Count, noun: &str, outcome: &str) -> Option<String> {
+    count.first.map(|first| format!("{} {outcome}; the first is in record {first}", counted(count.times, noun)))
 }
 
-/// Calls `each` for every descendant of `node`, with the chain of columns that leads to it, itself included.
-fn visit<'n>(node: &'n Node, ancestors: &mut Vec<&'n Node>, each: &mut dyn FnMut(&[&'n Node], &'n Node)) {
+/// Calls `visitor` for every descendant of `node`, with the chain of columns that leads to it, itself included.
+fn visit<'n>(node: &'n Node, ancestors: &mut Vec<&'n Node>, visitor: &mut dyn FnMut(&[&'n Node], &'n Node)) {
     for field in &node.fields {
         ancestors.push(field);
-        each(ancestors, field);
-        visit(field, ancestors, each);
+        visitor(ancestors, field);
+        visit(field, ancestors, visitor);
         ancestors.pop();
     }
 }

@@ -1,6 +1,10 @@
 //! `RowBuilder`: converts each record to exactly one Arrow row, and evolves the schema as it goes.
 //!
 //! A record first tries the [`fast_path`], and falls back to the [`general_path`].
+//!
+//! A *cell* is the value of one column in one row. Three system columns keep what the cells lose: `_rest` has the
+//! values that fit no column, `_exact` the originals of converted values, and `_raw` the bytes of a record that
+//! cannot be rebuilt otherwise. The *rule* is the version of the inference algorithm.
 
 mod compact;
 mod fast_path;
@@ -37,7 +41,7 @@ const BATCH_ROWS: usize = 8 << 10;
 const BATCH_BYTES: usize = 4 << 20;
 const BATCH_CELLS: usize = 1 << 20;
 
-/// The same limit for list items. An item may be two bytes in its record, but needs sixty until it is written.
+/// A batch is also full at this many list items. An item may be two bytes in its record, but needs sixty in memory.
 const BATCH_ITEMS: usize = 1 << 17;
 
 /// The maximum number of objects in one record's lists that get cells. Each needs memory in every column of its list,
@@ -54,7 +58,7 @@ const COLUMN_BYTES: usize = 4 << 10;
 pub(crate) struct RowBuilder {
     shape: Shape,
     /// During a rewrite, the schema of the rows from which the records were rebuilt.
-    earlier: Option<Arc<Shape>>,
+    source_shape: Option<Arc<Shape>>,
     drops: Drops,
     /// The number of leaf columns.
     leaves: usize,
@@ -67,6 +71,7 @@ pub(crate) struct RowBuilder {
     envelope_cells: [Cells; 4],
     /// `_partition` and `_offset`.
     partition_cells: [Cells; 2],
+    /// `_schema_id`, `_key_json` and `_encoded`.
     schema_ids: Cells,
     key_json: Cells,
     encoded: Cells,
@@ -95,6 +100,7 @@ struct ColumnBuilder {
     /// The column's JSON key, and the serial number of the last object in which the fast path found it.
     key: QuotedKey,
     serial: u64,
+    /// For a timestamp column, the fast path's cache of the last date.
     day: LastDay,
     /// For a JSON column, the last object or array that the fast path stored, and whether it is non-empty.
     last_json: String,
@@ -107,7 +113,7 @@ impl RowBuilder {
         let root = ColumnBuilder::of(&shape.root);
 
         RowBuilder {
-            earlier: None,
+            source_shape: None,
             drops: Drops::of(&shape),
             shape,
             leaves,
@@ -129,12 +135,12 @@ impl RowBuilder {
         }
     }
 
-    /// Declares that the next records are rebuilt from rows of the schema `earlier`.
-    pub(crate) fn rewrite_from(&mut self, earlier: &Arc<Shape>) {
+    /// Declares that the next records are rebuilt from rows of the schema `source_shape`.
+    pub(crate) fn rewrite_from(&mut self, source_shape: &Arc<Shape>) {
         if self.shape.has_newest_rule() {
-            self.shape.root.inherit_doubles(&earlier.root);
+            self.shape.root.inherit_doubles(&source_shape.root);
         }
-        self.earlier = Some(Arc::clone(earlier));
+        self.source_shape = Some(Arc::clone(source_shape));
     }
 
     pub(crate) fn into_shape(self) -> Shape {
@@ -158,9 +164,9 @@ impl RowBuilder {
         let value = stripped.as_deref().or(value);
 
         if self.appended_at != record.appended_at {
-            let since = record.appended_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+            let since_epoch = record.appended_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
             self.appended_at = record.appended_at;
-            self.appended_micros = since.and_then(|since| since.as_micros().try_into().ok());
+            self.appended_micros = since_epoch.and_then(|since_epoch| since_epoch.as_micros().try_into().ok());
         }
 
         self.add_optional_cells(record.type_no, envelope.as_ref());
@@ -177,6 +183,7 @@ impl RowBuilder {
         let json = framed.map_or(value, |(_, json)| Some(json));
         // `_schema_id` must exist before this record's keys get their column names, which must not collide with it.
         if let Some((schema_id, _)) = framed {
+            // The first such record adds the column, which is a new schema version.
             self.shape.changes += u32::from(!std::mem::replace(&mut self.shape.has_schema_ids, true));
             self.schema_ids.put_number(self.len, schema_id.into());
         }
@@ -249,6 +256,7 @@ impl RowBuilder {
         let limits = if has_rule_2 { VALUES_MAX } else { Limits::NONE };
         let parsed = json.and_then(|json| parse(json, limits));
         let repaired_json = json.filter(|_| has_rule_2 && parsed.is_none()).and_then(repaired);
+        // A repaired record differs from the original, so it always needs `_raw`.
         let mut parsed = parsed.or_else(|| Some((parse(repaired_json.as_ref()?, limits)?.0, true)));
         if let Some((record, _)) = parsed.as_mut().filter(|_| has_rule_2) {
             unparse_long_lists(&self.shape.root, record);
@@ -261,7 +269,7 @@ impl RowBuilder {
         let objects = &mut self.objects;
         let mut splitter = RecordSplitter {
             record: id,
-            earlier: self.earlier.as_ref().map(|shape| &shape.root),
+            earlier: self.source_shape.as_ref().map(|shape| &shape.root),
             appended_micros: self.appended_micros,
             has_rule_2,
             pins,
@@ -278,30 +286,30 @@ impl RowBuilder {
         let line = || value.filter(|_| has_rule_2).and_then(as_text);
         let mut is_repaired = parsed.is_some() && repaired_json.is_some();
         let is_line = |value: &&[u8]| may_be_line(value, parsed.as_ref().map(|(json, _)| json), has_envelope);
-        let fields = value
+        let line_remainder = value
             .filter(is_line)
             .and_then(|line| splitter.line_of_fields(root, &mut self.root, self.len, line));
 
         // `needs_raw` says that the record cannot be rebuilt from its cells, so `_raw` must keep its bytes.
         let (remainder, needs_raw) = match parsed {
             // A line that a pin has parsed into fields.
-            _ if let Some(remainder) = fields => {
+            _ if let Some(remainder) = line_remainder => {
                 is_repaired = value.is_some_and(|line| simdutf8::basic::from_utf8(line).is_err());
                 (remainder, true)
             }
-            Some((Json::Map(all), needs_raw)) => {
+            Some((Json::Map(entries), needs_raw)) => {
                 let may_be_binary = has_envelope && json.is_some_and(begins_with_space);
-                (splitter.object(root, &mut self.root, self.len, None, all), needs_raw || may_be_binary)
+                (splitter.object(root, &mut self.root, self.len, None, entries), needs_raw || may_be_binary)
             }
-            Some((other, needs_raw)) => {
+            Some((non_object, needs_raw)) => {
                 // A line such as `404` is JSON only by chance.
-                let line = if matches!(other, Json::List(_) | Json::Unparsed(_)) { None } else { line() };
+                let line = if matches!(non_object, Json::List(_) | Json::Unparsed(_)) { None } else { line() };
                 if !line.is_some_and(|line| splitter.line(root, &mut self.root, self.len, &line)) {
                     root.tally.misfits.add(id);
                 }
                 // A Kafka value may be binary, so it must be rebuilt byte for byte.
-                let needs_raw = needs_raw || (has_envelope && value != Some(text_of(&other).as_bytes()));
-                (Remainder { rest: Some(other), exact: None }, needs_raw)
+                let needs_raw = needs_raw || (has_envelope && value != Some(text_of(&non_object).as_bytes()));
+                (Remainder { rest: Some(non_object), exact: None }, needs_raw)
             }
 
             // A tombstone.
@@ -330,6 +338,7 @@ impl RowBuilder {
 
     /// Fills `_rest`, `_exact` and `_raw`.
     fn add_remainder(&mut self, remainder: Remainder<'_>, raw: Option<&[u8]>) {
+        // These are the last three of `self.system`.
         let text = |part: Json<'_>| Cell::Text(text_of(&part).into());
         let raw = raw.map(|value| Cell::Bytes(Cow::Borrowed(value)));
         for (column, cell) in
@@ -372,11 +381,11 @@ impl RowBuilder {
             || (self.len + self.objects) * self.leaves >= BATCH_CELLS
     }
 
-    /// Returns whether the batch must end before this record, because each column that it creates adds a null to
-    /// every row.
+    /// Returns whether the batch must end before this record. Each column that the record creates adds a null to
+    /// every earlier row, which could exceed the limit on cells.
     pub(crate) fn is_full_for(&self, record: &[u8]) -> bool {
         let is_too_many = |keys: usize| (self.len + self.items) * keys.min(LEAVES_MAX) > BATCH_CELLS;
-        // A key with its value has at least five bytes, of which one is a colon.
+        // Two upper bounds on the number of keys, the cheap one first: an entry has at least five bytes, and a colon.
         is_too_many(record.len() / 5) && is_too_many(memchr::memchr_iter(b':', record).count())
     }
 
@@ -398,9 +407,9 @@ impl RowBuilder {
     pub(crate) fn take(&mut self) -> Result<RecordBatch, ArrowError> {
         let mut columns = Vec::new();
         let types = self.shape.has_types.then_some(&mut self.types);
-        let sent = self.shape.has_envelopes.then_some(&mut self.envelope_cells);
+        let envelope_cells = self.shape.has_envelopes.then_some(&mut self.envelope_cells);
         let partition_cells = self.shape.partitions.is_some().then_some(&mut self.partition_cells);
-        let system = self.system.iter_mut().chain(types).chain(sent.into_iter().flatten());
+        let system = self.system.iter_mut().chain(types).chain(envelope_cells.into_iter().flatten());
         let system = system
             .chain(partition_cells.into_iter().flatten())
             .chain(self.shape.has_schema_ids.then_some(&mut self.schema_ids))
@@ -439,38 +448,39 @@ impl ColumnBuilder {
     }
 
     #[inline]
-    fn put(&mut self, at: usize, cell: Cell<'_>) {
-        self.cells.pad_to(at);
+    fn put(&mut self, cell_index: usize, cell: Cell<'_>) {
+        self.cells.pad_to(cell_index);
         self.cells.push(cell);
     }
 
-    /// Finishes the child columns of a struct or a list. The fields of `wanted` beyond the node's own are twins.
+    /// Finishes the child columns of a struct or a list. `arrow_fields` has the node's children, and then their twins.
     fn take_fields(
         &mut self,
         node: &Node,
-        wanted: &[Field],
+        arrow_fields: &[Field],
         len: usize,
     ) -> Result<Vec<ArrayRef>, ArrowError> {
         let mut columns = Vec::new();
-        for ((builder, node), field) in self.fields.iter_mut().zip(&node.fields).zip(wanted) {
+        for ((builder, node), field) in self.fields.iter_mut().zip(&node.fields).zip(arrow_fields) {
             columns.push(builder.take(node, field.data_type(), len)?);
         }
         let longs = node.fields.iter().zip(&columns).filter(|(field, _)| field.items().has_twin);
-        let twins = longs.zip(wanted.iter().skip(columns.len()));
+        let twins = longs.zip(arrow_fields.iter().skip(columns.len()));
         let twins = twins.map(|((_, longs), twin)| converted(longs, twin.data_type()));
         let twins = twins.collect::<Result<Vec<_>, _>>()?;
         Ok([columns, twins].concat())
     }
 
-    fn take(&mut self, node: &Node, of: &DataType, len: usize) -> Result<ArrayRef, ArrowError> {
-        let (fields, inner_len): (Vec<Field>, _) = match of {
+    /// Finishes this column as an array of `len` values.
+    fn take(&mut self, node: &Node, data_type: &DataType, len: usize) -> Result<ArrayRef, ArrowError> {
+        let (fields, inner_len): (Vec<Field>, _) = match data_type {
             DataType::Struct(fields) => (fields.iter().map(|field| Field::clone(field)).collect(), len),
             DataType::List(items) => (vec![Field::clone(items)], std::mem::take(&mut self.items)),
-            _ => return self.cells.take_padded(of, len).map(make_array),
+            _ => return self.cells.take_padded(data_type, len).map(make_array),
         };
         self.cells.pad_to(len);
         let content =
             self.take_fields(node, &fields, inner_len)?.iter().map(|column| column.to_data()).collect();
-        self.cells.take_nested(of, content).map(make_array)
+        self.cells.take_nested(data_type, content).map(make_array)
     }
 }

@@ -1,5 +1,7 @@
-//! Converts an inferred schema to Arrow fields: for Parquet files, which include the hidden twin columns, and for
-//! engines.
+//! Converts an inferred schema to Arrow fields, and defines the system columns.
+//!
+//! There are two views. Parquet files have *twins*: hidden double columns that shadow long columns, so that widening
+//! a long rewrites no file. Query engines see each column only once.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -24,21 +26,22 @@ pub(super) const REST: &str = "_rest";
 pub(super) const EXACT: &str = "_exact";
 pub(super) const RAW: &str = "_raw";
 
+// A user's column may already have one of these four names. The system column then gets the fallback name.
 const OFFSET: &str = "_offset";
 const SCHEMA_ID: &str = "_schema_id";
 const KEY_JSON: &str = "_key_json";
 const ENCODED: &str = "_encoded";
-const OTHER_KEY_JSON: &str = "kafka$key_json";
-const OTHER_ENCODED: &str = "kafka$encoded";
-const OTHER_OFFSET: &str = "kafka$offset";
-const OTHER_SCHEMA_ID: &str = "kafka$schema_id";
+const FALLBACK_KEY_JSON: &str = "kafka$key_json";
+const FALLBACK_ENCODED: &str = "kafka$encoded";
+const FALLBACK_OFFSET: &str = "kafka$offset";
+const FALLBACK_SCHEMA_ID: &str = "kafka$schema_id";
 
 /// Returns whether a table can have a system column with this name, now or after some later record.
 pub(super) fn is_system_name(name: &str) -> bool {
-    let always = [RECORD, APPENDED_AT, REST, EXACT, RAW];
-    let later = [TYPE, KEY, HEADERS, SENT_AT, TOMBSTONE, PARTITION, OFFSET, SCHEMA_ID, KEY_JSON, ENCODED];
-    let others = [OTHER_OFFSET, OTHER_SCHEMA_ID, OTHER_KEY_JSON, OTHER_ENCODED];
-    always.iter().chain(&later).chain(&others).any(|system| system.eq_ignore_ascii_case(name))
+    let in_every_table = [RECORD, APPENDED_AT, REST, EXACT, RAW];
+    let optional_names = [TYPE, KEY, HEADERS, SENT_AT, TOMBSTONE, PARTITION, OFFSET, SCHEMA_ID, KEY_JSON, ENCODED];
+    let fallback_names = [FALLBACK_OFFSET, FALLBACK_SCHEMA_ID, FALLBACK_KEY_JSON, FALLBACK_ENCODED];
+    in_every_table.iter().chain(&optional_names).chain(&fallback_names).any(|system| system.eq_ignore_ascii_case(name))
 }
 
 /// Whether twins are among the columns.
@@ -49,12 +52,12 @@ pub(super) enum View {
 }
 
 impl Shape {
-    /// Returns the columns of a file. The system columns come first, because rows are sorted by the first.
+    /// Returns the columns of a file. The system columns come first, because rows are sorted by the first column.
     pub(crate) fn file_schema(&self) -> SchemaRef {
         Arc::new(Schema::new([self.system_fields(), self.root.child_fields(View::File)].concat()))
     }
 
-    /// Returns the columns that engines see. The user's come first.
+    /// Returns the columns that engines see. The user's columns come first.
     pub(crate) fn table_fields(&self) -> Fields {
         [self.root.child_fields(View::Table), self.system_fields()].concat().into()
     }
@@ -69,6 +72,7 @@ impl Shape {
         self.last_id + 1
     }
 
+    /// Returns the system columns that this table has, with their fixed field ids.
     pub(super) fn system_fields(&self) -> Vec<Field> {
         let mut fields = vec![
             numbered(RECORD, DataType::Int64, 1).with_nullable(false),
@@ -99,22 +103,23 @@ impl Shape {
     }
 
     pub(super) fn offset_name(&self) -> &'static str {
-        self.unless_taken(OFFSET, OTHER_OFFSET)
+        self.unless_taken(OFFSET, FALLBACK_OFFSET)
     }
 
     pub(super) fn schema_id_name(&self) -> &'static str {
-        self.unless_taken(SCHEMA_ID, OTHER_SCHEMA_ID)
+        self.unless_taken(SCHEMA_ID, FALLBACK_SCHEMA_ID)
     }
 
     pub(crate) fn key_json_name(&self) -> &'static str {
-        self.unless_taken(KEY_JSON, OTHER_KEY_JSON)
+        self.unless_taken(KEY_JSON, FALLBACK_KEY_JSON)
     }
 
     pub(super) fn encoded_name(&self) -> &'static str {
-        self.unless_taken(ENCODED, OTHER_ENCODED)
+        self.unless_taken(ENCODED, FALLBACK_ENCODED)
     }
 
-    /// Returns the table's system column names that are not reserved. A user's key gets such a name if it comes first.
+    /// Returns the default names of the optional system columns that this table has, and that are not reserved. Such
+    /// a name goes to whichever comes first: the system column, or a user's key.
     pub(super) fn unreserved_names(&self) -> [Option<&'static str>; 4] {
         [
             self.partitions.is_some().then_some(OFFSET),
@@ -124,10 +129,10 @@ impl Shape {
         ]
     }
 
-    /// Returns `name`, or `other` if a user's column has it. `other` has a dollar sign, so no user's column can
-    /// collide.
-    fn unless_taken(&self, name: &'static str, other: &'static str) -> &'static str {
-        if self.root.fields.iter().any(|field| field.name.eq_ignore_ascii_case(name)) { other } else { name }
+    /// Returns `name`, or `fallback` if a user's column has that name. `fallback` has a dollar sign, which no user's
+    /// column name can have.
+    fn unless_taken(&self, name: &'static str, fallback: &'static str) -> &'static str {
+        if self.root.fields.iter().any(|field| field.name.eq_ignore_ascii_case(name)) { fallback } else { name }
     }
 }
 
@@ -140,7 +145,7 @@ impl Node {
     }
 
     fn field(&self, view: View) -> Field {
-        let of = match (self.kind, self.fields.first()) {
+        let data_type = match (self.kind, self.fields.first()) {
             (Kind::List, Some(items)) => DataType::List(Arc::new(items.field(view))),
             (Kind::Struct | Kind::List, _) => DataType::Struct(self.child_fields(view).into()),
             (Kind::Json | Kind::Text, _) => DataType::Utf8,
@@ -152,21 +157,21 @@ impl Node {
             (Kind::Time, _) => timestamp(TimeUnit::Microsecond),
             (Kind::LocalTime, _) => DataType::Timestamp(TimeUnit::Microsecond, None),
         };
-        numbered(&self.name, of, self.visible_id())
+        numbered(&self.name, data_type, self.visible_id())
     }
 
-    /// Returns this column's field as a double, or as a list of doubles.
+    /// Returns the field of this column's twin: a double, or a list of doubles.
     fn twin(&self) -> Field {
-        let of =
+        let data_type =
             self.fields.first().map_or(DataType::Float64, |items| DataType::List(Arc::new(items.twin())));
-        numbered(&self.name, of, self.id + 1)
+        numbered(&self.name, data_type, self.id + 1)
     }
 }
 
 /// Returns a nullable field with a Parquet field id.
-fn numbered(name: &str, of: DataType, id: u32) -> Field {
+fn numbered(name: &str, data_type: DataType, id: u32) -> Field {
     let id = HashMap::from([(PARQUET_FIELD_ID_META_KEY.to_owned(), id.to_string())]);
-    Field::new(name, of, true).with_metadata(id)
+    Field::new(name, data_type, true).with_metadata(id)
 }
 
 /// Returns the field id of a column.

@@ -1,6 +1,7 @@
-//! Parses and formats timestamps. A column remembers the `Form` (notation) of its first timestamp, so that later ones
-//! in
-//! the same form can be rebuilt from their cells.
+//! Parses and formats the timestamps that schema inference recognizes: RFC 3339 strings, dates and Unix timestamps.
+//!
+//! A column stores only microseconds. It remembers the [`Form`] (notation) of its first timestamp, so that all values
+//! in the same form can be rebuilt exactly. In this file, a *count* is a Unix timestamp.
 
 use std::borrow::Cow;
 use std::fmt::Write;
@@ -16,16 +17,16 @@ pub(super) const MICROS_IN_DAY: i64 = 86_400_000_000;
 pub(super) const MICROS_IN_MINUTE: i64 = 60_000_000;
 
 /// The numbers that are recognized as Unix timestamps, in microseconds: the years 2001 to 2099.
-const COUNTS: std::ops::Range<i128> = 1_000_000_000_000_000..4_100_000_000_000_000;
+const UNIX_TIMESTAMP_MICROS: std::ops::Range<i128> = 1_000_000_000_000_000..4_100_000_000_000_000;
 
-/// The years 1 to 9999, which all engines support.
+/// The supported range in microseconds: the years 1 to 9999, which all engines accept.
 pub(super) const MICROS: std::ops::Range<i64> = -62_135_596_800_000_000..253_402_300_800_000_000;
 
 /// Each unit, with the power of ten that converts it to microseconds.
 const UNITS: [(&str, i64); 4] = [("s", 6), ("ms", 3), ("us", 0), ("ns", -3)];
 
 /// The offset of the fractional seconds in an RFC 3339 timestamp.
-const FRACTION_AT: usize = "2026-03-01T09:30:00.".len();
+const FRACTION_START: usize = "2026-03-01T09:30:00.".len();
 
 /// The notation of a date or a timestamp.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,16 +59,17 @@ pub(super) enum Unit {
 pub(super) struct Time<'a> {
     pub(super) micros: i64,
     pub(super) form: Form<'a>,
-    /// Whether `micros` is known to lose no digits.
+    /// Whether `micros` is known to have all digits of the original.
     pub(super) is_lossless: bool,
 }
 
-/// Caches the date of a column's last timestamp, which the next one usually shares: the date's text including the
-/// separator, and its midnight in the zone of the column's form.
+/// Caches the date of a column's last timestamp, which the next one usually shares. It holds the date's text with the
+/// separator, such as `2026-03-01T`, and that day's midnight in microseconds.
 #[derive(Debug, Default)]
 pub(super) struct LastDay(Option<([u8; 11], i64)>);
 
 impl<'a> Time<'a> {
+    /// Parses an RFC 3339 string, a date or a Unix timestamp.
     pub(super) fn of(value: &'a Json<'_>) -> Option<Time<'a>> {
         if let Json::Text(text) = value {
             return Time::of_text(text);
@@ -75,10 +77,11 @@ impl<'a> Time<'a> {
         Time::of_count(Number::of(value)?)
     }
 
+    /// Reads a number as a Unix timestamp, in the unit that puts it between the years 2001 and 2099.
     pub(super) fn of_count(number: Number<'_>) -> Option<Time<'static>> {
         UNITS.iter().find_map(|(unit, power)| {
             let (micros, is_lossless) =
-                number.scaled(*power).filter(|(micros, _)| COUNTS.contains(micros))?;
+                number.scaled(*power).filter(|(micros, _)| UNIX_TIMESTAMP_MICROS.contains(micros))?;
             Some(Time {
                 micros: micros.try_into().ok()?,
                 form: Form::Count(Cow::Borrowed(unit)),
@@ -93,11 +96,11 @@ impl<'a> Time<'a> {
         match (&self.form, form) {
             (
                 Form::Text { separator, digits: digits @ 7.., zone },
-                Form::Text { separator: own, zone: own_zone, .. },
-            ) if separator == own && zone == own_zone => {
-                value.text()?.get(FRACTION_AT + 6..FRACTION_AT + digits).map(Cow::Borrowed)
+                Form::Text { separator: column_separator, zone: column_zone, .. },
+            ) if separator == column_separator && zone == column_zone => {
+                value.text()?.get(FRACTION_START + 6..FRACTION_START + digits).map(Cow::Borrowed)
             }
-            (Form::Count(unit), Form::Count(own)) if unit == own => {
+            (Form::Count(unit), Form::Count(column_unit)) if unit == column_unit => {
                 let (nanos, is_lossless) = Number::of(value)?.scaled(power_of(unit)? + 3)?;
                 is_lossless.then(|| format!("{:03}", nanos % 1000).into())
             }
@@ -105,6 +108,7 @@ impl<'a> Time<'a> {
         }
     }
 
+    /// Parses `2026-03-01`, or an RFC 3339 timestamp whose zone is optional.
     fn of_text(text: &'a str) -> Option<Time<'a>> {
         let [year, month, day] = numbers(text, [4, 2, 2], b'-')?;
         let day = NaiveDate::from_ymd_opt(year.cast_signed(), month, day).filter(|_| year > 0)?;
@@ -123,8 +127,8 @@ impl<'a> Time<'a> {
         let mut nanos = 0;
         if let Some(rest) = zone.strip_prefix('.') {
             digits = rest.bytes().take_while(u8::is_ascii_digit).count();
-            let missing = u32::try_from(9_usize.checked_sub(digits)?).ok()?;
-            nanos = rest.get(..digits)?.parse::<i64>().ok()? * 10_i64.pow(missing);
+            let missing_digits = u32::try_from(9_usize.checked_sub(digits)?).ok()?;
+            nanos = rest.get(..digits)?.parse::<i64>().ok()? * 10_i64.pow(missing_digits);
             zone = rest.get(digits..)?;
         }
 
@@ -160,6 +164,7 @@ impl Unit {
         Some((i64::try_from(micros).ok().filter(|micros| MICROS.contains(micros))?, is_lossless))
     }
 
+    /// Formats a timestamp as a JSON number in this unit.
     pub(super) fn write(self, micros: i64) -> Option<String> {
         match self {
             Unit::Days => Some(micros.div_euclid(MICROS_IN_DAY).to_string()),
@@ -175,9 +180,9 @@ impl LastDay {
     pub(super) fn read(&mut self, text: &str, form: &Form<'_>) -> Option<i64> {
         let Form::Text { digits, zone, .. } = form else { return None };
         let (day, rest) = text.as_bytes().split_first_chunk()?;
-        let (clock, own_zone) = time_of_day(rest, *digits)?;
+        let (clock, text_zone) = time_of_day(rest, *digits)?;
         let midnight = match self.0 {
-            Some((known, midnight)) if known == *day && own_zone.iter().eq(zone.as_bytes()) => midnight,
+            Some((cached_day, midnight)) if cached_day == *day && text_zone.iter().eq(zone.as_bytes()) => midnight,
             _ => {
                 let midnight = Time::of_text(text).filter(|time| time.form == *form)?.micros - clock;
                 self.0 = Some((*day, midnight));
@@ -262,6 +267,7 @@ impl Form<'_> {
             Form::Text { separator, zone, .. } => {
                 let mut text = Form::Text { separator: *separator, digits: 6, zone: Cow::Borrowed(zone) }
                     .write(micros)?;
+                // The digits go before the zone and the closing quote.
                 text.insert_str(text.len() - zone.len() - 1, sub_micros);
                 Some(text)
             }
@@ -279,10 +285,12 @@ pub(super) fn is_calendar_hour(value: &Json<'_>) -> bool {
     day.is_some() && part(1, 100) <= 24
 }
 
+/// Returns the power of ten that converts a unit to microseconds, or `None` for days.
 fn power_of(unit: &str) -> Option<i64> {
-    UNITS.iter().find(|(known, _)| *known == unit).map(|(_, power)| *power)
+    UNITS.iter().find(|(name, _)| *name == unit).map(|(_, power)| *power)
 }
 
+/// Formats nanoseconds as a decimal number in `unit`.
 fn count_text(nanos: i128, unit: &str) -> Option<String> {
     Some(decimal_text(nanos, usize::try_from(power_of(unit)? + 3).ok()?))
 }
@@ -328,8 +336,8 @@ pub(super) fn offset(zone: &str) -> Option<i64> {
 /// Parses fixed-width numbers at the start of a string, with a separator between them.
 fn numbers<const N: usize>(text: &str, lengths: [usize; N], separator: u8) -> Option<[u32; N]> {
     let mut bytes = text.bytes();
-    let mut found = [0; N];
-    for (index, (number, length)) in found.iter_mut().zip(lengths).enumerate() {
+    let mut values = [0; N];
+    for (index, (number, length)) in values.iter_mut().zip(lengths).enumerate() {
         if index > 0 && bytes.next()? != separator {
             return None;
         }
@@ -337,7 +345,7 @@ fn numbers<const N: usize>(text: &str, lengths: [usize; N], separator: u8) -> Op
             *number = *number * 10 + char::from(bytes.next()?).to_digit(10)?;
         }
     }
-    Some(found)
+    Some(values)
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
-//! Parses the timestamps that only a pinned column accepts: a quoted Unix timestamp, and any unambiguous string.
+//! Parses the timestamp notations that only a column with a pinned type accepts: a quoted Unix timestamp, and any
+//! unambiguous string. The parser also derives a `strftime` pattern, with which the string can be rebuilt later.
 //!
 //! An unambiguous string has a four-digit year. Its month is a name, or follows the year. Its zone is UTC, an offset,
-//! or
-//! absent, because abbreviations such as CST stand for several zones.
+//! or absent, because abbreviations such as CST stand for several zones.
 
 use chrono::{Month, NaiveDate, Weekday};
 
@@ -16,6 +16,7 @@ const BYTES_MAX: usize = 96;
 /// The parser's state: the components found so far, and the `strftime` pattern that would reproduce the text.
 #[derive(Default)]
 struct PatternParser<'t> {
+    /// The text that is not consumed yet.
     rest: &'t str,
     pattern: String,
     year: Option<u32>,
@@ -23,11 +24,13 @@ struct PatternParser<'t> {
     day: Option<u32>,
     /// The microseconds since midnight.
     clock: Option<i64>,
+    /// The UTC offset in microseconds.
     offset: i64,
     has_zone: bool,
 }
 
-/// Parses a timestamp. The resulting form may not reproduce the text exactly, so the caller has to check that.
+/// Parses a timestamp. The resulting [`Form`] (notation) may not reproduce the text exactly, so the caller has to
+/// check that.
 pub(super) fn read(text: &str) -> Option<Time<'static>> {
     read_with_zone(text).map(|(time, _)| time)
 }
@@ -41,6 +44,7 @@ pub(super) fn read_any(value: &Json<'_>) -> Option<(i64, bool)> {
     }
 }
 
+/// Like [`read`], and also returns whether the timestamp has a zone. A Unix timestamp counts as having one.
 fn read_with_zone(text: &str) -> Option<(Time<'static>, bool)> {
     if text.len() > BYTES_MAX {
         return None;
@@ -51,20 +55,20 @@ fn read_with_zone(text: &str) -> Option<(Time<'static>, bool)> {
         return Some((Time { micros, form: Form::Quoted(unit), is_lossless: false }, true));
     }
 
-    let mut read = PatternParser { rest: text, ..PatternParser::default() };
-    while let Some(first) = read.rest.bytes().next() {
+    let mut parser = PatternParser { rest: text, ..PatternParser::default() };
+    while let Some(first) = parser.rest.bytes().next() {
         match first {
-            b'0'..=b'9' => read.number()?,
-            b' ' | b',' | b'/' | b'-' | b'.' | b':' | b'[' | b']' => read.keep(1),
-            _ => read.word()?,
+            b'0'..=b'9' => parser.number()?,
+            b' ' | b',' | b'/' | b'-' | b'.' | b':' | b'[' | b']' => parser.consume_literal(1),
+            _ => parser.word()?,
         }
     }
 
-    let day = NaiveDate::from_ymd_opt(read.year?.cast_signed(), read.month?, read.day?)?;
+    let day = NaiveDate::from_ymd_opt(parser.year?.cast_signed(), parser.month?, parser.day?)?;
     let micros =
-        day.and_hms_opt(0, 0, 0)?.and_utc().timestamp_micros() + read.clock.unwrap_or(0) - read.offset;
-    let form = Form::Pattern { pattern: read.pattern, minutes: read.offset / MICROS_IN_MINUTE };
-    MICROS.contains(&micros).then_some((Time { micros, form, is_lossless: false }, read.has_zone))
+        day.and_hms_opt(0, 0, 0)?.and_utc().timestamp_micros() + parser.clock.unwrap_or(0) - parser.offset;
+    let form = Form::Pattern { pattern: parser.pattern, minutes: parser.offset / MICROS_IN_MINUTE };
+    MICROS.contains(&micros).then_some((Time { micros, form, is_lossless: false }, parser.has_zone))
 }
 
 /// Returns the longest prefix whose bytes all satisfy `fits`.
@@ -79,24 +83,24 @@ fn set<T>(part: &mut Option<T>, value: T) -> Option<()> {
 
 impl PatternParser<'_> {
     /// Consumes `len` bytes, and copies them into the pattern as literals.
-    fn keep(&mut self, len: usize) {
+    fn consume_literal(&mut self, len: usize) {
         let (kept, rest) = self.rest.split_at(len);
         self.pattern.push_str(kept);
         self.rest = rest;
     }
 
-    /// Consumes one of `marks` as a literal, if a digit follows it.
-    fn keep_mark(&mut self, marks: &[u8]) -> bool {
-        let is_there = matches!(self.rest.as_bytes(), [mark, b'0'..=b'9', ..] if marks.contains(mark));
-        self.keep(usize::from(is_there));
-        is_there
+    /// Consumes one of `marks` as a literal, if a digit follows it. Returns whether it did.
+    fn consume_mark(&mut self, marks: &[u8]) -> bool {
+        let has_mark = matches!(self.rest.as_bytes(), [mark, b'0'..=b'9', ..] if marks.contains(mark));
+        self.consume_literal(usize::from(has_mark));
+        has_mark
     }
 
-    /// Consumes `len` digits, and adds the directive `written_as` to the pattern.
-    fn take(&mut self, len: usize, written_as: &str) -> Option<u32> {
+    /// Consumes `len` digits, and adds the directive `directive` to the pattern.
+    fn consume_digits(&mut self, len: usize, directive: &str) -> Option<u32> {
         let (digits, rest) =
             prefix_while(self.rest, u8::is_ascii_digit).get(..len).zip(self.rest.get(len..))?;
-        self.pattern.push_str(written_as);
+        self.pattern.push_str(directive);
         self.rest = rest;
         digits.parse().ok()
     }
@@ -107,27 +111,30 @@ impl PatternParser<'_> {
         let len = prefix_while(self.rest, u8::is_ascii_digit).len();
         match len {
             1 | 2 if self.rest.as_bytes().get(len) == Some(&b':') => self.clock(len),
+            // HHMMSS after a complete date.
             6 if self.day.is_some() && self.year.is_some() => self.clock(2),
-            4 => self.take(4, "%Y").and_then(|year| set(&mut self.year, year)),
+            4 => self.consume_digits(4, "%Y").and_then(|year| set(&mut self.year, year)),
             1 | 2 if self.year.is_some() && self.month.is_none() && self.day.is_none() => self
-                .take(len, if len == 1 { "%-m" } else { "%m" })
+                .consume_digits(len, if len == 1 { "%-m" } else { "%m" })
                 .and_then(|month| set(&mut self.month, month)),
             1 | 2 => {
+                // `Mar  1` pads its day with a space. `%e` writes that space, so it is removed from the pattern.
                 let is_padded = len == 1 && self.pattern.ends_with("  ");
                 self.pattern.truncate(self.pattern.len() - usize::from(is_padded));
-                let written_as = if is_padded {
+                let directive = if is_padded {
                     "%e"
                 } else if len == 1 {
                     "%-d"
                 } else {
                     "%d"
                 };
-                self.take(len, written_as).and_then(|day| set(&mut self.day, day))
+                self.consume_digits(len, directive).and_then(|day| set(&mut self.day, day))
             }
+            // YYYYMMDD. With 14 digits, the next call parses the remaining HHMMSS.
             8 | 14 if self.pattern.is_empty() => {
-                self.year = self.take(4, "%Y").filter(|year| (1900..2100).contains(year));
-                self.month = self.take(2, "%m");
-                self.day = self.take(2, "%d");
+                self.year = self.consume_digits(4, "%Y").filter(|year| (1900..2100).contains(year));
+                self.month = self.consume_digits(2, "%m");
+                self.day = self.consume_digits(2, "%d");
                 self.year.map(drop)
             }
             _ => None,
@@ -139,7 +146,7 @@ impl PatternParser<'_> {
         let word = prefix_while(self.rest, u8::is_ascii_alphabetic);
         let is_short = word.len() == 3;
         let rest = self.rest.get(word.len()..)?;
-        let written_as = if let Ok(month) = word.parse::<Month>() {
+        let directive = if let Ok(month) = word.parse::<Month>() {
             set(&mut self.month, month.number_from_month())?;
             if is_short { "%b" } else { "%B" }
         } else if word.parse::<Weekday>().is_ok() {
@@ -147,23 +154,24 @@ impl PatternParser<'_> {
         } else {
             Some(word).filter(|word| ["T", "t", "at"].contains(word))?
         };
-        self.pattern.push_str(written_as);
+        self.pattern.push_str(directive);
         self.rest = rest;
         Some(())
     }
 
     /// Parses a time of day, with optional seconds, fraction, AM or PM, and zone.
     fn clock(&mut self, hour_len: usize) -> Option<()> {
-        let hour_at = self.pattern.len();
-        let mut hour = self.take(hour_len, if hour_len == 1 { "%-H" } else { "%H" })?;
-        let has_colons = self.keep_mark(b":");
-        let minute = self.take(2, "%M")?;
+        let hour_directive_start = self.pattern.len();
+        let mut hour = self.consume_digits(hour_len, if hour_len == 1 { "%-H" } else { "%H" })?;
+        let has_colons = self.consume_mark(b":");
+        let minute = self.consume_digits(2, "%M")?;
         let mut second = 0;
         let mut micros = 0;
-        if !has_colons || self.keep_mark(b":") {
-            second = self.take(2, "%S")?;
-            if self.keep_mark(b".,") {
+        if !has_colons || self.consume_mark(b":") {
+            second = self.consume_digits(2, "%S")?;
+            if self.consume_mark(b".,") {
                 let digits = prefix_while(self.rest, u8::is_ascii_digit);
+                // Pad or truncate the fraction to six digits.
                 micros = format!("{digits:0<6.6}").parse().ok()?;
                 self.pattern.push_str(if digits.len() <= 3 {
                     "%3f"
@@ -179,9 +187,10 @@ impl PatternParser<'_> {
         let (spaces, word) = self.next_word();
         if let Some(half) = ["am", "pm"].iter().position(|half| half.eq_ignore_ascii_case(word)) {
             hour = Some(hour).filter(|hour| (1..=12).contains(hour))? % 12 + if half == 0 { 0 } else { 12 };
-            let twelve = self.pattern.split_off(hour_at).replacen('H', "I", 1);
-            self.pattern.push_str(&twelve);
-            self.keep(spaces);
+            // Replace the 24-hour directive `%H` by the 12-hour `%I`.
+            let twelve_hour_pattern = self.pattern.split_off(hour_directive_start).replacen('H', "I", 1);
+            self.pattern.push_str(&twelve_hour_pattern);
+            self.consume_literal(spaces);
             self.pattern.push_str("%p");
             self.rest = self.rest.get(2..)?;
         }
@@ -198,24 +207,25 @@ impl PatternParser<'_> {
         self.zone()
     }
 
+    /// Parses the zone after a time of day, if there is one: a name for UTC, an offset, or both.
     fn zone(&mut self) -> Option<()> {
         let (spaces, word) = self.next_word();
         let is_named = ["Z", "UTC", "GMT", "UT"].iter().any(|name| name.eq_ignore_ascii_case(word));
-        self.keep(spaces + if is_named { word.len() } else { 0 });
+        self.consume_literal(spaces + if is_named { word.len() } else { 0 });
         let has_offset = self.rest.starts_with(['+', '-']);
         self.has_zone = has_offset || is_named;
         if has_offset {
             let len =
                 1 + prefix_while(self.rest.get(1..)?, |byte| byte.is_ascii_digit() || *byte == b':').len();
             self.offset = offset(self.rest.get(..len)?)?;
-            self.keep(len);
+            self.consume_literal(len);
             // Go appends the zone's abbreviation, which is redundant.
             let (spaces, word) = self.next_word();
             if word.len() <= 5
                 && word.bytes().all(|letter| letter.is_ascii_uppercase())
                 && word.parse::<Month>().is_err()
             {
-                self.keep(spaces + word.len());
+                self.consume_literal(spaces + word.len());
             }
         }
 
@@ -231,8 +241,8 @@ impl PatternParser<'_> {
 impl<'t> PatternParser<'t> {
     /// Returns the number of spaces that follow, and the word after them.
     fn next_word(&self) -> (usize, &'t str) {
-        let after = self.rest.trim_start_matches(' ');
-        (self.rest.len() - after.len(), prefix_while(after, u8::is_ascii_alphabetic))
+        let after_spaces = self.rest.trim_start_matches(' ');
+        (self.rest.len() - after_spaces.len(), prefix_while(after_spaces, u8::is_ascii_alphabetic))
     }
 }
 
@@ -245,7 +255,7 @@ mod tests {
 
     #[test]
     fn common_forms_are_read_and_written_again() {
-        for (text, later) in [
+        for (text, micros_after_moment) in [
             ("1772357400000000", 0),
             ("1772357400.123", 123_000),
             ("2026-03-01 09:30:00,123", 123_000),
@@ -268,7 +278,7 @@ mod tests {
             let time = read(text).expect(text);
             assert_eq!(
                 (time.micros - MOMENT, time.form.write(time.micros)),
-                (later, Some(format!("\"{text}\"")))
+                (micros_after_moment, Some(format!("\"{text}\"")))
             );
         }
         for text in [

@@ -1,5 +1,11 @@
-//! `Shape`: a table's inferred schema, as a tree of columns with their counts of type mismatches. Each chunk stores the
-//! schema as of its last record.
+//! `Shape`: a table's inferred schema, as a tree of columns. Each chunk stores the schema as of its last record.
+//!
+//! - The *rule* is the version of the inference algorithm.
+//! - A *cell* is the value of one column in one row.
+//! - A *misfit* is a value that does not match its column's type. The row keeps it as JSON in `_rest`.
+//! - A *guess* is a pin that a producer has declared. It only sets a column's initial type.
+//! - A *stamp* is the Kafka partition of a record, and the count from which its offset follows.
+//! - A *decoded* key or value was converted to JSON from Avro or Protobuf.
 
 use serde::{Deserialize, Serialize};
 use text_fields::{TimeFormat, TimeZone};
@@ -13,7 +19,8 @@ use crate::values::envelope::Stamp;
 /// The version of the inference rule for new records.
 const RULE: u32 = 2;
 
-/// Rule 2 with pins that parse or drop. Only tables with such pins use it, so that older versions can read all others.
+/// Rule 2 with pins that parse or drop. Only tables with such pins use it, so that older versions of Loghold can
+/// still read all other tables.
 const RULE_WITH_PARSING: u32 = 3;
 
 /// Rule 3 with guesses, time zones, units, more line formats and decoded records. Only tables with these use it.
@@ -30,7 +37,8 @@ pub(super) const FIELDS_MAX_OF_RULE_1: usize = 128;
 /// The maximum nesting depth. A list counts as one level.
 pub(super) const DEPTH_MAX: usize = 8;
 
-/// No topic has this many partitions. Higher ones are ignored, so that a bad stamp cannot bloat the schema.
+/// No topic has this many partitions. Higher partition numbers are ignored, so that a bad stamp cannot bloat the
+/// schema.
 const PARTITIONS_MAX: usize = 1 << 12;
 
 /// Field ids up to this one are for system columns.
@@ -63,8 +71,8 @@ pub struct Shape {
     /// then has `_partition` and `_offset`. A log that has lost its records continues from these offsets.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) partitions: Option<Vec<u64>>,
-    /// How many records the partitions from 1 on have had, if lost records have made that differ from the sum of their
-    /// next offsets.
+    /// How many records are not in partition 0. It is `None` while that equals the sum of `partitions`, which it does
+    /// unless records were lost.
     #[serde(default, skip_serializing_if = "is_default")]
     other_records: Option<u64>,
     /// Whether any value was JSON with Schema Registry framing, so that the table has `_schema_id`.
@@ -148,7 +156,7 @@ pub(super) struct Node {
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) has_twin: bool,
     /// Whether this struct was full under rule 1. It then gets no more fields, because earlier rows have the values
-    /// of other keys in `_rest`. For a pinned column without fields, see [`Node::set_inferred_double`].
+    /// of other keys in `_rest`. A pinned leaf column reuses the flag: see [`Node::set_inferred_double`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) is_closed: bool,
     /// The record that widened this long to a double. From then on, the column's name refers to its twin.
@@ -172,8 +180,8 @@ pub(super) struct Tally {
     /// The values whose cell has a converted form, and whose original is in `_exact`.
     pub(super) conversions: u64,
     /// The values in a struct whose keys got no column, because the keys look like data, such as ids. The keys are
-    /// not recorded, because the schema outlives an erasure. Versions that knew only rule 1 also counted `crowded`
-    /// here.
+    /// not recorded, because they would stay in the schema after their rows are erased. Versions that knew only rule
+    /// 1 also counted `crowded` here.
     pub(super) refused: Count,
     /// The values whose keys got no column, because the struct or the table was full.
     #[serde(skip_serializing_if = "is_default")]
@@ -228,14 +236,15 @@ impl Shape {
         shape
     }
 
+    /// Reads a stored schema. The rule is checked first, so that a schema from a newer version gets a clear error.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Shape, String> {
         #[derive(Deserialize)]
         struct Version {
             rule: u32,
         }
-        let wrong = |error: serde_json::Error| format!("not a valid table schema: {error}");
-        match serde_json::from_slice(bytes).map_err(wrong)? {
-            Version { rule: 1..=RULE_WITH_GUESSES } => serde_json::from_slice(bytes).map_err(wrong),
+        let invalid_schema = |error: serde_json::Error| format!("not a valid table schema: {error}");
+        match serde_json::from_slice(bytes).map_err(invalid_schema)? {
+            Version { rule: 1..=RULE_WITH_GUESSES } => serde_json::from_slice(bytes).map_err(invalid_schema),
             Version { rule } => Err(format!(
                 "it uses schema inference rule {rule}, but this version of Loghold supports rules up to \
                  {RULE_WITH_GUESSES}"
@@ -251,13 +260,13 @@ impl Shape {
 
     /// Upgrades a table of rule 1 to rule 2, starting at `record`, which must follow all its existing records.
     pub(crate) fn upgrade_rule_at(&mut self, record: u64) {
-        fn close(node: &mut Node, leaves: usize) {
+        fn close_if_full(node: &mut Node, leaves: usize) {
             node.is_closed = node.was_full_by_rule_1(leaves);
-            node.fields.iter_mut().for_each(|field| close(field, leaves));
+            node.fields.iter_mut().for_each(|field| close_if_full(field, leaves));
         }
         if self.rule < RULE {
             let leaves = self.root.leaves();
-            close(&mut self.root, leaves);
+            close_if_full(&mut self.root, leaves);
             self.rule = RULE;
             self.rule_2_from = record;
         }
@@ -321,11 +330,12 @@ impl Shape {
         let mut other_records = self.other_records();
         let offsets = self.partitions.get_or_insert_default();
         match (stamp.partition as usize).checked_sub(1) {
+            // The stamp of a record in partition 0 counts the records in all other partitions.
             None => other_records = other_records.max(stamp.count),
-            Some(place) if place < PARTITIONS_MAX => {
-                offsets.resize(offsets.len().max(place + 1), 0);
-                if let Some(next) = offsets.get_mut(place).filter(|next| **next <= stamp.count) {
-                    *next = stamp.count.saturating_add(1);
+            Some(index) if index < PARTITIONS_MAX => {
+                offsets.resize(offsets.len().max(index + 1), 0);
+                if let Some(next_offset) = offsets.get_mut(index).filter(|next_offset| **next_offset <= stamp.count) {
+                    *next_offset = stamp.count.saturating_add(1);
                     other_records = other_records.saturating_add(1);
                 }
             }
@@ -344,14 +354,14 @@ impl Shape {
 
     /// Sets all counts to zero, before the same records are added again.
     pub(crate) fn reset_counts(&mut self) {
-        fn forget(node: &mut Node) {
+        fn reset_tallies(node: &mut Node) {
             node.tally = Tally::default();
-            node.fields.iter_mut().for_each(forget);
+            node.fields.iter_mut().for_each(reset_tallies);
         }
         self.unread = Count::default();
         self.repaired = Count::default();
         self.framed = Count::default();
-        forget(&mut self.root);
+        reset_tallies(&mut self.root);
     }
 }
 

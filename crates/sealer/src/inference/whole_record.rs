@@ -1,5 +1,6 @@
-//! Compares a record that a row keeps as a whole, in `_raw` or `_rest`, with the cells of that row. A query may have
-//! changed the cells, and the record then still has their former values.
+//! Checks whether a record that a row keeps as a whole, in `_raw` or `_rest`, still agrees with the row's *cells*
+//! (its column values). A query may have changed or left out cells, and the whole record then still has their former
+//! values.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -48,7 +49,7 @@ impl WholeRecord<'_> {
     /// Returns whether the record is JSON with exactly the keys and values of `json`, in any order and spelling.
     pub fn has_values_of(self, json: &[u8]) -> bool {
         let bytes = with_valid_characters(self.0);
-        parse(&bytes).zip(parse(json)).is_some_and(|(own, shown)| are_equal(&own, &shown))
+        parse(&bytes).zip(parse(json)).is_some_and(|(recorded, from_cells)| are_equal(&recorded, &from_cells))
     }
 }
 
@@ -56,32 +57,34 @@ fn with_valid_characters(bytes: &[u8]) -> Cow<'_, [u8]> {
     repaired(bytes).map_or(Cow::Borrowed(bytes), Cow::Owned)
 }
 
-/// Keeps all entries of a repeated key.
+/// Parses JSON. Unlike the parser of inference, it keeps all entries of a repeated key.
 fn parse(bytes: &[u8]) -> Option<Json<'_>> {
     let bytes = Some(bytes).filter(|bytes| bytes.len() <= PARSED_BYTES_MAX)?;
     Json::parse_leniently(bytes, Limits::NONE).map(|(json, _)| json)
 }
 
-fn are_equal(own: &Json<'_>, shown: &Json<'_>) -> bool {
-    match (own, shown) {
-        (Json::Map(entries), Json::Map(shown)) => {
-            let last: BTreeMap<&str, &Json<'_>> =
+/// Returns whether a value of the record equals that from the cells. Timestamps and numbers may differ in notation.
+fn are_equal(recorded: &Json<'_>, from_cells: &Json<'_>) -> bool {
+    match (recorded, from_cells) {
+        (Json::Map(entries), Json::Map(from_cells)) => {
+            let last_values: BTreeMap<&str, &Json<'_>> =
                 entries.iter().map(|(key, value)| (&**key, value)).collect();
-            // A null has no cell, so it does not show that the column of an overwritten value is still there.
+            // With repeated keys, only the last value has a cell. If that value is empty, the cells cannot show that
+            // the column was kept, so the record's overwritten value might be one that the query has left out.
             let may_hide_value =
-                last.len() < entries.len() && last.values().any(|value| is_empty_value(value));
+                last_values.len() < entries.len() && last_values.values().any(|value| is_empty_value(value));
             !may_hide_value
-                && last.len() == shown.len()
-                && shown.iter().all(|(key, shown)| last.get(&**key).is_some_and(|own| are_equal(own, shown)))
+                && last_values.len() == from_cells.len()
+                && from_cells.iter().all(|(key, from_cells)| last_values.get(&**key).is_some_and(|recorded| are_equal(recorded, from_cells)))
         }
-        (Json::List(own), Json::List(shown)) => {
-            own.len() == shown.len() && own.iter().zip(shown).all(|(own, shown)| are_equal(own, shown))
+        (Json::List(recorded), Json::List(from_cells)) => {
+            recorded.len() == from_cells.len() && recorded.iter().zip(from_cells).all(|(recorded, from_cells)| are_equal(recorded, from_cells))
         }
-        _ if own == shown => true,
+        _ if recorded == from_cells => true,
         (_, Json::Text(_)) => {
-            Time::of(own).zip(Time::of(shown)).is_some_and(|(own, shown)| own.micros == shown.micros)
+            Time::of(recorded).zip(Time::of(from_cells)).is_some_and(|(recorded, from_cells)| recorded.micros == from_cells.micros)
         }
-        _ => exact_double(own).is_some_and(|own| Some(own) == exact_double(shown)),
+        _ => exact_double(recorded).is_some_and(|recorded| Some(recorded) == exact_double(from_cells)),
     }
 }
 

@@ -3,9 +3,11 @@
 //!
 //! The fast and the general path must produce the same row, because a chunk's bytes depend only on its records.
 //!
-//! Throughout, `at` is the index of a cell in its column, and `start` and `from` are byte offsets in the text. An
-//! *empty*
-//! value is null, `[]`, `{}`, or consists only of those.
+//! - A *cell* is one value of a column. `cell_index` is its row number, or its item number within a list column.
+//! - The `start` and `end` of a value are byte offsets in the record's text.
+//! - An *empty* value is null, `[]`, `{}`, or consists only of those.
+//! - The system column `_exact` keeps, as JSON, what the cells alone cannot give back.
+//! - A reading function returns `None` if the record needs the general path.
 
 use std::borrow::Cow;
 
@@ -53,6 +55,7 @@ pub(super) struct FastPath {
     pub(super) objects: usize,
     /// A record with more objects in its lists takes the general path.
     pub(super) objects_max: usize,
+    /// Whether the record follows version 2 or later of the inference algorithm.
     pub(super) has_rule_2: bool,
     compact: CompactScanner,
     /// How many more records skip the fast path.
@@ -76,6 +79,7 @@ struct NullKey {
 struct ShortNumber {
     /// The index after the number's last digit.
     end: usize,
+    /// All digits as one integer, without the sign and the decimal point.
     is_negative: bool,
     digits: u64,
     /// How many of the digits follow the decimal point.
@@ -95,7 +99,7 @@ impl QuotedKey {
     }
 
     #[inline]
-    fn begins(&self, rest: &[u8]) -> bool {
+    fn is_prefix_of(&self, rest: &[u8]) -> bool {
         match rest.first_chunk() {
             Some(head) if self.text.len() <= head.len() => {
                 u128::from_le_bytes(*head) & self.mask == self.head
@@ -106,13 +110,13 @@ impl QuotedKey {
 }
 
 impl FastPath {
-    /// Stores a record in the cells of row `at`. Returns false, and leaves the cells unchanged, if it needs the
+    /// Stores a record in the cells of row `cell_index`. Returns false, and leaves the cells unchanged, if it needs the
     /// general path.
     pub(super) fn add(
         &mut self,
         root: &mut Node,
         builder: &mut ColumnBuilder,
-        at: usize,
+        cell_index: usize,
         bytes: &[u8],
     ) -> bool {
         if let Some(left) = self.skips_left.checked_sub(1) {
@@ -127,7 +131,7 @@ impl FastPath {
         let mut read = || {
             let text = simdutf8::basic::from_utf8(bytes).ok()?;
             let start = next_token(text, 0).filter(|(first, _)| *first == b'{')?.1;
-            let (end, _) = self.object(text, start + 1, root, builder, at)?;
+            let (end, _) = self.read_object(text, start + 1, root, builder, cell_index)?;
             next_token(text, end).is_none().then_some(())
         };
 
@@ -139,7 +143,7 @@ impl FastPath {
                 .fields
                 .iter_mut()
                 .zip(&root.fields)
-                .for_each(|(builder, node)| builder.roll_back(node, at));
+                .for_each(|(builder, node)| builder.roll_back(node, cell_index));
             self.skips_left = self.next_skips;
             self.next_skips = (2 * self.next_skips + 1).min(SKIPS_MAX);
         }
@@ -152,53 +156,54 @@ impl FastPath {
     }
 
     /// Reads an object, starting after its opening brace. Returns its end, and whether it is non-empty.
-    fn object(
+    fn read_object(
         &mut self,
         text: &str,
-        from: usize,
+        body_start: usize,
         node: &mut Node,
         builder: &mut ColumnBuilder,
-        at: usize,
+        cell_index: usize,
     ) -> Option<(usize, bool)> {
         self.serial += 1;
         let serial = self.serial;
-        let mut index = 0;
+        let mut expected_index = 0;
         let mut has_value = false;
-        let mut start = next_token(text, from)?.1;
+        let mut start = next_token(text, body_start)?.1;
 
         loop {
             // Most records have their keys in the same order as the first record.
             let rest = text.as_bytes().get(start..)?;
-            let expected = builder.fields.get(index).filter(|field| field.key.begins(rest));
-            let (key_end, found) = if let Some(field) = expected {
-                (start + field.key.text.len(), Some(index))
+            let expected_field = builder.fields.get(expected_index).filter(|field| field.key.is_prefix_of(rest));
+            let (key_end, column_index) = if let Some(field) = expected_field {
+                (start + field.key.text.len(), Some(expected_index))
             } else {
                 let key = unescaped_string(text, start)?;
                 (start + key.len() + 2, builder.indexes.get(key).copied())
             };
 
             let colon = next_token(text, key_end).filter(|(byte, _)| *byte == b':')?.1;
-            let (first, value_at) = next_token(text, colon + 1)?;
-            let end = if let Some(found) = found {
-                let field = node.fields.get_mut(found)?;
-                let child = builder.fields.get_mut(found)?;
+            let (first, value_start) = next_token(text, colon + 1)?;
+            let end = if let Some(column_index) = column_index {
+                let field = node.fields.get_mut(column_index)?;
+                let child = builder.fields.get_mut(column_index)?;
+                // The column has already seen this object, so the key is a duplicate.
                 if std::mem::replace(&mut child.serial, serial) == serial {
                     return None;
                 }
-                index = found + 1;
+                expected_index = column_index + 1;
                 if matches!(first, b'n' | b'{' | b'[') {
-                    let before = self.exact.len();
+                    let key_start_in_exact = self.exact.len();
                     self.exact.extend([child.key.text.as_str(), ":"]);
-                    let (end, field_has_value) = self.nested(text, value_at, field, child, at, before)?;
+                    let (end, field_has_value) = self.read_nested(text, value_start, field, child, cell_index, key_start_in_exact)?;
                     has_value |= field_has_value;
                     end
                 } else {
                     has_value = true;
-                    scalar(text, value_at, field, child, at)
-                        .or_else(|| self.sub_micros(text, value_at, field, child, at))?
+                    read_scalar(text, value_start, field, child, cell_index)
+                        .or_else(|| self.read_sub_micros(text, value_start, field, child, cell_index))?
                 }
             } else {
-                self.read_null_key(text, NullKey { serial, start, end: key_end }, value_at)?
+                self.read_null_key(text, NullKey { serial, start, end: key_end }, value_start)?
             };
 
             match next_token(text, end)? {
@@ -211,71 +216,71 @@ impl FastPath {
 
     /// Reads a timestamp with sub-microsecond digits, which go into `_exact`.
     #[inline(never)]
-    fn sub_micros(
+    fn read_sub_micros(
         &mut self,
         text: &str,
         start: usize,
         node: &Node,
         builder: &mut ColumnBuilder,
-        at: usize,
+        cell_index: usize,
     ) -> Option<usize> {
         let (value, end) = Json::scalar_at(text, start).filter(|_| self.has_rule_2)?;
         let (micros, digits) = node.sub_micros(&value)?;
-        builder.cells.put_number(at, micros.into());
+        builder.cells.put_number(cell_index, micros.into());
         self.exact.extend([&builder.key.text, ":\"", &digits, "\","]);
         Some(end)
     }
 
     /// Reads an object or an array into a JSON column. Returns its end, and whether it is non-empty.
-    fn json(
+    fn read_json(
         &mut self,
         text: &str,
         start: usize,
         builder: &mut ColumnBuilder,
-        at: usize,
+        cell_index: usize,
     ) -> Option<(usize, bool)> {
-        let last = &mut builder.last_json;
+        let cached_json = &mut builder.last_json;
         // Consecutive records often repeat a value, such as the attributes of their sender.
-        if last.is_empty() || !text.get(start..)?.starts_with(&**last) {
+        if cached_json.is_empty() || !text.get(start..)?.starts_with(&**cached_json) {
             let (end, has_value) = self.compact.read(text.as_bytes(), start)?;
             let json = text.get(start..end)?;
             if json.len() > CACHED_BYTES_MAX {
-                builder.cells.put_text(at, json);
+                builder.cells.put_text(cell_index, json);
                 return Some((end, has_value));
             }
-            json.clone_into(last);
+            json.clone_into(cached_json);
             builder.last_json_has_value = has_value;
         }
-        builder.cells.put_text(at, last);
-        Some((start + last.len(), builder.last_json_has_value))
+        builder.cells.put_text(cell_index, cached_json);
+        Some((start + cached_json.len(), builder.last_json_has_value))
     }
 
     /// Reads the value of a key without a column, which has to be null.
-    fn read_null_key(&mut self, text: &str, null_key: NullKey, value_at: usize) -> Option<usize> {
+    fn read_null_key(&mut self, text: &str, null_key: NullKey, value_start: usize) -> Option<usize> {
         let key = text.get(null_key.start..null_key.end)?;
-        let is_same = |other: &NullKey| {
+        let is_duplicate = |other: &NullKey| {
             other.serial == null_key.serial && text.get(other.start..other.end) == Some(key)
         };
-        if self.null_keys.len() == NULL_KEYS_MAX || self.null_keys.iter().any(is_same) {
+        if self.null_keys.len() == NULL_KEYS_MAX || self.null_keys.iter().any(is_duplicate) {
             return None;
         }
         self.null_keys.push(null_key);
         self.exact.extend([key, ":null,"]);
-        text.get(value_at..)?.starts_with("null").then_some(value_at + 4)
+        text.get(value_start..)?.starts_with("null").then_some(value_start + 4)
     }
 
     /// Reads null, an object or a list. Returns its end, and whether it is non-empty.
     ///
-    /// The caller has appended the value's key to `self.exact` at `before`. The key is removed again unless the value
-    /// adds something to `_exact`.
-    fn nested(
+    /// The caller has appended the value's key to `self.exact` at `key_start_in_exact`. The key is removed again
+    /// unless the value adds something to `_exact`.
+    fn read_nested(
         &mut self,
         text: &str,
         start: usize,
         node: &mut Node,
         builder: &mut ColumnBuilder,
-        at: usize,
-        before: usize,
+        cell_index: usize,
+        key_start_in_exact: usize,
     ) -> Option<(usize, bool)> {
         let first = *text.as_bytes().get(start)?;
         let empty = match (first, node.kind) {
@@ -285,31 +290,34 @@ impl FastPath {
             }
             (b'{', Kind::Struct) => None,
             (_, Kind::Json) => {
-                self.exact.truncate(before);
-                return self.json(text, start, builder, at);
+                self.exact.truncate(key_start_in_exact);
+                return self.read_json(text, start, builder, cell_index);
             }
             _ => return None,
         };
 
         if let Some((empty, end)) = empty {
+            // An empty list's cell is its length, 0.
             if first == b'[' {
-                builder.put(at, Cell::Integer(0));
+                builder.put(cell_index, Cell::Integer(0));
             }
             self.exact.push_str(empty);
             return Some((end, false));
         }
 
         self.exact.push('{');
-        let opened = self.exact.len();
+        let content_start = self.exact.len();
         let end = if first == b'{' {
-            builder.put(at, Cell::Integer(0));
-            self.object(text, start + 1, node, builder, at).filter(|(_, has_value)| *has_value)?.0
+            // A struct's cell only marks it as non-null.
+            builder.put(cell_index, Cell::Integer(0));
+            self.read_object(text, start + 1, node, builder, cell_index).filter(|(_, has_value)| *has_value)?.0
         } else {
-            self.list(text, start + 1, node, builder, at)?
+            self.read_list(text, start + 1, node, builder, cell_index)?
         };
 
-        if self.exact.len() == opened {
-            self.exact.truncate(before);
+        // If no child has added anything to `_exact`, remove the key. Otherwise replace the last comma by a brace.
+        if self.exact.len() == content_start {
+            self.exact.truncate(key_start_in_exact);
         } else {
             self.exact.pop();
             self.exact.push_str("},");
@@ -317,40 +325,40 @@ impl FastPath {
         Some((end, true))
     }
 
-    /// Reads a list, starting after its opening bracket. No item may be empty.
-    fn list(
+    /// Reads a list, starting after its opening bracket, and returns its end. No item may be empty.
+    fn read_list(
         &mut self,
         text: &str,
-        mut from: usize,
+        mut search_start: usize,
         node: &mut Node,
         builder: &mut ColumnBuilder,
-        at: usize,
+        cell_index: usize,
     ) -> Option<usize> {
         let item = node.fields.first_mut()?;
         let child = builder.fields.first_mut()?;
 
-        for number in 0.. {
-            let (first, start) = next_token(text, from)?;
+        for item_index in 0.. {
+            let (first, start) = next_token(text, search_start)?;
             let end = if matches!(first, b'{' | b'[') {
-                let before = self.exact.len();
-                self.exact.extend(["\"", &number.to_string(), "\":"]);
+                let key_start_in_exact = self.exact.len();
+                self.exact.extend(["\"", &item_index.to_string(), "\":"]);
                 self.objects += usize::from(first == b'{');
                 if self.objects > self.objects_max {
                     return None;
                 }
-                self.nested(text, start, item, child, builder.items + number, before)
+                self.read_nested(text, start, item, child, builder.items + item_index, key_start_in_exact)
                     .filter(|(_, has_value)| *has_value)?
                     .0
             } else {
-                scalar(text, start, item, child, builder.items + number)?
+                read_scalar(text, start, item, child, builder.items + item_index)?
             };
 
             match next_token(text, end)? {
-                (b',', comma) => from = comma + 1,
+                (b',', comma) => search_start = comma + 1,
                 (b']', bracket) => {
-                    builder.put(at, Cell::Integer(number as i128 + 1));
-                    builder.items += number + 1;
-                    self.items += number + 1;
+                    builder.put(cell_index, Cell::Integer(item_index as i128 + 1));
+                    builder.items += item_index + 1;
+                    self.items += item_index + 1;
                     return Some(bracket + 1);
                 }
                 _ => break,
@@ -364,6 +372,7 @@ impl ColumnBuilder {
     /// Truncates this column to `len` cells, and its child columns accordingly.
     fn roll_back(&mut self, node: &Node, mut len: usize) {
         if node.kind == Kind::List {
+            // A list's cells are lengths, so their sum is the number of items to remove.
             self.items -= self.cells.sum_from(len);
             self.cells.truncate_if_longer(len);
             len = self.items;
@@ -376,13 +385,14 @@ impl ColumnBuilder {
 
 /// Returns the next byte that is not whitespace, and its index.
 #[inline]
-fn next_token(text: &str, mut at: usize) -> Option<(u8, usize)> {
+fn next_token(text: &str, mut position: usize) -> Option<(u8, usize)> {
     loop {
-        let byte = *text.as_bytes().get(at)?;
+        let byte = *text.as_bytes().get(position)?;
+        // The first comparison alone decides for most bytes.
         if byte > b' ' || !matches!(byte, b' ' | b'\t' | b'\n' | b'\r') {
-            return Some((byte, at));
+            return Some((byte, position));
         }
-        at += 1;
+        position += 1;
     }
 }
 
@@ -398,16 +408,16 @@ fn unescaped_string(text: &str, start: usize) -> Option<&str> {
 /// Stores a string, a number or a boolean in its cell, and returns its end.
 #[expect(clippy::inline_always, reason = "each call of it would take as long as most values")]
 #[inline(always)]
-fn scalar(
+fn read_scalar(
     text: &str,
     start: usize,
     node: &mut Node,
     builder: &mut ColumnBuilder,
-    at: usize,
+    cell_index: usize,
 ) -> Option<usize> {
     match node.kind {
         Kind::Text if let Some(plain) = unescaped_string(text, start) => {
-            builder.cells.put_text(at, plain);
+            builder.cells.put_text(cell_index, plain);
             return Some(start + plain.len() + 2);
         }
         Kind::Long | Kind::Double
@@ -417,10 +427,10 @@ fn scalar(
             if node.kind == Kind::Double {
                 #[expect(clippy::cast_precision_loss, reason = "a short number has less than 53 bits")]
                 let double = digits as f64 / POWERS.get(scale)?;
-                builder.cells.put_number(at, if is_negative { -double } else { double }.to_bits().into());
+                builder.cells.put_number(cell_index, if is_negative { -double } else { double }.to_bits().into());
                 return Some(end);
             } else if scale == 0 {
-                builder.cells.put_number(at, if is_negative { -i128::from(digits) } else { digits.into() });
+                builder.cells.put_number(cell_index, if is_negative { -i128::from(digits) } else { digits.into() });
                 return Some(end);
             }
         }
@@ -429,25 +439,26 @@ fn scalar(
                 && let Some(plain) = unescaped_string(text, start)
                 && let Some(micros) = builder.day.read(plain, form) =>
         {
-            builder.cells.put_number(at, micros.into());
+            builder.cells.put_number(cell_index, micros.into());
             return Some(start + plain.len() + 2);
         }
         _ => {}
     }
 
-    convert_scalar(text, start, node, builder, at)
+    convert_scalar(text, start, node, builder, cell_index)
 }
 
-/// Like [`scalar`], with the general conversion instead of the shortcuts.
+/// Like [`read_scalar`], with the general conversion instead of the shortcuts.
 #[inline(never)]
 fn convert_scalar(
     text: &str,
     start: usize,
     node: &mut Node,
     builder: &mut ColumnBuilder,
-    at: usize,
+    cell_index: usize,
 ) -> Option<usize> {
-    // The value could change the schema, by removing the twin or by setting the column's timestamp form.
+    // The value could change the schema, which only the general path may do: it could widen a long column or remove
+    // its twin, or be the column's first timestamp, whose notation (`form`) the schema records.
     let lacks_form = matches!(node.kind, Kind::Time | Kind::LocalTime) && node.form.is_none();
     if node.has_twin || (lacks_form && node.unit.is_none()) {
         return None;
@@ -457,7 +468,7 @@ fn convert_scalar(
         None => Json::scalar_at(text, start)?,
     };
     let (cell, _) = node.cell(&value, 0).filter(|(_, is_exact)| *is_exact)?;
-    builder.put(at, cell);
+    builder.put(cell_index, cell);
     Some(end)
 }
 
@@ -466,29 +477,30 @@ fn convert_scalar(
 #[inline(always)]
 fn short_number(bytes: &[u8], start: usize) -> Option<ShortNumber> {
     let is_negative = *bytes.get(start)? == b'-';
-    let first = start + usize::from(is_negative);
+    let digits_start = start + usize::from(is_negative);
     let mut digits = 0_u64;
-    let mut read = |mut at: usize| {
-        while let Some(digit) = bytes.get(at).map(|byte| byte.wrapping_sub(b'0')).filter(|digit| *digit < 10)
+    let mut read_digits = |mut position: usize| {
+        while let Some(digit) = bytes.get(position).map(|byte| byte.wrapping_sub(b'0')).filter(|digit| *digit < 10)
         {
             digits = digits.wrapping_mul(10).wrapping_add(digit.into());
-            at += 1;
+            position += 1;
         }
-        at
+        position
     };
 
-    let point = read(first);
+    let point = read_digits(digits_start);
     let end = if bytes.get(point) == Some(&b'.') {
-        Some(read(point + 1)).filter(|end| *end > point + 1)?
+        Some(read_digits(point + 1)).filter(|end| *end > point + 1)?
     } else {
         point
     };
 
-    let whole = point - first;
+    let integer_len = point - digits_start;
     let scale = (end - point).saturating_sub(1);
-    let is_valid = whole == 1 || (whole > 1 && bytes.get(first) != Some(&b'0'));
+    // JSON needs an integer part, and allows no leading zeros.
+    let is_valid = integer_len == 1 || (integer_len > 1 && bytes.get(digits_start) != Some(&b'0'));
     let has_exponent = matches!(bytes.get(end), Some(b'e' | b'E'));
-    (is_valid && !has_exponent && whole + scale <= DIGITS_MAX).then_some(ShortNumber {
+    (is_valid && !has_exponent && integer_len + scale <= DIGITS_MAX).then_some(ShortNumber {
         end,
         is_negative,
         digits,

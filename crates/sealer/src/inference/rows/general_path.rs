@@ -1,7 +1,11 @@
-//! `RecordSplitter`: the general path from a record to its row. It splits parsed JSON into cells and a remainder for
-//! `_rest` and `_exact`, and creates the columns that are missing.
+//! `RecordSplitter`: the general path from a record to its row, for the records that the fast path rejects. It splits
+//! parsed JSON into cells and a remainder, and creates the columns that are missing.
 //!
-//! Throughout, `at` is the index of a cell in its column: the row number, or the item number within a list column.
+//! - A *cell* is one value of a column. `cell_index` is its row number, or its item number within a list column.
+//! - The *remainder* is JSON: `_rest` has the values that fit no column, and `_exact` the originals of converted ones.
+//! - An *empty* value is null, `[]`, `{}`, or consists only of those. It implies no type.
+//! - A key *looks like data* if it resembles an id, a date or a path. It gets no column without a pin.
+//! - A *guess* is a pin that a producer has declared.
 
 use std::borrow::Cow;
 
@@ -26,9 +30,12 @@ pub(super) struct RecordSplitter<'s> {
     /// During a rewrite, the root of the columns from which the record was rebuilt.
     pub(super) earlier: Option<&'s Node>,
     pub(super) appended_micros: Option<i64>,
+    /// Whether the record follows version 2 or later of the inference algorithm.
     pub(super) has_rule_2: bool,
     pub(super) pins: &'s [Pin],
+    /// The names of the table's optional system columns, which a new top-level column must avoid.
     pub(super) unreserved_names: [Option<&'static str>; 4],
+    /// The schema's last field id, its version, and its number of leaf columns.
     pub(super) last_id: &'s mut u32,
     pub(super) changes: &'s mut u32,
     pub(super) leaves: &'s mut usize,
@@ -36,6 +43,7 @@ pub(super) struct RecordSplitter<'s> {
     pub(super) rounded: Option<&'s mut Count>,
     /// How many more objects in this record's lists may get cells.
     pub(super) objects_left: usize,
+    /// How many list items the batch has, and how many of them are in lists of structs.
     pub(super) items: &'s mut usize,
     pub(super) objects: &'s mut usize,
 }
@@ -55,34 +63,35 @@ pub(super) struct Remainder<'a> {
 }
 
 impl<'s> RecordSplitter<'s> {
-    /// Stores a value in the column's cell `at`, and returns what the cell cannot represent.
+    /// Stores a value in the column's cell `cell_index`, and returns what the cell cannot represent.
     #[inline]
     fn split<'a>(
         &mut self,
         node: &mut Node,
         builder: &mut ColumnBuilder,
-        at: usize,
+        cell_index: usize,
         path: &Path<'_>,
         value: Json<'a>,
     ) -> Remainder<'a> {
         if is_empty_value(&value) && (node.kind != Kind::Json || value == Json::Null) {
             if node.kind == Kind::List && matches!(&value, Json::List(items) if items.is_empty()) {
-                builder.put(at, Cell::Integer(0));
+                builder.put(cell_index, Cell::Integer(0));
             }
             return Remainder { rest: None, exact: Some(value) };
         }
 
         let value = match (node.kind, value) {
             (Kind::Struct, Json::Map(entries)) => {
-                builder.put(at, Cell::Integer(0));
-                return self.object(node, builder, at, Some(path), entries);
+                // A struct's cell only marks it as non-null.
+                builder.put(cell_index, Cell::Integer(0));
+                return self.object(node, builder, cell_index, Some(path), entries);
             }
             (Kind::Struct, Json::Text(text)) if let Some(parser) = self.parser_at(path) => {
-                return self.string(node, builder, at, path, parser, text);
+                return self.string(node, builder, cell_index, path, parser, text);
             }
             (Kind::List, Json::List(items)) if objects_in(&items) <= self.objects_left => {
                 self.objects_left -= objects_in(&items);
-                return self.list(node, builder, at, path, items);
+                return self.list(node, builder, cell_index, path, items);
             }
             (_, value) => value,
         };
@@ -108,7 +117,8 @@ impl<'s> RecordSplitter<'s> {
             rounded.add(self.record);
         }
 
-        builder.put(at, cell);
+        builder.put(cell_index, cell);
+        // If a timestamp has lost only its sub-microsecond digits, `_exact` keeps just those.
         if !is_exact
             && self.has_rule_2
             && let Some((_, digits)) = node.sub_micros(&value)
@@ -119,12 +129,13 @@ impl<'s> RecordSplitter<'s> {
         Remainder { rest: None, exact: (!is_exact).then_some(value) }
     }
 
-    /// Stores a line of text in `_text`. Returns false if the table is full, or that column has another type.
+    /// Stores a line of text in `_text`. Returns false if that column has another type, or cannot be created because
+    /// the table is full.
     pub(super) fn line(
         &mut self,
         root: &mut Node,
         builder: &mut ColumnBuilder,
-        at: usize,
+        cell_index: usize,
         text: &str,
     ) -> bool {
         let index = builder.indexes.get(TEXT).copied();
@@ -140,7 +151,7 @@ impl<'s> RecordSplitter<'s> {
                 root,
                 builder,
                 index,
-                at,
+                cell_index,
                 &Path { step: TEXT, parent_path: None },
                 Json::Text(text.into()),
             );
@@ -153,19 +164,19 @@ impl<'s> RecordSplitter<'s> {
         &mut self,
         node: &mut Node,
         builder: &mut ColumnBuilder,
-        at: usize,
+        cell_index: usize,
         parent_path: Option<&Path<'_>>,
         entries: Vec<(Cow<'a, str>, Json<'a>)>,
     ) -> Remainder<'a> {
         let mut remainder = Remainder::default();
-        let mut expected = 0;
+        let mut expected_index = 0;
         for (key, value) in entries {
             // Most records have their keys in the same order as the first record.
-            let is_expected = node.fields.get(expected).is_some_and(|field| field.key == key);
-            let index = if is_expected { Some(expected) } else { builder.indexes.get(&*key).copied() };
-            expected = index.map_or(expected, |index| index + 1);
-            let of_field = self.field(node, builder, index, at, &Path { step: &key, parent_path }, value);
-            remainder.add(of_field, || key.clone());
+            let is_expected = node.fields.get(expected_index).is_some_and(|field| field.key == key);
+            let index = if is_expected { Some(expected_index) } else { builder.indexes.get(&*key).copied() };
+            expected_index = index.map_or(expected_index, |index| index + 1);
+            let child_remainder = self.field(node, builder, index, cell_index, &Path { step: &key, parent_path }, value);
+            remainder.add(child_remainder, || key.clone());
         }
         remainder
     }
@@ -175,21 +186,21 @@ impl<'s> RecordSplitter<'s> {
         &mut self,
         node: &mut Node,
         builder: &mut ColumnBuilder,
-        at: usize,
+        cell_index: usize,
         parent_path: &Path<'_>,
         items: Vec<Json<'a>>,
     ) -> Remainder<'a> {
         let mut remainder = Remainder::default();
         let path = Path { step: ITEMS, parent_path: Some(parent_path) };
         let start = builder.items;
-        builder.put(at, Cell::Integer(items.len() as i128));
+        builder.put(cell_index, Cell::Integer(items.len() as i128));
         builder.items += items.len();
         *self.items += items.len();
 
-        for (number, item) in items.into_iter().enumerate() {
+        for (item_index, item) in items.into_iter().enumerate() {
             let index = (!node.fields.is_empty()).then_some(0);
-            let of_field = self.field(node, builder, index, start + number, &path, item);
-            remainder.add(of_field, || number.to_string().into());
+            let child_remainder = self.field(node, builder, index, start + item_index, &path, item);
+            remainder.add(child_remainder, || item_index.to_string().into());
         }
 
         // In a list of structs, every item needs a cell in all columns, even if it is not an object.
@@ -206,7 +217,7 @@ impl<'s> RecordSplitter<'s> {
         node: &mut Node,
         builder: &mut ColumnBuilder,
         index: Option<usize>,
-        at: usize,
+        cell_index: usize,
         path: &Path<'_>,
         value: Json<'a>,
     ) -> Remainder<'a> {
@@ -222,7 +233,7 @@ impl<'s> RecordSplitter<'s> {
         if let Some((field, field_builder)) =
             index.and_then(|index| node.fields.get_mut(index).zip(builder.fields.get_mut(index)))
         {
-            return self.split(field, field_builder, at, path, value);
+            return self.split(field, field_builder, cell_index, path, value);
         }
         if looks_like_data(path.step) {
             node.tally.refused.add(self.record);
@@ -244,33 +255,33 @@ impl<'s> RecordSplitter<'s> {
         if *value == Json::Null {
             return None;
         }
-        let below = self.pins.iter().filter(|pin| pin.is_guess() && !pin.is_untyped()).find_map(|pin| {
-            let (prefix, below) = pin.path.split_at_checked(path.steps().count())?;
-            let shows_value = match below.first() {
+        let inner_steps = self.pins.iter().filter(|pin| pin.is_guess() && !pin.is_untyped()).find_map(|pin| {
+            let (prefix, inner_steps) = pin.path.split_at_checked(path.steps().count())?;
+            let declares_value = match inner_steps.first() {
                 Some(step) => step == ITEMS && matches!(value, Json::List(items) if items.is_empty()),
                 None => pin.kind() == Kind::Json,
             };
-            let is_reachable = !below.iter().rev().skip(1).any(|step| looks_like_data(step));
-            (shows_value && is_reachable && path.is(prefix)).then_some(below)
+            let is_reachable = !inner_steps.iter().rev().skip(1).any(|step| looks_like_data(step));
+            (declares_value && is_reachable && path.is(prefix)).then_some(inner_steps)
         })?;
-        self.columns_down_to(parent, builder, path, below)
+        self.columns_down_to(parent, builder, path, inner_steps)
     }
 
-    /// Creates the column at `path`, and its descendants along the steps `below`.
+    /// Creates the column at `path`, and its descendants along `inner_steps`. Returns the column's index.
     fn columns_down_to(
         &mut self,
         parent: &mut Node,
         builder: &mut ColumnBuilder,
         path: &Path<'_>,
-        below: &[String],
+        inner_steps: &[String],
     ) -> Option<usize> {
-        let empty = match below.first() {
+        let empty = match inner_steps.first() {
             Some(step) if step == ITEMS => Json::List(Vec::new()),
             Some(_) => Json::Map(Vec::new()),
             None => Json::Null,
         };
         let index = self.new_column(parent, builder, path, &empty)?;
-        if let Some((step, rest)) = below.split_first()
+        if let Some((step, rest)) = inner_steps.split_first()
             && let Some((node, builder)) = parent.fields.get_mut(index).zip(builder.fields.get_mut(index))
             && node.kind.is_nested()
             && node.fields.is_empty()
@@ -280,8 +291,8 @@ impl<'s> RecordSplitter<'s> {
         Some(index)
     }
 
-    /// Creates the column for a key's first value, and returns its index. A key that is rejected once is always
-    /// rejected, so no column lacks some of its values.
+    /// Creates the column for a key's first value, and returns its index, or `None` if the key gets no column. A key
+    /// that is rejected once is always rejected, so no column lacks some of its values.
     #[cold]
     pub(super) fn new_column(
         &mut self,
@@ -290,7 +301,7 @@ impl<'s> RecordSplitter<'s> {
         path: &Path<'_>,
         value: &Json<'_>,
     ) -> Option<usize> {
-        // Only a pinned key gets a column if the key looks like data, or there is no space for it.
+        // A key that looks like data, or that exceeds a column limit, gets a column only if it is pinned.
         let depth = path.steps().count();
         let is_in_struct = parent.kind == Kind::Struct;
         let is_at_top = depth == 1;
@@ -312,11 +323,12 @@ impl<'s> RecordSplitter<'s> {
         // Choose the type: the pinned one, or else the inferred one with some exceptions.
         let pin = pin.filter(|pin| !pin.is_untyped());
         let key = path.steps().find(|step| *step != ITEMS).unwrap_or_default();
-        let is_long = matches!(value, Json::List(items) if objects_in(items) > self.objects_left);
-        let is_crowded = *self.leaves >= NESTED_LEAVES_MAX && (is_at_top || is_shallow);
+        let has_too_many_objects = matches!(value, Json::List(items) if objects_in(items) > self.objects_left);
+        let is_table_crowded = *self.leaves >= NESTED_LEAVES_MAX && (is_at_top || is_shallow);
         let may_be_struct =
-            self.has_rule_2 && matches!(value, Json::Map(_)) && depth < DEPTH_MAX && !is_crowded;
-        let below = self.step_to_pin(path).filter(|_| may_be_struct && pin.is_none());
+            self.has_rule_2 && matches!(value, Json::Map(_)) && depth < DEPTH_MAX && !is_table_crowded;
+        let key_towards_pin = self.step_to_pin(path).filter(|_| may_be_struct && pin.is_none());
+        // A rebuilt record has `20` for `20.0`, which must not turn a double column into a long.
         let was_double =
             self.earlier.and_then(|root| path.find_in(root)).is_some_and(Node::is_inferred_double);
         let inferred = match infer_kind(key, depth, fields_max, value) {
@@ -326,17 +338,18 @@ impl<'s> RecordSplitter<'s> {
         let (kind, has_twin) = match (pin, inferred) {
             (Some(pin), _) => (pin.kind(), pin.is_guess() && pin.kind() == Kind::Long && !is_id_key(key)),
             (None, _) if self.has_rule_2 && is_at_top && key == TEXT => (Kind::Text, false),
-            (None, _) if below.is_some() => (Kind::Struct, false),
+            (None, _) if key_towards_pin.is_some() => (Kind::Struct, false),
             (None, (Kind::Struct, _)) if self.has_rule_2 && is_labels_key(path.step) => (Kind::Json, false),
-            (None, (kind, _)) if kind.is_nested() && (is_long || is_crowded) => (Kind::Json, false),
+            (None, (kind, _)) if kind.is_nested() && (has_too_many_objects || is_table_crowded) => (Kind::Json, false),
             (None, chosen) => chosen,
         };
 
+        // Field ids come in pairs, because the odd one is reserved for the twin.
         *self.last_id += 2;
         *self.changes += 1;
         *self.leaves += usize::from(!kind.is_nested());
         let unreserved_names = self.unreserved_names.into_iter().flatten().filter(|_| is_at_top);
-        let others = parent
+        let taken_names = parent
             .fields
             .iter()
             .map(|field| field.name.as_str())
@@ -344,7 +357,7 @@ impl<'s> RecordSplitter<'s> {
         let name = if parent.kind == Kind::List {
             "element".to_owned()
         } else {
-            new_name(path.step, others, is_at_top, self.has_rule_2)
+            new_name(path.step, taken_names, is_at_top, self.has_rule_2)
         };
         builder.indexes.insert(path.step.to_owned(), parent.fields.len());
         builder.fields.push(ColumnBuilder { key: QuotedKey::new(path.step), ..ColumnBuilder::default() });
@@ -369,7 +382,7 @@ impl<'s> RecordSplitter<'s> {
         let first_field = match pin {
             Some(_) => Some((TEXT, Json::Text("".into()))),
             None => {
-                below.map(|step| (step, self.first_value(&Path { step, parent_path: Some(path) }, value)))
+                key_towards_pin.map(|step| (step, self.first_value(&Path { step, parent_path: Some(path) }, value)))
             }
         };
         if let Some((step, value)) = first_field.filter(|_| kind == Kind::Struct)
@@ -396,10 +409,10 @@ impl<'s> RecordSplitter<'s> {
     /// Returns the next key on the way to a pinned column within an object, which then has to be a struct.
     fn step_to_pin(&self, path: &Path<'_>) -> Option<&'s str> {
         self.pins.iter().find_map(|pin| {
-            let (prefix, below) = pin.path.split_at_checked(path.steps().count())?;
-            let is_reachable = !below.iter().any(|step| step == ITEMS)
-                && !below.iter().rev().skip(1).any(|step| looks_like_data(step));
-            below
+            let (prefix, inner_steps) = pin.path.split_at_checked(path.steps().count())?;
+            let is_reachable = !inner_steps.iter().any(|step| step == ITEMS)
+                && !inner_steps.iter().rev().skip(1).any(|step| looks_like_data(step));
+            inner_steps
                 .first()
                 .filter(|_| {
                     is_reachable && path.is(prefix) && !self.pins.iter().any(|other| other.drops(pin))
@@ -416,6 +429,7 @@ fn objects_in(items: &[Json<'_>]) -> usize {
 }
 
 impl Path<'_> {
+    /// Returns whether this path consists of `steps`, which begin at the root.
     pub(super) fn is(&self, steps: &[String]) -> bool {
         steps.iter().rev().map(String::as_str).eq(self.steps())
     }
@@ -436,6 +450,7 @@ impl Path<'_> {
         parent.fields.iter().find(|field| field.key == self.step)
     }
 
+    /// Returns the steps in reverse order, from the last one up to the root.
     fn steps(&self) -> impl Iterator<Item = &str> {
         std::iter::successors(Some(self), |path| path.parent_path).map(|path| path.step)
     }
@@ -444,13 +459,13 @@ impl Path<'_> {
 impl<'a> Remainder<'a> {
     /// Adds the remainder of one field or item under its key.
     #[inline]
-    pub(super) fn add(&mut self, of_field: Remainder<'a>, key: impl Fn() -> Cow<'a, str>) {
-        if of_field.rest.is_none() && of_field.exact.is_none() {
+    pub(super) fn add(&mut self, child_remainder: Remainder<'a>, key: impl Fn() -> Cow<'a, str>) {
+        if child_remainder.rest.is_none() && child_remainder.exact.is_none() {
             return;
         }
-        for (all, part) in [(&mut self.rest, of_field.rest), (&mut self.exact, of_field.exact)] {
+        for (parent_part, part) in [(&mut self.rest, child_remainder.rest), (&mut self.exact, child_remainder.exact)] {
             if let Some(part) = part
-                && let Json::Map(entries) = all.get_or_insert(Json::Map(Vec::new()))
+                && let Json::Map(entries) = parent_part.get_or_insert(Json::Map(Vec::new()))
             {
                 entries.push((key(), part));
             }

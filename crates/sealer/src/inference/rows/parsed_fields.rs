@@ -1,7 +1,9 @@
-//! Parses strings into columns, for pins of the type `fields(…)`.
+//! The part of the general path that parses strings into columns, for pins of the type `fields(…)`. The string is
+//! either a whole record (a *line*), or the value of a key.
 //!
 //! The row keeps the original string in `_exact` or `_raw`, and the record is rebuilt from that alone. So the parsed
-//! fields need no entries in `_exact`, and a wrong pin loses no data.
+//! fields need no entries in `_exact`, and a wrong pin loses no data. A field that does not match its column's type is
+//! a *misfit*, and goes into `_rest`.
 
 use std::borrow::Cow;
 
@@ -31,11 +33,11 @@ impl<'s> RecordSplitter<'s> {
         &mut self,
         root: &mut Node,
         builder: &mut ColumnBuilder,
-        at: usize,
+        cell_index: usize,
         line: &[u8],
     ) -> Option<Remainder<'static>> {
         let parser = self.parser_at(&Path { step: TEXT, parent_path: None })?;
-        self.fields(root, builder, at, None, parser, &as_text(line)?)
+        self.parse_fields(root, builder, cell_index, None, parser, &as_text(line)?)
     }
 
     /// Parses a string into the fields of a struct. A string that does not match goes into the struct's `_text`.
@@ -43,25 +45,26 @@ impl<'s> RecordSplitter<'s> {
         &mut self,
         node: &mut Node,
         builder: &mut ColumnBuilder,
-        at: usize,
+        cell_index: usize,
         path: &Path<'_>,
         parser: &Parser,
         text: Cow<'a, str>,
     ) -> Remainder<'a> {
-        builder.put(at, Cell::Integer(0));
-        let remainder = self.fields(node, builder, at, Some(path), parser, &text).unwrap_or_else(|| {
+        // A struct's cell only marks it as non-null.
+        builder.put(cell_index, Cell::Integer(0));
+        let remainder = self.parse_fields(node, builder, cell_index, Some(path), parser, &text).unwrap_or_else(|| {
             let unmatched = vec![(Cow::Borrowed(TEXT), Json::Text(Cow::Borrowed(&text)))];
-            owned_misfits(&self.object(node, builder, at, Some(path), unmatched))
+            owned_misfits(&self.object(node, builder, cell_index, Some(path), unmatched))
         });
         Remainder { rest: remainder.rest, exact: Some(Json::Text(text)) }
     }
 
     /// Stores the fields of a string in a struct's columns, and returns their misfits, or `None` if it does not match.
-    fn fields(
+    fn parse_fields(
         &mut self,
         node: &mut Node,
         builder: &mut ColumnBuilder,
-        at: usize,
+        cell_index: usize,
         parent_path: Option<&Path<'_>>,
         parser: &Parser,
         text: &str,
@@ -71,14 +74,14 @@ impl<'s> RecordSplitter<'s> {
                 if let Some((mut object, _)) = parse(text.as_bytes(), VALUES_MAX) {
                     unparse_long_lists(node, &mut object);
                     if let Json::Map(entries) = object {
-                        return Some(owned_misfits(&self.object(node, builder, at, parent_path, entries)));
+                        return Some(owned_misfits(&self.object(node, builder, cell_index, parent_path, entries)));
                     }
                 }
             }
             Parser::Line(format) => {
                 if let Some(fields) = format.parse(text, self.appended_micros) {
                     let may_repeat_keys = *format == LineFormat::Logfmt;
-                    return Some(self.line_fields(node, builder, at, parent_path, &fields, may_repeat_keys));
+                    return Some(self.store_line_fields(node, builder, cell_index, parent_path, &fields, may_repeat_keys));
                 }
             }
         }
@@ -86,35 +89,37 @@ impl<'s> RecordSplitter<'s> {
         None
     }
 
-    fn line_fields(
+    /// Stores the fields that a line format has found in the columns of `node`, and returns their misfits.
+    fn store_line_fields(
         &mut self,
         node: &mut Node,
         builder: &mut ColumnBuilder,
-        at: usize,
+        cell_index: usize,
         parent_path: Option<&Path<'_>>,
         mut fields: &[Field<'_>],
         may_repeat_keys: bool,
     ) -> Remainder<'static> {
         let mut remainder = Remainder::default();
-        let mut expected = 0;
-        while let Some((field, later)) = fields.split_first() {
-            fields = later;
+        let mut expected_index = 0;
+        while let Some((field, later_fields)) = fields.split_first() {
+            fields = later_fields;
             // As in JSON, the last value of a key counts.
-            if may_repeat_keys && later.iter().any(|other| other.key == field.key) {
+            if may_repeat_keys && later_fields.iter().any(|other| other.key == field.key) {
                 continue;
             }
 
             let path = Path { step: field.key, parent_path };
-            let is_expected = node.fields.get(expected).is_some_and(|column| column.key == field.key);
+            // Most lines have their fields in the order of the columns, which saves the lookup.
+            let is_expected = node.fields.get(expected_index).is_some_and(|column| column.key == field.key);
             let mut index =
-                if is_expected { Some(expected) } else { builder.indexes.get(field.key).copied() };
+                if is_expected { Some(expected_index) } else { builder.indexes.get(field.key).copied() };
             if index.is_none() {
                 if self.pins.iter().any(|pin| path.is_dropped_by(pin)) {
                     continue;
                 }
                 index = self.new_parsed_column(node, builder, &path, field);
             }
-            expected = index.map_or(expected, |index| index + 1);
+            expected_index = index.map_or(expected_index, |index| index + 1);
             if field.text.is_empty() {
                 continue;
             }
@@ -123,13 +128,13 @@ impl<'s> RecordSplitter<'s> {
             if let Some(number) = column.and_then(|column| time_cell(column, field))
                 && let Some(cells) = index.and_then(|index| builder.fields.get_mut(index))
             {
-                cells.put(at, Cell::Integer(number.into()));
+                cells.put(cell_index, Cell::Integer(number.into()));
                 continue;
             }
 
             let takes_text = column.is_some_and(|column| matches!(column.kind, Kind::Text | Kind::Struct));
-            let value = if takes_text { Json::Text(Cow::Borrowed(&field.text)) } else { typed(field) };
-            let rest = self.field(node, builder, index, at, &path, value).rest;
+            let value = if takes_text { Json::Text(Cow::Borrowed(&field.text)) } else { typed_value(field) };
+            let rest = self.field(node, builder, index, cell_index, &path, value).rest;
             remainder.add(Remainder { rest, exact: None }, || Cow::Borrowed(field.key));
         }
         owned_misfits(&remainder)
@@ -144,6 +149,7 @@ impl<'s> RecordSplitter<'s> {
         path: &Path<'_>,
         field: &Field<'_>,
     ) -> Option<usize> {
+        // A column's type is inferred from its first value, so choose a stand-in value of the right type.
         let text = Json::Text("".into());
         let time = Json::Text("1970-01-01T00:00:00Z".into());
         let first_value = match field.hint {
@@ -160,7 +166,7 @@ impl<'s> RecordSplitter<'s> {
             }
             // Ids and versions stay strings: the next id may have letters, and version 1.10 is not 1.1.
             _ if is_id_key(field.key) || field.key.to_ascii_lowercase().ends_with("version") => text,
-            _ => typed(field),
+            _ => typed_value(field),
         };
         let index = self.new_column(node, builder, path, &first_value)?;
         node.fields.get_mut(index)?.is_parsed = path.parent_path.is_none();
@@ -170,7 +176,7 @@ impl<'s> RecordSplitter<'s> {
 
 /// Returns the cell for a field that the line format has parsed as a timestamp, if the column accepts it.
 fn time_cell(column: &Node, field: &Field<'_>) -> Option<i64> {
-    let unit = match column.kind {
+    let micros_per_unit = match column.kind {
         _ if column.format.is_some() || column.unit.is_some() => return None,
         Kind::Time | Kind::LocalTime => 1,
         Kind::Date => MICROS_IN_DAY,
@@ -182,10 +188,11 @@ fn time_cell(column: &Node, field: &Field<'_>) -> Option<i64> {
         Kind::LocalTime => field.hint == Hint::Timestamp && !has_zone,
         _ => false,
     };
+    // Only a user's pin allows a lossy conversion. A guess, which a producer has declared, does not.
     if !fits && (!column.is_pinned || column.is_guessed) {
         return None;
     }
-    column.utc_micros(micros, has_zone).map(|micros| micros.div_euclid(unit))
+    column.utc_micros(micros, has_zone).map(|micros| micros.div_euclid(micros_per_unit))
 }
 
 /// Returns the microseconds of a field that its format knows to be a timestamp, and whether it has a zone.
@@ -198,10 +205,10 @@ fn timestamp(field: &Field<'_>) -> Option<(i64, bool)> {
 }
 
 /// Converts a field's text to a JSON number, boolean or string.
-fn typed<'f>(field: &'f Field<'_>) -> Json<'f> {
+fn typed_value<'f>(field: &'f Field<'_>) -> Json<'f> {
     match &*field.text {
         text if field.is_number() => {
-            text.parse::<i64>().map_or(Json::Decimal(text), |whole| Json::Integer(whole.into()))
+            text.parse::<i64>().map_or(Json::Decimal(text), |integer| Json::Integer(integer.into()))
         }
         text @ ("true" | "false") if field.hint == Hint::Bare => Json::Bool(text == "true"),
         text => Json::Text(Cow::Borrowed(text)),
