@@ -1,5 +1,9 @@
-//! `Plan`: what to seal, where chunks end, and where to store them. It is read from a TOML file; each error
-//! names the key that is wrong or unknown.
+//! `Plan`: the configuration of a sealer. It says which tables a log's records go to, where chunks end, and where they
+//! are stored. This file has its types, and `parse` reads them from TOML.
+//!
+//! A plan can describe a blockchain. So a *block* may have several records, may be *linked* to the previous block
+//! by a hash, and is *final* once it can no longer be rolled back. A table is *raw* (unchanged records), *typed* (the
+//! plan lists its columns), or *auto* (its schema is inferred).
 
 mod parse;
 pub(crate) mod upkeep;
@@ -14,9 +18,9 @@ use crate::values::column::{Column, ColumnKind};
 use crate::values::json::Json;
 use crate::values::json_path::JsonPath;
 
-/// The file of the rejected records.
+/// The file in which a chunk keeps the rejected records: those that fit no table of the plan.
 pub(crate) const REJECTED: &str = "_rejected.parquet";
-/// The columns that every table has.
+/// The names of the two columns with which each raw or typed table begins: the record's block, and its id.
 pub(crate) const BLOCK_NUMBER: &str = "block_number";
 pub(crate) const TRANSID: &str = "transid";
 
@@ -117,7 +121,7 @@ pub enum Layout {
     /// `chunks/<first>-<last>-<digest>/<file>`.
     #[default]
     Loghold,
-    /// `<top>/<first>-<last>-<hash>/<file>`, as in SQD's archives.
+    /// `<top>/<first>-<last>-<hash>/<file>`, as in the blockchain archives of SQD (Subsquid).
     Sqd,
 }
 
@@ -161,16 +165,18 @@ impl Columns {
         Columns::auto_after(pins, &[])
     }
 
-    /// Like [`Columns::auto`], for a table with past drops. These apply even if the chunks that recorded them are lost.
+    /// Like [`Columns::auto`], for a table with *past drops*: columns that were dropped for earlier records, and accept
+    /// values again. The plan carries them, so that they apply even if the chunks that recorded them are lost.
     #[expect(clippy::missing_panics_doc, reason = "the path is not empty")]
     pub fn auto_after(pins: &[Pin], past_drops: &[PastDrop]) -> Columns {
         let past_drops = past_drops.iter().map(PastDrop::to_json).collect();
-        let all = Column::new("*", ColumnKind::Json, JsonPath::new("*").expect("the path is not empty"));
+        let all_columns = Column::new("*", ColumnKind::Json, JsonPath::new("*").expect("the path is not empty"));
         let pins = Some(pins.iter().map(|pin| (pin.path(), pin.stored_type_text())).collect());
-        Columns::Typed(vec![Column { pins, past_drops, ..all }])
+        Columns::Typed(vec![Column { pins, past_drops, ..all_columns }])
     }
 
-    fn written_pins(&self) -> Option<&[(String, String)]> {
+    /// Returns the path and the type of each pin, or `None` unless the schema is inferred.
+    fn pin_texts(&self) -> Option<&[(String, String)]> {
         let Columns::Typed(columns) = self else { return None };
         columns.first()?.pins.as_deref()
     }
@@ -179,7 +185,7 @@ impl Columns {
 impl Table {
     /// Returns true if the table may contain records of this type.
     pub fn takes(&self, type_no: u32) -> bool {
-        self.type_no.is_none_or(|taken| taken == type_no)
+        self.type_no.is_none_or(|table_type| table_type == type_no)
     }
 
     /// Returns the JSON paths that the filter and the columns read.
@@ -190,8 +196,8 @@ impl Table {
     /// Returns the JSON paths whose values a row preserves: those of the columns, and those that the filter fixes to
     /// one value.
     pub(crate) fn stored_paths(&self) -> impl Iterator<Item = &JsonPath> {
-        let fixed = self.filter.conditions.iter().filter(|(_, values)| values.len() == 1);
-        fixed.map(|(path, _)| path).chain(self.column_paths())
+        let single_value_conditions = self.filter.conditions.iter().filter(|(_, values)| values.len() == 1);
+        single_value_conditions.map(|(path, _)| path).chain(self.column_paths())
     }
 
     /// Returns the JSON paths that the columns read.
@@ -224,21 +230,22 @@ impl Plan {
 
     /// Returns the table with an inferred schema, if the plan has one.
     pub fn auto_table(&self) -> Option<&Table> {
-        self.tables.iter().find(|table| table.columns.written_pins().is_some())
+        self.tables.iter().find(|table| table.columns.pin_texts().is_some())
     }
 
     /// Returns the plan's pins (type overrides) for the table with an inferred schema.
     pub fn pins(&self) -> Vec<Pin> {
-        let written = self.tables.iter().filter_map(|table| table.columns.written_pins()).flatten();
-        written.filter_map(|(path, kind)| Pin::parse_stored(path, kind).ok()).collect()
+        let pin_texts = self.tables.iter().filter_map(|table| table.columns.pin_texts()).flatten();
+        pin_texts.filter_map(|(path, kind)| Pin::parse_stored(path, kind).ok()).collect()
     }
 
+    /// Returns the past drops that were passed to [`Columns::auto_after`].
     pub(crate) fn past_drops(&self) -> Vec<PastDrop> {
         let Some(Table { columns: Columns::Typed(columns), .. }) = self.auto_table() else {
             return Vec::new();
         };
-        let written = columns.iter().flat_map(|column| &column.past_drops);
-        written.map(|json| serde_json::from_str(json).expect("it was written from a past drop")).collect()
+        let drop_texts = columns.iter().flat_map(|column| &column.past_drops);
+        drop_texts.map(|json| serde_json::from_str(json).expect("it was written from a past drop")).collect()
     }
 
     /// Returns the inferred schema before the first record, which has only the plan's pins and past drops.
@@ -263,8 +270,8 @@ impl Plan {
             ("parent", self.parent.is_none(), "cannot have linked blocks"),
             ("layout", self.layout == Layout::Loghold, "must use Loghold's layout"),
         ];
-        for (key, holds, rule) in rules {
-            if !holds {
+        for (key, is_met, rule) in rules {
+            if !is_met {
                 return Err(Error::plan(key, format!("a table with columns = \"auto\" {rule}")));
             }
         }
@@ -274,7 +281,7 @@ impl Plan {
     /// Whether the payloads of this type are parsed as JSON for the plan's own columns and filters.
     pub(crate) fn reads_json(&self, type_no: u32) -> bool {
         let is_typed =
-            |table: &Table| table.columns != Columns::Raw && table.columns.written_pins().is_none();
+            |table: &Table| table.columns != Columns::Raw && table.columns.pin_texts().is_none();
         self.has_block_fields(type_no)
             || self
                 .tables
@@ -282,10 +289,10 @@ impl Plan {
                 .any(|table| table.takes(type_no) && (is_typed(table) || !table.filter.is_empty()))
     }
 
-    /// Whether the payloads of this type contain block numbers or links.
+    /// Whether the payloads of this type contain block numbers, or the hashes that link blocks.
     pub(crate) fn has_block_fields(&self, type_no: u32) -> bool {
-        let is_parent = |parent: &Parent| parent.type_no.is_none_or(|of| of == type_no);
-        self.numbering != Numbering::OnePerBlock || self.parent.as_ref().is_some_and(is_parent)
+        let has_links = |parent: &Parent| parent.type_no.is_none_or(|block_type| block_type == type_no);
+        self.numbering != Numbering::OnePerBlock || self.parent.as_ref().is_some_and(has_links)
     }
 
     /// Returns true if a sealer with this plan needs the log's writer, and not only a reader.
@@ -337,7 +344,7 @@ impl Cut {
 
     /// Returns true if the records have waited long enough to become a chunk, however few they are.
     pub fn is_due(&self, pending: &Pending, now: SystemTime) -> bool {
-        self.due_in(pending, now).is_some_and(|left| left.is_zero())
+        self.due_in(pending, now).is_some_and(|remaining| remaining.is_zero())
     }
 
     /// Returns how long the records still have to wait; `None` if they never become a chunk by their age.
@@ -365,10 +372,11 @@ impl Filter {
         self.conditions.is_empty()
     }
 
+    /// Returns whether a record meets all conditions.
     pub(crate) fn takes(&self, document: &Json<'_>) -> bool {
         self.conditions.iter().all(|(path, values)| {
-            let found = path.find(document).and_then(Json::comparison_text);
-            found.is_some_and(|found| values.iter().any(|value| *value == found))
+            let record_value = path.find(document).and_then(Json::comparison_text);
+            record_value.is_some_and(|record_value| values.iter().any(|value| *value == record_value))
         })
     }
 }

@@ -1,8 +1,12 @@
 //! `FieldIds`: the field id and the type of each column of a plan's tables. Both stay the same when the plan changes,
 //! because Iceberg readers find columns by field id, and no engine opens a table in which a column has two types.
 //!
-//! The store has them in numbered *column lists*, each of which extends the previous one. A list is written before the
-//! first file that uses its columns.
+//! The store keeps ids and types in numbered *column lists*, each of which extends the previous one. A list is written
+//! before the first file that uses its columns. Stores that the first releases of Loghold created
+//! (`TypeSet::First`) have lists without types, or no list at all.
+//!
+//! A table with an inferred schema (a *shape*) has no lists, because each chunk stores its schema. `FieldIds` caches
+//! the latest one. A table is identified by its file name, so `table` and `file` are the same string here.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -32,13 +36,13 @@ const CONFLICTS_MAX: usize = 64;
 
 /// How many of the newest files are searched for a column's type, if the store's lists have no types. The last chunk
 /// usually has the column.
-const FILES_MAX: usize = 16;
+const SEARCHED_FILES_MAX: usize = 16;
 
-/// The columns of each file.
+/// The columns of each table, by its file name.
 pub(crate) type TableColumns = BTreeMap<String, Vec<TableColumn>>;
 
-/// Files with their schemas.
-type Files = Vec<(String, SchemaRef)>;
+/// The file name and the schema of each table.
+type FileSchemas = Vec<(String, SchemaRef)>;
 
 /// A column of a table, as `columns-<n>.json` has it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,7 +53,7 @@ pub(crate) struct TableColumn {
     pub(crate) element: Option<u32>,
     pub(crate) id: u32,
     pub(crate) name: String,
-    /// Empty while it is unknown, which only happens in stores of the first releases.
+    /// The column's [`type_name`]. Empty while it is unknown, which only happens in stores of the first releases.
     #[serde(rename = "type")]
     pub(crate) kind: String,
 }
@@ -63,6 +67,7 @@ struct Columns<T> {
     version: u32,
 }
 
+/// The part of a column list that is parsed first, to learn the format of the rest.
 #[derive(Deserialize)]
 struct Version {
     version: u32,
@@ -99,7 +104,7 @@ impl FieldIds {
     }
 
     /// Reads the inferred schema of the last live chunk, unless it is cached.
-    fn follow_shape(&mut self, chain: &ManifestChain) -> Result<(), Error> {
+    fn refresh_shape(&mut self, chain: &ManifestChain) -> Result<(), Error> {
         if let Some(last) = chain.last_live().filter(|last| Some(&last.chunk) != self.shape_chunk_id.as_ref())
         {
             self.stored_shape = StoredShape::of(chain.store(), last)?;
@@ -124,26 +129,27 @@ impl FieldIds {
     /// Loads the inferred schema for the next records: the store's, or a new one with the plan's pins.
     ///
     /// # Errors
-    /// [`Error::Plan`] if plan and store disagree on the table with an inferred schema; those of the store.
+    /// [`Error::Plan`] if plan and store disagree on the table with an inferred schema. Errors of the store are
+    /// passed on.
     pub(crate) fn begin_shape(&mut self, chain: &ManifestChain, plan: &Plan) -> Result<(), Error> {
         plan.ensure_auto_is_valid()?;
-        self.follow_shape(chain)?;
-        let wanted = plan.auto_table().map(|table| &table.file);
+        self.refresh_shape(chain)?;
+        let plan_file = plan.auto_table().map(|table| &table.file);
 
-        // If all chunks were lost, so was the schema.
+        // Start from the plan's initial schema if the store is new, or has lost all chunks and their schema with them.
         if chain.last_live().is_none()
             && chain.head().is_none_or(|head| head.version >= stored_shape::VERSION)
         {
-            let new = |file: &String| StoredShape {
+            let initial_shape = |file: &String| StoredShape {
                 file: file.clone(),
                 generation: chain.head().and_then(stored_shape::generation).unwrap_or(1),
                 shape: plan.first_shape().into(),
             };
-            self.stored_shape = wanted.map(new);
+            self.stored_shape = plan_file.map(initial_shape);
         }
 
         let what = match &self.stored_shape {
-            stored_shape if stored_shape.as_ref().map(|stored_shape| &stored_shape.file) == wanted => {
+            stored_shape if stored_shape.as_ref().map(|stored_shape| &stored_shape.file) == plan_file => {
                 return Ok(());
             }
             Some(stored_shape) => {
@@ -156,11 +162,11 @@ impl FieldIds {
         Err(Error::plan("table.columns", what))
     }
 
-    /// Checks that the newest chunks have no columns from a missing list. A replacement for that list could give
-    /// their field ids to other columns.
-    fn ensure_complete(&self, chain: &ManifestChain, chunks: usize) -> Result<(), Error> {
+    /// Checks that the lists have every column of the newest `chunk_count` chunks. If not, a list is lost, and the next
+    /// one could give its field ids to other columns.
+    fn ensure_complete(&self, chain: &ManifestChain, chunk_count: usize) -> Result<(), Error> {
         for chunk in
-            chain.live().into_iter().rev().take(chunks).filter(|chunk| chunk.version < stored_shape::VERSION)
+            chain.live().into_iter().rev().take(chunk_count).filter(|chunk| chunk.version < stored_shape::VERSION)
         {
             for file in chunk.files.keys() {
                 match stored_schema(chain.store(), chunk, file) {
@@ -176,14 +182,14 @@ impl FieldIds {
 
     /// Checks that the sequence of column lists has no gap.
     pub(crate) fn ensure_no_gap(&self, store: &Store) -> Result<(), Error> {
-        let number =
+        let list_number =
             |name: &String| name.strip_prefix("columns-")?.strip_suffix(".json")?.parse::<u64>().ok();
-        let last = store.place().list("manifests", "columns")?.iter().filter_map(number).max();
-        let next = object_name(self.lists_read + 1);
-        match last.filter(|last| *last > self.lists_read + 1) {
+        let last_number = store.place().list("manifests", "columns")?.iter().filter_map(list_number).max();
+        let next_name = object_name(self.lists_read + 1);
+        match last_number.filter(|last_number| *last_number > self.lists_read + 1) {
             // Other sealers may have written both lists since the last refresh.
-            Some(last) if store.place().get(&next, OBJECT_BYTES_MAX)?.is_none() => {
-                Err(Error::damaged(next, format!("it is missing, although {} exists", object_name(last))))
+            Some(last_number) if store.place().get(&next_name, OBJECT_BYTES_MAX)?.is_none() => {
+                Err(Error::damaged(next_name, format!("it is missing, although {} exists", object_name(last_number))))
             }
             _ => Ok(()),
         }
@@ -198,17 +204,17 @@ impl FieldIds {
         schema: &Schema,
     ) -> Result<(), Error> {
         // A footer has no checksum, so the list is blamed only if the file matches its digest.
-        self.compare(chunk, file, schema).or_else(|error| store.read_file(chunk, file).and(Err(error)))
+        self.compare_with_list(chunk, file, schema).or_else(|error| store.read_file(chunk, file).and(Err(error)))
     }
 
-    fn compare(&self, chunk: &Manifest, file: &str, schema: &Schema) -> Result<(), Error> {
-        let known = self.tables.get(file).map(Vec::as_slice).unwrap_or_default();
+    fn compare_with_list(&self, chunk: &Manifest, file: &str, schema: &Schema) -> Result<(), Error> {
+        let columns = self.tables.get(file).map(Vec::as_slice).unwrap_or_default();
         for field in schema.fields() {
             let Some(id) = field.metadata().get(PARQUET_FIELD_ID_META_KEY) else { continue };
             let name = field.name();
             let kind = type_name(field.data_type());
             let path = chunk.object_name(file);
-            let Some(column) = known.iter().find(|column| column.name == *name) else {
+            let Some(column) = columns.iter().find(|column| column.name == *name) else {
                 let what =
                     format!("it is missing: {path} has the column {name}, which no other object lists");
                 return Err(Error::damaged(object_name(self.lists_read + 1), what));
@@ -226,7 +232,7 @@ impl FieldIds {
 
     /// Reads the newer column lists or the newer inferred schema, and fills in the missing column types.
     pub(crate) fn refreshed(mut self, chain: &ManifestChain) -> Result<FieldIds, Error> {
-        self.follow_shape(chain)?;
+        self.refresh_shape(chain)?;
         if self.stored_shape.is_none() {
             self.refresh(chain.store())?;
         }
@@ -255,18 +261,19 @@ impl FieldIds {
     pub(crate) fn add_columns(
         &mut self,
         chain: &ManifestChain,
-        wanted: impl Fn(TypeSet) -> Files,
+        wanted: impl Fn(TypeSet) -> FileSchemas,
     ) -> Result<(), Error> {
         let store = chain.store();
         for _ in 0..CONFLICTS_MAX {
             // Meanwhile, a sealer of the first releases may have initialized the store, which changes the type set.
             let wanted = wanted(self.types);
             let Some(tables) = self.with_columns(chain, &wanted)? else { return Ok(()) };
-            let before = self.lists_read;
+            let lists_read_before = self.lists_read;
+            // Write a list only if the refresh finds no newer one. The next iteration then finds nothing to add.
             self.refresh(store)?;
-            if self.lists_read == before {
+            if self.lists_read == lists_read_before {
                 self.ensure_no_gap(store)?;
-                self.ensure_complete(chain, FILES_MAX)?;
+                self.ensure_complete(chain, SEARCHED_FILES_MAX)?;
                 // This is a conditional put. If another sealer wins, its list is read next.
                 store.place().put_new(&object_name(self.lists_read + 1), self.encode(tables).into())?;
                 self.refresh(store)?;
@@ -282,8 +289,8 @@ impl FieldIds {
             let name = object_name(self.lists_read + 1);
             let Some(bytes) = store.place().get(&name, OBJECT_BYTES_MAX)? else { return Ok(()) };
             let (types, tables) = decode(&bytes).map_err(|what| Error::damaged(&name, what))?;
-            let follows = self.lists_read == 0 || types == self.types;
-            if !follows || !self.tables.iter().all(|(table, known)| continues(known, tables.get(table))) {
+            let has_same_types = self.lists_read == 0 || types == self.types;
+            if !has_same_types || !self.tables.iter().all(|(table, columns)| extends(columns, tables.get(table))) {
                 return Err(Error::damaged(name, "it does not follow the one before"));
             }
             self.lists_read += 1;
@@ -303,16 +310,16 @@ impl FieldIds {
             return Ok(());
         }
 
-        for (table, known) in &mut self.tables {
+        for (table, columns) in &mut self.tables {
             let is_unknown = |column: &TableColumn| column.kind.is_empty() && is_wanted(table, &column.name);
             let chunks = chain.live().into_iter().rev().filter(|chunk| chunk.files.contains_key(table));
-            for chunk in chunks.take(FILES_MAX) {
-                if !known.iter().any(is_unknown) {
+            for chunk in chunks.take(SEARCHED_FILES_MAX) {
+                if !columns.iter().any(is_unknown) {
                     break;
                 }
-                let found = stored_schema(chain.store(), chunk, table)?;
-                for column in known.iter_mut().filter(|column| column.kind.is_empty()) {
-                    if let Ok(field) = found.field_with_name(&column.name) {
+                let file_schema = stored_schema(chain.store(), chunk, table)?;
+                for column in columns.iter_mut().filter(|column| column.kind.is_empty()) {
+                    if let Ok(field) = file_schema.field_with_name(&column.name) {
                         column.kind = type_name(field.data_type());
                     }
                 }
@@ -322,51 +329,52 @@ impl FieldIds {
     }
 
     /// Returns the tables with these columns added; `None` if there is no new column.
-    fn with_columns(&mut self, chain: &ManifestChain, wanted: &Files) -> Result<Option<TableColumns>, Error> {
+    fn with_columns(&mut self, chain: &ManifestChain, wanted: &FileSchemas) -> Result<Option<TableColumns>, Error> {
         let is_wanted = |table: &str, column: &str| {
             wanted.iter().any(|(file, schema)| file == table && schema.column_with_name(column).is_some())
         };
         self.read_types(chain, is_wanted)?;
 
         let mut tables = self.tables.clone();
-        let mut is_new = false;
+        let mut has_new_column = false;
         for (table, schema) in wanted {
-            let known = tables.entry(table.clone()).or_default();
+            let columns = tables.entry(table.clone()).or_default();
             for field in schema.fields() {
                 let kind = type_name(field.data_type());
                 if let Some(column) =
-                    known.iter_mut().find(|column| column.name.to_lowercase() == field.name().to_lowercase())
+                    columns.iter_mut().find(|column| column.name.to_lowercase() == field.name().to_lowercase())
                 {
                     column.check_same(table, field.name(), &kind)?;
                     continue;
                 }
 
-                let next =
-                    known.iter().map(|column| column.element.unwrap_or(column.id)).max().unwrap_or(0) + 1;
-                let element = matches!(field.data_type(), DataType::List(_)).then_some(next + 1);
+                // A list column uses two ids: its own, and the next one for its items.
+                let next_id =
+                    columns.iter().map(|column| column.element.unwrap_or(column.id)).max().unwrap_or(0) + 1;
+                let element = matches!(field.data_type(), DataType::List(_)).then_some(next_id + 1);
                 // Version 1 has no field ids for list items.
                 let element = element.filter(|_| self.types == TypeSet::Common);
-                is_new = true;
-                known.push(TableColumn { element, id: next, name: field.name().clone(), kind });
+                has_new_column = true;
+                columns.push(TableColumn { element, id: next_id, name: field.name().clone(), kind });
             }
         }
-        Ok(is_new.then_some(tables))
+        Ok(has_new_column.then_some(tables))
     }
 
     /// Returns a table's schema with the field ids of its columns.
     pub(crate) fn number(&self, table: &str, schema: &Schema) -> SchemaRef {
-        let known = self.tables.get(table).map(Vec::as_slice).unwrap_or_default();
+        let columns = self.tables.get(table).map(Vec::as_slice).unwrap_or_default();
         let fields = schema.fields().iter().map(|field| {
-            let column = known.iter().find(|column| column.name == *field.name());
+            let column = columns.iter().find(|column| column.name == *field.name());
             let field = Field::clone(field);
             let field = match (field.data_type(), column.and_then(|column| column.element)) {
                 (DataType::List(items), Some(element)) => {
-                    let items = Field::clone(items).with_metadata(field_id(element));
+                    let items = Field::clone(items).with_metadata(field_id_metadata(element));
                     field.with_data_type(DataType::List(Arc::new(items)))
                 }
                 _ => field,
             };
-            field.with_metadata(column.map(|column| field_id(column.id)).unwrap_or_default())
+            field.with_metadata(column.map(|column| field_id_metadata(column.id)).unwrap_or_default())
         });
         Arc::new(Schema::new(fields.collect::<Vec<_>>()))
     }
@@ -375,9 +383,9 @@ impl FieldIds {
     fn encode(&self, tables: TableColumns) -> Vec<u8> {
         let bytes = match self.types {
             TypeSet::First => {
-                let names = |known: Vec<TableColumn>| known.into_iter().map(|column| column.name).collect();
+                let names = |columns: Vec<TableColumn>| columns.into_iter().map(|column| column.name).collect();
                 let tables: BTreeMap<String, Vec<String>> =
-                    tables.into_iter().map(|(table, known)| (table, names(known))).collect();
+                    tables.into_iter().map(|(table, columns)| (table, names(columns))).collect();
                 serde_json::to_vec(&Columns { tables, version: 1 })
             }
             TypeSet::Common => serde_json::to_vec(&Columns { tables, version: 2 }),
@@ -388,8 +396,8 @@ impl FieldIds {
     }
 }
 
-fn field_id(number: u32) -> HashMap<String, String> {
-    HashMap::from([(PARQUET_FIELD_ID_META_KEY.to_owned(), number.to_string())])
+fn field_id_metadata(id: u32) -> HashMap<String, String> {
+    HashMap::from([(PARQUET_FIELD_ID_META_KEY.to_owned(), id.to_string())])
 }
 
 impl TableColumn {
@@ -397,14 +405,14 @@ impl TableColumn {
     pub(crate) fn scalars_of(fields: &Fields) -> Vec<TableColumn> {
         let mut columns = Vec::new();
         let mut queue = VecDeque::from([(String::new(), fields)]);
-        while let Some((above, fields)) = queue.pop_front() {
+        while let Some((name_prefix, fields)) = queue.pop_front() {
             for field in fields {
-                let name = format!("{above}{}", field.name());
+                let name = format!("{name_prefix}{}", field.name());
                 match (field.data_type(), id_of(field)) {
-                    (DataType::Struct(below), _) => queue.push_back((name + ".", below)),
+                    (DataType::Struct(struct_fields), _) => queue.push_back((name + ".", struct_fields)),
                     (DataType::List(_), _) | (_, None) => {}
-                    (of, Some(id)) => {
-                        columns.push(TableColumn { element: None, id, name, kind: type_name(of) });
+                    (data_type, Some(id)) => {
+                        columns.push(TableColumn { element: None, id, name, kind: type_name(data_type) });
                     }
                 }
             }
@@ -435,27 +443,27 @@ impl TableColumn {
     }
 }
 
-/// Returns whether a list begins with all columns of an earlier one, in the same order.
-fn continues(before: &[TableColumn], after: Option<&Vec<TableColumn>>) -> bool {
+/// Returns whether a table's later columns begin with all of its earlier ones, in the same order.
+fn extends(earlier_columns: &[TableColumn], later_columns: Option<&Vec<TableColumn>>) -> bool {
     let is_same = |(one, other): (&TableColumn, &TableColumn)| {
         (one.id, one.element, &one.name) == (other.id, other.element, &other.name)
     };
-    after.is_some_and(|after| after.len() >= before.len() && before.iter().zip(after).all(is_same))
+    later_columns.is_some_and(|later_columns| later_columns.len() >= earlier_columns.len() && earlier_columns.iter().zip(later_columns).all(is_same))
 }
 
 /// Parses a column list of either version.
 fn decode(bytes: &[u8]) -> Result<(TypeSet, TableColumns), String> {
-    let wrong = |error: serde_json::Error| format!("not a valid column list: {error}");
-    let Version { version } = serde_json::from_slice(bytes).map_err(wrong)?;
+    let parse_error = |error: serde_json::Error| format!("not a valid column list: {error}");
+    let Version { version } = serde_json::from_slice(bytes).map_err(parse_error)?;
     match version {
         1 => {
-            let Columns::<String> { tables, .. } = serde_json::from_slice(bytes).map_err(wrong)?;
+            let Columns::<String> { tables, .. } = serde_json::from_slice(bytes).map_err(parse_error)?;
             let column = |(id, name)| TableColumn { element: None, id, name, kind: String::new() };
-            let known = |names: Vec<String>| (1..).zip(names).map(column).collect();
-            Ok((TypeSet::First, tables.into_iter().map(|(table, names)| (table, known(names))).collect()))
+            let to_columns = |names: Vec<String>| (1..).zip(names).map(column).collect();
+            Ok((TypeSet::First, tables.into_iter().map(|(table, names)| (table, to_columns(names))).collect()))
         }
         2 => {
-            let Columns { tables, .. } = serde_json::from_slice(bytes).map_err(wrong)?;
+            let Columns { tables, .. } = serde_json::from_slice(bytes).map_err(parse_error)?;
             Ok((TypeSet::Common, tables))
         }
         other => Err(format!("it has version {other}, which requires a newer Loghold")),
@@ -463,8 +471,8 @@ fn decode(bytes: &[u8]) -> Result<(TypeSet, TableColumns), String> {
 }
 
 /// Returns a type's name in a column list. It describes the stored values, and not the unit of the input.
-pub(crate) fn type_name(of: &DataType) -> String {
-    match of {
+pub(crate) fn type_name(data_type: &DataType) -> String {
+    match data_type {
         DataType::Boolean => "bool".to_owned(),
         DataType::Int64 => "i64".to_owned(),
         DataType::UInt32 => "u32".to_owned(),

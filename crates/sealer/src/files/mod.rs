@@ -1,4 +1,5 @@
-//! Writes and reads the Parquet files of a chunk, and assigns the field ids of their columns.
+//! The second step of sealing, after `rows` or `inference`: encodes rows as the Parquet files of a chunk, and reads
+//! them back. `parquet_file` is the entry point, and `field_ids` assigns the Iceberg field ids of the columns.
 
 pub(crate) mod field_ids;
 pub(crate) mod joining;

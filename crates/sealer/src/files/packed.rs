@@ -1,5 +1,5 @@
-//! `PackedRows`: a memory-saving form for rows that are buffered until their row group ends. Unlike Arrow arrays, it
-//! spends almost no memory on nulls. Pure.
+//! `PackedRows`: the form in which `WideWriter` buffers rows until their row group ends. In a table with many columns
+//! most values are null. Arrow arrays allocate a slot for each null, and this form spends at most a bit on it. Pure.
 
 use std::sync::Arc;
 
@@ -27,10 +27,13 @@ pub(super) struct PackedRows {
 struct Columns(Vec<(Option<u32>, Column)>);
 
 enum Column {
+    /// A column that is kept as its Arrow array.
     Dense(ArrayRef),
     /// A mostly null column: its validity bitmap, and only its non-null values.
     Sparse(NullBuffer, Box<ArrayData>),
+    /// The validity bitmap, and the struct's fields.
     Struct(Option<NullBuffer>, Columns),
+    /// The validity bitmap, the offsets, and the items unless all of them are null.
     List(Option<NullBuffer>, OffsetBuffer<i32>, Option<Box<Column>>),
 }
 
@@ -48,10 +51,10 @@ impl PackedRows {
 }
 
 impl Columns {
-    fn of(fields: &Fields, arrays: &[ArrayRef], bytes: &mut usize) -> Result<Columns, ArrowError> {
+    fn of(fields: &Fields, arrays: &[ArrayRef], total_bytes: &mut usize) -> Result<Columns, ArrowError> {
         let mut columns = Vec::new();
         for (field, array) in fields.iter().zip(arrays) {
-            columns.extend(Column::of(array, bytes)?.map(|column| (id_of(field), column)));
+            columns.extend(Column::of(array, total_bytes)?.map(|column| (id_of(field), column)));
         }
         columns.sort_by_key(|(id, _)| *id);
         columns.shrink_to_fit();
@@ -65,55 +68,58 @@ impl Columns {
 }
 
 impl Column {
-    fn of(array: &ArrayRef, bytes: &mut usize) -> Result<Option<Column>, ArrowError> {
+    /// Packs an array, and adds its estimated memory to `total_bytes`. Returns `None` if all its values are null.
+    fn of(array: &ArrayRef, total_bytes: &mut usize) -> Result<Option<Column>, ArrowError> {
         if array.null_count() == array.len() {
             return Ok(None);
         }
 
         let nulls = array.nulls().cloned();
-        *bytes += COLUMN_BYTES + array.len() / 8;
+        *total_bytes += COLUMN_BYTES + array.len() / 8;
         Ok(Some(match (array.data_type(), nulls) {
             (DataType::Struct(fields), nulls) => {
-                Column::Struct(nulls, Columns::of(fields, array.as_struct().columns(), bytes)?)
+                Column::Struct(nulls, Columns::of(fields, array.as_struct().columns(), total_bytes)?)
             }
             (DataType::List(_), nulls) => {
                 let list = array.as_list::<i32>();
-                *bytes += list.len() * size_of::<i32>();
-                Column::List(nulls, list.offsets().clone(), Column::of(list.values(), bytes)?.map(Box::new))
+                *total_bytes += list.len() * size_of::<i32>();
+                Column::List(nulls, list.offsets().clone(), Column::of(list.values(), total_bytes)?.map(Box::new))
             }
+            // More than three quarters of the values are null.
             (_, Some(nulls)) if nulls.null_count() > nulls.len() / 4 * 3 => {
-                let all = array.to_data();
+                let array_data = array.to_data();
                 let mut values =
-                    MutableArrayData::try_new(vec![&all], false, nulls.len() - nulls.null_count())?;
+                    MutableArrayData::try_new(vec![&array_data], false, nulls.len() - nulls.null_count())?;
                 nulls.valid_slices().try_for_each(|(start, end)| values.try_extend(0, start, end))?;
                 let values = values.freeze();
-                *bytes += values.get_slice_memory_size()?;
+                *total_bytes += values.get_slice_memory_size()?;
                 Column::Sparse(nulls, Box::new(values))
             }
             _ => {
-                *bytes += array.to_data().get_slice_memory_size()?;
+                *total_bytes += array.to_data().get_slice_memory_size()?;
                 Column::Dense(ArrayRef::clone(array))
             }
         }))
     }
 }
 
-fn to_array(column: Option<&Column>, of: &DataType, len: usize) -> Result<ArrayRef, ArrowError> {
-    match (column, of) {
-        (None, _) => Ok(new_null_array(of, len)),
-        (Some(Column::Dense(array)), _) => converted(array, of),
+/// Unpacks a column to an array of `len` values, converted to `data_type`. A missing column gives nulls.
+fn to_array(column: Option<&Column>, data_type: &DataType, len: usize) -> Result<ArrayRef, ArrowError> {
+    match (column, data_type) {
+        (None, _) => Ok(new_null_array(data_type, len)),
+        (Some(Column::Dense(array)), _) => converted(array, data_type),
         (Some(Column::Sparse(nulls, values)), _) => {
-            let mut all = MutableArrayData::try_new(vec![values], true, len)?;
-            let mut taken = 0;
+            let mut expanded = MutableArrayData::try_new(vec![values], true, len)?;
+            let mut copied_count = 0;
 
             for (start, end) in nulls.valid_slices() {
-                all.try_extend_nulls(start - all.len())?;
-                all.try_extend(0, taken, taken + end - start)?;
-                taken += end - start;
+                expanded.try_extend_nulls(start - expanded.len())?;
+                expanded.try_extend(0, copied_count, copied_count + end - start)?;
+                copied_count += end - start;
             }
 
-            all.try_extend_nulls(len - all.len())?;
-            converted(&make_array(all.freeze()), of)
+            expanded.try_extend_nulls(len - expanded.len())?;
+            converted(&make_array(expanded.freeze()), data_type)
         }
         (Some(Column::Struct(nulls, columns)), DataType::Struct(fields)) => {
             let arrays = fields.iter().map(|field| to_array(columns.find(field), field.data_type(), len));
@@ -124,10 +130,10 @@ fn to_array(column: Option<&Column>, of: &DataType, len: usize) -> Result<ArrayR
             )?))
         }
         (Some(Column::List(nulls, offsets, items)), DataType::List(field)) => {
-            let count = offsets.iter().next_back().map_or(0, |end| end.as_usize());
-            let items = to_array(items.as_deref(), field.data_type(), count)?;
+            let item_count = offsets.iter().next_back().map_or(0, |end| end.as_usize());
+            let items = to_array(items.as_deref(), field.data_type(), item_count)?;
             Ok(Arc::new(ListArray::try_new(Arc::clone(field), offsets.clone(), items, nulls.clone())?))
         }
-        _ => Err(ArrowError::SchemaError(format!("a column is not {of}"))),
+        _ => Err(ArrowError::SchemaError(format!("a column is not {data_type}"))),
     }
 }

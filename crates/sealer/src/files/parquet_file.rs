@@ -1,10 +1,9 @@
-//! Writes tables as Parquet files, and reads such files or their footers. Files are sorted by block, compressed, and
-//! have
-//! statistics for pruning. Encoding is deterministic: the same rows always give the same bytes.
+//! Writes the rows of a table as a Parquet file, and reads such files or their footers. Files are sorted by block and
+//! compressed, and have statistics for pruning. Encoding is deterministic: the same rows always give the same bytes.
 //!
 //! A *portion* is a batch of rows that is passed to the Parquet writer at once. Its boundaries affect the bytes, so
-//! they
-//! must not depend on when the rows arrived.
+//! they must not depend on when the rows arrived. A *short* file has only one portion. A large file's *prefix*, its
+//! finished first bytes, may be spilled to disk. Functions named `…of_shape` are for tables with an inferred schema.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -43,8 +42,8 @@ const READ_CELLS: usize = 1 << 20;
 const READ_ITEMS: usize = 1 << 18;
 /// The memory of a column reader, besides its pages.
 const COLUMN_READER_BYTES: usize = 4 << 10;
-/// How much of a file is read first to find its footer. Most footers are shorter.
-const END_BYTES: u64 = 16 << 10;
+/// How many bytes at the end of a file are read first to get its footer. Most footers are shorter.
+const FOOTER_READ_BYTES: u64 = 16 << 10;
 
 /// A finished Parquet file, whose bytes are `prefix` followed by `rest`.
 pub(crate) struct EncodedFile {
@@ -66,6 +65,7 @@ pub(crate) struct Encoder {
     prefix: SpilledPrefix,
     /// Whether the file has only one portion.
     is_short: bool,
+    /// The file's n-gram filter for text search, if it gets one.
     filter: Option<ngram_filter::Builder>,
     rows: u64,
 }
@@ -125,9 +125,9 @@ impl Encoder {
 
     /// Estimates the encoder's peak memory until it is finished, if no more rows are added.
     pub(crate) fn memory_bytes(&mut self) -> usize {
-        let own = self.writer.as_mut().map_or(0, |writer| writer.memory_bytes() + writer.bytes_mut().len());
-        let filter = self.filter.as_ref().map_or(0, ngram_filter::Builder::memory_bytes);
-        own + filter + Writer::overhead_bytes(&self.schema)
+        let writer_bytes = self.writer.as_mut().map_or(0, |writer| writer.memory_bytes() + writer.bytes_mut().len());
+        let filter_bytes = self.filter.as_ref().map_or(0, ngram_filter::Builder::memory_bytes);
+        writer_bytes + filter_bytes + Writer::overhead_bytes(&self.schema)
     }
 
     /// Returns the number of column chunks in the finished row groups. The footer has an entry for each.
@@ -135,7 +135,7 @@ impl Encoder {
         self.writer.as_ref().map_or(0, Writer::column_chunks)
     }
 
-    /// Returns the bytes of the file, and the number of its rows.
+    /// Returns the bytes of the file, and the number of its rows. Panics if a prefix was spilled.
     pub(crate) fn finish(self) -> Result<(Bytes, u64), Error> {
         let EncodedFile { prefix, rest, rows } = self.finish_with_prefix()?;
         assert_eq!(prefix.len(), 0, "the file has no front");
@@ -144,16 +144,17 @@ impl Encoder {
 
     /// Finishes a file whose first bytes may have been spilled. The footer is always in the part that is in memory.
     pub(crate) fn finish_with_prefix(mut self) -> Result<EncodedFile, Error> {
-        let rest = self.finished().map_err(|error| write_error(&self.name, &error))?;
+        let rest = self.write_last_portion_and_footer().map_err(|error| write_error(&self.name, &error))?;
         Ok(EncodedFile { prefix: self.prefix, rest: Bytes::from(rest), rows: self.rows })
     }
 
-    fn finished(&mut self) -> Result<Vec<u8>, ParquetError> {
-        let rest = match &mut self.portions {
+    /// Completes the file, and returns its bytes after the spilled prefix.
+    fn write_last_portion_and_footer(&mut self) -> Result<Vec<u8>, ParquetError> {
+        let last_portion = match &mut self.portions {
             Some(portions) => portions.take()?,
             None => RecordBatch::new_empty(SchemaRef::clone(&self.schema)),
         };
-        let writer = self.write(&rest, true)?;
+        let writer = self.write(&last_portion, true)?;
         let metadata = writer.finish()?;
         let mut bytes = mem::take(writer.bytes_mut());
         let layout_error =
@@ -210,9 +211,10 @@ impl Portions {
         let mut portions = Vec::new();
         let mut start = 0;
         while start < batch.num_rows() {
-            let most = batch.num_rows().min(start + PORTION_ROWS - self.rows);
-            let is_long = |end: &usize| self.bytes + bytes(start..*end) >= PORTION_BYTES;
-            let end = if is_long(&most) { (start..most).find(is_long).unwrap_or(most) } else { most };
+            // Take as many rows as the portion's row limit allows, or fewer if they reach its byte limit first.
+            let end_max = batch.num_rows().min(start + PORTION_ROWS - self.rows);
+            let reaches_byte_limit = |end: &usize| self.bytes + bytes(start..*end) >= PORTION_BYTES;
+            let end = if reaches_byte_limit(&end_max) { (start..end_max).find(reaches_byte_limit).unwrap_or(end_max) } else { end_max };
             self.rows += end - start;
             self.bytes += bytes(start..end);
             self.buffered.push(batch.slice(start, end - start));
@@ -224,7 +226,7 @@ impl Portions {
         Ok(portions)
     }
 
-    /// Returns the remaining rows.
+    /// Ends the current portion, and returns its rows.
     fn take(&mut self) -> Result<RecordBatch, ArrowError> {
         self.rows = 0;
         self.bytes = 0;
@@ -238,21 +240,21 @@ impl Portions {
 /// Returns the total size of the strings and binary values in these rows of a column, including those in lists.
 fn text_bytes(column: &dyn Array, rows: Range<usize>) -> usize {
     match column.data_type() {
-        DataType::Utf8 => range(column.as_string::<i32>().value_offsets(), rows).len(),
-        DataType::Binary => range(column.as_binary::<i32>().value_offsets(), rows).len(),
-        DataType::LargeBinary => range(column.as_binary::<i64>().value_offsets(), rows).len(),
+        DataType::Utf8 => value_range(column.as_string::<i32>().value_offsets(), rows).len(),
+        DataType::Binary => value_range(column.as_binary::<i32>().value_offsets(), rows).len(),
+        DataType::LargeBinary => value_range(column.as_binary::<i64>().value_offsets(), rows).len(),
         DataType::List(_) => {
             let list = column.as_list::<i32>();
-            text_bytes(list.values(), range(list.value_offsets(), rows))
+            text_bytes(list.values(), value_range(list.value_offsets(), rows))
         }
         _ => 0,
     }
 }
 
-/// Returns the range of the values in these rows.
-fn range<T: OffsetSizeTrait>(offsets: &[T], rows: Range<usize>) -> Range<usize> {
-    let at = |row: usize| offsets.get(row).map_or(0, |offset| offset.as_usize());
-    at(rows.start)..at(rows.end)
+/// Returns the range of bytes or list items that these rows have, given their column's Arrow offsets.
+fn value_range<T: OffsetSizeTrait>(offsets: &[T], rows: Range<usize>) -> Range<usize> {
+    let offset_of = |row: usize| offsets.get(row).map_or(0, |offset| offset.as_usize());
+    offset_of(rows.start)..offset_of(rows.end)
 }
 
 /// Patches a few bytes of a finished file, so that readers from before 2026 accept it. The `parquet` crate has no
@@ -265,16 +267,17 @@ fn range<T: OffsetSizeTrait>(offsets: &[T], rows: Range<usize>) -> Range<usize> 
 ///
 /// `file` has the bytes from `offset` on. Returns `None` if they have an unexpected layout, and must not be used.
 fn patch_for_older_readers(offset: u64, file: &mut [u8], metadata: &ParquetMetaData) -> Option<()> {
+    // The Thrift encodings of the two column orders.
     const BY_TYPE: [u8; 3] = [0x1c, 0, 0];
     const BY_IEEE_754: [u8; 3] = [0x2c, 0, 0];
     let orders = metadata.file_metadata().column_orders()?;
     // The column orders are the footer's last field. A stop byte, the footer's length and `PAR1` follow.
     let end = file.len().checked_sub(1 + 4 + 4)?;
-    let (written, _) = file.get_mut(end.checked_sub(3 * orders.len())?..end)?.as_chunks_mut();
-    for (order, written) in orders.iter().zip(written) {
-        match (order, &written) {
+    let (encoded_order, _) = file.get_mut(end.checked_sub(3 * orders.len())?..end)?.as_chunks_mut();
+    for (order, encoded_order) in orders.iter().zip(encoded_order) {
+        match (order, &encoded_order) {
             (ColumnOrder::TYPE_DEFINED_ORDER(_), &&mut BY_TYPE) => {}
-            (ColumnOrder::IEEE_754_TOTAL_ORDER, &&mut BY_IEEE_754) => *written = BY_TYPE,
+            (ColumnOrder::IEEE_754_TOTAL_ORDER, &&mut BY_IEEE_754) => *encoded_order = BY_TYPE,
             _ => return None,
         }
     }
@@ -282,7 +285,8 @@ fn patch_for_older_readers(offset: u64, file: &mut [u8], metadata: &ParquetMetaD
     for column in columns(metadata) {
         let Some(start) = column.column_index_offset() else { continue };
         match file.get_mut(usize::try_from(start.cast_unsigned().checked_sub(offset)?).ok()?..)? {
-            [0x19, list, ..] if *list & 0x0f == 2 => *list -= 1,
+            // 0x19 starts the first field, a list. The low four bits of its header are the element type.
+            [0x19, list_header, ..] if *list_header & 0x0f == 2 => *list_header -= 1,
             _ => return None,
         }
     }
@@ -311,7 +315,8 @@ pub(crate) fn reader_of_shape(name: &str, bytes: Bytes) -> Result<(ParquetRecord
 
 /// Estimates the memory for reading a row group. Each column has one page at a time, and its dictionary.
 pub(crate) fn pages_bytes(group: &RowGroupMetaData) -> usize {
-    let of_column = |column: &ColumnChunkMetaData| {
+    let column_bytes = |column: &ColumnChunkMetaData| {
+        // A dictionary may hold nearly all of a column's bytes, so such a column counts as one page.
         let pages = if column.dictionary_page_offset().is_some() {
             1
         } else {
@@ -319,7 +324,7 @@ pub(crate) fn pages_bytes(group: &RowGroupMetaData) -> usize {
         };
         usize::try_from(column.uncompressed_size() / pages).unwrap_or(0) + COLUMN_READER_BYTES
     };
-    group.columns().iter().map(of_column).sum()
+    group.columns().iter().map(column_bytes).sum()
 }
 
 /// Opens a file, to read it in batches.
@@ -338,27 +343,29 @@ pub(crate) fn batch_rows(footer: &ParquetMetaData) -> usize {
     footer
         .row_groups()
         .iter()
-        .filter_map(rows_at_a_time)
+        .filter_map(batch_rows_of_group)
         .fold(rows.clamp(SAMPLE_ROWS_MIN, PORTION_ROWS), usize::min)
 }
 
-/// Returns how many average rows of a row group have [`PORTION_BYTES`] of strings, or [`READ_ITEMS`] list items. The
-/// file size does not tell, because repeated values take almost no space in it.
-fn rows_at_a_time(group: &RowGroupMetaData) -> Option<usize> {
+/// Returns how many rows of a row group can be read at once, so that on average they have at most [`PORTION_BYTES`] of
+/// strings and [`READ_ITEMS`] list items. The compressed size is no guide, because repeated values take almost no
+/// space.
+fn batch_rows_of_group(group: &RowGroupMetaData) -> Option<usize> {
     let count = |number: i64| usize::try_from(number).unwrap_or_default();
     let rows = Some(count(group.num_rows())).filter(|rows| *rows > 0)?;
     let mut bytes = 0_usize;
     let mut items = 0_usize;
     for column in group.columns() {
         if column.column_type() == Type::BYTE_ARRAY {
-            let own = column.unencoded_byte_array_data_bytes().unwrap_or(column.uncompressed_size());
-            bytes = bytes.saturating_add(count(own));
+            let column_bytes = column.unencoded_byte_array_data_bytes().unwrap_or(column.uncompressed_size());
+            bytes = bytes.saturating_add(count(column_bytes));
         }
+        // Only a list column has more values than rows.
         items = items.saturating_add(count(column.num_values()).saturating_sub(rows));
     }
 
-    let fitting = |most: usize, all: usize| most / all.div_ceil(rows).max(1);
-    Some(fitting(PORTION_BYTES, bytes).min(fitting(READ_ITEMS, items)).max(1))
+    let rows_within = |limit: usize, total: usize| limit / total.div_ceil(rows).max(1);
+    Some(rows_within(PORTION_BYTES, bytes).min(rows_within(READ_ITEMS, items)).max(1))
 }
 
 /// Reads the schema from the footer of a chunk's file.
@@ -380,14 +387,14 @@ pub(crate) fn schema_of(name: &str, footer: &ParquetMetaData) -> Result<Schema, 
 pub(crate) fn footer(store: &Store, chunk: &Manifest, file: &str) -> Result<ParquetMetaData, Error> {
     let name = chunk.object_name(file);
     let len = chunk.files.get(file).map_or(0, |entry| entry.bytes);
-    let mut wanted = END_BYTES.min(len);
+    let mut tail_len = FOOTER_READ_BYTES.min(len);
     loop {
-        let end = store.place().get_part(&name, len.saturating_sub(wanted)..len)?;
-        let end: Bytes = end.ok_or_else(|| Error::damaged(&name, "it is missing"))?;
+        let tail = store.place().get_part(&name, len.saturating_sub(tail_len)..len)?;
+        let tail: Bytes = tail.ok_or_else(|| Error::damaged(&name, "it is missing"))?;
         let mut reader = ParquetMetaDataReader::new();
-        match reader.try_parse_sized(&end, len) {
-            Err(ParquetError::NeedMoreData(more)) if more as u64 > wanted && more as u64 <= len => {
-                wanted = more as u64;
+        match reader.try_parse_sized(&tail, len) {
+            Err(ParquetError::NeedMoreData(needed_len)) if needed_len as u64 > tail_len && needed_len as u64 <= len => {
+                tail_len = needed_len as u64;
             }
             parsed => return parsed.and_then(|()| reader.finish()).map_err(|error| read_error(&name, error)),
         }

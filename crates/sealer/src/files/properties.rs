@@ -1,6 +1,9 @@
-//! Chooses a file's Parquet writer properties (dictionaries, compression, Bloom filters) from a sample of its first
-//! rows.
-//! Pure.
+//! Chooses a file's Parquet writer properties: dictionaries, compression and Bloom filters. They are fixed before the
+//! first row is written, so they are chosen by trial encodings of the first *portion*, the first batch of rows that the
+//! writer gets. Pure.
+//!
+//! `properties` is for tables whose columns a plan defines. `properties_of_shape` and the `SHAPED_…` constants are for
+//! tables with an inferred schema.
 
 use std::io;
 
@@ -51,7 +54,8 @@ pub(super) const SHAPED_GROUP_ROWS: usize = 128 << 10;
 const SHAPED_GROUP_BYTES: usize = 24 << 20;
 /// The level for such a table's high-cardinality columns. A higher level hardly makes them smaller.
 const SHAPED_ZSTD_LEVEL: i32 = 1;
-/// A file with one portion and more columns gets no dictionaries. Building them takes longer than writing its few rows.
+/// A file with only one portion, and more columns than this, gets no dictionaries. Building them would take longer than
+/// writing its few rows.
 const WIDE_COLUMNS: usize = 256;
 /// A numeric column gets a dictionary up to this estimated number of distinct values: a quarter of a row group.
 const DISTINCT_NUMBERS_MAX: f64 = 32_768.0;
@@ -81,13 +85,14 @@ fn common_properties() -> Result<WriterPropertiesBuilder, ParquetError> {
         }])))
 }
 
-/// Returns the properties for a table with an inferred schema, given its `first` portion.
+/// Returns the properties for a table with an inferred schema.
 ///
-/// Such a table may have a thousand columns, so only a portion of some size is sampled. `first` is `None` for a file
-/// with one portion: it is soon compacted, and sampling would take longer than writing it.
+/// Such a table may have a thousand columns, so small portions are not sampled in full: see [`sample_of`].
+/// `first_portion` is `None` for a file with only one portion. That file is soon compacted, and sampling would take
+/// longer than writing it.
 pub(super) fn properties_of_shape(
     schema: &Schema,
-    first: Option<&RecordBatch>,
+    first_portion: Option<&RecordBatch>,
 ) -> Result<WriterProperties, ParquetError> {
     let mut properties = common_properties()?
         .set_created_by(SHAPED_CREATED_BY.to_owned())
@@ -97,7 +102,7 @@ pub(super) fn properties_of_shape(
         .set_column_encoding(RECORD.into(), Encoding::DELTA_BINARY_PACKED);
 
     let fields = schema.flattened_fields();
-    if first.is_none() && fields.len() > WIDE_COLUMNS {
+    if first_portion.is_none() && fields.len() > WIDE_COLUMNS {
         properties = properties.set_dictionary_enabled(false);
     }
 
@@ -108,29 +113,31 @@ pub(super) fn properties_of_shape(
         }
     }
 
-    for id in schema.fields().iter().filter(|field| first.is_some() && is_id(field)) {
-        let path = ColumnPath::new(vec![id.name().clone()]);
+    for id_field in schema.fields().iter().filter(|field| first_portion.is_some() && is_id(field)) {
+        let path = ColumnPath::new(vec![id_field.name().clone()]);
         properties = properties
             .set_column_bloom_filter_fpp(path.clone(), BLOOM_FALSE_POSITIVE_RATE)
             .set_column_bloom_filter_max_ndv(path, SHAPED_GROUP_ROWS as u64);
     }
 
-    let Some(sample) = first.and_then(sample_of) else { return Ok(properties.build()) };
-    let fast = Compression::ZSTD(ZstdLevel::try_new(SHAPED_ZSTD_LEVEL)?);
-    let halves = WriterProperties::builder().set_max_row_group_row_count(Some(sample.num_rows().div_ceil(2)));
+    let Some(sample) = first_portion.and_then(sample_of) else { return Ok(properties.build()) };
+    let fast_compression = Compression::ZSTD(ZstdLevel::try_new(SHAPED_ZSTD_LEVEL)?);
+    // High-cardinality columns lose their dictionary, except for numbers that are likely to repeat within a row group.
+    // To estimate that, the sample is encoded once more, as two row groups.
+    let two_groups = WriterProperties::builder().set_max_row_group_row_count(Some(sample.num_rows().div_ceil(2)));
     let high_cardinality = high_cardinality_columns(&sample)?;
     let has_numbers = high_cardinality.iter().any(|column| !is_text(&column.plain));
-    let halves = has_numbers.then(|| trial_encoding(&sample, halves)).transpose()?;
+    let halves = has_numbers.then(|| trial_encoding(&sample, two_groups)).transpose()?;
 
     for HighCardinalityColumn { index, plain, dictionary_bytes } in high_cardinality {
-        let half = |number: usize| {
-            dictionary_bytes_of(halves.as_ref()?.row_groups().get(number)?.columns().get(index)?)
+        let dictionary_bytes_of_half = |half_index: usize| {
+            dictionary_bytes_of(halves.as_ref()?.row_groups().get(half_index)?.columns().get(index)?)
         };
-        let is_low_cardinality = |(one, other)| has_few_distinct_values([one, other, dictionary_bytes]);
-        if is_text(&plain) || !half(0).zip(half(1)).is_some_and(is_low_cardinality) {
+        let is_low_cardinality = |(first_half, second_half)| has_few_distinct_values([first_half, second_half, dictionary_bytes]);
+        if is_text(&plain) || !dictionary_bytes_of_half(0).zip(dictionary_bytes_of_half(1)).is_some_and(is_low_cardinality) {
             properties = properties
                 .set_column_dictionary_enabled(plain.column_path().clone(), false)
-                .set_column_compression(plain.column_path().clone(), fast);
+                .set_column_compression(plain.column_path().clone(), fast_compression);
         }
     }
     Ok(properties.build())
@@ -142,23 +149,23 @@ fn is_id(field: &Field) -> bool {
     let name = field.name();
     *field.data_type() == DataType::Utf8
         && (["id", "uuid"].contains(&name.as_str())
-            || ["_id", "Id", "ID", "_uuid"].iter().any(|end| name.ends_with(end)))
+            || ["_id", "Id", "ID", "_uuid"].iter().any(|suffix| name.ends_with(suffix)))
 }
 
 /// Returns the part of a first portion that is worth sampling. If it has few rows, that is only its large columns.
-fn sample_of(first: &RecordBatch) -> Option<RecordBatch> {
-    if first.num_rows() >= SAMPLE_ROWS_MIN {
-        return Some(first.slice(0, first.num_rows().min(TEXT_PAGE_ROWS)));
+fn sample_of(first_portion: &RecordBatch) -> Option<RecordBatch> {
+    if first_portion.num_rows() >= SAMPLE_ROWS_MIN {
+        return Some(first_portion.slice(0, first_portion.num_rows().min(TEXT_PAGE_ROWS)));
     }
     let is_large = |index: &usize| {
-        first
+        first_portion
             .column(*index)
             .to_data()
             .get_slice_memory_size()
             .is_ok_and(|bytes| bytes >= SAMPLE_COLUMN_BYTES_MIN)
     };
-    let large: Vec<usize> = (0..first.num_columns()).filter(is_large).collect();
-    first.project(&large).ok().filter(|_| !large.is_empty())
+    let large_columns: Vec<usize> = (0..first_portion.num_columns()).filter(is_large).collect();
+    first_portion.project(&large_columns).ok().filter(|_| !large_columns.is_empty())
 }
 
 /// Estimates whether a numeric column has at most [`DISTINCT_NUMBERS_MAX`] distinct values, from the dictionary sizes
@@ -169,20 +176,22 @@ fn sample_of(first: &RecordBatch) -> Option<RecordBatch> {
 /// overlap.
 #[expect(clippy::cast_precision_loss, reason = "it is an estimate")]
 fn has_few_distinct_values(sizes: [i64; 3]) -> bool {
-    let [one, other, whole] = sizes.map(|bytes| bytes as f64 / 8.0);
-    one * other <= DISTINCT_NUMBERS_MAX * (one + other - whole)
+    // Each distinct number takes eight bytes of a dictionary. The estimate is the product of the halves' counts,
+    // divided by their overlap.
+    let [first_half, second_half, whole] = sizes.map(|bytes| bytes as f64 / 8.0);
+    first_half * second_half <= DISTINCT_NUMBERS_MAX * (first_half + second_half - whole)
 }
 
-/// Returns the properties for a table whose columns a plan defines, given its `first` portion.
-pub(super) fn properties(first: &RecordBatch) -> Result<WriterProperties, ParquetError> {
+/// Returns the properties for a table whose columns a plan defines.
+pub(super) fn properties(first_portion: &RecordBatch) -> Result<WriterProperties, ParquetError> {
     let mut properties = common_properties()?;
     let (texts, numbers): (Vec<_>, Vec<_>) =
-        high_cardinality_columns(first)?.into_iter().map(|column| column.plain).partition(is_text);
+        high_cardinality_columns(first_portion)?.into_iter().map(|column| column.plain).partition(is_text);
     for column in numbers {
         properties = properties.set_column_dictionary_enabled(column.column_path().clone(), false);
     }
 
-    for (path, compression) in compressions(first, &texts)? {
+    for (path, compression) in compressions(first_portion, &texts)? {
         properties = properties
             .set_column_dictionary_enabled(path.clone(), false)
             .set_column_data_page_row_count_limit(path.clone(), TEXT_PAGE_ROWS)
@@ -196,7 +205,8 @@ pub(super) fn properties(first: &RecordBatch) -> Result<WriterProperties, Parque
         .set_column_dictionary_enabled(transid.clone(), false)
         .set_column_encoding(transid, Encoding::DELTA_BINARY_PACKED);
 
-    if first.schema().column_with_name("appended_at").is_some() {
+    // This column marks a table of unchanged records, whose payloads need neither a dictionary nor statistics.
+    if first_portion.schema().column_with_name("appended_at").is_some() {
         let payload = ColumnPath::from("bytes");
         properties = properties
             .set_column_dictionary_enabled(payload.clone(), false)
@@ -215,10 +225,10 @@ struct HighCardinalityColumn {
 }
 
 /// Returns the columns whose first rows have too many distinct values for a dictionary.
-fn high_cardinality_columns(first: &RecordBatch) -> Result<Vec<HighCardinalityColumn>, ParquetError> {
-    let with_dictionaries = |has| WriterProperties::builder().set_dictionary_enabled(has);
-    let with_dictionary = trial_encoding(first, with_dictionaries(true))?;
-    let plain = trial_encoding(first, with_dictionaries(false))?;
+fn high_cardinality_columns(first_portion: &RecordBatch) -> Result<Vec<HighCardinalityColumn>, ParquetError> {
+    let with_dictionaries = |is_enabled| WriterProperties::builder().set_dictionary_enabled(is_enabled);
+    let with_dictionary = trial_encoding(first_portion, with_dictionaries(true))?;
+    let plain = trial_encoding(first_portion, with_dictionaries(false))?;
     let high_cardinality = columns(&with_dictionary).zip(columns(&plain)).enumerate().filter_map(
         |(index, (with_dictionary, plain))| {
             // Strings benefit from a dictionary even if few of them repeat, numbers only if half of them do.
@@ -231,6 +241,7 @@ fn high_cardinality_columns(first: &RecordBatch) -> Result<Vec<HighCardinalityCo
     Ok(high_cardinality.collect())
 }
 
+/// Returns the size of a column's dictionary page, if it has one.
 fn dictionary_bytes_of(column: &ColumnChunkMetaData) -> Option<i64> {
     column.dictionary_page_offset().map(|start| column.data_page_offset() - start)
 }
@@ -238,16 +249,16 @@ fn dictionary_bytes_of(column: &ColumnChunkMetaData) -> Option<i64> {
 /// Chooses the fastest compression for each of these columns that makes the first page at most 1 % larger
 /// than the best.
 fn compressions(
-    first: &RecordBatch,
+    first_portion: &RecordBatch,
     texts: &[ColumnChunkMetaData],
 ) -> Result<Vec<(ColumnPath, Compression)>, ParquetError> {
     if texts.is_empty() {
         return Ok(Vec::new());
     }
 
-    let schema = first.schema();
+    let schema = first_portion.schema();
     let names = texts.iter().filter_map(|text| text.column_path().parts().first());
-    let rows = first.project(&names.map(|name| schema.index_of(name)).collect::<Result<Vec<_>, _>>()?)?;
+    let rows = first_portion.project(&names.map(|name| schema.index_of(name)).collect::<Result<Vec<_>, _>>()?)?;
     let page = rows.slice(0, rows.num_rows().min(TEXT_PAGE_ROWS));
 
     let mut trials = Vec::new();
@@ -260,13 +271,13 @@ fn compressions(
         trials.push((compression, trial_encoding(&page, properties)?));
     }
 
-    let chosen = texts.iter().enumerate().filter_map(|(index, text)| {
+    let choices = texts.iter().enumerate().filter_map(|(index, text)| {
         let size = |trial| columns(trial).nth(index).map(ColumnChunkMetaData::compressed_size);
-        let least = trials.iter().filter_map(|(_, trial)| size(trial)).min()?;
-        let (compression, _) = trials.iter().find(|(_, trial)| size(trial) <= Some(least + least / 100))?;
+        let best_size = trials.iter().filter_map(|(_, trial)| size(trial)).min()?;
+        let (compression, _) = trials.iter().find(|(_, trial)| size(trial) <= Some(best_size + best_size / 100))?;
         Some((text.column_path().clone(), *compression))
     });
-    Ok(chosen.collect())
+    Ok(choices.collect())
 }
 
 fn is_text(column: &ColumnChunkMetaData) -> bool {
@@ -289,6 +300,7 @@ fn trial_encoding(
     writer.close()
 }
 
+/// Returns the column chunks of all row groups.
 pub(super) fn columns(metadata: &ParquetMetaData) -> impl Iterator<Item = &ColumnChunkMetaData> {
     metadata.row_groups().iter().flat_map(RowGroupMetaData::columns)
 }

@@ -1,4 +1,6 @@
-//! Reads each column's min/max statistics from a Parquet footer, and converts them to Iceberg's lower and upper bounds.
+//! Computes the *range* of each column in a file: its minimum, its maximum and its number of nulls. Engines get the
+//! ranges as Iceberg's lower and upper bounds, and skip files by them. They come from the statistics in the Parquet
+//! footer.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -20,16 +22,16 @@ type Value = Vec<u8>;
 
 /// Returns the ranges in the Parquet files of a new chunk.
 pub(crate) fn ranges_of(files: &[(String, Bytes)]) -> Result<BTreeMap<String, Vec<ColumnRange>>, Error> {
-    let of_file = |(name, bytes): &(String, Bytes)| {
+    let ranges_of_file = |(name, bytes): &(String, Bytes)| {
         let footer =
             ParquetMetaDataReader::new().parse_and_finish(bytes).map_err(|error| read_error(name, error))?;
         Ok((name.clone(), column_ranges(&footer, &numbered_columns(&footer))))
     };
-    files.iter().filter(|(name, _)| name.ends_with(".parquet")).map(of_file).collect()
+    files.iter().filter(|(name, _)| name.ends_with(".parquet")).map(ranges_of_file).collect()
 }
 
-/// Returns a file's first scalar columns, with the names that they have in that file. A name can move to another
-/// field id.
+/// Returns a file's first [`COLUMNS_MAX`] scalar columns that have field ids. Names and ids come from the file itself,
+/// because in another file the same name may have another id.
 pub(crate) fn numbered_columns(footer: &ParquetMetaData) -> Vec<TableColumn> {
     let schema = parquet_to_arrow_schema(footer.file_metadata().schema_descr(), None);
     schema.iter().flat_map(|schema| TableColumn::scalars_of(schema.fields())).take(COLUMNS_MAX).collect()
@@ -37,7 +39,7 @@ pub(crate) fn numbered_columns(footer: &ParquetMetaData) -> Vec<TableColumn> {
 
 /// Returns the ranges of all columns whose values can be compared.
 pub(crate) fn column_ranges(metadata: &ParquetMetaData, columns: &[TableColumn]) -> Vec<ColumnRange> {
-    // NaN is neither less nor greater than another value, so only files without it have ranges.
+    // Statistics ignore NaN, so ranges are only valid for files whose writer is known to write none.
     let creator = metadata.file_metadata().created_by();
     if !creator.is_some_and(|creator| CREATED_WITHOUT_NAN.contains(&creator)) {
         return Vec::new();
@@ -50,10 +52,11 @@ fn column_range(metadata: &ParquetMetaData, column: &TableColumn) -> Option<Colu
     let mut range: Option<(Value, Value)> = None;
     let mut nulls = 0;
     for group in metadata.row_groups() {
-        let is_match = |part: &&ColumnChunkMetaData| {
-            let path = part.column_path().parts();
+        let is_match = |column_chunk: &&ColumnChunkMetaData| {
+            let path = column_chunk.column_path().parts();
+            // A dotted name is a top-level column, or the path of a struct field outside any list.
             path == [column.name.as_str()]
-                || (part.column_descr().max_rep_level() == 0 && column.name.split('.').eq(path))
+                || (column_chunk.column_descr().max_rep_level() == 0 && column.name.split('.').eq(path))
         };
         let statistics = group.columns().iter().find(is_match)?.statistics()?;
         let nulls_of_group = statistics.null_count_opt()?;
@@ -63,21 +66,21 @@ fn column_range(metadata: &ParquetMetaData, column: &TableColumn) -> Option<Colu
             continue;
         }
 
-        let single = |value: Option<&[u8]>| single_value(&column.kind, statistics.physical_type(), value?);
-        let low = single(statistics.min_bytes_opt())?;
-        let high = single(statistics.max_bytes_opt())?;
-        let (least, greatest) = range.unwrap_or_else(|| (low.clone(), high.clone()));
-        let is_less = |one: &[u8], other: &[u8]| order(&column.kind, one, other).map(Ordering::is_lt);
+        let to_iceberg = |value: Option<&[u8]>| single_value(&column.kind, statistics.physical_type(), value?);
+        let group_min = to_iceberg(statistics.min_bytes_opt())?;
+        let group_max = to_iceberg(statistics.max_bytes_opt())?;
+        let (least, greatest) = range.unwrap_or_else(|| (group_min.clone(), group_max.clone()));
+        let is_less = |one: &[u8], other: &[u8]| compare(&column.kind, one, other).map(Ordering::is_lt);
         range = Some((
-            if is_less(&low, &least)? { low } else { least },
-            if is_less(&greatest, &high)? { high } else { greatest },
+            if is_less(&group_min, &least)? { group_min } else { least },
+            if is_less(&greatest, &group_max)? { group_max } else { greatest },
         ));
     }
 
     let (mut least, mut greatest) = range?;
     // SQL treats -0.0 and 0.0 as equal, but Iceberg's readers do not. So a range that ends at zero includes both.
     let is_zero =
-        |value: &[u8]| column.kind == "f64" && order("f64", value, &[0; 8]) == Some(Ordering::Equal);
+        |value: &[u8]| column.kind == "f64" && compare("f64", value, &[0; 8]) == Some(Ordering::Equal);
     if is_zero(&least) {
         least = (-0.0_f64).to_le_bytes().into();
     }
@@ -89,17 +92,18 @@ fn column_range(metadata: &ParquetMetaData, column: &TableColumn) -> Option<Colu
 
 /// Converts a value from Parquet's statistics to Iceberg's serialization. They differ only for decimals, which
 /// Iceberg stores big-endian, in as few bytes as possible.
-fn single_value(kind: &str, stored: Type, value: &[u8]) -> Option<Value> {
+fn single_value(kind: &str, physical_type: Type, value: &[u8]) -> Option<Value> {
     if !kind.starts_with("decimal") {
         return Some(value.into());
     }
-    let number = match stored {
+    let number = match physical_type {
         Type::INT32 => i32::from_le_bytes(value.try_into().ok()?).into(),
         Type::INT64 => i64::from_le_bytes(value.try_into().ok()?).into(),
         _ => decimal(value)?,
     };
-    let signs = if number < 0 { number.leading_ones() } else { number.leading_zeros() };
-    number.to_be_bytes().get((signs as usize - 1) / 8..).map(Value::from)
+    let sign_bits = if number < 0 { number.leading_ones() } else { number.leading_zeros() };
+    // Drop the leading bytes that only repeat the sign, but keep at least one sign bit.
+    number.to_be_bytes().get((sign_bits as usize - 1) / 8..).map(Value::from)
 }
 
 /// Parses the unscaled value of a decimal, in big-endian two's complement.
@@ -109,16 +113,16 @@ fn decimal(value: &[u8]) -> Option<i128> {
 }
 
 /// Compares two values in Iceberg's serialization. Returns `None` for the unsigned integers of the first releases.
-fn order(kind: &str, one: &[u8], other: &[u8]) -> Option<Ordering> {
-    fn of<const N: usize, T: PartialOrd>(read: fn([u8; N]) -> T, values: [&[u8]; 2]) -> Option<Ordering> {
+fn compare(kind: &str, one: &[u8], other: &[u8]) -> Option<Ordering> {
+    fn compare_as<const N: usize, T: PartialOrd>(decode: fn([u8; N]) -> T, values: [&[u8]; 2]) -> Option<Ordering> {
         let [one, other] = values;
-        read(one.try_into().ok()?).partial_cmp(&read(other.try_into().ok()?))
+        decode(one.try_into().ok()?).partial_cmp(&decode(other.try_into().ok()?))
     }
     match kind {
         "bool" | "utf8" | "binary" => Some(one.cmp(other)),
-        "date" => of(i32::from_le_bytes, [one, other]),
-        "i64" | "timestamp_us" => of(i64::from_le_bytes, [one, other]),
-        "f64" => of(f64::from_le_bytes, [one, other]),
+        "date" => compare_as(i32::from_le_bytes, [one, other]),
+        "i64" | "timestamp_us" => compare_as(i64::from_le_bytes, [one, other]),
+        "f64" => compare_as(f64::from_le_bytes, [one, other]),
         _ if kind.starts_with("decimal") => Some(decimal(one)?.cmp(&decimal(other)?)),
         _ => None,
     }

@@ -1,6 +1,7 @@
-//! `Scratch`: temporary storage for files that only this process uses. Files are kept in memory up to a limit, and
-//! spill
-//! to disk beyond it.
+//! `Scratch`: temporary storage for files that only this process uses, such as the Parquet parts of unsealed records.
+//! Files are kept in memory up to a limit, and spill to disk beyond it.
+//!
+//! A `Scratch` also carries the memory pool and the guard of the *jobs* that write Parquet files: see `work`.
 
 use std::io;
 use std::ops::Range;
@@ -18,12 +19,14 @@ use crate::files::work::WorkGuard;
 /// finished. Nothing in it outlives the process. Cloning is cheap, and all clones share one memory limit.
 #[derive(Clone, Debug)]
 pub struct Scratch {
-    files: Arc<Storage>,
+    storage: Arc<Storage>,
     /// The memory pool of the jobs that write Parquet files.
     memory: budget::MemoryPool,
+    /// Observes those jobs, and can reject them.
     guard: Option<Arc<dyn WorkGuard>>,
 }
 
+/// The state that all clones of a [`Scratch`] share.
 #[derive(Debug)]
 struct Storage {
     memory_bytes_max: u64,
@@ -32,7 +35,7 @@ struct Storage {
     memory_bytes: AtomicU64,
     disk_bytes: AtomicU64,
     /// How many files were written to the disk. Each is named by its number.
-    written: AtomicU64,
+    files_written: AtomicU64,
 }
 
 /// The content of one temporary file. Its memory or disk space is freed when the last clone is dropped.
@@ -53,7 +56,8 @@ enum Content {
 }
 
 impl Scratch {
-    /// Returns storage without a disk. Files of earlier snapshots are evicted early once all files exceed `bytes_max`.
+    /// Returns storage without a disk. It accepts files beyond `bytes_max`, but tables then drop the files of their
+    /// earlier snapshots early.
     pub fn in_memory(bytes_max: u64) -> Scratch {
         Scratch::new(bytes_max, None)
     }
@@ -64,19 +68,20 @@ impl Scratch {
     /// # Errors
     /// Those of the disk.
     pub fn on_disk(disk: Disk, memory_bytes_max: u64) -> io::Result<Scratch> {
+        // The pattern `#` matches a number.
         disk.remove_own(Path::new(""), host::OwnNames(&["#"]))?;
         Ok(Scratch::new(memory_bytes_max, Some(disk)))
     }
 
     fn new(memory_bytes_max: u64, disk: Option<Disk>) -> Scratch {
-        let files = Arc::new(Storage {
+        let storage = Arc::new(Storage {
             memory_bytes_max,
             disk,
             memory_bytes: AtomicU64::new(0),
             disk_bytes: AtomicU64::new(0),
-            written: AtomicU64::new(0),
+            files_written: AtomicU64::new(0),
         });
-        Scratch { files, memory: Budget::default().tables, guard: None }
+        Scratch { storage, memory: Budget::default().tables, guard: None }
     }
 
     /// Makes the jobs that write Parquet files reserve their memory in this pool, and wait for it if necessary.
@@ -101,27 +106,27 @@ impl Scratch {
 
     /// Returns how many bytes are in memory.
     pub fn memory_bytes(&self) -> u64 {
-        self.files.memory_bytes.load(Ordering::Relaxed)
+        self.storage.memory_bytes.load(Ordering::Relaxed)
     }
 
     /// Returns how many bytes are on the disk.
     pub fn disk_bytes(&self) -> u64 {
-        self.files.disk_bytes.load(Ordering::Relaxed)
+        self.storage.disk_bytes.load(Ordering::Relaxed)
     }
 
     /// Returns the free space on the disk, or 0 if it is unknown or there is no disk.
     pub(crate) fn free_bytes(&self) -> u64 {
-        self.files.disk.as_ref().and_then(|disk| disk.space().ok()).map_or(0, |space| space.free)
+        self.storage.disk.as_ref().and_then(|disk| disk.space().ok()).map_or(0, |space| space.free)
     }
 
     /// Returns whether the files exceed the memory limit, which only happens without a disk.
     pub(crate) fn is_overfull(&self) -> bool {
-        self.files.disk.is_none() && self.memory_bytes() > self.files.memory_bytes_max
+        self.storage.disk.is_none() && self.memory_bytes() > self.storage.memory_bytes_max
     }
 
     /// Stores a file in memory if the limit allows it or there is no disk, and otherwise on disk.
     pub(crate) fn keep(&self, bytes: &[u8]) -> io::Result<Blob> {
-        let storage = Arc::clone(&self.files);
+        let storage = Arc::clone(&self.storage);
         let len = bytes.len() as u64;
         let fits = storage.memory_bytes.fetch_add(len, Ordering::Relaxed) + len <= storage.memory_bytes_max;
         if fits || storage.disk.is_none() {
@@ -135,15 +140,15 @@ impl Scratch {
 
     /// Stores a file on disk. Fails if there is no disk.
     pub(crate) fn keep_on_disk(&self, bytes: &[u8]) -> io::Result<Blob> {
-        let storage = Arc::clone(&self.files);
+        let storage = Arc::clone(&self.storage);
         let len = bytes.len() as u64;
-        let disk = self.files.disk.as_ref().ok_or(io::ErrorKind::Unsupported)?;
+        let disk = self.storage.disk.as_ref().ok_or(io::ErrorKind::Unsupported)?;
         storage.disk_bytes.fetch_add(len, Ordering::Relaxed);
-        let name = PathBuf::from(storage.written.fetch_add(1, Ordering::Relaxed).to_string());
-        // The guard is created before the write, so that a partly written file is removed.
-        let stored = StoredFile { storage, len, content: Content::OnDisk(name.clone()) };
+        let name = PathBuf::from(storage.files_written.fetch_add(1, Ordering::Relaxed).to_string());
+        // `StoredFile` is created before the write, so that its `Drop` removes a partly written file.
+        let file = StoredFile { storage, len, content: Content::OnDisk(name.clone()) };
         disk.create_file(&name)?.write_all_at(bytes, 0)?;
-        Ok(Blob(Arc::new(stored)))
+        Ok(Blob(Arc::new(file)))
     }
 }
 

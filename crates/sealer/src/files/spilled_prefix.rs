@@ -1,5 +1,6 @@
-//! `SpilledPrefix`: the finished first part of a large file, which is spilled to disk until the whole file is written.
-//! A chunk is named after a digest of its content, so it cannot be uploaded earlier.
+//! `SpilledPrefix`: keeps a large Parquet file out of memory while it is encoded. A chunk is named after a digest of
+//! its content, so nothing can be uploaded until the file is complete. Meanwhile its finished first bytes, the
+//! *prefix*, are spilled to temporary files (*pieces*). The *rest* of the file stays in memory.
 
 use std::sync::Arc;
 use std::{fmt, io};
@@ -15,7 +16,7 @@ use crate::files::scratch::{Blob, Scratch};
 const PIECE_BYTES: usize = 2 << 20;
 
 /// The in-memory rest of a file keeps its reservation only above this size.
-const HELD_BYTES_MIN: usize = 4 << 20;
+const RESERVED_REST_BYTES_MIN: usize = 4 << 20;
 
 /// Nothing is spilled to a disk with less free space, which the logs and a local store need.
 const FREE_BYTES_MIN: u64 = 1 << 30;
@@ -24,6 +25,7 @@ const FREE_BYTES_MIN: u64 = 1 << 30;
 /// memory.
 #[derive(Clone)]
 pub(crate) struct SpilledPrefix {
+    /// Where pieces are written. `None` if spilling is off, or has stopped.
     scratch: Option<Scratch>,
     pieces: Vec<Blob>,
     blake3: Box<blake3::Hasher>,
@@ -49,41 +51,46 @@ impl SpilledPrefix {
         }
     }
 
-    /// Keeps a reservation for the `rest` of the file, unless that is small. An upload may hang, and must not block
-    /// other jobs for a few bytes.
-    pub(crate) fn keep_reservation(&mut self, mut reservation: Reservation, rest: usize) {
-        if rest > HELD_BYTES_MIN {
-            reservation.shrink(rest);
+    /// Shrinks the encoding job's memory reservation to the rest of the file, and holds it until this prefix is
+    /// dropped. For a small rest it is released instead: an upload may hang, and must not block other jobs for a few
+    /// bytes.
+    pub(crate) fn keep_reservation(&mut self, mut reservation: Reservation, rest_bytes: usize) {
+        if rest_bytes > RESERVED_REST_BYTES_MIN {
+            reservation.shrink(rest_bytes);
             self.reservation = Some(Arc::new(reservation));
         }
     }
 
+    /// Returns whether the rest of the file has kept a memory reservation.
     pub(crate) fn holds_memory(&self) -> bool {
         self.reservation.is_some()
     }
 
     /// Reserves the memory to load the spilled bytes, as an upload to a bucket requires. Blocks until it is available.
+    /// Returns `None` if nothing was spilled, if spilling has stopped, or if a reservation is held already, because
+    /// waiting for a second one could deadlock.
     pub(crate) fn reserve_for_upload(&self) -> Option<Reservation> {
         let scratch =
             self.scratch.as_ref().filter(|_| self.reservation.is_none() && !self.pieces.is_empty())?;
         Some(scratch.memory().reserve_blocking(usize::try_from(self.len()).unwrap_or(usize::MAX)))
     }
 
+    /// Returns the number of spilled bytes.
     pub(crate) fn len(&self) -> u64 {
         self.blake3.count()
     }
 
-    /// Spills the buffer `next` if it is large enough. If the disk is nearly full or fails, spilling stops for this
-    /// file.
-    pub(crate) fn take_from(&mut self, next: &mut Vec<u8>) {
-        let Some(scratch) = self.scratch.as_ref().filter(|_| next.len() >= PIECE_BYTES) else { return };
+    /// Spills and empties `buffer`, which has the file's next bytes, if it is large enough. If the disk is nearly full
+    /// or fails, spilling stops for this file.
+    pub(crate) fn take_from(&mut self, buffer: &mut Vec<u8>) {
+        let Some(scratch) = self.scratch.as_ref().filter(|_| buffer.len() >= PIECE_BYTES) else { return };
         if scratch.free_bytes() >= FREE_BYTES_MIN
-            && let Ok(piece) = scratch.keep_on_disk(next)
+            && let Ok(piece) = scratch.keep_on_disk(buffer)
         {
             self.pieces.push(piece);
-            self.blake3.update(next);
-            self.sha256.update(next);
-            *next = Vec::new();
+            self.blake3.update(buffer);
+            self.sha256.update(buffer);
+            *buffer = Vec::new();
         } else {
             self.scratch = None;
         }
@@ -101,6 +108,7 @@ impl SpilledPrefix {
         FileEntry { blake3, bytes, kind, rows, sha256 }
     }
 
+    /// Reads the pieces back, in order.
     pub(crate) fn pieces(&self) -> impl Iterator<Item = io::Result<Bytes>> {
         self.pieces.iter().map(|piece| piece.read(0..piece.len()))
     }

@@ -1,9 +1,10 @@
-//! Writes and reads the two files of a chunk with an inferred schema: its rows, and the schema as of its last record.
+//! Writes and reads the two files of a chunk with an inferred schema (a *shape*): its rows, and the schema as of its
+//! last record. The schema is a file of the chunk, so the manifest that commits the rows also commits their columns,
+//! and a copy of the chunk is self-contained.
 //!
-//! The schema is a file of the chunk, so the manifest that commits the rows also commits their columns, and a copy of
-//! the
-//! chunk is self-contained. The schema file's name contains the *generation*, which increases whenever a pin (a type
-//! override) rewrites all rows. A field id keeps its meaning within a generation.
+//! The schema file's name contains the generation, which increases whenever a pin (a type override) rewrites all rows.
+//! A field id keeps its meaning within a generation. A rewrite replaces the chunks one by one, so the functions at the
+//! end of this file decide which chunks readers see meanwhile.
 
 use std::collections::HashMap;
 
@@ -18,7 +19,7 @@ use crate::files::spilled_prefix::SpilledPrefix;
 use crate::files::work::{Job, Work};
 use crate::inference::{Rebuilder, RowBuilder, Shape, conform};
 
-/// The version of such a chunk's manifest.
+/// The manifest version of a chunk with an inferred schema.
 pub(crate) const VERSION: u32 = 2;
 
 /// For a longer record, memory is reserved before it is parsed.
@@ -68,10 +69,10 @@ impl StoredShape {
         &self,
         rows: Bytes,
     ) -> Result<impl Iterator<Item = Result<Vec<Record>, Error>> + use<>, Error> {
-        let own = self.clone();
+        let stored_shape = self.clone();
         Ok(reader_of_shape(&self.file, rows)?.0.map(move |rows| {
-            let records = rows.and_then(|rows| Rebuilder::new(&own.shape, &rows)?.records());
-            records.map_err(|error| read_error(&own.file, error))
+            let records = rows.and_then(|rows| Rebuilder::new(&stored_shape.shape, &rows)?.records());
+            records.map_err(|error| read_error(&stored_shape.file, error))
         }))
     }
 
@@ -88,10 +89,11 @@ impl StoredShape {
         mut feed: impl FnMut(&mut FileBuilder<'_, '_>) -> Result<T, Error>,
     ) -> Result<(EncodedFile, StoredShape, T), Error> {
         let ((mut file, stored_shape, result), reservation) = scratch.work(job, |work| {
+            // The first attempt uses the schema of its first batch. If that changes, the second uses the final one.
             let mut schema = None;
             for _ in 0..2 {
                 let rows = RowBuilder::new(Shape::clone(&self.shape));
-                let is_final = schema.is_some();
+                let is_schema_final = schema.is_some();
                 let file = &self.file;
 
                 let mut file_builder = FileBuilder {
@@ -100,11 +102,11 @@ impl StoredShape {
                     job,
                     rows,
                     schema,
-                    is_final,
+                    is_schema_final,
                     encoder: None,
                     is_stale: false,
                     encoder_bytes: 0,
-                    read_bytes: 0,
+                    input_bytes: 0,
                 };
 
                 let result = feed(&mut file_builder)?;
@@ -138,13 +140,14 @@ pub(crate) struct FileBuilder<'a, 's> {
     /// The file's schema: that of the first batch, or the final one if an earlier attempt has found it.
     schema: Option<SchemaRef>,
     /// Whether `schema` comes from an earlier attempt.
-    is_final: bool,
+    is_schema_final: bool,
     encoder: Option<Encoder>,
     /// Whether the schema has changed since the first batch. This attempt then only determines the final schema.
     is_stale: bool,
-    /// The memory of the encoder, and of the chunk that is being read.
+    /// The estimated memory of the encoder.
     encoder_bytes: usize,
-    read_bytes: usize,
+    /// The estimated memory for the chunk that `add_chunk` is reading.
+    input_bytes: usize,
 }
 
 impl FileBuilder<'_, '_> {
@@ -160,46 +163,47 @@ impl FileBuilder<'_, '_> {
         if self.rows.is_full() { self.flush_batch(false) } else { Ok(()) }
     }
 
+    /// Grows the job's memory reservation to what the builder uses now, plus `extra_bytes`.
     #[inline]
-    fn reserve(&mut self, more: usize) -> Result<(), Error> {
-        self.work.reserve(self.rows.memory_bytes() + self.encoder_bytes + self.read_bytes + more)
+    fn reserve(&mut self, extra_bytes: usize) -> Result<(), Error> {
+        self.work.reserve(self.rows.memory_bytes() + self.encoder_bytes + self.input_bytes + extra_bytes)
     }
 
-    /// Adds the records of a chunk, which are rebuilt with its `own` schema.
+    /// Adds the records of a chunk, which are rebuilt from its rows with its schema, `chunk_shape`.
     pub(crate) fn add_chunk(
         &mut self,
         store: &Store,
         chunk: &Manifest,
-        own: &StoredShape,
+        chunk_shape: &StoredShape,
     ) -> Result<(), Error> {
         self.reserve(usize::try_from(chunk.bytes()).unwrap_or(0))?;
-        let (reader, memory) = reader_of_shape(&own.file, store.read_file(chunk, &own.file)?)?;
+        let (reader, memory) = reader_of_shape(&chunk_shape.file, store.read_file(chunk, &chunk_shape.file)?)?;
         self.reserve(memory)?;
-        self.rows.rewrite_from(&own.shape);
+        self.rows.rewrite_from(&chunk_shape.shape);
 
         for rows in reader {
-            let rows = rows.map_err(|error| read_error(&own.file, error))?;
+            let rows = rows.map_err(|error| read_error(&chunk_shape.file, error))?;
             // The rebuilt records need memory too.
-            self.read_bytes = memory + 3 * rows.get_array_memory_size();
+            self.input_bytes = memory + 3 * rows.get_array_memory_size();
             self.reserve(0)?;
-            let records = Rebuilder::new(&own.shape, &rows).and_then(|rows| rows.records());
+            let records = Rebuilder::new(&chunk_shape.shape, &rows).and_then(|rows| rows.records());
             for Record { id, type_no, appended_at, bytes } in
-                records.map_err(|error| read_error(&own.file, error))?
+                records.map_err(|error| read_error(&chunk_shape.file, error))?
             {
                 self.add(RecordRef { id, type_no, appended_at, bytes: &bytes })?;
             }
         }
-        self.read_bytes = 0;
+        self.input_bytes = 0;
         Ok(())
     }
 
     /// Passes the current batch to the encoder.
     fn flush_batch(&mut self, is_last: bool) -> Result<(), Error> {
         let build_error = |error| Error::damaged(self.file, format!("the table could not be built: {error}"));
-        let rows_bytes = self.rows.memory_bytes() + self.read_bytes;
+        let rows_bytes = self.rows.memory_bytes() + self.input_bytes;
         let rows = self.rows.take().map_err(build_error)?;
         let schema = self.schema.get_or_insert_with(|| rows.schema());
-        self.is_stale |= !self.is_final && schema != rows.schema_ref();
+        self.is_stale |= !self.is_schema_final && schema != rows.schema_ref();
         if self.is_stale {
             self.encoder = None;
             self.encoder_bytes = 0;
@@ -210,14 +214,15 @@ impl FileBuilder<'_, '_> {
             let prefix = SpilledPrefix::new(Some(self.work.scratch.clone()).filter(|_| self.job.is_stored()));
             let encoder =
                 Encoder::of_shape(self.file, SchemaRef::clone(schema)).short(is_last).with_prefix(prefix);
-            // A file with one portion gets its n-gram filter when it is compacted.
+            // Only stored files get an n-gram filter. A file with a single batch gets one later, when it is compacted.
             if self.job.is_stored() && !is_last { encoder.with_filter() } else { encoder }
         });
 
         self.work.reserve(rows_bytes + encoder.memory_bytes())?;
+        // The writer of a wide table accepts rows of an earlier schema. Any other needs them converted.
         encoder.add(&if is_wide(schema) { rows } else { conform(&rows, schema).map_err(build_error)? })?;
         self.encoder_bytes = encoder.memory_bytes();
-        self.work.reserve(self.encoder_bytes + self.read_bytes)
+        self.work.reserve(self.encoder_bytes + self.input_bytes)
     }
 }
 
@@ -238,8 +243,8 @@ pub(crate) fn tables_of(chunk: &Manifest) -> impl Iterator<Item = &String> {
 /// Returns whether a pin's rewrite has replaced some chunks, but not yet the last one. No epoch may begin then,
 /// because readers still need the replaced chunks.
 pub(crate) fn is_pin_under_way(chain: &ManifestChain) -> bool {
-    let current = chain.last_live().and_then(generation);
-    current.is_some() && chain.live().into_iter().any(|chunk| generation(chunk) > current)
+    let visible_generation = chain.last_live().and_then(generation);
+    visible_generation.is_some() && chain.live().into_iter().any(|chunk| generation(chunk) > visible_generation)
 }
 
 /// Returns the chunks that readers see. These are the live chunks, except during a pin's rewrite. That replaces the
@@ -248,59 +253,60 @@ pub(crate) fn is_pin_under_way(chain: &ManifestChain) -> bool {
 /// # Errors
 /// If the table [is torn](is_torn).
 pub(crate) fn visible_chunks(chain: &ManifestChain) -> Result<Vec<&Manifest>, Error> {
-    let current = chain.last_live().and_then(generation);
-    let shown = if is_pin_under_way(chain) {
-        before_pin(chain).map(|chunks| chunks.shown)
+    let visible_generation = chain.last_live().and_then(generation);
+    let visible = if is_pin_under_way(chain) {
+        trace_rewrite(chain).map(|chunks| chunks.visible)
     } else {
         Some(chain.live())
     };
-    shown.filter(|shown| shown.iter().all(|chunk| generation(chunk) == current)).ok_or_else(|| {
+    visible.filter(|visible| visible.iter().all(|chunk| generation(chunk) == visible_generation)).ok_or_else(|| {
         let what = "a data loss has left chunks from both before and after a pin, and the table's sealer must rebuild \
              their rows";
         Error::Store { what: what.to_owned(), is_transient: true }
     })
 }
 
-/// Returns whether no generation has all rows. That happens after an accepted data loss that has destroyed a manifest
-/// of a pin's rewrite, or has interrupted it. An engine would then miss rows, or read a pinned column as null.
+/// Returns whether the table is *torn*: no generation has all rows, so an engine would miss rows, or read a pinned
+/// column as null. That happens if an accepted data loss has destroyed a manifest of a pin's rewrite, or has
+/// interrupted it.
 pub(crate) fn is_torn(chain: &ManifestChain) -> bool {
     visible_chunks(chain).is_err()
 }
 
-/// Returns the chunks that the unfinished rewrite has created, each before any that it has replaced.
+/// Returns the chunks that a pin's unfinished rewrite has created. If one of them replaces another, it comes first.
 pub(crate) fn made_by_pin(chain: &ManifestChain) -> Vec<&Manifest> {
-    before_pin(chain).map(|chunks| chunks.made).unwrap_or_default()
+    trace_rewrite(chain).map(|chunks| chunks.created).unwrap_or_default()
 }
 
 /// The chunks that take part in a pin's unfinished rewrite.
 struct RewriteChunks<'c> {
     /// The table as it was before the rewrite, in record order.
-    shown: Vec<&'c Manifest>,
+    visible: Vec<&'c Manifest>,
     /// The chunks that the rewrite has created so far.
-    made: Vec<&'c Manifest>,
+    created: Vec<&'c Manifest>,
 }
 
 /// Traces the unfinished rewrite back to the original chunks. Returns `None` if the chain lacks one of them.
-fn before_pin(chain: &ManifestChain) -> Option<RewriteChunks<'_>> {
-    let mut pending = chain.live();
-    let current = chain.last_live().and_then(generation);
+fn trace_rewrite(chain: &ManifestChain) -> Option<RewriteChunks<'_>> {
+    let mut unvisited = chain.live();
+    let visible_generation = chain.last_live().and_then(generation);
     // If a chunk was published twice, its first manifest counts, so that the search only moves backwards and ends.
     let by_id: HashMap<&String, &Manifest> =
         chain.manifests().iter().rev().map(|chunk| (&chunk.chunk, chunk)).collect();
 
-    let mut shown = Vec::new();
-    let mut made = Vec::new();
-    while let Some(chunk) = pending.pop() {
-        if generation(chunk) > current && !chunk.replaces.is_empty() {
-            made.push(chunk);
+    let mut visible = Vec::new();
+    let mut created = Vec::new();
+    while let Some(chunk) = unvisited.pop() {
+        if generation(chunk) > visible_generation && !chunk.replaces.is_empty() {
+            created.push(chunk);
             for id in &chunk.replaces {
-                pending.push(by_id.get(id)?);
+                unvisited.push(by_id.get(id)?);
             }
         } else {
-            shown.push(chunk);
+            visible.push(chunk);
         }
     }
 
-    shown.sort_by_key(|chunk| chunk.first_transid);
-    Some(RewriteChunks { shown, made })
+    visible.sort_by_key(|chunk| chunk.first_transid);
+    Some(RewriteChunks { visible, created })
 }

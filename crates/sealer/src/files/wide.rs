@@ -1,8 +1,8 @@
-//! `WideWriter`: writes a table with many columns one column at a time.
+//! `WideWriter`: the Parquet writer for a *wide* table, one with many columns. It encodes one column at a time, to save
+//! memory.
 //!
 //! Each column writer has a dictionary and a compressor, which need at least 100 KiB even for few values. So the rows
-//! of a
-//! row group are buffered until it is complete, and only one column writer exists at a time.
+//! of a row group are buffered until it is complete, and only one column writer exists at a time.
 
 use std::io;
 use std::sync::Arc;
@@ -32,16 +32,20 @@ pub(super) const COLUMN_CHUNK_BYTES: usize = 1200;
 /// Writes one Parquet file of a wide table with an inferred schema.
 pub(super) struct WideWriter {
     file: SerializedFileWriter<Vec<u8>>,
-    /// Each leaf column, wrapped in its structs and lists, with its writer properties once the first row group has
-    /// set them.
+    /// Each leaf column, wrapped in its structs and lists, and its writer properties. These are `None` until they have
+    /// been chosen from a sample of the first row group.
     leaves: Vec<(FieldRef, Option<WriterPropertiesPtr>)>,
+    /// The rows of the current row group.
     buffered: Vec<PackedRows>,
+    /// The number of rows in `buffered`.
     rows: usize,
+    /// The estimated memory of `buffered`.
     bytes: usize,
 }
 
 impl WideWriter {
-    /// If the file `is_short`, with only one portion, no column is sampled.
+    /// `is_short` says that the file has a single batch of rows. Its columns then get default encodings, without
+    /// sampling.
     pub(super) fn new(schema: &Schema, is_short: bool) -> Result<WideWriter, ParquetError> {
         let properties = Arc::new(properties_of_shape(schema, None)?);
         let root = ArrowSchemaConverter::new().convert(schema)?.root_schema_ptr();
@@ -67,6 +71,7 @@ impl WideWriter {
         if self.bytes >= GROUP_BYTES { self.end_group() } else { Ok(()) }
     }
 
+    /// Encodes the buffered rows as a row group, unless there are none.
     pub(super) fn end_group(&mut self) -> Result<(), ParquetError> {
         let buffered = std::mem::take(&mut self.buffered);
         self.bytes = 0;
@@ -78,13 +83,13 @@ impl WideWriter {
         for (leaf, properties) in &mut self.leaves {
             let schema = Arc::new(Schema::new([Arc::clone(leaf)]));
             let properties = match properties {
-                Some(known) => known,
+                Some(chosen_properties) => chosen_properties,
                 none => none.insert(Arc::new(properties_of_shape(
                     &schema,
                     Some(&sample(&schema, leaf, &buffered)?),
                 )?)),
             };
-            encoded(schema, leaf, Arc::clone(properties), &buffered)?.append_to_row_group(&mut group)?;
+            encode_leaf(schema, leaf, Arc::clone(properties), &buffered)?.append_to_row_group(&mut group)?;
         }
         group.close().map(drop)
     }
@@ -110,6 +115,7 @@ impl WideWriter {
         Ok(self.file.write_all(bytes)?)
     }
 
+    /// Returns the output buffer, which has the finished bytes that have not been taken yet.
     pub(super) fn bytes_mut(&mut self) -> &mut Vec<u8> {
         self.file.inner_mut()
     }
@@ -122,34 +128,35 @@ impl WideWriter {
 
 /// Splits a field into one field for each leaf column, each with only the structs and lists that lead to that leaf.
 fn leaves_of(field: &FieldRef) -> Vec<FieldRef> {
-    let around = |of| Arc::new(Field::clone(field).with_data_type(of));
+    let wrap = |data_type| Arc::new(Field::clone(field).with_data_type(data_type));
     match field.data_type() {
         DataType::Struct(fields) => fields
             .iter()
             .flat_map(leaves_of)
-            .map(|leaf| around(DataType::Struct(vec![leaf].into())))
+            .map(|leaf| wrap(DataType::Struct(vec![leaf].into())))
             .collect(),
         DataType::List(items) => {
-            leaves_of(items).into_iter().map(|leaf| around(DataType::List(leaf))).collect()
+            leaves_of(items).into_iter().map(|leaf| wrap(DataType::List(leaf))).collect()
         }
         _ => vec![Arc::clone(field)],
     }
 }
 
 /// Returns the number of leaf columns in a type.
-pub(super) fn count_leaves(of: &DataType) -> usize {
-    match of {
+pub(super) fn count_leaves(data_type: &DataType) -> usize {
+    match data_type {
         DataType::Struct(fields) => fields.iter().map(|field| count_leaves(field.data_type())).sum(),
         DataType::List(items) => count_leaves(items.data_type()),
         _ => 1,
     }
 }
 
-fn sample(schema: &SchemaRef, leaf: &Field, all: &[PackedRows]) -> Result<RecordBatch, ParquetError> {
+/// Returns the first values of a leaf column, from which its encoding is chosen.
+fn sample(schema: &SchemaRef, leaf: &Field, buffered: &[PackedRows]) -> Result<RecordBatch, ParquetError> {
     let mut batches = Vec::new();
     let mut rows = 0;
     let mut bytes = 0;
-    for packed in all {
+    for packed in buffered {
         if rows >= TEXT_PAGE_ROWS || bytes >= SAMPLE_BYTES {
             break;
         }
@@ -163,17 +170,17 @@ fn sample(schema: &SchemaRef, leaf: &Field, all: &[PackedRows]) -> Result<Record
 
 /// Encodes one leaf column. The `parquet` crate only creates the writers for a whole file, so this uses a dummy file
 /// with that single column.
-fn encoded(
+fn encode_leaf(
     schema: SchemaRef,
     leaf: &Field,
     properties: WriterPropertiesPtr,
-    all: &[PackedRows],
+    buffered: &[PackedRows],
 ) -> Result<ArrowColumnChunk, ParquetError> {
     let root = ArrowSchemaConverter::new().convert(&schema)?.root_schema_ptr();
     let dummy_file = SerializedFileWriter::new(io::sink(), root, properties)?;
     let writer = ArrowRowGroupWriterFactory::new(&dummy_file, schema).create_column_writers(0)?.pop();
     let mut writer = writer.ok_or_else(|| ParquetError::General("a column has no values".to_owned()))?;
-    for packed in all {
+    for packed in buffered {
         compute_leaves(leaf, &packed.column(leaf)?)?.iter().try_for_each(|values| writer.write(values))?;
     }
     writer.close()

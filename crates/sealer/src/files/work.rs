@@ -1,10 +1,8 @@
-//! Memory reservations for the jobs that write Parquet files.
+//! Keeps the *jobs* that write Parquet files, such as a seal or a compaction, within the memory budget.
 //!
-//! A job's memory is not known in advance, so the job grows its reservation as it goes. If the pool cannot grant
-//! more, the
-//! job releases everything, waits for a larger reservation, and restarts. So no job waits while it holds memory, and
-//! the
-//! memory budget never affects a file's bytes.
+//! A job's memory is not known in advance, so the job grows its reservation as it goes. If the pool cannot grant more,
+//! the job releases everything, waits for a larger reservation, and restarts. So no job waits while it holds memory,
+//! and the memory budget never affects a file's bytes.
 
 use std::fmt;
 
@@ -20,27 +18,28 @@ const RESTART_BYTES_MIN: usize = 48 << 20;
 /// From this reservation on, a job is *heavy*. A smaller job is unlikely to make the process run out of memory.
 const HEAVY_BYTES: usize = 16 << 20;
 
-/// Observes the jobs that write the files of one table, and can reject them. A job keeps its name when it is retried,
-/// even by the next process.
+/// Observes the jobs that write the files of one table, and can reject them. A server uses it to stop a job that keeps
+/// crashing the process. A job keeps its name when it is retried, even by the next process.
 pub trait WorkGuard: fmt::Debug + Send + Sync {
-    /// Called before each job. Returns whether the job counts as heavy, and must run without other heavy jobs.
+    /// Called before each job. Returns whether the job must run alone. It then reserves the whole memory pool.
     ///
     /// # Errors
     /// The job must not run.
     fn admit(&self, job: &str) -> Result<bool, Error>;
 
-    /// Called before a job uses much memory.
+    /// Called once when a job becomes *heavy*: it has reserved 16 MiB or more, and is about to use them.
     fn note_heavy(&self, job: &str);
 
     /// Called when a heavy job has ended, whether or not it succeeded.
     fn note_end(&self, job: &str);
 }
 
-/// A kind of job, and the first record of its file.
+/// A kind of job. The number is the id of the first record in its file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Job {
     /// Encodes a part of the unsealed records, for queries.
     Part(u64),
+    /// Seals a new chunk.
     Seal(u64),
     /// Compacts chunks, or rewrites a chunk without some of its rows.
     Merge(u64),
@@ -60,11 +59,11 @@ impl Job {
 
     fn name(self) -> String {
         match self {
-            Job::Part(first) => format!("part-{first}"),
-            Job::Seal(first) => format!("seal-{first}"),
-            Job::Merge(first) => format!("merge-{first}"),
-            Job::Pin(first) => format!("pin-{first}"),
-            Job::Repair(first) => format!("mend-{first}"),
+            Job::Part(first_record) => format!("part-{first_record}"),
+            Job::Seal(first_record) => format!("seal-{first_record}"),
+            Job::Merge(first_record) => format!("merge-{first_record}"),
+            Job::Pin(first_record) => format!("pin-{first_record}"),
+            Job::Repair(first_record) => format!("mend-{first_record}"),
             Job::Peek => "peek".to_owned(),
         }
     }
@@ -73,11 +72,12 @@ impl Job {
 /// A running job with its memory reservation.
 pub(crate) struct Work<'s> {
     pub(crate) scratch: &'s Scratch,
+    /// The job's name, as the [`WorkGuard`] knows it.
     job: String,
     reservation: Reservation,
     /// How many bytes the job may use. This exceeds the reservation if the job has reserved the whole pool.
     granted: usize,
-    /// The amount that the pool could not grant. If it is set, the job restarts.
+    /// The total that the job needed when the pool could not grant it. If it is set, the job restarts.
     shortfall: Option<usize>,
     is_heavy: bool,
 }
@@ -91,7 +91,7 @@ impl Scratch {
         mut run: impl FnMut(&mut Work<'_>) -> Result<T, Error>,
     ) -> Result<(T, Reservation), Error> {
         let job = job.name();
-        let is_alone = match self.guard() {
+        let must_run_alone = match self.guard() {
             Some(guard) => guard.admit(&job)?,
             None => false,
         };
@@ -104,16 +104,16 @@ impl Scratch {
             is_heavy: false,
         };
 
-        let mut bytes = if is_alone { usize::MAX } else { INITIAL_BYTES };
+        let mut bytes = if must_run_alone { usize::MAX } else { INITIAL_BYTES };
         loop {
             // Release the old reservation before waiting for the new one.
             work.reservation = Reservation::default();
             work.reservation = self.memory().reserve_blocking(bytes);
             work.grant(bytes);
-            let done = run(&mut work);
+            let result = run(&mut work);
             match work.shortfall.take() {
-                Some(lacking) => bytes = lacking.saturating_mul(2).max(RESTART_BYTES_MIN),
-                None => return Ok((done?, std::mem::take(&mut work.reservation))),
+                Some(needed_bytes) => bytes = needed_bytes.saturating_mul(2).max(RESTART_BYTES_MIN),
+                None => return Ok((result?, std::mem::take(&mut work.reservation))),
             }
         }
     }
@@ -128,15 +128,16 @@ impl Work<'_> {
 
     #[cold]
     fn grow(&mut self, bytes: usize) -> Result<(), Error> {
-        let more = bytes.saturating_add(bytes / 8);
-        if self.scratch.memory().try_grow(&mut self.reservation, more) {
-            self.grant(more);
+        let with_headroom = bytes.saturating_add(bytes / 8);
+        if self.scratch.memory().try_grow(&mut self.reservation, with_headroom) {
+            self.grant(with_headroom);
             return Ok(());
         }
         self.shortfall = Some(bytes);
         Err(Error::Store { what: "other tasks are using the memory".to_owned(), is_transient: true })
     }
 
+    /// Lets the job use `bytes`, and notifies the guard if that makes it heavy.
     fn grant(&mut self, bytes: usize) {
         self.granted = bytes;
         if bytes >= HEAVY_BYTES && !self.is_heavy {

@@ -1,4 +1,6 @@
-//! `Writer`: encodes the rows of a file, and ends its row groups.
+//! `Writer`: the layer between `Encoder` and the `parquet` crate, which ends row groups and estimates their memory. A
+//! *narrow* table uses the crate's `ArrowWriter`. A *wide* one, with an inferred schema and many columns, uses
+//! `WideWriter`, which needs less memory. A *portion* is a batch of rows that is written at once.
 
 use std::sync::Arc;
 
@@ -27,8 +29,8 @@ const LONG_ROWS_BYTES_MAX: usize = 24 << 20;
 
 /// A Parquet writer, whose strategy depends on the number of columns.
 pub(super) enum Writer {
-    /// Encodes rows as they arrive. With an inferred schema, it also counts the bytes of long rows in the current row
-    /// group.
+    /// Encodes rows as they arrive. The number is the size of the long rows in the current row group. It is `None` for
+    /// a table that a plan defines, which has no limit for them.
     Narrow(Box<ArrowWriter<Vec<u8>>>, Option<usize>),
     /// Buffers a row group, and encodes it one column at a time.
     Wide(Box<WideWriter>),
@@ -45,20 +47,21 @@ fn leaves_in(schema: &Schema) -> usize {
 }
 
 impl Writer {
-    /// Returns a writer for a table that a plan defines. The `first` rows decide the column encodings.
-    pub(super) fn of_plan(schema: &SchemaRef, first: &RecordBatch) -> Result<Writer, ParquetError> {
-        let writer = ArrowWriter::try_new(Vec::new(), Arc::clone(schema), Some(properties(first)?))?;
+    /// Returns a writer for a table that a plan defines. Its first portion decides the column encodings.
+    pub(super) fn of_plan(schema: &SchemaRef, first_portion: &RecordBatch) -> Result<Writer, ParquetError> {
+        let writer = ArrowWriter::try_new(Vec::new(), Arc::clone(schema), Some(properties(first_portion)?))?;
         Ok(Writer::Narrow(Box::new(writer), None))
     }
 
-    /// Returns a writer for a table with an inferred schema. `first` is `None` for a file with only one portion.
-    pub(super) fn of_shape(schema: &SchemaRef, first: Option<&RecordBatch>) -> Result<Writer, ParquetError> {
+    /// Returns a writer for a table with an inferred schema. `first_portion` is `None` for a file with only one
+    /// portion, which is not sampled.
+    pub(super) fn of_shape(schema: &SchemaRef, first_portion: Option<&RecordBatch>) -> Result<Writer, ParquetError> {
         if is_wide(schema) {
-            return Ok(Writer::Wide(Box::new(WideWriter::new(schema, first.is_none())?)));
+            return Ok(Writer::Wide(Box::new(WideWriter::new(schema, first_portion.is_none())?)));
         }
         // The Parquet schema is sufficient, and an embedded Arrow schema would double the footer.
         let options = ArrowWriterOptions::new().with_skip_arrow_metadata(true);
-        let options = options.with_properties(properties_of_shape(schema, first)?);
+        let options = options.with_properties(properties_of_shape(schema, first_portion)?);
         Ok(Writer::Narrow(
             Box::new(ArrowWriter::try_new_with_options(Vec::new(), Arc::clone(schema), options)?),
             Some(0),
@@ -69,18 +72,19 @@ impl Writer {
         match self {
             Writer::Wide(writer) => writer.write(rows),
             Writer::Narrow(writer, None) => writer.write(rows),
-            Writer::Narrow(writer, Some(long)) => {
+            Writer::Narrow(writer, Some(long_rows_bytes)) => {
                 writer.write(rows)?;
                 let sizes = rows.columns().iter().map(|column| column.to_data().get_slice_memory_size());
                 let bytes: usize = sizes.sum::<Result<_, _>>()?;
                 if bytes > LONG_ROW_BYTES * rows.num_rows() {
-                    *long += bytes;
+                    *long_rows_bytes += bytes;
                 }
-                if *long >= LONG_ROWS_BYTES_MAX {
+                if *long_rows_bytes >= LONG_ROWS_BYTES_MAX {
                     writer.flush()?;
                 }
+                // The row group has ended, here or at one of the writer's own limits.
                 if writer.in_progress_rows() == 0 {
-                    *long = 0;
+                    *long_rows_bytes = 0;
                 }
                 Ok(())
             }

@@ -1,4 +1,5 @@
-//! Parses a plan from TOML, and validates it. The `Written…` types mirror the file's structure.
+//! Parses a plan file in two steps: `serde` reads the TOML into the `Written…` types, which mirror the file as the user
+//! wrote it, and their `validate` methods convert them to a [`Plan`]. Each error names the key or the line to correct.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -18,16 +19,17 @@ use crate::values::column::{Column, Encoding, Type};
 use crate::values::json_path::JsonPath;
 
 /// The default size of a chunk: 256 MiB.
-const CHUNK_BYTES: u64 = 256 << 20;
+const DEFAULT_CHUNK_BYTES: u64 = 256 << 20;
 /// The largest size of a chunk, because it is built in memory.
 const CHUNK_BYTES_MAX: u64 = 2 << 30;
 /// A manifest lists at most 64 files, and the chunk needs some besides its tables.
 const TABLES_MAX: usize = 62;
 
+/// Returns the plan, and its maintenance settings if it has an `[upkeep]` section.
 pub(super) fn parse(text: &str) -> Result<(Plan, Option<Upkeep>), Error> {
     let mut written: WrittenPlan = toml::from_str(text).map_err(|error| syntax_error(text, &error))?;
-    let upkeep = written.upkeep.take().map(WrittenUpkeep::check).transpose()?;
-    let plan = written.check()?;
+    let upkeep = written.upkeep.take().map(WrittenUpkeep::validate).transpose()?;
+    let plan = written.validate()?;
     if upkeep.is_some() && plan.layout == Layout::Sqd {
         return Err(Error::plan(
             "upkeep",
@@ -86,6 +88,7 @@ struct WrittenLag {
     lag: u64,
 }
 
+/// Deserializes a lag. It is read as a signed integer, so that a negative one gets a helpful error.
 fn lag<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     let lag = i64::deserialize(deserializer)?;
     u64::try_from(lag)
@@ -160,45 +163,45 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for TextOrVisitor<T> {
 }
 
 impl WrittenPlan {
-    fn check(self) -> Result<Plan, Error> {
+    fn validate(self) -> Result<Plan, Error> {
         if self.dataset.is_empty() || self.dataset.len() > 255 || self.dataset.chars().any(char::is_control) {
             return Err(Error::plan("dataset", "must have 1 to 255 bytes, and no control characters"));
         }
 
         let layouts = [("loghold", Layout::Loghold), ("sqd", Layout::Sqd)];
-        let layout = choice("layout", self.layout.as_deref(), layouts)?;
+        let layout = parse_choice("layout", self.layout.as_deref(), layouts)?;
         let retains = [("all", Retain::All), ("unsealed", Retain::Unsealed)];
-        let retain = choice("retain", self.retain.as_deref(), retains)?;
-        let late = choice("late", self.late.as_deref(), [("stop", Late::Stop), ("reject", Late::Reject)])?;
+        let retain = parse_choice("retain", self.retain.as_deref(), retains)?;
+        let late = parse_choice("late", self.late.as_deref(), [("stop", Late::Stop), ("reject", Late::Reject)])?;
 
         let consumer = self.consumer.unwrap_or_else(|| "sealer".to_owned());
-        let is_name = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
-        if !(1..=64).contains(&consumer.len()) || !consumer.bytes().all(is_name) {
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
+        if !(1..=64).contains(&consumer.len()) || !consumer.bytes().all(is_allowed) {
             return Err(Error::plan(
                 "consumer",
                 "a name must have 1 to 64 characters from A-Z a-z 0-9 . _ -",
             ));
         }
 
-        let zone = self.zone.as_deref().map(zone).transpose()?;
+        let zone = self.zone.as_deref().map(parse_zone).transpose()?;
         // With an inferred schema, each record is a block and is final at once, so these two keys are optional.
         let is_auto = self.table.iter().any(WrittenTable::is_auto);
-        let missing = |key| Error::plan("text", format!("missing field `{key}`"));
-        let counted = is_auto.then_some(Ok(Numbering::OnePerBlock));
-        let at_once = is_auto.then_some(Ok(Finality::Lag(0)));
+        let missing_key_error = |key| Error::plan("text", format!("missing field `{key}`"));
+        let default_numbering = is_auto.then_some(Ok(Numbering::OnePerBlock));
+        let default_finality = is_auto.then_some(Ok(Finality::Lag(0)));
         let plan = Plan {
             dataset: self.dataset,
             store: self.store,
-            cut: self.cut.check()?,
+            cut: self.cut.validate()?,
             first_block: self.first_block,
-            numbering: self.numbering.map(numbering).or(counted).ok_or_else(|| missing("numbering"))??,
-            finality: self.finality.map(finality).or(at_once).ok_or_else(|| missing("finality"))??,
+            numbering: self.numbering.map(parse_numbering).or(default_numbering).ok_or_else(|| missing_key_error("numbering"))??,
+            finality: self.finality.map(parse_finality).or(default_finality).ok_or_else(|| missing_key_error("finality"))??,
             late,
-            parent: self.parent.as_ref().map(parent).transpose()?,
+            parent: self.parent.as_ref().map(parse_parent).transpose()?,
             layout,
             retain,
             consumer,
-            tables: tables(self.table, layout, zone)?,
+            tables: parse_tables(self.table, layout, zone)?,
         };
         plan.ensure_auto_is_valid()?;
         Ok(plan)
@@ -213,31 +216,31 @@ impl WrittenTable {
 
 /// Parses `{ price = "double", user.id = "text", "items[].price" = "double" }`. TOML turns dotted keys into nested
 /// tables.
-fn pins(above: &str, written: toml::Table) -> Result<Vec<Pin>, Error> {
-    let mut found = Vec::new();
+fn parse_pins(path_prefix: &str, written: toml::Table) -> Result<Vec<Pin>, Error> {
+    let mut pins = Vec::new();
     for (name, value) in written {
-        let path = format!("{above}{name}");
+        let path = format!("{path_prefix}{name}");
         match value {
-            toml::Value::Table(below) => found.extend(pins(&format!("{path}."), below)?),
+            toml::Value::Table(nested_table) => pins.extend(parse_pins(&format!("{path}."), nested_table)?),
             value => {
                 let pin = Pin::new(&path, value.as_str().unwrap_or_default());
-                found.push(pin.map_err(|reason| Error::plan("table.pins", reason))?);
+                pins.push(pin.map_err(|reason| Error::plan("table.pins", reason))?);
             }
         }
     }
-    Ok(found)
+    Ok(pins)
 }
 
 impl WrittenUpkeep {
-    fn check(self) -> Result<Upkeep, Error> {
+    fn validate(self) -> Result<Upkeep, Error> {
         let grace = self.grace.map_or(Ok(Upkeep::default().grace), |text| parse_age(&text));
-        let bounds = match self.expire {
+        let limits = match self.expire {
             None => Vec::new(),
-            Some(TextOr::Text(bound)) => vec![bound],
-            Some(TextOr::Other(bounds)) => bounds,
+            Some(TextOr::Text(limit)) => vec![limit],
+            Some(TextOr::Other(limits)) => limits,
         };
         let expire =
-            bounds.iter().filter_map(|text| Expiry::parse(text).transpose()).collect::<Result<_, _>>();
+            limits.iter().filter_map(|text| Expiry::parse(text).transpose()).collect::<Result<_, _>>();
         Ok(Upkeep {
             grace: grace.map_err(|reason| Error::plan("upkeep.grace", reason))?,
             expire: expire.map_err(|reason| Error::plan("upkeep.expire", reason))?,
@@ -246,9 +249,9 @@ impl WrittenUpkeep {
 }
 
 impl WrittenCut {
-    fn check(self) -> Result<Cut, Error> {
+    fn validate(self) -> Result<Cut, Error> {
         let bytes = match self.bytes {
-            None => CHUNK_BYTES,
+            None => DEFAULT_CHUNK_BYTES,
             Some(TextOr::Other(bytes)) => bytes,
             Some(TextOr::Text(text)) => {
                 parse_bytes(&text).map_err(|reason| Error::plan("cut.bytes", reason))?
@@ -267,26 +270,26 @@ impl WrittenCut {
 }
 
 /// Parses a fixed UTC offset. Zone names are rejected, because they would need the history of daylight saving time.
-fn zone(text: &str) -> Result<FixedOffset, Error> {
+fn parse_zone(text: &str) -> Result<FixedOffset, Error> {
     let offset = if text.eq_ignore_ascii_case("utc") { "+00:00" } else { text };
     offset.parse().map_err(|_| {
-        let known = "expected \"UTC\", or an offset such as \"+02:00\"; for zones with daylight saving time, have the \
+        let hint = "expected \"UTC\", or an offset such as \"+02:00\"; for zones with daylight saving time, have the \
              producer write timestamps with their offset";
-        one_of("zone", text, known)
+        not_one_of_error("zone", text, hint)
     })
 }
 
-fn parent(written: &WrittenParent) -> Result<Parent, Error> {
-    let hash = path("parent.hash", &written.hash)?;
-    let parent = path("parent.parent", &written.parent)?;
+fn parse_parent(written: &WrittenParent) -> Result<Parent, Error> {
+    let hash = parse_path("parent.hash", &written.hash)?;
+    let parent = parse_path("parent.parent", &written.parent)?;
     Ok(Parent { type_no: written.r#type, hash, parent })
 }
 
-fn numbering(written: TextOr<WrittenNumbering>) -> Result<Numbering, Error> {
+fn parse_numbering(written: TextOr<WrittenNumbering>) -> Result<Numbering, Error> {
     let fields = match written {
         TextOr::Text(name) if name == "one-per-block" => return Ok(Numbering::OnePerBlock),
         TextOr::Text(name) => {
-            return Err(one_of("numbering", &name, "\"one-per-block\", { field = \"number\" }"));
+            return Err(not_one_of_error("numbering", &name, "\"one-per-block\", { field = \"number\" }"));
         }
         TextOr::Other(WrittenNumbering { field: TextOr::Text(field) }) => vec![field],
         TextOr::Other(WrittenNumbering { field: TextOr::Other(fields) }) => fields,
@@ -294,19 +297,19 @@ fn numbering(written: TextOr<WrittenNumbering>) -> Result<Numbering, Error> {
     if fields.is_empty() {
         return Err(Error::plan("numbering.field", "must name at least one field"));
     }
-    let paths = fields.iter().map(|field| path("numbering.field", field));
+    let paths = fields.iter().map(|field| parse_path("numbering.field", field));
     paths.collect::<Result<_, _>>().map(Numbering::Fields)
 }
 
-fn finality(written: TextOr<WrittenLag>) -> Result<Finality, Error> {
+fn parse_finality(written: TextOr<WrittenLag>) -> Result<Finality, Error> {
     match written {
         TextOr::Other(WrittenLag { lag }) => Ok(Finality::Lag(lag)),
         TextOr::Text(name) if name == "mark" => Ok(Finality::Mark),
-        TextOr::Text(name) => Err(one_of("finality", &name, "\"mark\", { lag = 64 }")),
+        TextOr::Text(name) => Err(not_one_of_error("finality", &name, "\"mark\", { lag = 64 }")),
     }
 }
 
-fn tables(
+fn parse_tables(
     written: Vec<WrittenTable>,
     layout: Layout,
     zone: Option<FixedOffset>,
@@ -315,26 +318,26 @@ fn tables(
         return Err(Error::plan("table", format!("a plan must have 1 to {TABLES_MAX} tables")));
     }
 
-    let mut files = BTreeSet::new();
+    let mut file_names = BTreeSet::new();
     let mut tables = Vec::new();
     for table in written {
         check_file_name(&table.file)?;
-        if !files.insert(table.file.to_ascii_lowercase()) {
+        if !file_names.insert(table.file.to_ascii_lowercase()) {
             return Err(Error::plan("table.file", format!("{} appears twice", table.file)));
         }
 
         let columns = match (table.is_auto(), table.pins) {
-            (true, written) => Columns::auto(&pins("", written.unwrap_or_default())?),
-            (false, None) => columns(table.columns, &table.file, zone)?,
+            (true, written) => Columns::auto(&parse_pins("", written.unwrap_or_default())?),
+            (false, None) => parse_columns(table.columns, &table.file, zone)?,
             (false, Some(_)) => {
                 return Err(Error::plan("table.pins", "only a table with columns = \"auto\" can have pins"));
             }
         };
-        let filter = Filter { conditions: conditions("", table.r#where.unwrap_or_default())? };
+        let filter = Filter { conditions: parse_conditions("", table.r#where.unwrap_or_default())? };
         tables.push(Table { type_no: table.r#type, filter, file: table.file, columns });
     }
 
-    if layout == Layout::Sqd && !files.contains("blocks.parquet") {
+    if layout == Layout::Sqd && !file_names.contains("blocks.parquet") {
         return Err(Error::plan(
             "layout",
             "an SQD chunk is complete only with its blocks.parquet: give one table that file name",
@@ -344,20 +347,20 @@ fn tables(
 }
 
 /// Converts `{ kind = "log", user.id = [1, 2] }` to paths with their values. TOML turns dotted keys into nested tables.
-fn conditions(above: &str, written: toml::Table) -> Result<Vec<(JsonPath, Vec<String>)>, Error> {
-    let mut found = Vec::new();
+fn parse_conditions(path_prefix: &str, written: toml::Table) -> Result<Vec<(JsonPath, Vec<String>)>, Error> {
+    let mut conditions = Vec::new();
     for (name, value) in written {
-        let name = format!("{above}{name}");
+        let name = format!("{path_prefix}{name}");
         let values = match value {
-            toml::Value::Table(below) => {
-                found.extend(conditions(&format!("{name}."), below)?);
+            toml::Value::Table(nested_table) => {
+                conditions.extend(parse_conditions(&format!("{name}."), nested_table)?);
                 continue;
             }
             toml::Value::Array(values) => values,
             value => vec![value],
         };
 
-        let text = |value: toml::Value| match value {
+        let as_text = |value: toml::Value| match value {
             toml::Value::String(text) => Ok(text),
             toml::Value::Integer(number) => Ok(number.to_string()),
             toml::Value::Boolean(is_true) => Ok(is_true.to_string()),
@@ -365,25 +368,25 @@ fn conditions(above: &str, written: toml::Table) -> Result<Vec<(JsonPath, Vec<St
                 Err(Error::plan("table.where", format!("{name} must be a string, an integer, true or false")))
             }
         };
-        let values = values.into_iter().map(text).collect::<Result<_, _>>()?;
-        found.push((path("table.where", &name)?, values));
+        let values = values.into_iter().map(as_text).collect::<Result<_, _>>()?;
+        conditions.push((parse_path("table.where", &name)?, values));
     }
-    Ok(found)
+    Ok(conditions)
 }
 
 fn check_file_name(file: &str) -> Result<(), Error> {
-    let wrong = |what: &str| Err(Error::plan("table.file", format!("{file:?} {what}")));
-    let Some(stem) = file.strip_suffix(".parquet") else { return wrong("does not end in .parquet") };
+    let reject = |what: &str| Err(Error::plan("table.file", format!("{file:?} {what}")));
+    let Some(stem) = file.strip_suffix(".parquet") else { return reject("does not end in .parquet") };
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     if stem.is_empty() || stem.starts_with(['.', '_']) || file.len() > 128 || !stem.bytes().all(is_plain) {
-        return wrong(
+        return reject(
             "is not a plain name: use up to 128 characters from A-Z a-z 0-9 . _ -, starting with a letter or digit",
         );
     }
     Ok(())
 }
 
-fn columns(
+fn parse_columns(
     written: TextOr<Vec<WrittenColumn>>,
     file: &str,
     zone: Option<FixedOffset>,
@@ -391,7 +394,7 @@ fn columns(
     let written = match written {
         TextOr::Text(name) if name == "raw" => return Ok(Columns::Raw),
         TextOr::Text(name) => {
-            return Err(one_of("table.columns", &name, "\"auto\", \"raw\", a list of columns"));
+            return Err(not_one_of_error("table.columns", &name, "\"auto\", \"raw\", a list of columns"));
         }
         TextOr::Other(columns) => columns,
     };
@@ -399,49 +402,51 @@ fn columns(
     let mut names = BTreeSet::from(RESERVED.map(str::to_owned));
     let mut columns = Vec::new();
     for column in written {
-        let key = |part: &str| format!("table.columns.{part} of {} in {file}", column.name);
+        let key_of = |part: &str| format!("table.columns.{part} of {} in {file}", column.name);
         if column.name.is_empty() || !names.insert(column.name.to_lowercase()) {
             return Err(Error::plan(
-                key("name"),
+                key_of("name"),
                 "the name is empty, a duplicate (SQL names are case-insensitive), a built-in column \
                  (block_number, transid), or a name that engines derive from the chunk directories (dataset_id, \
                  first_block, last_block, chunk): rename the column, and set its source path with `from`",
             ));
         }
 
-        let from = path(&key("from"), column.from.as_ref().unwrap_or(&column.name))?;
-        let Some(of) = Type::of_name(&column.r#type) else {
-            return Err(one_of(&key("type"), &column.r#type, &Type::names()));
+        let from = parse_path(&key_of("from"), column.from.as_ref().unwrap_or(&column.name))?;
+        let Some(column_type) = Type::of_name(&column.r#type) else {
+            return Err(not_one_of_error(&key_of("type"), &column.r#type, &Type::names()));
         };
 
         let encodings = [("hex", Encoding::Hex), ("base64", Encoding::Base64)];
-        let encoding = choice(&key("encoding"), column.encoding.as_deref(), encodings)?;
-        if column.encoding.is_some() && !of.has_bytes() {
-            return Err(Error::plan(key("encoding"), "applies only to binary and decimal columns"));
+        let encoding = parse_choice(&key_of("encoding"), column.encoding.as_deref(), encodings)?;
+        if column.encoding.is_some() && !column_type.has_bytes() {
+            return Err(Error::plan(key_of("encoding"), "applies only to binary and decimal columns"));
         }
 
         if column.required.is_some() && column.required == column.optional {
-            return Err(Error::plan(key("required"), "contradicts `optional`: remove one of them"));
+            return Err(Error::plan(key_of("required"), "contradicts `optional`: remove one of them"));
         }
         let required = column.required.or(column.optional.map(|optional| !optional));
-        columns.push(Column { encoding, zone, ..Column::of_type(column.name, of, from, required) });
+        columns.push(Column { encoding, zone, ..Column::of_type(column.name, column_type, from, required) });
     }
     Ok(Columns::Typed(columns))
 }
 
-/// Looks up a key's value among the `known` ones. The first is the default.
-fn choice<T: Copy>(key: &str, written: Option<&str>, known: [(&str, T); 2]) -> Result<T, Error> {
-    let [(_, default), _] = known;
+/// Returns the option that the plan names for `key`. If the key is missing, returns the first option.
+fn parse_choice<T: Copy>(key: &str, written: Option<&str>, options: [(&str, T); 2]) -> Result<T, Error> {
+    let [(_, default), _] = options;
     let Some(written) = written else { return Ok(default) };
-    let found = known.iter().find(|(name, _)| *name == written).map(|(_, value)| *value);
-    found.ok_or_else(|| one_of(key, written, &known.map(|(name, _)| name).join(", ")))
+    let chosen_value = options.iter().find(|(name, _)| *name == written).map(|(_, value)| *value);
+    chosen_value.ok_or_else(|| not_one_of_error(key, written, &options.map(|(name, _)| name).join(", ")))
 }
 
-fn one_of(key: &str, found: &str, known: &str) -> Error {
-    Error::plan(key, format!("{found:?} is not one of {known}"))
+/// Returns the error for a value that is none of the allowed `options`.
+fn not_one_of_error(key: &str, value: &str, options: &str) -> Error {
+    Error::plan(key, format!("{value:?} is not one of {options}"))
 }
 
-fn path(key: &str, text: &str) -> Result<JsonPath, Error> {
+/// Parses the JSON path in `text`. An error names the plan's `key`.
+fn parse_path(key: &str, text: &str) -> Result<JsonPath, Error> {
     JsonPath::new(text).ok_or_else(|| Error::plan(key, format!("{text:?} has an empty part")))
 }
 
@@ -457,18 +462,18 @@ fn syntax_error(text: &str, error: &toml::de::Error) -> Error {
 
     // A missing key has no line.
     let span = error.span().filter(|_| !reason.starts_with("missing field"));
-    let Some(before) = span.and_then(|span| text.get(..span.start)) else {
+    let Some(text_before_error) = span.and_then(|span| text.get(..span.start)) else {
         return Error::plan("text", reason);
     };
-    let number = before.matches('\n').count();
-    let line = text.lines().nth(number).unwrap_or_default().trim();
-    let more = if line.chars().nth(LINE_CHARS_MAX).is_some() { "…" } else { "" };
+    let line_index = text_before_error.matches('\n').count();
+    let line = text.lines().nth(line_index).unwrap_or_default().trim();
+    let ellipsis = if line.chars().nth(LINE_CHARS_MAX).is_some() { "…" } else { "" };
     let line: String = line.chars().take(LINE_CHARS_MAX).collect();
-    Error::plan(format!("line {}", number.saturating_add(1)), format!("`{line}{more}`: {reason}"))
+    Error::plan(format!("line {}", line_index.saturating_add(1)), format!("`{line}{ellipsis}`: {reason}"))
 }
 
 /// Keys of a plan, with the names that other programs use for them.
-const OTHER_NAMES: [(&str, &str); 9] = [
+const KEY_ALIASES: [(&str, &str); 9] = [
     ("from", "path source field key"),
     ("required", "nullable not_null"),
     ("where", "filter"),
@@ -482,15 +487,18 @@ const OTHER_NAMES: [(&str, &str); 9] = [
 
 /// Suggests a key for a misspelled one, given `serde`'s message: "unknown field `a`, expected one of `b`, `c`".
 fn suggested_key(reason: &str) -> Option<&str> {
-    let mut words = reason.strip_prefix("unknown field ")?.split('`').skip(1).step_by(2);
-    let word = words.next()?.to_lowercase();
-    let known: Vec<&str> = words.collect();
-    let near = known.iter().copied().map(|key| (levenshtein(&word, key), key));
-    let near = near.filter(|(edits, key)| *edits <= key.len() / 3 + 1 && *edits < word.len());
-    let is_alias =
-        |(key, names): &&(&str, &str)| names.split(' ').any(|name| name == word) && known.contains(key);
-    let other = OTHER_NAMES.iter().find(is_alias);
-    other.map(|(key, _)| *key).or_else(|| near.min().map(|(_, key)| key))
+    // Every second piece is a name between backticks: first the unknown key, and then the valid ones.
+    let mut quoted_names = reason.strip_prefix("unknown field ")?.split('`').skip(1).step_by(2);
+    let unknown_key = quoted_names.next()?.to_lowercase();
+    let valid_keys: Vec<&str> = quoted_names.collect();
+
+    let distances = valid_keys.iter().copied().map(|key| (levenshtein(&unknown_key, key), key));
+    let similar_keys = distances.filter(|(edits, key)| *edits <= key.len() / 3 + 1 && *edits < unknown_key.len());
+    let is_alias = |(key, aliases): &&(&str, &str)| {
+        aliases.split(' ').any(|alias| alias == unknown_key) && valid_keys.contains(key)
+    };
+    let aliased_key = KEY_ALIASES.iter().find(is_alias).map(|(key, _)| *key);
+    aliased_key.or_else(|| similar_keys.min().map(|(_, key)| key))
 }
 
 #[cfg(test)]

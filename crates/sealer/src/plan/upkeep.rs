@@ -1,4 +1,5 @@
-//! `Upkeep`: the settings of table maintenance, which is compaction, retention and the deletion of unused files.
+//! `Upkeep`: the settings of table maintenance, which is compaction, retention and the deletion of unused files. The
+//! keeper applies them. *Upkeep* is the plan file's word for maintenance, and an `Expiry` is a retention limit.
 
 use std::fmt;
 use std::time::Duration;
@@ -22,7 +23,7 @@ pub struct Upkeep {
 pub enum Expiry {
     /// The time since a record was appended.
     Age(Duration),
-    /// The size of the live files.
+    /// The total size of the table's current files.
     Bytes(u64),
 }
 
@@ -47,6 +48,7 @@ impl Upkeep {
             || self.bytes_max().unwrap_or(u64::MAX) < other.bytes_max().unwrap_or(u64::MAX)
     }
 
+    /// Returns the table size above which rows expire.
     pub(crate) fn bytes_max(&self) -> Option<u64> {
         self.expire
             .iter()
@@ -62,7 +64,7 @@ impl Expiry {
     /// The text is invalid or ambiguous. The message explains the syntax.
     pub fn parse(text: &str) -> Result<Option<Expiry>, String> {
         let text = text.trim();
-        let reject = |why: &str| Err(why.to_owned());
+        let reject = |reason: &str| Err(reason.to_owned());
         match (parse_age(text), parse_bytes(text)) {
             _ if text == "never" => Ok(None),
             // A misread unit would delete rows permanently.

@@ -1,5 +1,9 @@
-//! `RecordCursor`: a cursor over the records of a log, which assigns each to its block, and verifies the hash links
-//! between blocks.
+//! `RecordCursor`: follows a log record by record, and assigns each record to its block, for the sealer and for queries
+//! of unsealed records. Depending on the plan, the block number comes from the record's id or from a JSON field.
+//!
+//! Blocks may be *linked*, as in a blockchain: each names the hash of the previous one, which the cursor verifies. A
+//! *misfit* is a record without a valid block number, which goes to the rejected records. A *halt* is an error that
+//! stops sealing, such as a broken link.
 
 use std::sync::Arc;
 
@@ -26,16 +30,16 @@ pub(crate) type Document<'a> = Result<Json<'a>, String>;
 /// The state after some records, from which the block of the next record follows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RecordCursor {
-    /// The lowest block number that the next record may have.
-    least: u64,
+    /// The block that the cursor has reached, which is the lowest one that the next record may have.
+    current_block: u64,
     /// The hash of the last linked block.
     pub(crate) last_hash: Option<String>,
     /// Whether the current block is a duplicate of the last one, so that its records are rejected.
     is_repeated: bool,
-    /// What is added to the id of a record, modulo 2^64, to get its number in the store.
+    /// The offset that converts a record's id in the log to its id in the store. It is added modulo 2^64.
     shift: u64,
-    /// Whether a record that would stop a sealer only counts as a misfit. Queries of unsealed records continue after
-    /// it.
+    /// Whether a halt only makes its record a misfit. Queries of unsealed records need this, because they must not
+    /// fail.
     is_lenient: bool,
     /// For a lenient cursor: why a sealer would have stopped.
     pub(crate) halt: Option<Halt>,
@@ -53,7 +57,7 @@ pub(crate) struct AssignedBlock {
     pub(crate) misfit: Option<String>,
 }
 
-/// Parses a payload with these keys, if the plan reads it.
+/// Parses a payload if the plan needs its JSON for any purpose. Keeps only the top-level `keys`.
 pub(crate) fn document<'a>(plan: &Plan, keys: &'a Keys, type_no: u32, bytes: &'a [u8]) -> Document<'a> {
     if plan.reads_json(type_no) {
         parse(Envelope::value_of(TypeNo(type_no), bytes), keys)
@@ -62,7 +66,7 @@ pub(crate) fn document<'a>(plan: &Plan, keys: &'a Keys, type_no: u32, bytes: &'a
     }
 }
 
-/// Parses a payload only if it has block numbers or links, and not if only columns need it.
+/// Like [`document`], but parses a payload only if the cursor needs it, for a block number or a link.
 pub(crate) fn cursor_document<'a>(
     plan: &Plan,
     keys: &'a Keys,
@@ -76,13 +80,13 @@ pub(crate) fn cursor_document<'a>(
     }
 }
 
-/// Returns the keys that have block numbers and links.
+/// Returns the top-level JSON keys that the cursor reads: those with block numbers and links.
 pub(crate) fn cursor_keys(plan: &Plan) -> Keys {
     Keys::of(cursor_paths(plan))
 }
 
-/// Returns the keys that the cursor and the tables read. Unless a table keeps every record, the projection includes
-/// the names of all other keys, so that unmapped values can be reported.
+/// Returns the top-level JSON keys that the cursor and the tables read. Unless a table keeps every record, the parser
+/// is also asked for the names of all other keys, so that values that no column stores can be reported.
 pub(crate) fn keys(plan: &Plan) -> Keys {
     let tables = plan.tables.iter().flat_map(Table::paths);
     let keys = Keys::of(cursor_paths(plan).chain(tables));
@@ -106,9 +110,9 @@ fn parse<'a>(bytes: &'a [u8], keys: &'a Keys) -> Document<'a> {
 
 impl RecordCursor {
     /// Begins at the first block of a plan, or after the last sealed block.
-    pub(crate) fn new(least: u64, last_hash: Option<String>) -> RecordCursor {
+    pub(crate) fn new(current_block: u64, last_hash: Option<String>) -> RecordCursor {
         RecordCursor {
-            least,
+            current_block,
             last_hash,
             is_repeated: false,
             shift: 0,
@@ -131,13 +135,14 @@ impl RecordCursor {
 
     /// Advances to a block that a later record names. Records without a block number are then assigned to it.
     pub(crate) fn reach(&mut self, block: u64) {
-        self.least = self.least.max(block);
+        self.current_block = self.current_block.max(block);
     }
 
-    /// Returns the block number in a record, unless it is lower than the current one.
+    /// Returns the block number that a record's fields name. Returns `None` if they name none, or an earlier block than
+    /// the current one.
     pub(crate) fn names(&self, plan: &Plan, document: &Document<'_>) -> Option<u64> {
         let Numbering::Fields(fields) = &plan.numbering else { return None };
-        named_block(fields, document).ok().filter(|block| *block >= self.least)
+        named_block(fields, document).ok().filter(|block| *block >= self.current_block)
     }
 
     /// Finds the block of the next record, and checks its link.
@@ -152,9 +157,9 @@ impl RecordCursor {
         // The fast path: in most plans each record is a block, and there are no links.
         if matches!((&plan.numbering, &plan.parent), (Numbering::OnePerBlock, None))
             && !self.is_broken
-            && let Some(block) = self.block_of_id(plan, id).filter(|block| *block >= self.least)
+            && let Some(block) = self.block_of_id(plan, id).filter(|block| *block >= self.current_block)
         {
-            self.least = block;
+            self.current_block = block;
             return Ok(AssignedBlock { block, misfit: None });
         }
         self.step_general(plan, id, type_no, document)
@@ -177,7 +182,7 @@ impl RecordCursor {
     ) -> Result<AssignedBlock, Halt> {
         if let Some(halt) = self.halt.as_ref().filter(|_| self.is_broken) {
             return Ok(AssignedBlock {
-                block: self.least,
+                block: self.current_block,
                 misfit: Some(format!("sealing stops before it: {halt}")),
             });
         }
@@ -185,16 +190,19 @@ impl RecordCursor {
         match self.step_strictly(plan, id, type_no, document) {
             Err(halt) if self.is_lenient => {
                 let misfit = Some(halt.to_string());
+                // A record with too low a number affects only itself. Any other halt affects all later records.
                 self.is_broken = !matches!(halt, Halt::NumberFell { .. });
                 if self.halt.is_none() || self.is_broken {
                     self.halt = Some(halt);
                 }
-                Ok(AssignedBlock { block: self.least, misfit })
+                Ok(AssignedBlock { block: self.current_block, misfit })
             }
             assigned => assigned,
         }
     }
 
+    /// Finds the block of the next record and checks its link. Returns each halt as an error, even if the cursor is
+    /// lenient.
     fn step_strictly(
         &mut self,
         plan: &Plan,
@@ -202,20 +210,21 @@ impl RecordCursor {
         type_no: u32,
         document: &Document<'_>,
     ) -> Result<AssignedBlock, Halt> {
-        let before = self.least;
+        let previous_block = self.current_block;
         let mut assigned = self.step_unlinked(plan, id, document)?;
-        self.is_repeated &= assigned.block == before;
+        // A duplicate block ends where the next block begins.
+        self.is_repeated &= assigned.block == previous_block;
 
         if let (Some(parent), Ok(value), None) = (&plan.parent, document, &assigned.misfit) {
-            let text = |field: &JsonPath| field.find(value).and_then(Json::text);
+            let text_at = |field: &JsonPath| field.find(value).and_then(Json::text);
             // A block's other records, such as transactions, may have its hash too. The block's own record names a
             // parent.
-            let is_block = parent.type_no.map_or(text(&parent.parent).is_some(), |of| of == type_no);
-            let is_last = text(&parent.hash).is_some_and(|hash| self.last_hash.as_deref() == Some(hash));
-            if plan.late == Late::Reject && is_block && is_last {
+            let is_block_record = parent.type_no.map_or(text_at(&parent.parent).is_some(), |block_type| block_type == type_no);
+            let repeats_last_hash = text_at(&parent.hash).is_some_and(|hash| self.last_hash.as_deref() == Some(hash));
+            if plan.late == Late::Reject && is_block_record && repeats_last_hash {
                 self.is_repeated = true;
             } else {
-                self.link(parent, id, type_no, value, assigned.block)?;
+                self.check_link(parent, id, type_no, value, assigned.block)?;
             }
         }
 
@@ -238,24 +247,24 @@ impl RecordCursor {
                 misfit: None,
             },
             Numbering::Fields(fields) => match named_block(fields, document) {
-                Ok(block) if block < self.least && plan.late == Late::Reject => {
-                    let misfit = format!("it names block {block}, and {} was reached before it", self.least);
-                    AssignedBlock { block: self.least, misfit: Some(misfit) }
+                Ok(block) if block < self.current_block && plan.late == Late::Reject => {
+                    let misfit = format!("it names block {block}, and {} was reached before it", self.current_block);
+                    AssignedBlock { block: self.current_block, misfit: Some(misfit) }
                 }
                 Ok(block) => AssignedBlock { block, misfit: None },
-                Err(misfit) => AssignedBlock { block: self.least, misfit: Some(misfit) },
+                Err(misfit) => AssignedBlock { block: self.current_block, misfit: Some(misfit) },
             },
         };
 
-        if assigned.block < self.least {
-            return Err(Halt::NumberFell { id, found: assigned.block, least: self.least });
+        if assigned.block < self.current_block {
+            return Err(Halt::NumberFell { id, found: assigned.block, least: self.current_block });
         }
-        self.least = assigned.block;
+        self.current_block = assigned.block;
         Ok(assigned)
     }
 
     /// Checks that a block's parent hash is that of the last block, and remembers its own hash.
-    fn link(
+    fn check_link(
         &mut self,
         fields: &Parent,
         id: TransId,
@@ -263,12 +272,12 @@ impl RecordCursor {
         value: &Json<'_>,
         block: u64,
     ) -> Result<(), Halt> {
-        if fields.type_no.is_some_and(|of| of != type_no) {
+        if fields.type_no.is_some_and(|block_type| block_type != type_no) {
             return Ok(());
         }
 
-        let text = |field: &JsonPath| field.find(value).and_then(Json::text);
-        let (hash, parent) = match (text(&fields.hash), text(&fields.parent)) {
+        let text_at = |field: &JsonPath| field.find(value).and_then(Json::text);
+        let (hash, parent) = match (text_at(&fields.hash), text_at(&fields.parent)) {
             (Some(hash), Some(parent)) => (hash, parent),
             // A block without these fields breaks the chain as much as a wrong parent does.
             (_, parent) if fields.type_no.is_some() => ("", parent.unwrap_or("nothing")),

@@ -1,4 +1,5 @@
-//! Converts records to rows for the tables whose columns a plan defines, and assigns records to blocks.
+//! The first step of sealing: reads a log's records, assigns them to blocks, and converts them to rows of the tables
+//! whose columns a plan defines. The rows of a table with an inferred schema are built in `inference`.
 
 pub(crate) mod cursor;
 pub(crate) mod record_runs;

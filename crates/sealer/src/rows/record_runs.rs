@@ -1,4 +1,5 @@
-//! Reads a log's records for sealing, and skips corrupt records whose loss an operator has accepted.
+//! Reads a log's records for sealing. A corrupt record normally stops the sealer. Once an operator has accepted its
+//! loss, this module reports it as *lost* instead, so that sealing can continue after it.
 
 use std::ops::Range;
 
@@ -9,6 +10,7 @@ use crate::plan::Plan;
 
 /// A run of consecutive record ids.
 pub(crate) enum RecordRun {
+    /// Records that were read successfully.
     Read(RecordBatch),
     /// Corrupt records whose loss was accepted. They keep their numbers in the table, but get no rows.
     Lost(Range<u64>),
@@ -17,14 +19,14 @@ pub(crate) enum RecordRun {
 impl RecordRun {
     /// Returns the records. Each lost record is represented by an empty one without an append time.
     pub(crate) fn records(&self) -> impl Iterator<Item = RecordRef<'_>> {
-        let (mut read, mut given_up) = match self {
+        let (mut batch_records, mut lost_ids) = match self {
             RecordRun::Read(batch) => (Some(batch.records()), 0..0),
             RecordRun::Lost(ids) => (None, ids.clone()),
         };
-        let stand_in = |id| RecordRef { id, type_no: TypeNo(0), appended_at: None, bytes: &[] };
-        std::iter::from_fn(move || match &mut read {
+        let placeholder = |id| RecordRef { id, type_no: TypeNo(0), appended_at: None, bytes: &[] };
+        std::iter::from_fn(move || match &mut batch_records {
             Some(records) => records.next(),
-            None => given_up.next().and_then(TransId::new).map(stand_in),
+            None => lost_ids.next().and_then(TransId::new).map(placeholder),
         })
     }
 }
@@ -38,16 +40,17 @@ pub(crate) fn record_runs<'a>(
     end: TransId,
 ) -> impl Iterator<Item = Result<RecordRun, Error>> + 'a {
     std::iter::from_fn(move || {
-        let first = batches.position()?;
-        let read = batches.next()?;
-        if matches!(read, Err(Error::Corrupt(_)))
+        let first_id = batches.position()?;
+        let batch = batches.next()?;
+        // A failed read moves the position past the corrupt records, so it tells where they end.
+        if matches!(batch, Err(Error::Corrupt(_)))
             && plan.auto_table().is_some()
-            && let Some(last) = batches.position().and_then(|next| next.min(end).previous())
-            && first <= last
-            && is_given_up(log, first..=last)
+            && let Some(last_id) = batches.position().and_then(|next_id| next_id.min(end).previous())
+            && first_id <= last_id
+            && is_given_up(log, first_id..=last_id)
         {
-            return Some(Ok(RecordRun::Lost(first.get()..last.next().get())));
+            return Some(Ok(RecordRun::Lost(first_id.get()..last_id.next().get())));
         }
-        Some(read.map(RecordRun::Read))
+        Some(batch.map(RecordRun::Read))
     })
 }

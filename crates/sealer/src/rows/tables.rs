@@ -1,5 +1,9 @@
-//! Builds the rows of a plan's raw and typed tables from records. A record that fits no table goes into the table of
-//! rejected records, with the reason.
+//! Converts records to Arrow batches for the tables whose columns a plan defines. `files` then encodes the batches as
+//! Parquet.
+//!
+//! A *raw* table stores records unchanged, and a *typed* table stores values from their JSON payloads. A table
+//! *selects* the records that have its type and pass its `where` filter. A record that fits no table (a *misfit*) goes
+//! into the table of rejected records, with the reason.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -21,7 +25,8 @@ use crate::values::json::Json;
 use crate::values::json_path::Keys;
 use crate::values::value::{Cell, preview};
 
-/// A record with its block. Its id is the one that it has in the store.
+/// The input for one row: a record, its block and its parsed payload. The record has its id in the store, which may
+/// differ from its id in the log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Row<'a> {
     pub(crate) assigned: &'a AssignedBlock,
@@ -74,26 +79,28 @@ impl<'a> TableBuilders<'a> {
             };
             (table, TableBuilder { keys, ..TableBuilder::new(&table.file, kind, types, fields) })
         });
-        let rejected = [&raw_fields()[..], &[Field::new("reason", DataType::Utf8, false)]].concat();
+        let rejected_fields = [&raw_fields()[..], &[Field::new("reason", DataType::Utf8, false)]].concat();
         TableBuilders {
             builders: tables.collect(),
-            rejected: TableBuilder::new(REJECTED, FileKind::Rejected, types, rejected),
+            rejected: TableBuilder::new(REJECTED, FileKind::Rejected, types, rejected_fields),
             has_named_blocks: plan.numbering != Numbering::OnePerBlock,
             misfits: None,
         }
     }
 
-    /// Adds a record to each table that selects it. The record is rejected if it has no block number, fits none of
-    /// those tables, or has none of their keys. Returns the typed tables that got a row, or none if a raw table keeps
-    /// the record.
+    /// Adds a record to each table that selects it. If there is a problem with the record, and no typed table got a
+    /// row, it is added to the rejected records.
+    ///
+    /// Returns the tables to check for values that no column stores: the typed tables that got a row. The set is empty
+    /// if a raw table has the record, because no value is lost then.
     pub(crate) fn push(&mut self, row: Row<'_>) -> TableSet {
         let mut reasons: Vec<String> = row.assigned.misfit.iter().cloned().collect();
         let mut is_selected = false;
-        let mut is_kept = false;
-        let mut fitted = TableSet::default();
-        let nothing = self.nothing_found(row);
+        let mut is_in_raw_table = false;
+        let mut tables_with_row = TableSet::default();
+        let unrelated_reason = self.why_unrelated(row);
 
-        for (number, (table, builder)) in self.builders.iter_mut().enumerate() {
+        for (table_index, (table, builder)) in self.builders.iter_mut().enumerate() {
             if !table.selects(row) {
                 continue;
             }
@@ -101,13 +108,14 @@ impl<'a> TableBuilders<'a> {
             match &table.columns {
                 Columns::Raw => {
                     builder.push_raw(row, None);
-                    is_kept = true;
+                    is_in_raw_table = true;
                 }
                 // Without a block of its own, the record would seem to belong to the previous block.
                 Columns::Typed(_) if row.assigned.misfit.is_some() => {}
-                // The row is tried first, because a missing required column gives a better error message.
-                Columns::Typed(columns) => match (builder.push(columns, row), &nothing) {
-                    (Ok(()), None) => fitted = fitted.with(number),
+                // Even an unrelated record is tried first, because a missing required column gives a better error
+                // message.
+                Columns::Typed(columns) => match (builder.push(columns, row), &unrelated_reason) {
+                    (Ok(()), None) => tables_with_row = tables_with_row.with(table_index),
                     (Ok(()), Some(reason)) => {
                         builder.roll_back(row);
                         reasons.push(format!("{}: {reason}", table.file));
@@ -120,38 +128,39 @@ impl<'a> TableBuilders<'a> {
         if !is_selected {
             reasons.push(self.why_unselected(row));
         }
-        if !reasons.is_empty() && fitted.is_empty() {
-            let why = reasons.join("; ");
-            self.rejected.push_raw(row, Some(&why));
-            Misfits::count(&mut self.misfits, row.record.id, why);
+        if !reasons.is_empty() && tables_with_row.is_empty() {
+            let reason = reasons.join("; ");
+            self.rejected.push_raw(row, Some(&reason));
+            Misfits::count(&mut self.misfits, row.record.id, reason);
         }
 
-        if is_kept { TableSet::default() } else { fitted }
+        if is_in_raw_table { TableSet::default() } else { tables_with_row }
     }
 
-    /// Returns the reason to reject a record that has nothing the plan refers to: no block number, no value that a
-    /// `where` matches, and no key of any column, not even with null. A table without columns only counts records,
-    /// and accepts all.
-    fn nothing_found(&self, row: Row<'_>) -> Option<String> {
+    /// Returns the reason to reject an *unrelated* record, which would give typed rows with nothing but nulls.
+    ///
+    /// A record is related to the plan if it names its block, matches a `where` filter, or has the key of a column,
+    /// even with a null value. A table without columns only counts records, so every record is related to it.
+    fn why_unrelated(&self, row: Row<'_>) -> Option<String> {
         let document = row.document.as_ref().ok().filter(|_| !self.has_named_blocks)?;
-        let typed =
+        let typed_tables =
             || self.builders.iter().filter(|(table, _)| table.columns != Columns::Raw && table.selects(row));
-        let finds = |(table, builder): &(&Table, TableBuilder<'_>)| {
+        let is_related = |(table, builder): &(&Table, TableBuilder<'_>)| {
             let mut paths = table.column_paths().zip(&builder.keys);
             !table.filter.is_empty()
                 || builder.keys.is_empty()
                 || paths.any(|(path, key)| path.find_at(document, *key).is_some())
         };
-        if typed().any(finds) || typed().next().is_none() {
+        if typed_tables().any(is_related) || typed_tables().next().is_none() {
             return None;
         }
 
-        // The projection cannot tell null from a missing key, so parse the whole record. This case is rare.
-        let whole = Json::parse(Envelope::value_of(row.record.type_no, row.record.bytes)).ok()?;
-        if typed().flat_map(|(table, _)| table.column_paths()).any(|path| path.is_in(&whole)) {
+        // `document` has null for a missing key too, so parse the whole record to tell them apart. This case is rare.
+        let full_document = Json::parse(Envelope::value_of(row.record.type_no, row.record.bytes)).ok()?;
+        if typed_tables().flat_map(|(table, _)| table.column_paths()).any(|path| path.is_in(&full_document)) {
             return None;
         }
-        Some(format!("it has no key of a column: {}", preview(&whole)))
+        Some(format!("it has no key of a column: {}", preview(&full_document)))
     }
 
     /// Explains why no table selects a record.
@@ -165,23 +174,24 @@ impl<'a> TableBuilders<'a> {
         }
     }
 
-    fn all(&mut self) -> impl Iterator<Item = &mut TableBuilder<'a>> {
+    /// Returns the builders of the plan's tables, and that of the rejected records.
+    fn all_builders(&mut self) -> impl Iterator<Item = &mut TableBuilder<'a>> {
         self.builders.iter_mut().map(|(_, builder)| builder).chain([&mut self.rejected])
     }
 
     /// Finishes each full batch, and passes it to `hand_over`.
     pub(crate) fn take_full_batches(&mut self, hand_over: &mut dyn FnMut(TableBatch)) -> Result<(), Error> {
-        let mut full =
-            self.all().filter(|builder| builder.rows >= BATCH_ROWS || builder.bytes >= BATCH_BYTES);
-        full.try_for_each(|builder| builder.take().map(&mut *hand_over))
+        let mut full_builders =
+            self.all_builders().filter(|builder| builder.rows >= BATCH_ROWS || builder.bytes >= BATCH_BYTES);
+        full_builders.try_for_each(|builder| builder.take().map(&mut *hand_over))
     }
 
     /// Returns the remaining rows of all tables of the plan, also of empty ones, and the rejected records if
     /// there are any.
     pub(crate) fn finish(mut self) -> Result<Vec<TableBatch>, Error> {
-        let is_left =
+        let is_returned =
             |builder: &&mut TableBuilder<'_>| builder.kind != FileKind::Rejected || builder.rows > 0;
-        self.all().filter(is_left).map(TableBuilder::take).collect()
+        self.all_builders().filter(is_returned).map(TableBuilder::take).collect()
     }
 }
 
@@ -199,7 +209,7 @@ pub(crate) fn schemas(plan: &Plan, types: TypeSet) -> Vec<(String, SchemaRef)> {
         return Vec::new();
     }
     let mut tables = TableBuilders::new(plan, types, &Keys::All);
-    tables.all().map(|builder| (builder.file.to_owned(), SchemaRef::clone(&builder.schema))).collect()
+    tables.all_builders().map(|builder| (builder.file.to_owned(), SchemaRef::clone(&builder.schema))).collect()
 }
 
 /// The columns for unchanged records.
@@ -218,14 +228,16 @@ struct TableBuilder<'a> {
     types: TypeSet,
     schema: SchemaRef,
     columns: Vec<Cells>,
-    /// For each column with values from payloads, the index of its key in the documents.
+    /// For each typed column, the index of its top-level key in a parsed payload, or `None` if its path has dots.
     keys: Vec<Option<usize>>,
+    /// The number of rows in the current batch.
     rows: usize,
+    /// The total size of their records.
     bytes: usize,
 }
 
 impl<'a> TableBuilder<'a> {
-    /// Creates a table with these columns after the block and the id of the record.
+    /// Creates an empty table. Its columns are the block number, the record's id, and then `fields`.
     fn new(file: &'a str, kind: FileKind, types: TypeSet, fields: Vec<Field>) -> TableBuilder<'a> {
         let id_type = if types == TypeSet::First { DataType::UInt64 } else { DataType::Int64 };
         let ids = [BLOCK_NUMBER, TRANSID].map(|name| Field::new(name, id_type.clone(), false));
@@ -247,23 +259,23 @@ impl<'a> TableBuilder<'a> {
             reason.map_or(Cell::Null, |reason| Cell::Text(Cow::Borrowed(reason))),
         ];
         self.columns.iter_mut().zip(cells).for_each(|(column, cell)| column.push(cell));
-        self.count(row);
+        self.count_row(row);
     }
 
     /// Adds all values of a record, or none if one does not fit.
     fn push(&mut self, columns: &[Column], row: Row<'_>) -> Result<(), String> {
         let document = row.document.as_ref().map_err(String::clone)?;
-        let (ids, others) = self.columns.split_at_mut(2);
-        for (done, ((column, key), cells)) in columns.iter().zip(&self.keys).zip(&mut *others).enumerate() {
+        let (id_columns, value_columns) = self.columns.split_at_mut(2);
+        for (column_index, ((column, key), cells)) in columns.iter().zip(&self.keys).zip(&mut *value_columns).enumerate() {
             let mut cell = Cell::Null;
             if let Err(reason) = column.fill(&mut cell, document, *key, self.types) {
-                others.iter_mut().take(done).for_each(|cells| cells.truncate(self.rows));
+                value_columns.iter_mut().take(column_index).for_each(|cells| cells.truncate(self.rows));
                 return Err(reason);
             }
             cells.push(cell);
         }
-        ids.iter_mut().zip(row.ids()).for_each(|(column, cell)| column.push(cell));
-        self.count(row);
+        id_columns.iter_mut().zip(row.ids()).for_each(|(column, cell)| column.push(cell));
+        self.count_row(row);
         Ok(())
     }
 
@@ -274,7 +286,7 @@ impl<'a> TableBuilder<'a> {
         self.columns.iter_mut().for_each(|cells| cells.truncate(self.rows));
     }
 
-    fn count(&mut self, row: Row<'_>) {
+    fn count_row(&mut self, row: Row<'_>) {
         self.rows += 1;
         self.bytes += row.record.bytes.len();
     }

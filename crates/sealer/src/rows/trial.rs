@@ -1,6 +1,7 @@
-//! Reports on records that do not fit a plan: `Trial` is the result of a dry run before sealing, and `Misfits` counts
-//! the
-//! rejected records.
+//! Tells a user whether a plan suits the records, before the first chunk fixes the column types for good.
+//!
+//! `Trial` is the result of a dry run. It reports *misfits*, the records that are rejected because they do not fit the
+//! plan, and *early* columns, whose timestamps are all in 1970. A real seal reports its `Misfits` too.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +14,11 @@ use rtrans::TransId;
 
 use crate::rows::tables::TableBatch;
 
-/// The key of [`Error::Plan`](crate::Error::Plan) when a first chunk should not be sealed.
+/// The `key` in the [`Error::Plan`](crate::Error::Plan) that rejects a first chunk because of [`Trial::doubt`].
 pub const FIRST_CHUNK: &str = "first chunk";
 
-/// Marks a record that is not valid JSON, in the reason of a [`MisfitKind`] and in the error for a [`FIRST_CHUNK`].
+/// The words by which a caller recognizes invalid JSON in the reason of a [`MisfitKind`], or in a [`FIRST_CHUNK`]
+/// error.
 pub const NOT_JSON: &str = "no JSON";
 
 /// The result of a dry run: what sealing would do to the records of a chunk.
@@ -31,13 +33,13 @@ pub struct Trial {
 }
 
 /// The year 1970 in microseconds.
-const OF_1970: std::ops::Range<i64> = 0..365 * 24 * 3_600_000_000;
+const MICROS_IN_1970: std::ops::Range<i64> = 0..365 * 24 * 3_600_000_000;
 
 impl Trial {
     /// Returns a reason not to seal these records as a dataset's first chunk, which fixes the column types for good.
     pub fn doubt(&self) -> Option<String> {
-        let rejected = self.misfits.as_ref().filter(|misfits| misfits.records * 2 > self.records);
-        if let Some(misfits) = rejected {
+        let rejected_majority = self.misfits.as_ref().filter(|misfits| misfits.records * 2 > self.records);
+        if let Some(misfits) = rejected_majority {
             let kinds = misfits
                 .kinds
                 .iter()
@@ -61,13 +63,13 @@ impl Trial {
 pub(crate) struct EarlyTimestamps(BTreeMap<String, bool>);
 
 impl EarlyTimestamps {
-    pub(crate) fn add(&mut self, filled: &TableBatch) {
-        if filled.kind != FileKind::Table {
+    pub(crate) fn add(&mut self, table: &TableBatch) {
+        if table.kind != FileKind::Table {
             return;
         }
-        for (field, column) in filled.batch.schema_ref().fields().iter().zip(filled.batch.columns()) {
-            if let Some(is_early) = is_early(column) {
-                let name = format!("{} in {}", field.name(), filled.file);
+        for (field, column) in table.batch.schema_ref().fields().iter().zip(table.batch.columns()) {
+            if let Some(is_early) = is_all_in_1970(column) {
+                let name = format!("{} in {}", field.name(), table.file);
                 *self.0.entry(name).or_insert(true) &= is_early;
             }
         }
@@ -80,10 +82,10 @@ impl EarlyTimestamps {
 }
 
 /// Returns whether all timestamps of a column are in 1970, or `None` if it has none.
-fn is_early(column: &ArrayRef) -> Option<bool> {
+fn is_all_in_1970(column: &ArrayRef) -> Option<bool> {
     let DataType::Timestamp(TimeUnit::Microsecond, _) = column.data_type() else { return None };
     let times = column.as_primitive_opt::<TimestampMicrosecondType>()?;
-    (times.null_count() < times.len()).then(|| times.iter().flatten().all(|time| OF_1970.contains(&time)))
+    (times.null_count() < times.len()).then(|| times.iter().flatten().all(|time| MICROS_IN_1970.contains(&time)))
 }
 
 /// The records that were rejected because they do not fit the plan, and the reasons.
@@ -112,28 +114,28 @@ pub struct MisfitKind {
     pub reason: String,
 }
 
-/// More reasons would not help to correct a plan.
+/// The maximum number of different reasons that are kept. More would not help to correct a plan.
 const KINDS_MAX: usize = 3;
 
-/// Returns the part of a reason that all records of its kind share: the file and the column, without the
-/// value.
-fn kind(reason: &str) -> &str {
+/// Returns a reason up to its second colon. That part names the file and the column, but not the value, so it is the
+/// same for all records of one [`MisfitKind`].
+fn reason_without_value(reason: &str) -> &str {
     let end = reason.match_indices(": ").nth(1).map_or(reason.len(), |(end, _)| end);
     reason.get(..end).unwrap_or(reason)
 }
 
 impl Misfits {
-    /// Counts one more record.
-    pub(crate) fn count(known: &mut Option<Misfits>, id: TransId, reason: String) {
-        let misfits = known.get_or_insert_with(|| Misfits {
+    /// Counts a rejected record. The first one creates the `Misfits`.
+    pub(crate) fn count(misfits_so_far: &mut Option<Misfits>, id: TransId, reason: String) {
+        let misfits = misfits_so_far.get_or_insert_with(|| Misfits {
             records: 0,
             first: id,
             reason: reason.clone(),
             kinds: Vec::new(),
         });
         misfits.records += 1;
-        if let Some(alike) = misfits.kinds.iter_mut().find(|known| kind(&known.reason) == kind(&reason)) {
-            alike.records += 1;
+        if let Some(same_kind) = misfits.kinds.iter_mut().find(|kind| reason_without_value(&kind.reason) == reason_without_value(&reason)) {
+            same_kind.records += 1;
         } else if misfits.kinds.len() < KINDS_MAX {
             misfits.kinds.push(MisfitKind { records: 1, first: id, reason });
         }

@@ -1,4 +1,8 @@
-//! `Untaken`: counts unmapped values, which no column of the plan reads, and which are therefore in no chunk.
+//! Finds *unmapped* values: those in a record's JSON that no column of the plan stores. They are in no chunk, so the
+//! sealer reports them to the user. The released API calls them *untaken*.
+//!
+//! `MappedPaths` is the tree of the paths that the plan stores. Each record is compared with it, and `Untaken` counts
+//! the remaining keys.
 
 use std::fmt::{self, Write};
 
@@ -9,7 +13,7 @@ use crate::plan::{Numbering, Plan};
 use crate::values::json::Json;
 use crate::values::json_path::{JsonPath, Keys, index_of};
 
-/// More keys would not help to correct a plan, and records may have any number of them.
+/// The maximum number of keys that are counted separately. More would not help to correct a plan.
 const KEYS_MAX: usize = 20;
 /// A longer key is data rather than a field name.
 const KEY_BYTES_MAX: usize = 200;
@@ -22,6 +26,7 @@ pub struct Untaken {
     keys: Vec<String>,
     /// One for each key.
     counts: Vec<UntakenCount>,
+    /// The shared count of all keys beyond `KEYS_MAX`, or longer than `KEY_BYTES_MAX`.
     others: Option<UntakenCount>,
 }
 
@@ -43,7 +48,7 @@ impl Untaken {
         self.keys.iter().map(String::as_str).zip(self.counts.iter().copied())
     }
 
-    /// Returns the records with further keys, or with very long ones.
+    /// Returns one count for all keys that [`Untaken::keys`] omits: those after the first 20, and very long ones.
     pub fn others(&self) -> Option<UntakenCount> {
         self.others
     }
@@ -53,16 +58,16 @@ impl Untaken {
         self.keys.is_empty() && self.others.is_none()
     }
 
-    /// Counts a key of a record. The search for it begins at `next`.
-    fn count(&mut self, key: &str, id: TransId, next: &mut usize) {
-        let once = UntakenCount { records: 1, first: id, last: id };
-        let count = match index_of(&self.keys, key, next) {
+    /// Counts an unmapped value of `key` in the record `id`. For `search_start`, see [`index_of`].
+    fn count(&mut self, key: &str, id: TransId, search_start: &mut usize) {
+        let first_count = UntakenCount { records: 1, first: id, last: id };
+        let count = match index_of(&self.keys, key, search_start) {
             Some(index) => self.counts.get_mut(index),
             None if self.keys.len() < KEYS_MAX && key.len() <= KEY_BYTES_MAX => {
                 self.keys.push(key.to_owned());
-                Some(self.counts.push_mut(once))
+                Some(self.counts.push_mut(first_count))
             }
-            None => Some(self.others.get_or_insert(once)),
+            None => Some(self.others.get_or_insert(first_count)),
         };
         if let Some(count) = count.filter(|count| count.last != id) {
             count.records += 1;
@@ -76,11 +81,11 @@ impl fmt::Display for Untaken {
         let name =
             |key: &str| if key.is_empty() { "the value itself".to_owned() } else { format!("{key:?}") };
         let others = self.others.map(|count| ("other keys".to_owned(), count));
-        let all: Vec<_> = self.keys().map(|(key, count)| (name(key), count)).chain(others).collect();
+        let named_counts: Vec<_> = self.keys().map(|(key, count)| (name(key), count)).chain(others).collect();
         f.write_str("no column takes")?;
-        for (index, alike) in all.chunk_by(|(_, one), (_, other)| one == other).enumerate() {
-            let Some((_, UntakenCount { records, first, .. })) = alike.first() else { continue };
-            let names = alike.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
+        for (index, equal_counts) in named_counts.chunk_by(|(_, one), (_, other)| one == other).enumerate() {
+            let Some((_, UntakenCount { records, first, .. })) = equal_counts.first() else { continue };
+            let names = equal_counts.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
             let comma = if index == 0 { "" } else { "," };
             let records = counted(*records, "record");
             write!(f, "{comma} {names} (in {records}, first in record {first})")?;
@@ -96,7 +101,7 @@ pub(crate) struct TableSet(u64);
 impl TableSet {
     const ALL: TableSet = TableSet(u64::MAX);
 
-    /// A parsed plan has fewer tables than this set has bits. Further ones share the last bit.
+    /// Adds a table. Indexes above 63 share the last bit, but a parsed plan never has that many tables.
     pub(crate) fn with(self, table: usize) -> TableSet {
         TableSet(self.0 | 1 << table.min(63))
     }
@@ -114,31 +119,33 @@ impl TableSet {
 #[derive(Debug, Default)]
 struct PathNode {
     /// The tables that store the whole value at this path.
-    whole: TableSet,
-    /// The tables that store a part of it.
-    part: TableSet,
+    whole_tables: TableSet,
+    /// The tables that store a value nested within it.
+    partial_tables: TableSet,
     keys: Vec<String>,
     /// One for each key.
-    below: Vec<PathNode>,
+    children: Vec<PathNode>,
 }
 
 /// The JSON paths whose values a plan's tables store.
 #[derive(Debug)]
 pub(crate) struct MappedPaths {
     root: PathNode,
-    /// For each key of the projection, the tables that store its whole value. This avoids a search for nearly every
-    /// value.
-    whole: Vec<TableSet>,
+    /// For each top-level key that the parser keeps, the tables that store its whole value. This avoids a search of the
+    /// tree for nearly every value.
+    whole_tables: Vec<TableSet>,
 }
 
 /// The traversal of one record in search of unmapped values.
 struct Traversal<'a> {
     untaken: &'a mut Untaken,
     id: TransId,
+    /// The tables that got a row for the record.
     tables: TableSet,
     /// The path of the current value's parent, with a trailing dot.
-    above: String,
-    next: usize,
+    parent_path: String,
+    /// Where the next search in `untaken`'s keys begins.
+    search_start: usize,
 }
 
 impl MappedPaths {
@@ -146,74 +153,77 @@ impl MappedPaths {
     pub(crate) fn new(plan: &Plan, keys: &Keys) -> MappedPaths {
         let mut root = PathNode::default();
         if let Numbering::Fields(fields) = &plan.numbering {
-            // Each table has it as `block_number`.
+            // Every table stores these fields, in its column `block_number`.
             for field in fields {
                 root.add(field, TableSet::ALL);
             }
         }
-        for (number, table) in plan.tables.iter().enumerate() {
-            table.stored_paths().for_each(|path| root.add(path, TableSet::default().with(number)));
+        for (index, table) in plan.tables.iter().enumerate() {
+            table.stored_paths().for_each(|path| root.add(path, TableSet::default().with(index)));
         }
-        let whole = |key: &String| root.find(key, &mut 0).map(|node| node.whole).unwrap_or_default();
-        MappedPaths { whole: keys.named().iter().map(whole).collect(), root }
+        let whole_tables_of = |key: &String| root.find(key, &mut 0).map(|node| node.whole_tables).unwrap_or_default();
+        MappedPaths { whole_tables: keys.named().iter().map(whole_tables_of).collect(), root }
     }
 
     /// Counts a record's values that none of `tables` stores. These are the tables that got a row for it.
     pub(crate) fn count(&self, untaken: &mut Untaken, id: TransId, document: &Json<'_>, tables: TableSet) {
-        let mut traversal = Traversal { untaken, id, tables, above: String::new(), next: 0 };
+        let mut traversal = Traversal { untaken, id, tables, parent_path: String::new(), search_start: 0 };
         let Json::Fields(keys, values) = document else {
-            if !traversal.enter(&self.root, document) {
-                traversal.note("");
+            if !traversal.visit_children(&self.root, document) {
+                // The record is a scalar, which is reported under the empty key.
+                traversal.count_unmapped("");
             }
             return;
         };
-        for ((key, value), whole) in keys.iter().zip(values).zip(&self.whole) {
-            if !whole.intersects(tables) {
+        for ((key, value), whole_tables) in keys.iter().zip(values).zip(&self.whole_tables) {
+            if !whole_tables.intersects(tables) {
                 traversal.visit(&self.root, key, value, &mut 0);
             }
         }
-        values.iter().skip(keys.len()).filter_map(Json::text).for_each(|key| traversal.note(key));
+        // After the values, the parser has appended the names of all keys that the plan does not mention.
+        values.iter().skip(keys.len()).filter_map(Json::text).for_each(|key| traversal.count_unmapped(key));
     }
 }
 
 impl PathNode {
+    /// Records that `tables` store the value at `path`, and creates the missing nodes.
     fn add(&mut self, path: &JsonPath, tables: TableSet) {
         let mut node = self;
         for key in path.as_str().split('.') {
-            node.part.0 |= tables.0;
-            let at = index_of(&node.keys, key, &mut 0).unwrap_or_else(|| {
+            node.partial_tables.0 |= tables.0;
+            let index = index_of(&node.keys, key, &mut 0).unwrap_or_else(|| {
                 node.keys.push(key.to_owned());
-                node.below.push(PathNode::default());
-                node.below.len() - 1
+                node.children.push(PathNode::default());
+                node.children.len() - 1
             });
-            let Some(below) = node.below.get_mut(at) else { return };
-            node = below;
+            let Some(child) = node.children.get_mut(index) else { return };
+            node = child;
         }
-        node.whole.0 |= tables.0;
+        node.whole_tables.0 |= tables.0;
     }
 
     /// Returns the node for a record's key. A key with dots descends several levels, as a path does.
-    fn find(&self, key: &str, next: &mut usize) -> Option<&PathNode> {
-        if let Some(at) = index_of(&self.keys, key, next) {
-            return self.below.get(at);
+    fn find(&self, key: &str, search_start: &mut usize) -> Option<&PathNode> {
+        if let Some(index) = index_of(&self.keys, key, search_start) {
+            return self.children.get(index);
         }
         let (first, rest) = key.split_once('.')?;
-        self.below.get(index_of(&self.keys, first, &mut 0)?)?.find(rest, &mut 0)
+        self.children.get(index_of(&self.keys, first, &mut 0)?)?.find(rest, &mut 0)
     }
 }
 
 impl Traversal<'_> {
     /// Visits the values in an object or a list. Returns false for any other value.
-    fn enter(&mut self, node: &PathNode, value: &Json<'_>) -> bool {
-        let next = &mut 0;
+    fn visit_children(&mut self, node: &PathNode, value: &Json<'_>) -> bool {
+        let search_start = &mut 0;
         match value {
-            Json::Map(entries) => entries.iter().for_each(|(key, value)| self.visit(node, key, value, next)),
+            Json::Map(entries) => entries.iter().for_each(|(key, value)| self.visit(node, key, value, search_start)),
             Json::List(items) => {
                 let mut key = String::new();
                 for (index, item) in items.iter().enumerate() {
                     key.clear();
                     let _never_fails = write!(key, "{index}");
-                    self.visit(node, &key, item, next);
+                    self.visit(node, &key, item, search_start);
                 }
             }
             _ => return false,
@@ -221,32 +231,34 @@ impl Traversal<'_> {
         true
     }
 
-    fn visit(&mut self, above: &PathNode, key: &str, value: &Json<'_>, next: &mut usize) {
+    /// Counts the unmapped values at or below `key`, which is a key or a list index within `parent`.
+    fn visit(&mut self, parent: &PathNode, key: &str, value: &Json<'_>, search_start: &mut usize) {
         if matches!(value, Json::Null) {
             return;
         }
-        match above.find(key, next) {
-            Some(node) if node.whole.intersects(self.tables) => {}
-            Some(node) if node.part.intersects(self.tables) => {
-                let length = self.above.len();
-                self.above.extend([key, "."]);
-                let has_parts = self.enter(node, value);
-                self.above.truncate(length);
-                if !has_parts {
-                    self.note(key);
+        match parent.find(key, search_start) {
+            Some(node) if node.whole_tables.intersects(self.tables) => {}
+            Some(node) if node.partial_tables.intersects(self.tables) => {
+                let parent_path_len = self.parent_path.len();
+                self.parent_path.extend([key, "."]);
+                let is_container = self.visit_children(node, value);
+                self.parent_path.truncate(parent_path_len);
+                if !is_container {
+                    self.count_unmapped(key);
                 }
             }
-            _ => self.note(key),
+            _ => self.count_unmapped(key),
         }
     }
 
-    fn note(&mut self, key: &str) {
-        if self.above.is_empty() {
-            return self.untaken.count(key, self.id, &mut self.next);
+    /// Counts `key` of the current parent as unmapped, under its full path.
+    fn count_unmapped(&mut self, key: &str) {
+        if self.parent_path.is_empty() {
+            return self.untaken.count(key, self.id, &mut self.search_start);
         }
-        let length = self.above.len();
-        self.above.push_str(key);
-        self.untaken.count(&self.above, self.id, &mut self.next);
-        self.above.truncate(length);
+        let parent_path_len = self.parent_path.len();
+        self.parent_path.push_str(key);
+        self.untaken.count(&self.parent_path, self.id, &mut self.search_start);
+        self.parent_path.truncate(parent_path_len);
     }
 }

@@ -1,5 +1,8 @@
-//! `Cells`: a buffer for the values of one column. Unlike Arrow's builders it can be truncated, so a record's values go
-//! straight into their columns, and are rolled back if a later one does not fit.
+//! `Cells`: buffers the values of one column while records are converted to rows, and then becomes an Arrow array. A
+//! *cell* is the column's value in one row.
+//!
+//! Unlike Arrow's builders it can be truncated. So a record's values go straight into their columns, and are rolled
+//! back if a later one does not fit.
 
 use std::mem;
 
@@ -11,7 +14,7 @@ use arrow_schema::{ArrowError, DataType};
 use crate::values::value::Cell;
 
 /// The maximum capacity of the byte buffer that is preallocated for the next batch.
-const KEPT_BYTES_MAX: usize = 4 << 20;
+const PREALLOCATED_BYTES_MAX: usize = 4 << 20;
 
 /// Buffers the cells (values) of one column of any type, and converts them to an Arrow array.
 #[derive(Debug, Default)]
@@ -43,24 +46,25 @@ impl Cells {
         self.numbers.push(number);
     }
 
-    /// Appends an integer, or the bits of a float, as cell `at`. Missing cells before it become null.
+    /// Appends an integer, or the bits of a float, as the cell at `index`. Missing cells before it become null.
     #[inline]
-    pub(crate) fn put_number(&mut self, at: usize, number: i128) {
-        self.pad_to(at);
+    pub(crate) fn put_number(&mut self, index: usize, number: i128) {
+        self.pad_to(index);
         self.numbers.push(number);
         self.is_valid.push(true);
     }
 
     /// Like [`Cells::put_number`], for a string.
     #[inline]
-    pub(crate) fn put_text(&mut self, at: usize, text: &str) {
+    pub(crate) fn put_text(&mut self, index: usize, text: &str) {
         let len = self.add_bytes(text.as_bytes());
-        self.put_number(at, len);
+        self.put_number(index, len);
     }
 
-    /// Returns the sum of `numbers` from the cell `first` on. For a list column, that is the number of items.
-    pub(crate) fn sum_from(&self, first: usize) -> usize {
-        narrow(self.numbers.iter().skip(first).sum())
+    /// Returns the sum of `numbers` from `first_cell` on. For a list column, that is the number of items in those
+    /// cells.
+    pub(crate) fn sum_from(&self, first_cell: usize) -> usize {
+        narrow(self.numbers.iter().skip(first_cell).sum())
     }
 
     /// Like [`Cells::truncate`], but does nothing if there are at most `len` cells.
@@ -70,12 +74,14 @@ impl Cells {
         }
     }
 
+    /// Appends the content of a string or binary cell, and returns its length.
     #[inline]
     fn add_bytes(&mut self, bytes: &[u8]) -> i128 {
         self.bytes.extend_from_slice(bytes);
         bytes.len() as i128
     }
 
+    /// Appends the items of a list cell, and returns their number.
     fn add_items(&mut self, list: Vec<Cell<'_>>) -> i128 {
         let items = self.items.get_or_insert_default();
         let len = list.len();
@@ -103,14 +109,14 @@ impl Cells {
     /// Finishes a struct or list column, given its finished children. Each cell of a list is the number of its items.
     pub(crate) fn take_nested(
         &mut self,
-        of: &DataType,
-        content: Vec<ArrayData>,
+        data_type: &DataType,
+        children: Vec<ArrayData>,
     ) -> Result<ArrayData, ArrowError> {
         let nulls = NullBuffer::from(self.is_valid.as_slice());
         let column =
-            ArrayData::builder(of.clone()).len(self.numbers.len()).nulls(Some(nulls)).child_data(content);
+            ArrayData::builder(data_type.clone()).len(self.numbers.len()).nulls(Some(nulls)).child_data(children);
         let column =
-            if let DataType::List(_) = of { column.add_buffer(self.offsets::<i32>()) } else { column };
+            if let DataType::List(_) = data_type { column.add_buffer(self.offsets::<i32>()) } else { column };
         *self = Cells::default();
         column.build()
     }
@@ -118,32 +124,33 @@ impl Cells {
     /// Removes the cells after the first `len`.
     pub(crate) fn truncate(&mut self, len: usize) {
         self.is_valid.truncate(len);
-        let removed = self.numbers.split_off(len);
-        let parts = || narrow::<usize>(removed.iter().sum());
+        let removed_numbers = self.numbers.split_off(len);
+        // In a list, string or binary column the numbers are lengths, so their sum is the content to remove.
+        let removed_len = || narrow::<usize>(removed_numbers.iter().sum());
         if let Some(items) = &mut self.items {
-            items.truncate(items.numbers.len() - parts());
+            items.truncate(items.numbers.len() - removed_len());
         } else if !self.bytes.is_empty() {
-            self.bytes.truncate(self.bytes.len() - parts());
+            self.bytes.truncate(self.bytes.len() - removed_len());
         }
     }
 
     /// Like [`Cells::take`], and first pads the column with nulls to `len` cells.
-    pub(crate) fn take_padded(&mut self, of: &DataType, len: usize) -> Result<ArrayData, ArrowError> {
+    pub(crate) fn take_padded(&mut self, data_type: &DataType, len: usize) -> Result<ArrayData, ArrowError> {
         if self.numbers.is_empty() {
             *self = Cells::default();
-            return Ok(ArrayData::new_null(of, len));
+            return Ok(ArrayData::new_null(data_type, len));
         }
         self.pad_to(len);
-        self.take(of)
+        self.take(data_type)
     }
 
     /// Finishes the column as an array of type `of`, and leaves the buffer empty.
-    pub(crate) fn take(&mut self, of: &DataType) -> Result<ArrayData, ArrowError> {
-        let column = ArrayData::builder(of.clone()).len(self.numbers.len());
-        let next_bytes = Vec::with_capacity(self.bytes.len().min(KEPT_BYTES_MAX));
-        let bytes = Buffer::from_vec(mem::replace(&mut self.bytes, next_bytes));
+    pub(crate) fn take(&mut self, data_type: &DataType) -> Result<ArrayData, ArrowError> {
+        let column = ArrayData::builder(data_type.clone()).len(self.numbers.len());
+        let next_batch_bytes = Vec::with_capacity(self.bytes.len().min(PREALLOCATED_BYTES_MAX));
+        let bytes = Buffer::from_vec(mem::replace(&mut self.bytes, next_batch_bytes));
 
-        let column = match of {
+        let column = match data_type {
             DataType::Boolean => column.add_buffer(self.numbers.iter().map(|number| *number != 0).collect()),
             DataType::Utf8 => {
                 // This validates the UTF-8 of all cells at once, which is faster than `ArrayData`'s check of each cell.
@@ -179,12 +186,13 @@ impl Cells {
         self.is_valid.clear();
     }
 
+    /// Returns the validity bitmap, or `None` if no cell is null.
     fn nulls(&self) -> Option<NullBuffer> {
         // Unlike `contains`, a fold has no early exit, so the compiler can vectorize it.
-        let (all, any) =
-            self.is_valid.iter().fold((true, false), |(all, any), is_valid| (all & is_valid, any | is_valid));
-        (!all).then(|| {
-            if any { self.is_valid.as_slice().into() } else { NullBuffer::new_null(self.is_valid.len()) }
+        let (are_all_valid, is_any_valid) =
+            self.is_valid.iter().fold((true, false), |(are_all_valid, is_any_valid), is_valid| (are_all_valid & is_valid, is_any_valid | is_valid));
+        (!are_all_valid).then(|| {
+            if is_any_valid { self.is_valid.as_slice().into() } else { NullBuffer::new_null(self.is_valid.len()) }
         })
     }
 
@@ -195,14 +203,15 @@ impl Cells {
     /// Returns where each cell begins, and where the last one ends.
     fn offsets<T: ArrowNativeType + TryFrom<i128>>(&self) -> Buffer {
         let mut end = 0;
-        let ends = [0].iter().chain(&self.numbers).map(|len| {
+        let offsets = [0].iter().chain(&self.numbers).map(|len| {
             end += len;
             narrow::<T>(end)
         });
-        Buffer::from_vec(ends.collect())
+        Buffer::from_vec(offsets.collect())
     }
 }
 
+/// Converts a number to its column's narrower type. Panics if it is out of range.
 fn narrow<T: TryFrom<i128>>(number: i128) -> T {
     T::try_from(number).ok().expect("a cell fits its column")
 }

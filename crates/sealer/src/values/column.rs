@@ -1,4 +1,8 @@
-//! `Column`: a column of a typed table, and the names of its types.
+//! `Column`: a column that a plan defines, with the JSON path of its value and its type. This file parses the names of
+//! types, and maps them to Arrow types. `value` converts the values.
+//!
+//! The released `ColumnKind` has only the *simple* types, so the internal `Type` adds decimals, dates and lists. A
+//! store that the first releases of Loghold created keeps their Arrow types: see `TypeSet`.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -17,21 +21,23 @@ use crate::values::value::{Cell, ParseOptions, fill, preview, unscaled};
 pub struct Column {
     /// Its name in the table.
     pub name: String,
-    /// Its type. For decimals, dates and lists it is `Utf8`, and only [`Column::type_name`] has the type.
+    /// Its type, if that is simple. For decimals, dates and lists it is `Utf8`: use [`Column::type_name`] for those.
     pub kind: ColumnKind,
     /// The path of its value in the payload.
     pub from: JsonPath,
-    /// Whether a record may lack this value. Stores that the first releases created can be stricter.
+    /// Whether a record may lack this value. In a store of the first releases, the plan must also say so explicitly.
     pub is_optional: bool,
+    /// The type that the column was created with. Read it through [`Column::of`], which respects a changed `kind`.
     pub(crate) of: Type,
     /// The plan's `required` key. `None` means "required" in stores of the first releases, and "optional" in others.
     pub(crate) required: Option<bool>,
     pub(crate) encoding: Encoding,
+    /// The time zone of timestamp strings that name none.
     pub(crate) zone: Option<FixedOffset>,
     /// Set only for the column `*`, which stands for all columns of a table with an inferred schema: the path and the
     /// type of each pin, in the syntax of a plan.
     pub(crate) pins: Option<Vec<(String, String)>>,
-    /// The past drops of such a table, each as JSON.
+    /// For the same column: the table's past drops (`PastDrop`), each as JSON.
     pub(crate) past_drops: Vec<String>,
 }
 
@@ -105,7 +111,7 @@ const NAMES: [(&str, ColumnKind); 11] = [
 impl ColumnKind {
     /// Returns the type with this name.
     pub fn of_name(name: &str) -> Option<ColumnKind> {
-        NAMES.iter().find(|(known, _)| *known == name).map(|(_, kind)| *kind)
+        NAMES.iter().find(|(kind_name, _)| *kind_name == name).map(|(_, kind)| *kind)
     }
 
     /// Returns all names, separated by commas.
@@ -144,8 +150,8 @@ impl Type {
         if let Some(items) = items {
             // Most engines have no type for lists of lists. `json` can hold them.
             return Type::of_name(items)
-                .filter(|of| !matches!(of, Type::List(_)))
-                .map(|of| Type::List(Box::new(of)));
+                .filter(|item_type| !matches!(item_type, Type::List(_)))
+                .map(|item_type| Type::List(Box::new(item_type)));
         }
         if name == "date" {
             return Some(Type::Date);
@@ -190,6 +196,7 @@ impl Type {
     }
 }
 
+/// Returns the Arrow type of UTC timestamps in this unit.
 pub(crate) fn timestamp(unit: TimeUnit) -> DataType {
     DataType::Timestamp(unit, Some("UTC".into()))
 }
@@ -240,12 +247,12 @@ impl Column {
 
     /// Returns the column's type. If a caller has changed the public field `kind`, that takes precedence.
     pub(crate) fn of(&self) -> Cow<'_, Type> {
-        self.other_type().map_or(Cow::Owned(Type::Simple(self.kind)), Cow::Borrowed)
+        self.non_simple_type().map_or(Cow::Owned(Type::Simple(self.kind)), Cow::Borrowed)
     }
 
     /// Returns the type if it is a decimal, a date or a list, which `kind` cannot express.
     #[inline]
-    fn other_type(&self) -> Option<&Type> {
+    fn non_simple_type(&self) -> Option<&Type> {
         Some(&self.of).filter(|of| !matches!(of, Type::Simple(_)) && self.kind == ColumnKind::Utf8)
     }
 
@@ -257,7 +264,8 @@ impl Column {
         Field::new(&self.name, self.of().data_type(types), !self.is_required(types))
     }
 
-    /// Stores a record's value in a null cell, or returns why it does not fit. For `key` see [`JsonPath::find_at`].
+    /// Stores the record's value in `cell`, which must be null, or returns why the value does not fit. `key` is the
+    /// index of the column's key in `document`, if that is known: see [`JsonPath::find_at`].
     #[inline]
     pub(crate) fn fill<'a>(
         &self,
@@ -269,30 +277,30 @@ impl Column {
         let Some(value) = self.from.find_at(document, key) else { return self.ensure_optional(types) };
         let options = ParseOptions { types, encoding: self.encoding, zone: self.zone };
         // A simple type owns nothing, so skipping its destructor is safe, and saves a call for each value.
-        let simple = ManuallyDrop::new(Type::Simple(self.kind));
-        match fill(cell, self.other_type().unwrap_or(&simple), value, options) {
+        let simple_type = ManuallyDrop::new(Type::Simple(self.kind));
+        match fill(cell, self.non_simple_type().unwrap_or(&simple_type), value, options) {
             Ok(()) if matches!(cell, Cell::Null) => self.ensure_optional(types),
             Ok(()) => Ok(()),
-            Err(advice) => Err(self.misfit(value, advice)),
+            Err(advice) => Err(self.mismatch_reason(value, advice)),
         }
     }
 
+    /// Fails if the column is required. It is called for a missing value.
     fn ensure_optional(&self, types: TypeSet) -> Result<(), String> {
         if self.is_required(types) { Err(format!("{} is missing", self.from.as_str())) } else { Ok(()) }
     }
 
     #[cold]
-    fn misfit(&self, value: &Json<'_>, advice: &str) -> String {
+    fn mismatch_reason(&self, value: &Json<'_>, advice: &str) -> String {
         let reason = format!("{} is no {}: {}", self.from.as_str(), self.type_name(), preview(value));
         if advice.is_empty() { reason } else { format!("{reason} ({advice})") }
     }
 }
 
-/// Engines support no higher precision.
+/// The maximum precision of a decimal. Engines support no higher one.
 const PRECISION_MAX: u8 = 38;
 
-/// The precision and scale of the type `decimal(p, s)`, for amounts such as wei that must be added up without
-/// loss.
+/// The precision and scale of the type `decimal(p, s)`, for amounts of money that must be added up without loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Decimal {
     /// The highest number of digits: 1 to 38.
@@ -312,28 +320,30 @@ impl Decimal {
         let (precision, scale) = numbers.split_once(',').unwrap_or((numbers, "0"));
         let decimal =
             Decimal { precision: precision.trim().parse().ok()?, scale: scale.trim().parse().ok()? };
-        let is_good = (1..=PRECISION_MAX).contains(&decimal.precision) && decimal.scale <= decimal.precision;
-        is_good.then_some(decimal)
+        let is_valid = (1..=PRECISION_MAX).contains(&decimal.precision) && decimal.scale <= decimal.precision;
+        is_valid.then_some(decimal)
     }
 
     pub(crate) fn data_type(self) -> DataType {
         DataType::Decimal128(self.precision, i8::try_from(self.scale).expect("it is 38 at most"))
     }
 
-    /// Converts a number, or a string with a decimal or hexadecimal number. Returns `None` if it would lose digits.
+    /// Returns the unscaled value (the number times 10^`scale`) of a number, or of a string with a decimal or
+    /// hexadecimal number. Returns `None` if it would lose digits.
     pub(crate) fn read(self, value: &Json<'_>) -> Option<i128> {
-        unscaled(value, self.scale).and_then(|units| self.fits(units))
+        unscaled(value, self.scale).and_then(|units| self.within_precision(units))
     }
 
     /// Converts an unscaled value in big-endian two's complement, as Debezium and Avro write it.
     pub(crate) fn of_bytes(self, bytes: &[u8]) -> Option<i128> {
-        let sign = if bytes.first()? & 0x80 == 0 { 0 } else { 0xff };
-        let mut wide = [sign; 16];
-        wide.get_mut(16_usize.checked_sub(bytes.len())?..)?.copy_from_slice(bytes);
-        self.fits(i128::from_be_bytes(wide))
+        let sign_byte = if bytes.first()? & 0x80 == 0 { 0 } else { 0xff };
+        let mut extended_bytes = [sign_byte; 16];
+        extended_bytes.get_mut(16_usize.checked_sub(bytes.len())?..)?.copy_from_slice(bytes);
+        self.within_precision(i128::from_be_bytes(extended_bytes))
     }
 
-    fn fits(self, units: i128) -> Option<i128> {
+    /// Returns the unscaled value, or `None` if it has more digits than the precision allows.
+    fn within_precision(self, units: i128) -> Option<i128> {
         (units.unsigned_abs() < 10u128.pow(self.precision.into())).then_some(units)
     }
 }

@@ -1,7 +1,8 @@
 //! `Envelope`: a record in Kafka's sense, whose value comes with a key, headers and the producer's timestamp. Pure.
 //!
 //! The log stores an envelope as one record of a reserved type, so relays, backups and digests need not know about it.
-//! `docs/formats/streams.md` has the layout.
+//! The record has the value, the key, the headers, a trailer, and in a partitioned topic a `Stamp`, which gives its
+//! partition and offset. `docs/formats/streams.md` has the details.
 
 use std::ops::Range;
 
@@ -11,9 +12,10 @@ use rtrans::TypeNo;
 const TRAILER_BYTES: usize = 16;
 
 /// This length stands for null.
-const NULL: u32 = u32::MAX;
+const NULL_LENGTH: u32 = u32::MAX;
 
-/// A decoded key or value is stored as a header without a name, whose value begins with one of these tags.
+/// The *decoded* form of a binary key or value, such as Avro, is its JSON. It is stored as a header with a null name,
+/// whose value begins with one of these tags.
 const DECODED_VALUE: u8 = b'v';
 const DECODED_AND_KEPT_VALUE: u8 = b'V';
 const DECODED_KEY: u8 = b'k';
@@ -49,7 +51,7 @@ pub struct Envelope<'a> {
 pub struct Stamp {
     /// The number of its partition.
     pub partition: u32,
-    /// In partition 0, how many records the other partitions have had before it. In any other, its offset.
+    /// In partition 0: the number of earlier records that are in other partitions. Elsewhere: the record's offset.
     pub count: u64,
 }
 
@@ -88,7 +90,7 @@ impl<'a> Envelope<'a> {
     /// The type of the records that are envelopes.
     pub const TYPE: TypeNo = TypeNo(u32::from_be_bytes(*b"ENVL"));
 
-    /// The type of those that also have a stamp.
+    /// The type of the records that are envelopes with a [`Stamp`].
     pub const STAMPED_TYPE: TypeNo = TypeNo(u32::from_be_bytes(*b"ENVP"));
 
     /// The valid timestamps, in milliseconds: the years 1970 to 9999.
@@ -102,17 +104,18 @@ impl<'a> Envelope<'a> {
             .split_last_chunk::<TRAILER_BYTES>()
             .filter(|_| type_no == Envelope::TYPE || stamp.is_some())?;
         let (time, mut lengths) = trailer.split_first_chunk()?;
+        // As in Kafka, -1 means that there is no timestamp.
         let sent_at_ms = Some(i64::from_le_bytes(*time)).filter(|time| *time != -1);
 
         let mut envelope = Envelope { sent_at_ms, stamp, ..Envelope::default() };
-        take(&mut rest, length(&mut lengths)?, &mut envelope.value)?;
-        take(&mut rest, length(&mut lengths)?, &mut envelope.key)?;
+        read_part(&mut rest, read_length(&mut lengths)?, &mut envelope.value)?;
+        read_part(&mut rest, read_length(&mut lengths)?, &mut envelope.key)?;
 
         while !rest.is_empty() {
             let mut header = [None; 2];
             for part in &mut header {
-                let len = length(&mut rest)?;
-                take(&mut rest, len, part)?;
+                let len = read_length(&mut rest)?;
+                read_part(&mut rest, len, part)?;
             }
             match header {
                 [Some(name), value] => envelope.headers.push((name, value)),
@@ -156,30 +159,30 @@ impl<'a> Envelope<'a> {
 
     /// Serializes the envelope, and appends it to `out`. Each part must be shorter than 4 GiB.
     pub fn write(&self, out: &mut Vec<u8>) {
-        let length = |part: Option<&[u8]>| {
-            part.and_then(|part| u32::try_from(part.len()).ok()).unwrap_or(NULL).to_le_bytes()
+        let encode_length = |part: Option<&[u8]>| {
+            part.and_then(|part| u32::try_from(part.len()).ok()).unwrap_or(NULL_LENGTH).to_le_bytes()
         };
 
         out.extend_from_slice(self.value.unwrap_or_default());
         out.extend_from_slice(self.key.unwrap_or_default());
         for part in self.headers.iter().flat_map(|(name, value)| [Some(*name), *value]) {
-            out.extend_from_slice(&length(part));
+            out.extend_from_slice(&encode_length(part));
             out.extend_from_slice(part.unwrap_or_default());
         }
 
         let value_tag = if self.keeps_sent_value { DECODED_AND_KEPT_VALUE } else { DECODED_VALUE };
         for (tag, json) in [(value_tag, self.decoded_value), (DECODED_KEY, self.decoded_key)] {
             if let Some(json) = json {
-                out.extend_from_slice(&NULL.to_le_bytes());
-                out.extend_from_slice(&u32::try_from(json.len() + 1).unwrap_or(NULL).to_le_bytes());
+                out.extend_from_slice(&NULL_LENGTH.to_le_bytes());
+                out.extend_from_slice(&u32::try_from(json.len() + 1).unwrap_or(NULL_LENGTH).to_le_bytes());
                 out.push(tag);
                 out.extend_from_slice(json);
             }
         }
 
         out.extend_from_slice(&self.sent_at_ms.unwrap_or(-1).to_le_bytes());
-        out.extend_from_slice(&length(self.value));
-        out.extend_from_slice(&length(self.key));
+        out.extend_from_slice(&encode_length(self.value));
+        out.extend_from_slice(&encode_length(self.key));
         if let Some(stamp) = self.stamp {
             out.extend_from_slice(&[0; Stamp::BYTES]);
             stamp.put_on(out);
@@ -190,28 +193,30 @@ impl<'a> Envelope<'a> {
     /// So does text that begins with `\x`, so that no two keys look the same.
     pub fn text_of(bytes: &[u8]) -> std::borrow::Cow<'_, str> {
         let is_plain = |text: &&str| {
-            !text.starts_with(HEX) && !text.bytes().any(|byte| byte < b' ' && !b"\t\n\r".contains(&byte))
+            !text.starts_with(HEX_PREFIX) && !text.bytes().any(|byte| byte < b' ' && !b"\t\n\r".contains(&byte))
         };
         str::from_utf8(bytes)
             .ok()
             .filter(is_plain)
-            .map_or_else(|| format!("{HEX}{}", hex::encode(bytes)).into(), Into::into)
+            .map_or_else(|| format!("{HEX_PREFIX}{}", hex::encode(bytes)).into(), Into::into)
     }
 }
 
-const HEX: &str = "\\x";
+const HEX_PREFIX: &str = "\\x";
 
 /// The inverse of [`Envelope::text_of`].
 pub(crate) fn bytes_of(text: &str) -> Option<Vec<u8>> {
-    text.strip_prefix(HEX).map_or_else(|| Some(text.into()), |digits| hex::decode(digits).ok())
+    text.strip_prefix(HEX_PREFIX).map_or_else(|| Some(text.into()), |digits| hex::decode(digits).ok())
 }
 
-fn length(from: &mut &[u8]) -> Option<u32> {
-    from.split_off(..4)?.try_into().ok().map(u32::from_le_bytes)
+/// Consumes a four-byte length from the start of `input`.
+fn read_length(input: &mut &[u8]) -> Option<u32> {
+    input.split_off(..4)?.try_into().ok().map(u32::from_le_bytes)
 }
 
-fn take<'a>(from: &mut &'a [u8], len: u32, part: &mut Option<&'a [u8]>) -> Option<()> {
-    *part = if len == NULL { None } else { Some(from.split_off(..len as usize)?) };
+/// Consumes `len` bytes from the start of `input`, and stores them in `part`. Returns `None` if `input` is too short.
+fn read_part<'a>(input: &mut &'a [u8], len: u32, part: &mut Option<&'a [u8]>) -> Option<()> {
+    *part = if len == NULL_LENGTH { None } else { Some(input.split_off(..len as usize)?) };
     Some(())
 }
 

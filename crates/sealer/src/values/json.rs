@@ -1,6 +1,8 @@
-//! `Json`: a zero-copy JSON parser. It accepts the same documents as `serde_json`, but borrows keys and strings from
-//! the
-//! payload, and keeps numbers as they are written.
+//! `Json`: the zero-copy parser for the JSON payloads of records, from which rows are built. It accepts the same
+//! documents as `serde_json`, but borrows keys and strings from the payload, and keeps numbers as they are written.
+//!
+//! It can keep only some top-level keys (a *projection*). Its *lenient* mode also accepts `NaN`, `Infinity` and numbers
+//! beyond the range of a double, and can leave large arrays and objects unparsed to limit its memory.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -63,14 +65,14 @@ impl<'a> Json<'a> {
     /// These two become null. Also returns whether one of them occurred.
     pub(crate) fn parse_leniently(bytes: &'a [u8], limits: Limits) -> Option<(Json<'a>, bool)> {
         let text = simdutf8::basic::from_utf8(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)).ok()?;
-        let mut scan = Scanner { left: limits, ..Scanner::lenient(text) };
+        let mut scan = Scanner { remaining: limits, ..Scanner::lenient(text) };
         let mut document = Json::Null;
-        let (first, at) = scan.next(0)?;
+        let (first, at) = scan.next_token(0)?;
         let end = scan.value(first, at, Some(&mut document))?;
-        scan.next(end).is_none().then_some((document, scan.has_non_finite?))
+        scan.next_token(end).is_none().then_some((document, scan.has_non_finite?))
     }
 
-    /// Parses the string, number or boolean that starts at `at`. Also returns its end.
+    /// Parses the string, number or boolean that starts at the byte index `at`. Also returns the index after it.
     pub(crate) fn scalar_at(text: &'a str, at: usize) -> Option<(Json<'a>, usize)> {
         let mut scan = Scanner::lenient(text);
         let mut value = Json::Null;
@@ -83,7 +85,7 @@ impl<'a> Json<'a> {
     /// an object.
     pub(crate) fn each_entry(text: &'a str, mut each: impl FnMut(Cow<'a, str>, &'a str)) -> Option<()> {
         let mut scan = Scanner::lenient(text);
-        let (b'{', at) = scan.next(0)? else { return None };
+        let (b'{', at) = scan.next_token(0)? else { return None };
         let entry = |scan: &mut Scanner<'a>, first, at| {
             let (key, first, at) = scan.key(first, at)?;
             let end = scan.value(first, at, None)?;
@@ -96,7 +98,7 @@ impl<'a> Json<'a> {
     /// Like [`Json::each_entry`], for the items of a list.
     pub(crate) fn each_item(text: &'a str, mut each: impl FnMut(&'a str)) -> Option<()> {
         let mut scan = Scanner::lenient(text);
-        let (b'[', at) = scan.next(0)? else { return None };
+        let (b'[', at) = scan.next_token(0)? else { return None };
         let item = |scan: &mut Scanner<'a>, first, at| {
             let end = scan.value(first, at, None)?;
             each(text.get(at - 1..end)?);
@@ -167,15 +169,16 @@ fn write_text(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
 
 /// Parses invalid JSON again with `serde_json`, to get an error message. This is rare, so its cost does not matter.
 fn parse_error(bytes: &[u8]) -> serde_json::Error {
-    let read = serde_json::from_slice::<serde_json::Value>(bytes);
-    read.err().unwrap_or_else(|| serde_json::Error::custom("it is not read as JSON"))
+    let result = serde_json::from_slice::<serde_json::Value>(bytes);
+    result.err().unwrap_or_else(|| serde_json::Error::custom("it is not read as JSON"))
 }
 
 /// The nesting depth at which a document is rejected, as in `serde_json`.
 const DEPTH_MAX: u8 = 128;
-/// A number of this length without an exponent always fits into an `f64`.
-const SHORT_NUMBER: usize = 300;
-const LONG_DOCUMENT: usize = 64 << 10;
+/// A number of at most this length, without an exponent, is always within the range of an `f64`.
+const SHORT_NUMBER_BYTES: usize = 300;
+/// In a longer document, the vectors of lists and objects are shrunk to fit.
+const LONG_DOCUMENT_BYTES: usize = 64 << 10;
 /// The capacity reserved for the names of an object's other keys, because growing the vector would copy all its values.
 const NAMES_CAPACITY: usize = 4;
 
@@ -184,17 +187,20 @@ const NAMES_CAPACITY: usize = 4;
 fn scan<'a>(text: &'a str, keys: &'a Keys) -> Option<Json<'a>> {
     let mut scan = Scanner { has_non_finite: None, ..Scanner::lenient(text) };
     let mut document = Json::Null;
-    let end = match (scan.next(0)?, keys) {
+    let end = match (scan.next_token(0)?, keys) {
         ((b'{', at), Keys::These(_) | Keys::TheseAndNames(_)) => scan.fields(at, keys, &mut document)?,
         ((first, at), _) => scan.value(first, at, Some(&mut document))?,
     };
-    scan.next(end).is_none().then_some(document)
+    scan.next_token(end).is_none().then_some(document)
 }
 
 /// A recursive-descent parser.
 ///
-/// Each method starts at an index, and returns the index after what it has read. Values are written to `target`,
-/// because returning them would cost as much as parsing them. Without a target, a value is validated and skipped.
+/// The methods that are named after a part of JSON start at the byte index `at`, and return the index after that part,
+/// or `None` if it is invalid. If they get a byte `first`, the caller has consumed it, and `at` is the index after it.
+///
+/// Values are written to `target`, because returning them would cost as much as parsing them. Without a target, a value
+/// is validated and skipped.
 struct Scanner<'a> {
     text: &'a str,
     /// The number of open lists and objects.
@@ -204,9 +210,10 @@ struct Scanner<'a> {
     /// Whether `NaN` or `Infinity` was found. `None` in a strict scan, which rejects them.
     has_non_finite: Option<bool>,
     /// How many more values may be built.
-    left: Limits,
-    /// Whether the scan of an array or an object has just failed because `left` was used up.
+    remaining: Limits,
+    /// Whether the scan of an array or an object has just failed because `remaining` was used up.
     is_over_limit: bool,
+    /// Whether the current value is within an array, at any depth.
     is_in_list: bool,
 }
 
@@ -214,36 +221,37 @@ impl<'a> Scanner<'a> {
     fn lenient(text: &'a str) -> Scanner<'a> {
         let unescaped = None;
         let has_non_finite = Some(false);
-        let left = Limits::NONE;
-        Scanner { text, depth: 0, unescaped, has_non_finite, left, is_over_limit: false, is_in_list: false }
+        let remaining = Limits::NONE;
+        Scanner { text, depth: 0, unescaped, has_non_finite, remaining, is_over_limit: false, is_in_list: false }
     }
 
     /// Counts a value against the limits, before it is built. Returns `None` if its limit is used up.
     #[inline]
     fn count_value(&mut self) -> Option<()> {
-        let Limits { in_lists, in_objects, at_top } = &mut self.left;
-        let left = match (self.is_in_list, self.depth) {
+        let Limits { in_lists, in_objects, at_top } = &mut self.remaining;
+        let limit = match (self.is_in_list, self.depth) {
             (true, _) => in_lists,
             (false, 1) => at_top,
             (false, _) => in_objects,
         };
-        self.is_over_limit = *left == 0;
-        left.checked_sub(1).map(|less| *left = less)
+        self.is_over_limit = *limit == 0;
+        limit.checked_sub(1).map(|decremented| *limit = decremented)
     }
 
     /// Parses an array or an object outside any array. If it exceeds the limits, it is scanned again, and stays
     /// unparsed.
-    fn within_limits(&mut self, first: u8, at: usize, target: &mut Json<'a>) -> Option<usize> {
-        let left = self.left;
+    fn container_within_limits(&mut self, first: u8, at: usize, target: &mut Json<'a>) -> Option<usize> {
+        let remaining = self.remaining;
         let depth = self.depth;
         self.is_in_list = first == b'[';
-        let built = if first == b'[' { self.list(at, Some(target)) } else { self.object(at, Some(target)) };
+        let parsed_end = if first == b'[' { self.list(at, Some(target)) } else { self.object(at, Some(target)) };
         self.is_in_list = false;
-        if built.is_some() || !std::mem::take(&mut self.is_over_limit) || (depth == 0 && first == b'{') {
-            return built;
+        // Only a failure for exceeding a limit is retried, and not for the top-level object, which is rejected.
+        if parsed_end.is_some() || !std::mem::take(&mut self.is_over_limit) || (depth == 0 && first == b'{') {
+            return parsed_end;
         }
 
-        self.left = left;
+        self.remaining = remaining;
         self.depth = depth;
         let end = self.value(first, at, None)?;
         *target = Json::Unparsed(compacted(self.text.get(at - 1..end)?).into());
@@ -255,7 +263,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Returns the next byte that is not whitespace, and the index after it.
-    fn next(&self, mut at: usize) -> Option<(u8, usize)> {
+    fn next_token(&self, mut at: usize) -> Option<(u8, usize)> {
         loop {
             let byte = self.byte(at)?;
             at += 1;
@@ -278,7 +286,7 @@ impl<'a> Scanner<'a> {
             b'-' | b'0'..=b'9' => self.number(at - 1, target),
             b'N' => self.non_finite("aN", at, target),
             b'I' => self.non_finite("nfinity", at, target),
-            b'{' | b'[' if !self.is_in_list && target.is_some() => self.within_limits(first, at, target?),
+            b'{' | b'[' if !self.is_in_list && target.is_some() => self.container_within_limits(first, at, target?),
             b'{' => self.object(at, target),
             b'[' => self.list(at, target),
             b't' => self.word("rue", at, Json::Bool(true), target),
@@ -288,12 +296,14 @@ impl<'a> Scanner<'a> {
         }
     }
 
+    /// Reads `rest`, the letters of a literal such as `true` after its first one, and stores `value`.
     fn word(&self, rest: &str, at: usize, value: Json<'a>, target: Option<&mut Json<'a>>) -> Option<usize> {
         let is_match = self.text.get(at..)?.starts_with(rest);
         put(target, value);
         is_match.then_some(at + rest.len())
     }
 
+    /// Reads `NaN` or `Infinity` as null. Fails in a strict scan.
     fn non_finite(&mut self, rest: &str, at: usize, target: Option<&mut Json<'a>>) -> Option<usize> {
         *self.has_non_finite.as_mut()? = true;
         self.word(rest, at, Json::Null, target)
@@ -319,12 +329,13 @@ impl<'a> Scanner<'a> {
         let wants_names = matches!(keys, Keys::TheseAndNames(_));
         let keys = keys.named();
         let mut values = Vec::with_capacity(keys.len() + usize::from(wants_names) * NAMES_CAPACITY);
-        let mut next = 0;
+        let mut search_start = 0;
         values.resize_with(keys.len(), || Json::Null);
 
         let end = self.items(at, b'}', |scan, first, at| {
             let (key, first, at) = scan.key(first, at)?;
-            let index = index_of(keys, &key, &mut next);
+            let index = index_of(keys, &key, &mut search_start);
+            // A value that starts with `n` is null, and its key is not reported.
             if index.is_none() && wants_names && first != b'n' {
                 values.push(Json::Text(key));
             }
@@ -341,8 +352,8 @@ impl<'a> Scanner<'a> {
     fn key(&mut self, first: u8, at: usize) -> Option<(Cow<'a, str>, u8, usize)> {
         let end = if first == b'"' { self.text_end(at)? } else { return None };
         let key = self.take_string(at, end)?;
-        let (b':', at) = self.next(end + 1)? else { return None };
-        let (first, at) = self.next(at)?;
+        let (b':', at) = self.next_token(end + 1)? else { return None };
+        let (first, at) = self.next_token(at)?;
         Some((key, first, at))
     }
 
@@ -360,33 +371,33 @@ impl<'a> Scanner<'a> {
         Some(end)
     }
 
-    /// Frees spare capacity. A vector allocates at least four items, and a long document may have very many with only
-    /// one.
+    /// Frees spare capacity in a long document. A vector allocates at least four items, and such a document may have
+    /// very many lists or objects with a single one.
     fn shrink<T>(&self, items: &mut Vec<T>) {
-        if self.text.len() > LONG_DOCUMENT {
+        if self.text.len() > LONG_DOCUMENT_BYTES {
             items.shrink_to_fit();
         }
     }
 
-    /// Reads the items between brackets, with commas between them.
+    /// Reads the comma-separated items of a list or an object, through its closing bracket.
     fn items(
         &mut self,
         at: usize,
-        bracket: u8,
-        mut item: impl FnMut(&mut Scanner<'a>, u8, usize) -> Option<usize>,
+        closing_bracket: u8,
+        mut read_item: impl FnMut(&mut Scanner<'a>, u8, usize) -> Option<usize>,
     ) -> Option<usize> {
         self.depth += 1;
-        let (mut first, mut at) = self.next(at)?;
+        let (mut first, mut at) = self.next_token(at)?;
         if self.depth == DEPTH_MAX {
             return None;
         }
 
-        while first != bracket {
-            at = item(self, first, at)?;
-            (first, at) = self.next(at)?;
+        while first != closing_bracket {
+            at = read_item(self, first, at)?;
+            (first, at) = self.next_token(at)?;
             if first == b',' {
-                (first, at) = self.next(at).filter(|(first, _)| *first != bracket)?;
-            } else if first != bracket {
+                (first, at) = self.next_token(at).filter(|(first, _)| *first != closing_bracket)?;
+            } else if first != closing_bracket {
                 return None;
             }
         }
@@ -396,9 +407,9 @@ impl<'a> Scanner<'a> {
     }
 
     fn number(&self, start: usize, target: Option<&mut Json<'a>>) -> Option<usize> {
-        let first = if self.byte(start) == Some(b'-') { start + 1 } else { start };
+        let digits_start = if self.byte(start) == Some(b'-') { start + 1 } else { start };
         // No digit may follow a leading zero. If there is one, the caller rejects it.
-        let integer_end = if self.byte(first) == Some(b'0') { first + 1 } else { self.digits(first)? };
+        let integer_end = if self.byte(digits_start) == Some(b'0') { digits_start + 1 } else { self.digits(digits_start)? };
         let mut end = integer_end;
         if self.byte(end) == Some(b'.') {
             end = self.digits(end + 1)?;
@@ -410,7 +421,8 @@ impl<'a> Scanner<'a> {
             end = self.digits(if is_signed { end + 2 } else { end + 1 })?;
         }
         let text = self.text.get(start..end)?;
-        if (has_exponent || text.len() > SHORT_NUMBER) && self.has_non_finite.is_none() {
+        // A strict scan rejects numbers beyond the range of a double, as `serde_json` does.
+        if (has_exponent || text.len() > SHORT_NUMBER_BYTES) && self.has_non_finite.is_none() {
             serde_json::from_str::<f64>(text).ok()?;
         }
         if let Some(target) = target {
@@ -435,6 +447,7 @@ impl<'a> Scanner<'a> {
         if self.byte(end) == Some(b'"') { Some(end) } else { self.escaped_text_end(start, end) }
     }
 
+    /// The slow path of `text_end`, which continues at the special byte at `end`. Sets `unescaped`.
     #[cold]
     fn escaped_text_end(&mut self, start: usize, mut end: usize) -> Option<usize> {
         while self.byte(end)? == b'\\' {
@@ -459,25 +472,26 @@ impl<'a> Scanner<'a> {
 fn compacted(mut rest: &str) -> String {
     let mut text = String::with_capacity(rest.len());
     while let Some(at) = rest.find(['"', ' ', '\t', '\n', '\r', 'N', 'I']) {
-        let (before, from) = rest.split_at(at);
-        text.push_str(before);
-        let (kept, passed) = match from.as_bytes().first() {
+        let (plain_text, tail) = rest.split_at(at);
+        text.push_str(plain_text);
+        let (output, consumed_len) = match tail.as_bytes().first() {
             Some(b'"') => {
                 let mut end = 1;
-                while let Some(byte) = from.as_bytes().get(end).filter(|byte| **byte != b'"') {
+                while let Some(byte) = tail.as_bytes().get(end).filter(|byte| **byte != b'"') {
                     end += 1 + usize::from(*byte == b'\\');
                 }
-                (from.get(..=end).unwrap_or(from), end + 1)
+                (tail.get(..=end).unwrap_or(tail), end + 1)
             }
             Some(b'N') => ("null", "NaN".len()),
             Some(b'I') => {
+                // `-Infinity` loses its sign, which has been copied already.
                 text.truncate(text.trim_end_matches('-').len());
                 ("null", "Infinity".len())
             }
             _ => ("", 1),
         };
-        text.push_str(kept);
-        rest = from.get(passed..).unwrap_or_default();
+        text.push_str(output);
+        rest = tail.get(consumed_len..).unwrap_or_default();
     }
     text + rest
 }
@@ -498,25 +512,25 @@ fn integer(text: &str) -> Option<i128> {
 /// Returns the index of the first quote, backslash or control character. Examines eight bytes at a time.
 #[inline]
 pub(crate) fn find_special(bytes: &[u8]) -> Option<usize> {
-    const fn eight(byte: u8) -> u64 {
+    const fn repeated(byte: u8) -> u64 {
         u64::from_le_bytes([byte; 8])
     }
     let (words, rest) = bytes.as_chunks::<8>();
     for (index, word) in words.iter().enumerate() {
         let word = u64::from_le_bytes(*word);
-        let quotes = (word ^ eight(b'"')).wrapping_sub(eight(1));
-        let backslashes = (word ^ eight(b'\\')).wrapping_sub(eight(1));
-        let controls = word.wrapping_sub(eight(b' '));
+        let quotes = (word ^ repeated(b'"')).wrapping_sub(repeated(1));
+        let backslashes = (word ^ repeated(b'\\')).wrapping_sub(repeated(1));
+        let controls = word.wrapping_sub(repeated(b' '));
         // The subtractions set the high bit of each byte that matches. After the first match they may set
         // others as well, so only the first one counts.
-        let found = (quotes | backslashes | controls) & !word & eight(0x80);
-        if found != 0 {
-            return Some(index * 8 + found.trailing_zeros() as usize / 8);
+        let match_bits = (quotes | backslashes | controls) & !word & repeated(0x80);
+        if match_bits != 0 {
+            return Some(index * 8 + match_bits.trailing_zeros() as usize / 8);
         }
     }
 
-    let found = rest.iter().position(|byte| matches!(byte, b'"' | b'\\' | ..b' '))?;
-    Some(words.len() * 8 + found)
+    let index_in_rest = rest.iter().position(|byte| matches!(byte, b'"' | b'\\' | ..b' '))?;
+    Some(words.len() * 8 + index_in_rest)
 }
 
 #[cfg(test)]

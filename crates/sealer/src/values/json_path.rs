@@ -1,5 +1,5 @@
-//! `JsonPath`: a path in a JSON document, such as `header.number` or `topics.0`. It has no wildcards, so it selects at
-//! most one value.
+//! `JsonPath`: how a plan names a value in a record's JSON, such as `header.number` or `topics.0`. It has no wildcards,
+//! so it selects at most one value. `Keys` tells the parser which top-level keys a plan's paths need.
 
 use crate::values::json::Json;
 
@@ -21,14 +21,16 @@ impl JsonPath {
         find(document, &self.text).filter(|value| !matches!(value, Json::Null))
     }
 
-    /// Returns whether a fully parsed document has this path. A null counts, also at an ancestor.
+    /// Returns whether a fully parsed document has this path. Unlike [`JsonPath::find`], it counts a null as present,
+    /// whether the null is at the path or at one of its prefixes.
     pub(crate) fn is_in(&self, document: &Json<'_>) -> bool {
-        prefix_splits(&self.text).any(|(part, rest)| {
-            find(document, part).is_some_and(|value| rest.is_empty() || matches!(value, Json::Null))
+        prefix_splits(&self.text).any(|(prefix, rest)| {
+            find(document, prefix).is_some_and(|value| rest.is_empty() || matches!(value, Json::Null))
         })
     }
 
-    /// Like `find`. `key` is the result of [`Keys::find`] for the keys with which the document was read.
+    /// Like `find`, but needs no search if `key` is the index of the path's value. Get that index from [`Keys::find`],
+    /// on the keys with which the document was parsed.
     pub(crate) fn find_at<'a, 'b>(&self, document: &'a Json<'b>, key: Option<usize>) -> Option<&'a Json<'b>> {
         match (document, key) {
             (Json::Fields(_, values), Some(key)) => {
@@ -50,42 +52,45 @@ fn prefix_splits(path: &str) -> impl Iterator<Item = (&str, &str)> {
     ends.map(|end| path.split_at(end))
 }
 
+/// Returns the value at `path`, even if it is null. Keys may contain dots, so each split of the path is tried.
 fn find<'a, 'b>(value: &'a Json<'b>, path: &str) -> Option<&'a Json<'b>> {
     if !path.bytes().any(|byte| byte == b'.') {
         return child(value, path);
     }
-    prefix_splits(path).find_map(|(part, rest)| match rest.strip_prefix('.') {
-        Some(rest) => find(child(value, part)?, rest),
-        None => child(value, part),
+    prefix_splits(path).find_map(|(key_or_index, rest)| match rest.strip_prefix('.') {
+        Some(rest) => find(child(value, key_or_index)?, rest),
+        None => child(value, key_or_index),
     })
 }
 
 /// Returns the value that has this key or index.
-fn child<'a, 'b>(value: &'a Json<'b>, part: &str) -> Option<&'a Json<'b>> {
+fn child<'a, 'b>(value: &'a Json<'b>, key_or_index: &str) -> Option<&'a Json<'b>> {
     match value {
         // If a key occurs twice, the last one counts.
-        Json::Map(map) => map.iter().rev().find(|(key, _)| is_same(key, part)).map(|(_, value)| value),
-        Json::Fields(keys, values) => values.get(index_of(keys, part, &mut 0)?),
-        Json::List(list) => list.get(part.parse::<usize>().ok()?),
+        Json::Map(map) => map.iter().rev().find(|(key, _)| is_same(key, key_or_index)).map(|(_, value)| value),
+        Json::Fields(keys, values) => values.get(index_of(keys, key_or_index, &mut 0)?),
+        Json::List(list) => list.get(key_or_index.parse::<usize>().ok()?),
         _ => None,
     }
 }
 
-/// Compares the first bytes first. Keys of equal length mostly differ there, which saves nine tenths of the time.
+/// A fast `==` for keys. Keys of equal length mostly differ in their first byte, so checking that byte first saves
+/// nine tenths of the time.
 fn is_same(one: &str, other: &str) -> bool {
     one.len() == other.len() && one.as_bytes().first() == other.as_bytes().first() && one == other
 }
 
-/// Returns the index of a key. The search begins at `next`, which is then set to the index after the key.
+/// Returns the index of a key. The search begins at `search_start` and wraps around. `search_start` then moves past
+/// the match, so a caller that looks keys up in their order finds each at once.
 #[inline]
-pub(crate) fn index_of(keys: &[String], key: &str, next: &mut usize) -> Option<usize> {
-    let (before, from_next) = keys.split_at_checked(*next)?;
-    let is_match = |known: &String| is_same(known, key);
-    let index = match from_next.iter().position(is_match) {
-        Some(index) => before.len() + index,
-        None => before.iter().position(is_match)?,
+pub(crate) fn index_of(keys: &[String], key: &str, search_start: &mut usize) -> Option<usize> {
+    let (earlier_keys, later_keys) = keys.split_at_checked(*search_start)?;
+    let is_match = |candidate: &String| is_same(candidate, key);
+    let index = match later_keys.iter().position(is_match) {
+        Some(index) => earlier_keys.len() + index,
+        None => earlier_keys.iter().position(is_match)?,
     };
-    *next = index + 1;
+    *search_start = index + 1;
     Some(index)
 }
 
@@ -94,16 +99,17 @@ pub(crate) fn index_of(keys: &[String], key: &str, next: &mut usize) -> Option<u
 pub(crate) enum Keys {
     All,
     These(Vec<String>),
-    /// The values of these keys, and the names of all other keys that are not null.
+    /// The values of these keys, and the names of all other keys whose values are not null.
     TheseAndNames(Vec<String>),
 }
 
 impl Keys {
-    /// Returns the top-level keys that these paths may start with, in order: `a.b` is within `a`, or a key itself.
+    /// Returns the top-level keys that these paths may start with, in order. The path `a.b` needs both `a` and `a.b`,
+    /// because a key may contain dots.
     pub(crate) fn of<'a>(paths: impl IntoIterator<Item = &'a JsonPath>) -> Keys {
         let mut keys: Vec<String> = Vec::new();
         for (key, _) in paths.into_iter().flat_map(|path| prefix_splits(&path.text)) {
-            if !keys.iter().any(|known| known == key) {
+            if !keys.iter().any(|added_key| added_key == key) {
                 keys.push(key.to_owned());
             }
         }

@@ -1,4 +1,5 @@
-//! The values in records (JSON, numbers and timestamps), and their conversion to column types.
+//! What a record contains (its envelope, and JSON with numbers and timestamps), and how those values are converted to
+//! column types. `rows` and `inference` build their rows from these modules.
 
 pub(crate) mod cells;
 pub(crate) mod column;

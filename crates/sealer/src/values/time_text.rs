@@ -1,6 +1,7 @@
-//! Parses and formats timestamp strings, with nanosecond precision. Finer timestamps and leap seconds are rejected,
-//! because
-//! nothing is rounded.
+//! Parses the timestamps and dates that records contain as strings, and formats timestamps for tables and JSON output.
+//!
+//! The precision is one nanosecond. Nothing is rounded, so a timestamp with a zone is rejected if it has finer digits
+//! or is a leap second.
 
 use std::borrow::Cow;
 use std::time::{Duration, SystemTime};
@@ -13,7 +14,7 @@ use chrono::{
 /// Formats a timestamp as in sealed tables and JSON output: RFC 3339 in UTC, with six fractional digits unless all
 /// are 0.
 pub fn time_text(time: SystemTime) -> String {
-    // No log is written before 1970, or after the last time that chrono supports.
+    // The fallback is never needed: no record is appended after the last time that chrono supports.
     let micros = host::unix_time(time).as_micros();
     let time = i64::try_from(micros).ok().and_then(DateTime::from_timestamp_micros);
     rfc3339(time.unwrap_or(DateTime::<Utc>::MAX_UTC))
@@ -37,7 +38,7 @@ pub(crate) enum TextTime {
     NoZone,
     /// A date without a time of day, for which the plan names no zone.
     Day,
-    /// A year, and not a number of seconds.
+    /// Four digits, which are more likely a year than a number of seconds.
     Year,
 }
 
@@ -58,7 +59,7 @@ pub(crate) fn time_in_text(text: &str, zone: Option<FixedOffset>) -> TextTime {
         return TextTime::Nanos(nanos);
     }
 
-    // Digits are a number, except for `2023`, `20230713` and `20230713173811`.
+    // Digits alone are a number, unless they have the length of `2023`, `20230713` or `20230713173811`.
     if text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
         match text.len() {
             4 => return TextTime::Year,
@@ -70,14 +71,14 @@ pub(crate) fn time_in_text(text: &str, zone: Option<FixedOffset>) -> TextTime {
     // Python's `logging` writes `10:00:00,123`.
     let text = text.replacen(',', ".", 1);
     let time = LOCAL_FORMATS.iter().find_map(|format| NaiveDateTime::parse_from_str(&text, format).ok());
-    let (time, without_zone) = match (time, day(&text)) {
+    let (time, result_without_zone) = match (time, parse_day(&text)) {
         (Some(time), _) => (time, TextTime::NoZone),
         (None, Some(day)) => (day.and_time(NaiveTime::MIN), TextTime::Day),
         (None, None) => return TextTime::None,
     };
 
     let time = zone.and_then(|zone| time.and_local_timezone(zone).single());
-    time.map_or(without_zone, |time| TextTime::Nanos(nanos_of(&time)))
+    time.map_or(result_without_zone, |time| TextTime::Nanos(nanos_of(&time)))
 }
 
 fn nanos_of(time: &DateTime<impl TimeZone>) -> i128 {
@@ -85,7 +86,7 @@ fn nanos_of(time: &DateTime<impl TimeZone>) -> i128 {
 }
 
 /// Parses `2024-05-01`, `2024/05/01` and `20240501`.
-fn day(text: &str) -> Option<NaiveDate> {
+fn parse_day(text: &str) -> Option<NaiveDate> {
     let formats = if text.len() == 8 { ["%Y%m%d"; 2] } else { ["%Y-%m-%d", "%Y/%m/%d"] };
     formats.iter().find_map(|format| NaiveDate::parse_from_str(text, format).ok())
 }
@@ -93,12 +94,13 @@ fn day(text: &str) -> Option<NaiveDate> {
 /// Parses a date, or a timestamp at midnight, as days since 1970.
 pub(crate) fn date_of_text(text: &str) -> Option<i32> {
     let text = text.trim();
-    let day = day(text).or_else(|| {
+    let day = parse_day(text).or_else(|| {
+        // Not a plain date, so expect `YYYY-MM-DD`, one separator, and a time of day that is all zeros.
         let (date, time) = text.split_at_checked(10)?;
         let rest = time.get(1..)?.strip_prefix("00:00:00")?.trim_start_matches(['.', '0']);
         let is_midnight = !rest.starts_with(|digit: char| digit.is_ascii_digit());
         let is_time = matches!(time_in_text(text, Some(Utc.fix())), TextTime::Nanos(_));
-        day(date).filter(|_| is_midnight && is_time)
+        parse_day(date).filter(|_| is_midnight && is_time)
     })?;
     Some(day.num_days_from_ce() - NaiveDate::default().num_days_from_ce())
 }
@@ -107,20 +109,20 @@ pub(crate) fn date_of_text(text: &str) -> Option<i32> {
 /// mail and web servers: `2023-07-13T17:38:11.25Z`, `... 19:38:11+0200`, `... 17:38:11 UTC`, `Thu, 13 Jul 2023
 /// 17:38:11 GMT`, `13/Jul/2023:17:38:11 +0000`.
 pub(crate) fn nanos_of_text(text: &str) -> Option<i128> {
-    nanos_of_plain(text.as_bytes()).or_else(|| nanos_of_spelled(text))
+    nanos_of_common_format(text.as_bytes()).or_else(|| nanos_of_any_format(text))
 }
 
 /// The fast path for the most common form, `2023-07-13T17:38:11.25Z`, since every record may have a timestamp.
-fn nanos_of_plain(text: &[u8]) -> Option<i128> {
+fn nanos_of_common_format(text: &[u8]) -> Option<i128> {
     let (&[y0, y1, y2, y3, b'-', m0, m1, b'-', d0, d1, b'T', time @ ..], rest) =
         text.split_first_chunk::<19>()?
     else {
         return None;
     };
     let [h0, h1, b':', i0, i1, b':', s0, s1] = time else { return None };
-    let digits = match rest.strip_suffix(b"Z")? {
+    let fraction_digits = match rest.strip_suffix(b"Z")? {
         [] => [].as_slice(),
-        [b'.', digits @ ..] if (1..=9).contains(&digits.len()) => digits,
+        [b'.', fraction_digits @ ..] if (1..=9).contains(&fraction_digits.len()) => fraction_digits,
         _ => return None,
     };
 
@@ -134,12 +136,13 @@ fn nanos_of_plain(text: &[u8]) -> Option<i128> {
         number(&[m0, m1])?,
         number(&[d0, d1])?,
     )?;
-    let nanos = number(digits)? * 10u32.pow(9 - u32::try_from(digits.len()).ok()?);
+    let nanos = number(fraction_digits)? * 10u32.pow(9 - u32::try_from(fraction_digits.len()).ok()?);
     let time = date.and_hms_nano_opt(number(&[h0, h1])?, number(&[i0, i1])?, number(&[s0, s1])?, nanos)?;
     Some(nanos_of(&time.and_utc()))
 }
 
-fn nanos_of_spelled(text: &str) -> Option<i128> {
+/// The general path of [`nanos_of_text`], which tries each format in turn.
+fn nanos_of_any_format(text: &str) -> Option<i128> {
     let text = text.strip_suffix(" UTC").map_or(Cow::Borrowed(text), |time| format!("{time}Z").into());
     let time = DateTime::parse_from_rfc3339(&text)
         .or_else(|_| DateTime::parse_from_str(&text, "%Y-%m-%dT%H:%M:%S%.f%#z"))
@@ -148,10 +151,11 @@ fn nanos_of_spelled(text: &str) -> Option<i128> {
         .or_else(|_| DateTime::parse_from_str(&text, "%d/%b/%Y:%H:%M:%S %z"))
         .ok()?;
 
-    let part = text.split_once('.').map_or("", |(_, rest)| rest);
-    let digits = part.split(|letter: char| !letter.is_ascii_digit()).next()?.trim_end_matches('0');
+    // chrono ignores fractional digits after the ninth, so count them here.
+    let after_point = text.split_once('.').map_or("", |(_, rest)| rest);
+    let fraction_digits = after_point.split(|letter: char| !letter.is_ascii_digit()).next()?.trim_end_matches('0');
     let is_leap_second = time.timestamp_subsec_nanos() >= 1_000_000_000;
-    (digits.len() <= 9 && !is_leap_second).then(|| nanos_of(&time))
+    (fraction_digits.len() <= 9 && !is_leap_second).then(|| nanos_of(&time))
 }
 
 /// Formats a timestamp in UTC, with 0, 6 or 9 fractional digits, whichever is the fewest that lose nothing.
@@ -217,8 +221,8 @@ mod tests {
                     ["0", "9", "-", ":", ".", "Z", "+", " ", "t"][usize::try_from(dice.below(9)).unwrap()],
                 );
             }
-            if let Some(nanos) = nanos_of_plain(text.as_bytes()) {
-                assert_eq!(nanos_of_spelled(&text), Some(nanos), "seed {seed}: {text}");
+            if let Some(nanos) = nanos_of_common_format(text.as_bytes()) {
+                assert_eq!(nanos_of_any_format(&text), Some(nanos), "seed {seed}: {text}");
                 read += 1;
             }
         }

@@ -1,5 +1,8 @@
-//! Converts JSON values to the column types of a plan. A value that would lose digits is rejected. Only timestamps are
-//! truncated, to the microseconds that every engine supports.
+//! Converts one JSON value to the type that a plan gives its column. `Column::fill` calls this for each value of a
+//! record. The result is a *cell*: the column's value in one row.
+//!
+//! A value that would lose digits is rejected, with two exceptions: an `f64` column gets the nearest double, and
+//! timestamps are truncated to the microseconds that every engine supports.
 
 use std::borrow::Cow;
 use std::mem;
@@ -36,11 +39,12 @@ pub(crate) struct ParseOptions {
     pub(crate) zone: Option<FixedOffset>,
 }
 
-/// Explains a failed conversion, or how to fix it. Often empty.
+/// The error of a conversion: a hint for the user. It is empty if the caller's message, which names the value and the
+/// type, says enough.
 type Advice = &'static str;
 
-/// Converts a value to the type `of`, and stores it in a null cell. The cell is written in place, because returning
-/// it would cost as much as the conversion.
+/// Converts a value to `column_type`, and stores it in `cell`, which must be null. The cell is written in place,
+/// because returning it would cost as much as the conversion.
 #[expect(
     clippy::inline_always,
     reason = "most values have the type of their column, and a call takes longer than they do"
@@ -48,11 +52,11 @@ type Advice = &'static str;
 #[inline(always)]
 pub(crate) fn fill<'a>(
     cell: &mut Cell<'a>,
-    of: &Type,
+    column_type: &Type,
     value: &'a Json<'_>,
     options: ParseOptions,
 ) -> Result<(), Advice> {
-    let same = match (of, value) {
+    let new_cell = match (column_type, value) {
         (Type::Simple(ColumnKind::Utf8), Json::Text(text)) => Cell::Text(Cow::Borrowed(text)),
         (Type::Simple(ColumnKind::I64), Json::Integer(number)) if i64::try_from(*number).is_ok() => {
             Cell::Integer(*number)
@@ -60,26 +64,27 @@ pub(crate) fn fill<'a>(
         (Type::Simple(ColumnKind::U64), Json::Integer(number)) if u64::try_from(*number).is_ok() => {
             Cell::Integer(*number)
         }
-        _ => return convert(cell, of, value, options),
+        _ => return convert(cell, column_type, value, options),
     };
     // The old cell is null and owns nothing, so forgetting it saves the call of its destructor.
-    mem::forget(mem::replace(cell, same));
+    mem::forget(mem::replace(cell, new_cell));
     Ok(())
 }
 
 /// The slow path of [`fill`], which handles any value.
 fn convert<'a>(
     cell: &mut Cell<'a>,
-    of: &Type,
+    column_type: &Type,
     value: &'a Json<'_>,
     options: ParseOptions,
 ) -> Result<(), Advice> {
-    let is_text = matches!(of, Type::Simple(ColumnKind::Utf8 | ColumnKind::Json));
+    let is_text = matches!(column_type, Type::Simple(ColumnKind::Utf8 | ColumnKind::Json));
+    // Outside text columns, a blank string means null.
     if !is_text && value.text().is_some_and(|text| text.chars().all(char::is_whitespace)) {
         return Ok(());
     }
 
-    *cell = match of {
+    *cell = match column_type {
         Type::Simple(kind) => return fill_simple(cell, *kind, value, options),
         Type::Decimal(decimal) if options.encoding == Encoding::Base64 => {
             let bytes = value.text().and_then(base64).ok_or("")?;
@@ -87,13 +92,13 @@ fn convert<'a>(
         }
         Type::Decimal(decimal) => Cell::Integer(decimal.read(value).ok_or("")?),
         Type::Date => Cell::Integer(date(value).ok_or("")?.into()),
-        Type::List(items) => {
+        Type::List(item_type) => {
             let Json::List(list) = value else { return Err("it is no list") };
             let mut cells = Vec::with_capacity(list.len());
             for item in list {
                 let cell = cells.push_mut(Cell::Null);
                 if !matches!(item, Json::Null) {
-                    fill(cell, items, item, options)?;
+                    fill(cell, item_type, item, options)?;
                 }
             }
             Cell::List(cells)
@@ -102,6 +107,7 @@ fn convert<'a>(
     Ok(())
 }
 
+/// The part of [`convert`] for all types but decimals, dates and lists.
 fn fill_simple<'a>(
     cell: &mut Cell<'a>,
     kind: ColumnKind,
@@ -130,7 +136,7 @@ fn fill_simple<'a>(
             Cell::Bytes(bytes.ok_or("")?.into())
         }
         (ColumnKind::Binary, _) => return Err(""),
-        (ColumnKind::Timestamp(unit), _) => Cell::Integer(time(value, unit, options)?.into()),
+        (ColumnKind::Timestamp(unit), _) => Cell::Integer(timestamp(value, unit, options)?.into()),
     };
     Ok(())
 }
@@ -163,7 +169,7 @@ pub(crate) fn unscaled(value: &Json<'_>, places: u8) -> Option<i128> {
     let factor = || 10i128.checked_pow(places.into());
     match value {
         Json::Integer(number) => number.checked_mul(factor()?),
-        Json::Decimal(text) => scaled(text, places.into()),
+        Json::Decimal(text) => parse_unscaled(text, places.into()),
         Json::Text(text) => {
             let text = text.trim();
             match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
@@ -171,7 +177,7 @@ pub(crate) fn unscaled(value: &Json<'_>, places: u8) -> Option<i128> {
                     i128::from_str_radix(digits, 16).ok()?.checked_mul(factor()?)
                 }
                 Some(_) => None,
-                None => scaled(text, places.into()),
+                None => parse_unscaled(text, places.into()),
             }
         }
         _ => None,
@@ -186,6 +192,7 @@ pub(crate) fn integer(value: &Json<'_>) -> Option<i128> {
 
 fn float(value: &Json<'_>) -> Option<f64> {
     let text = number_text(value)?;
+    // The second attempt handles hexadecimal strings.
     nearest(&text).or_else(|| nearest(&integer(value)?.to_string()))
 }
 
@@ -227,39 +234,40 @@ fn date(value: &Json<'_>) -> Option<i32> {
     i32::try_from(number).ok().filter(|_| number.abs() <= DAYS_MAX)
 }
 
-/// The last second of the year 9999. A later timestamp must be in another unit than the column's.
+/// The last second of the year 9999. A later timestamp means that the plan has the wrong unit.
 const SECONDS_MAX: i128 = 253_402_300_799;
 
 /// How many excess digits of a timestamp may be truncated. Programs that keep seconds in a double print this many.
 const TRUNCATED_DIGITS_MAX: u8 = 15;
 
-/// Converts a timestamp to the unit in which the table stores it. A number is in `unit`.
-fn time(value: &Json<'_>, unit: TimeUnit, options: ParseOptions) -> Result<i64, Advice> {
+/// Converts a timestamp to the unit in which the table stores it. `unit` is the unit of the input, if that is a number.
+fn timestamp(value: &Json<'_>, unit: TimeUnit, options: ParseOptions) -> Result<i64, Advice> {
     // The decimal places of a second in the input, and in the table.
-    let given: u8 = match unit {
+    let input_places: u8 = match unit {
         TimeUnit::Second => 0,
         TimeUnit::Millisecond => 3,
         TimeUnit::Microsecond => 6,
         TimeUnit::Nanosecond => 9,
     };
-    let (kept, cut_max) = match options.types {
+    let (stored_places, truncated_digits_max) = match options.types {
         TypeSet::Common => (6, TRUNCATED_DIGITS_MAX),
         // Seconds are stored as milliseconds, and nothing is truncated.
-        TypeSet::First => (given.max(3), 0),
+        TypeSet::First => (input_places.max(3), 0),
     };
-    let power = |places: u8| 10i128.pow(places.into());
+    let power_of_ten = |places: u8| 10i128.pow(places.into());
 
-    let text = value.text().map_or(TextTime::None, |text| time_in_text(text, options.zone));
-    let units = match text {
+    let parsed_text = value.text().map_or(TextTime::None, |text| time_in_text(text, options.zone));
+    let units = match parsed_text {
         TextTime::Nanos(nanos) => {
-            let unit = power(9 - kept);
-            (cut_max > 0 || nanos % unit == 0).then(|| nanos.div_euclid(unit))
+            let nanos_per_unit = power_of_ten(9 - stored_places);
+            (truncated_digits_max > 0 || nanos % nanos_per_unit == 0).then(|| nanos.div_euclid(nanos_per_unit))
         }
         TextTime::None => {
-            let more = kept.saturating_sub(given);
-            let less = given.saturating_sub(kept);
-            let cut = |digits| Some(unscaled(value, more + digits)?.div_euclid(power(digits)));
-            (0..=cut_max).find_map(cut).map(|units| units.div_euclid(power(less)))
+            // The value is a number. Scale it until it is an integer, and then drop the digits that the table lacks.
+            let missing_places = stored_places.saturating_sub(input_places);
+            let excess_places = input_places.saturating_sub(stored_places);
+            let truncate = |digits| Some(unscaled(value, missing_places + digits)?.div_euclid(power_of_ten(digits)));
+            (0..=truncated_digits_max).find_map(truncate).map(|units| units.div_euclid(power_of_ten(excess_places)))
         }
         TextTime::NoZone => {
             return Err("it names no zone: `zone = \"UTC\"` in the plan says which one is meant");
@@ -273,7 +281,7 @@ fn time(value: &Json<'_>, unit: TimeUnit, options: ParseOptions) -> Result<i64, 
     };
 
     let units = units.ok_or("")?;
-    if units.abs() > SECONDS_MAX * power(kept) {
+    if units.abs() > SECONDS_MAX * power_of_ten(stored_places) {
         return Err("that is after the year 9999: it counts another unit than the column's");
     }
     i64::try_from(units).map_err(|_| "")
@@ -281,7 +289,7 @@ fn time(value: &Json<'_>, unit: TimeUnit, options: ParseOptions) -> Result<i64, 
 
 /// Parses a number such as `12`, `1.0` or `2.5e3`, and returns it times 10^`places`, if that is an integer: `1.25`
 /// with two places is 125.
-fn scaled(text: &str, places: i64) -> Option<i128> {
+fn parse_unscaled(text: &str, places: i64) -> Option<i128> {
     let (is_negative, digits) = match text.strip_prefix('-') {
         Some(digits) => (true, digits),
         None => (false, text.strip_prefix('+').unwrap_or(text)),
@@ -290,38 +298,39 @@ fn scaled(text: &str, places: i64) -> Option<i128> {
         Some((digits, exponent)) => (digits, exponent.parse::<i64>().ok()?),
         None => (digits, 0),
     };
-    let (whole, part) = digits.split_once('.').unwrap_or((digits, ""));
-    if whole.is_empty() && part.is_empty() {
+    let (integer_part, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+    if integer_part.is_empty() && fraction.is_empty() {
         return None;
     }
 
     // Trailing zeros go into the exponent, so that `1200e-2` is an integer.
-    let part = part.trim_end_matches('0');
-    let leading = if part.is_empty() { whole.trim_end_matches('0') } else { whole };
-    let factor = 10i128.checked_pow(u32::try_from(part.len()).ok()?);
-    let digits = match (unsigned(leading)?, unsigned(part)?) {
+    let fraction = fraction.trim_end_matches('0');
+    let trimmed_integer = if fraction.is_empty() { integer_part.trim_end_matches('0') } else { integer_part };
+    let factor = 10i128.checked_pow(u32::try_from(fraction.len()).ok()?);
+    let digits = match (parse_digits(trimmed_integer)?, parse_digits(fraction)?) {
         (0, 0) => return Some(0),
-        (0, part) => part,
-        (leading, part) => leading.checked_mul(factor?)?.checked_add(part)?,
+        (0, fraction) => fraction,
+        (trimmed_integer, fraction) => trimmed_integer.checked_mul(factor?)?.checked_add(fraction)?,
     };
 
-    let zeros =
-        i64::try_from(whole.len() - leading.len()).ok()?.checked_sub(i64::try_from(part.len()).ok()?)?;
-    let zeros = u32::try_from(zeros.checked_add(exponent)?.checked_add(places)?).ok()?;
-    let value = digits.checked_mul(10i128.checked_pow(zeros)?)?;
+    // The result is `digits` times 10^`power`. A negative power means that it is not an integer.
+    let power =
+        i64::try_from(integer_part.len() - trimmed_integer.len()).ok()?.checked_sub(i64::try_from(fraction.len()).ok()?)?;
+    let power = u32::try_from(power.checked_add(exponent)?.checked_add(places)?).ok()?;
+    let value = digits.checked_mul(10i128.checked_pow(power)?)?;
     Some(if is_negative { -value } else { value })
 }
 
 /// Returns the value of these digits; 0 if there are none.
-fn unsigned(digits: &str) -> Option<i128> {
+fn parse_digits(digits: &str) -> Option<i128> {
     /// Numbers with up to this many digits fit into 64 bits. Most numbers do.
-    const SHORT: usize = 19;
+    const U64_DIGITS_MAX: usize = 19;
     if !digits.bytes().all(|digit| digit.is_ascii_digit()) {
         return None;
     }
     match digits.len() {
         0 => Some(0),
-        1..=SHORT => digits.parse::<u64>().ok().map(i128::from),
+        1..=U64_DIGITS_MAX => digits.parse::<u64>().ok().map(i128::from),
         _ => digits.parse().ok(),
     }
 }
@@ -337,8 +346,8 @@ fn bytes_of_hex(text: &str) -> Option<Vec<u8>> {
     let (pairs, []) = text.as_bytes().as_chunks::<2>() else { return None };
     let is_hex = text.bytes().fold(true, |is_hex, digit| is_hex & digit.is_ascii_hexdigit());
     // Only letters have the seventh bit set, and the last four bits of `a` and `A` are 1.
-    let value = |digit: u8| (digit & 0x0f) + 9 * (digit >> 6);
-    is_hex.then(|| pairs.iter().map(|&[high, low]| value(high) << 4 | value(low)).collect())
+    let nibble = |digit: u8| (digit & 0x0f) + 9 * (digit >> 6);
+    is_hex.then(|| pairs.iter().map(|&[high, low]| nibble(high) << 4 | nibble(low)).collect())
 }
 
 #[cfg(test)]
@@ -532,7 +541,7 @@ mod tests {
             ("1 ", 0, None),
             ("é", 0, None),
         ] {
-            assert_eq!(scaled(text, places), value, "{text:?}");
+            assert_eq!(parse_unscaled(text, places), value, "{text:?}");
         }
     }
 
@@ -551,10 +560,10 @@ mod tests {
             let exponent = i128::from(moved) - i128::from(zeros) - i128::from(places);
             let text = format!("{text}e{exponent}");
             let expected = i128::try_from(digits).unwrap();
-            assert_eq!(scaled(&text, i64::try_from(places).unwrap()), Some(expected), "seed {seed}: {text}");
+            assert_eq!(parse_unscaled(&text, i64::try_from(places).unwrap()), Some(expected), "seed {seed}: {text}");
             let is_whole = digits.is_multiple_of(10);
             assert_eq!(
-                scaled(&text, i64::try_from(places).unwrap() - 1).is_some(),
+                parse_unscaled(&text, i64::try_from(places).unwrap() - 1).is_some(),
                 is_whole,
                 "seed {seed}: {text}"
             );
