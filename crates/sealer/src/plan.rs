@@ -90,7 +90,7 @@ pub enum Numbering {
 pub enum Finality {
     /// A block is final when the newest block's number is higher by at least this much.
     Lag(u64),
-    /// Everything up to the log's mark is final.
+    /// Everything up to the log's *mark* is final: the last record that its writer has declared final.
     Mark,
 }
 
