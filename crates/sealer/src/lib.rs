@@ -1,6 +1,9 @@
 //! *Seals* (flushes) a write-ahead log into immutable Parquet chunks in an object store, and reads the chunks and the
 //! log as one sequence of records.
 //!
+//! A chunk consists of whole *blocks*. A block is a single record, or consecutive records with the same block number,
+//! such as those of one block of a blockchain.
+//!
 //! | Item | Purpose |
 //! |---|---|
 //! | [`Plan`] | the configuration: tables, chunk boundaries, and the store |

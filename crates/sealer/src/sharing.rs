@@ -4,6 +4,9 @@
 //! Correctness never depends on this copy. A writer with an outdated chain loses the conditional put of its manifest,
 //! and live tables have the same rows with any chain that the log continues. Sharing only delays the moment at which
 //! the process notices another writer.
+//!
+//! The sealer, the compactor and the live tables are the *users* of the copy. Each keeps a chain of its own. Its
+//! *work* is one operation that may read or write manifests, such as a sealer's step.
 
 use std::sync::{Arc, Mutex};
 
@@ -21,14 +24,15 @@ pub struct SharedChain(Arc<Mutex<State>>);
 
 #[derive(Clone, Debug, Default)]
 struct State {
-    /// The number of invalidations.
-    generation: u64,
-    /// The longest chain of this generation.
+    /// How often the shared state was invalidated.
+    invalidations: u64,
+    /// The longest chain that was shared since the last invalidation.
     chain: Option<Arc<ManifestChain>>,
     last_chunk: Option<Arc<SealedChunk>>,
 }
 
-/// The timeline note and the inferred schema of a chunk that this process has sealed.
+/// What readers need of a chunk that this process has sealed: its inferred schema, and its timeline note (`origin`),
+/// which identifies the log that it came from.
 #[derive(Debug)]
 pub(crate) struct SealedChunk {
     pub(crate) id: String,
@@ -41,18 +45,18 @@ impl SharedChain {
     /// in any other way.
     pub fn invalidate(&self) {
         let mut state = locked(&self.0);
-        *state = State { generation: state.generation + 1, ..State::default() };
+        *state = State { invalidations: state.invalidations + 1, ..State::default() };
     }
 }
 
-/// One user's link to a [`SharedChain`]. The default has none, and is never current.
+/// One user's link to a [`SharedChain`]. The default is not linked, so its user always has to read the store.
 ///
 /// The user calls [`Sharing::begin`] and [`Sharing::finish`] around all work that may read or write manifests.
 #[derive(Debug, Default)]
 pub(crate) struct Sharing {
     shared: Option<SharedChain>,
-    /// The generation in which the user's last work began.
-    generation: u64,
+    /// The number of invalidations when the user's last work began.
+    invalidations: u64,
     /// Whether the user's last work succeeded.
     has_succeeded: bool,
     /// The chain's next sequence number when the last work began, or when the chain was last shared.
@@ -72,23 +76,24 @@ impl Sharing {
         Some(locked(&self.shared.as_ref()?.0).clone())
     }
 
-    /// Returns whether the user has read the store since the last invalidation.
+    /// Returns whether the user can rely on the shared chain: its last work has succeeded, and no invalidation has
+    /// happened since that work began.
     pub(crate) fn is_current(&self) -> bool {
-        self.has_succeeded && self.state().is_some_and(|state| state.generation == self.generation)
+        self.has_succeeded && self.state().is_some_and(|state| state.invalidations == self.invalidations)
     }
 
     /// Adds the shared manifests to the user's chain. Returns false if the user has to read the store.
     pub(crate) fn catch_up(&self, chain: &mut ManifestChain) -> bool {
-        let newest = self.state().and_then(|state| state.chain);
-        newest.is_none_or(|newest| chain.catch_up_with(&newest)) && self.is_current()
+        let shared_chain = self.state().and_then(|state| state.chain);
+        shared_chain.is_none_or(|shared_chain| chain.catch_up_with(&shared_chain)) && self.is_current()
     }
 
     /// Like [`Sharing::catch_up`], at the start of some work. If this returns false, the work must refresh the chain.
     pub(crate) fn begin(&mut self, chain: &mut ManifestChain) -> bool {
-        // Read first, so that an invalidation during this call does not count as seen.
-        let generation = self.state().map_or(0, |state| state.generation);
+        // Read the count first, so that an invalidation during this call is noticed by the next one.
+        let invalidations = self.state().map_or(0, |state| state.invalidations);
         let is_current = self.catch_up(chain);
-        self.generation = generation;
+        self.invalidations = invalidations;
         self.has_succeeded = false;
         self.sequence = chain.next_sequence();
         is_current
@@ -105,9 +110,9 @@ impl Sharing {
         }
     }
 
-    /// Shares the chain if it has grown during this work. A chain that has not grown may predate a restore of the
-    /// store.
-    pub(crate) fn share(&mut self, chain: &ManifestChain, sealed: Option<SealedChunk>) {
+    /// Shares the chain and the newly sealed chunk, if the chain has grown during this work. A chain that has not
+    /// grown may predate a restore of the store.
+    pub(crate) fn share(&mut self, chain: &ManifestChain, sealed_chunk: Option<SealedChunk>) {
         let sequence = chain.next_sequence();
         let Some(shared) = &self.shared else { return };
         if sequence <= self.sequence {
@@ -117,17 +122,18 @@ impl Sharing {
         let chain = Arc::new(chain.clone());
 
         let mut state = locked(&shared.0);
-        if state.generation != self.generation {
-            // The others may have read the store since the invalidation, but before these manifests were written.
+        if state.invalidations != self.invalidations {
+            // Other users may have read the store since the invalidation, but before these manifests were written.
+            // Invalidate again, so that they read it once more.
             drop(state);
             shared.invalidate();
             return;
         }
-        if state.chain.as_ref().is_none_or(|newest| newest.next_sequence() < sequence) {
+        if state.chain.as_ref().is_none_or(|shared_chain| shared_chain.next_sequence() < sequence) {
             state.chain = Some(chain);
         }
-        if let Some(sealed) = sealed {
-            state.last_chunk = Some(Arc::new(sealed));
+        if let Some(sealed_chunk) = sealed_chunk {
+            state.last_chunk = Some(Arc::new(sealed_chunk));
         }
     }
 

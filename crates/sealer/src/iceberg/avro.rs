@@ -9,15 +9,15 @@ pub(crate) struct AvroWriter {
 impl AvroWriter {
     /// Writes an `int` or a `long`, as a zigzag varint.
     pub(crate) fn number(&mut self, value: i64) {
-        let mut rest = ((value << 1) ^ (value >> 63)).cast_unsigned();
-        while rest > 0x7f {
-            self.bytes.push(0x80 | (rest & 0x7f) as u8);
-            rest >>= 7;
+        let mut remaining_bits = ((value << 1) ^ (value >> 63)).cast_unsigned();
+        while remaining_bits > 0x7f {
+            self.bytes.push(0x80 | (remaining_bits & 0x7f) as u8);
+            remaining_bits >>= 7;
         }
-        self.bytes.push((rest & 0x7f) as u8);
+        self.bytes.push((remaining_bits & 0x7f) as u8);
     }
 
-    /// Writes an unsigned count as a `long`. No count exceeds that type.
+    /// Writes an unsigned count as a `long`. A count above `i64::MAX` would be capped, but does not occur.
     pub(crate) fn count(&mut self, value: u64) {
         self.number(i64::try_from(value).unwrap_or(i64::MAX));
     }
@@ -46,6 +46,7 @@ impl AvroWriter {
                 write(self, item);
             }
         }
+        // An array is a sequence of blocks, and ends with an empty one.
         self.number(0);
     }
 
@@ -57,10 +58,11 @@ impl AvroWriter {
         let sync_marker = digest.as_bytes().first_chunk::<16>().unwrap_or(&[0; 16]);
 
         let mut file = AvroWriter { bytes: b"Obj\x01".to_vec() };
-        let all = [("avro.schema", schema), ("avro.codec", "null")];
-        let is_given = |name| metadata.iter().any(|(given, _)| *given == name);
-        let all: Vec<_> = all.iter().filter(|(name, _)| !is_given(*name)).chain(metadata).collect();
-        file.list(&all, |file, (name, value)| {
+        let default_metadata = [("avro.schema", schema), ("avro.codec", "null")];
+        let is_overridden = |name| metadata.iter().any(|(given_name, _)| *given_name == name);
+        let header_entries: Vec<_> =
+            default_metadata.iter().filter(|(name, _)| !is_overridden(*name)).chain(metadata).collect();
+        file.list(&header_entries, |file, (name, value)| {
             file.bytes(name.as_bytes());
             file.bytes(value.as_bytes());
         });

@@ -1,4 +1,7 @@
 //! `Dataset`: a snapshot of a dataset's tables. `SealedTables`: takes such snapshots of a store, without its log.
+//!
+//! A *dataset* is all the tables that one plan makes from one log. Queries and the Iceberg metadata are derived from
+//! its snapshots. A column's *range* is its minimum and maximum in one file.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -31,7 +34,7 @@ pub struct Dataset {
     pub(crate) summaries: Arc<HashMap<String, Arc<Summary>>>,
     /// The unsealed records in order, as if they were chunks.
     pub(crate) head: Vec<Arc<PartFiles>>,
-    /// The last record that was sealed, or 0. Its row may be gone.
+    /// The number of the last sealed record, or 0. Its row may have expired, or be erased.
     pub(crate) sealed: u64,
     /// The sequence number of the first manifest that was not read.
     pub(crate) sequence: u64,
@@ -48,7 +51,7 @@ impl RefUnwindSafe for Dataset {}
 pub(crate) struct PartFiles {
     pub(crate) manifest: Manifest,
     pub(crate) files: Vec<(String, Blob)>,
-    /// The field ids of the columns that have a bound of more than 64 bits.
+    /// The field ids of the columns whose minimum or maximum takes more than 64 bits.
     pub(crate) wide_columns: Vec<u32>,
 }
 
@@ -63,7 +66,7 @@ impl Dataset {
         self.all_tables().filter(|name| !name.starts_with('_'))
     }
 
-    /// Returns the names of its tables, with `_rejected` for the records that fit no other.
+    /// Returns the names of its tables, including `_rejected`, which has the records that fit no other table.
     pub fn all_tables(&self) -> impl Iterator<Item = &str> {
         self.files().filter_map(|file| file.strip_suffix(".parquet"))
     }
@@ -162,6 +165,7 @@ impl SealedTables {
     /// [`Error::Store`], [`Error::Damaged`].
     pub fn look(&mut self) -> Result<Dataset, Error> {
         self.refresh()?;
+        // Before the first snapshot, check that the store has not lost its newest manifests.
         if self.field_ids.is_none() {
             Origin::ensure_all_manifests(&mut self.chain)?;
         }
@@ -185,7 +189,7 @@ impl SealedTables {
         }
     }
 
-    /// Returns the columns of the last [`SealedTables::dataset`].
+    /// Returns the field ids and column types that the last call of [`SealedTables::dataset`] has read.
     pub(crate) fn field_ids(&self) -> FieldIds {
         self.field_ids.clone().unwrap_or_default()
     }
@@ -194,22 +198,23 @@ impl SealedTables {
     pub(crate) fn dataset(&mut self) -> Result<Dataset, Error> {
         let chain = &self.chain;
         if self.last_snapshot.sequence != chain.next_sequence() {
-            // The first chunk decides which types the store has.
-            let previous = match self.field_ids.take() {
-                Some(previous) if self.last_snapshot.sequence > 1 => previous,
+            // The first chunk decides which column types the store uses, so field ids that were read from an empty
+            // store are not reused.
+            let known_ids = match self.field_ids.take() {
+                Some(known_ids) if self.last_snapshot.sequence > 1 => known_ids,
                 _ => FieldIds::checked(chain)?,
             };
             let field_ids = self
                 .field_ids
-                .insert(previous.refreshed(chain).map_err(|error| unless_removed(chain, error))?);
+                .insert(known_ids.refreshed(chain).map_err(|error| unless_removed(chain, error))?);
 
             let chunks = visible_chunks(chain)?;
-            let summary = |chunk: &&Manifest| Some((chunk.path.clone(), Arc::clone(chain.summary(chunk)?)));
+            let summary_entry = |chunk: &&Manifest| Some((chunk.path.clone(), Arc::clone(chain.summary(chunk)?)));
             self.last_snapshot = Dataset {
                 name: chain.last().map(|last| last.dataset.as_str().into()),
                 tables: Arc::new(field_ids.tables.clone()),
                 stored_shape: field_ids.stored_shape.clone(),
-                summaries: Arc::new(chunks.iter().filter_map(summary).collect()),
+                summaries: Arc::new(chunks.iter().filter_map(summary_entry).collect()),
                 chunks: Arc::new(chunks.into_iter().cloned().collect()),
                 sealed: chain.head().map_or(0, |head| head.last_transid),
                 sequence: chain.next_sequence(),

@@ -10,7 +10,8 @@ use crate::files::parquet_file::footer;
 use crate::files::ranges::{column_ranges, numbered_columns};
 use crate::iceberg::dataset::Dataset;
 
-/// The most footers that are read, newest first. Engines can skip older files only by their block and record numbers.
+/// The most footers that are read at once, newest first. Without its footer, engines can skip a file only by its
+/// block and record numbers.
 const FILES_MAX: usize = 1 << 20;
 
 /// The ranges of a table's columns, for all files whose footers were read.
@@ -18,9 +19,9 @@ const FILES_MAX: usize = 1 << 20;
 pub struct Footers {
     /// The ranges, by chunk directory.
     ranges: HashMap<String, Vec<ColumnRange>>,
-    /// Grows with each addition.
+    /// Increases with each [`Footers::add`], so that cached Iceberg manifests are generated again.
     pub(crate) version: u64,
-    /// The list of chunks for which no footer is missing.
+    /// The chunks of the last dataset that was passed to [`Footers::finish`]. None of their footers is missing.
     complete_for: Option<Arc<Vec<Manifest>>>,
 }
 
@@ -74,11 +75,12 @@ impl Dataset {
         let file = format!("{table}.parquet");
         let columns = self.tables.get(&file).map(Vec::as_slice).unwrap_or_default();
         let chunks = indices.iter().filter_map(|index| self.chunks.get(*index));
-        let read = chunks.map(|chunk| {
+        let ranges_by_chunk = chunks.map(|chunk| {
             let footer = footer(store, chunk, &file)?;
+            // With an inferred schema, each file has its own set of columns, which its footer lists.
             let file_columns = self.stored_shape.as_ref().map(|_| numbered_columns(&footer));
             Ok((chunk.path.clone(), column_ranges(&footer, file_columns.as_deref().unwrap_or(columns))))
         });
-        read.collect::<Result<_, Error>>().map(ReadFooters)
+        ranges_by_chunk.collect::<Result<_, Error>>().map(ReadFooters)
     }
 }

@@ -1,7 +1,10 @@
 //! Finds the inferred `decimal(38, 0)` columns whose values all fit in 64 bits.
 //!
 //! A column gets that type if its first value is above 2^53, like most snowflake ids and nanosecond timestamps. Some
-//! clients turn every decimal into a double, which rounds them, so they are better served with a 64-bit integer.
+//! clients turn every decimal into a double, which rounds such values. These clients are better served with a 64-bit
+//! integer.
+//!
+//! The check reads no rows. It uses each file's *ranges*: the minimum and maximum (the *bounds*) of each column.
 
 use chunk_store::{ColumnRange, Manifest};
 
@@ -26,11 +29,12 @@ impl Dataset {
         let (Some(shape), Some(columns)) = (self.shape(), self.columns(&format!("{table}.parquet"))) else {
             return Vec::new();
         };
-        let stored_shape = shape.columns();
-        let is_pinned =
-            |name: &str| stored_shape.iter().any(|it| (it.is_pinned || it.is_guessed) && it.name == name);
+        let schema_columns = shape.columns();
+        // A user has pinned the type of such a column, or a producer has declared it (`is_guessed`).
+        let is_pinned_or_declared =
+            |name: &str| schema_columns.iter().any(|column| (column.is_pinned || column.is_guessed) && column.name == name);
         let is_inferred = |column: &&TableColumn| {
-            column.kind == LARGE_INTEGER && !column.name.contains('.') && !is_pinned(&column.name)
+            column.kind == LARGE_INTEGER && !column.name.contains('.') && !is_pinned_or_declared(&column.name)
         };
         columns.iter().take(COLUMNS_MAX).filter(is_inferred).map(|column| column.id).collect()
     }
@@ -39,7 +43,8 @@ impl Dataset {
     /// bits.
     pub fn fits_long(&self, table: &str, column: u32, footers: &Footers) -> bool {
         let file = format!("{table}.parquet");
-        // If a file has ranges, it lacks the range of this column only when the column has no values there.
+        // A file without any ranges proves nothing. In a file with ranges, a column without one has no values, so it
+        // fits.
         let fits =
             |ranges: &[ColumnRange]| !ranges.is_empty() && !wide_columns(ranges).any(|id| id == column);
         let fits_in_chunk = |chunk: &Manifest| {

@@ -1,4 +1,5 @@
-//! The schema and the files of a table as plain values, for an engine that does not need Iceberg manifests.
+//! The schema and the files of a table as plain values, for an engine that does not need Iceberg manifests. The
+//! engine skips files by their *ranges*: the minimum and maximum of each column.
 
 use chunk_store::{ColumnRange, Manifest};
 use serde_json::Value;
@@ -34,25 +35,25 @@ impl Dataset {
     /// `columns`.
     pub fn files_of(&self, table: &str, columns: &[u32], footers: &Footers) -> Vec<TableFile> {
         let file = format!("{table}.parquet");
-        let listed = |chunk: &Manifest| {
+        let to_table_file = |chunk: &Manifest| {
             let entry = chunk.files.get(&file).filter(|entry| entry.rows > 0)?;
-            let of_manifest = self.shape().map(|_| range_of_records(chunk));
-            let known =
-                self.ranges(chunk, &file).or_else(|| footers.of(chunk)).unwrap_or(of_manifest.as_slice());
+            let record_range = self.shape().map(|_| range_of_records(chunk));
+            let known_ranges =
+                self.ranges(chunk, &file).or_else(|| footers.of(chunk)).unwrap_or(record_range.as_slice());
             Some(TableFile {
                 name: chunk.object_name(&file),
                 chunk: chunk.chunk.clone(),
                 bytes: entry.bytes,
                 rows: entry.rows,
-                ranges: known.iter().filter(|range| columns.contains(&range.column)).cloned().collect(),
+                ranges: known_ranges.iter().filter(|range| columns.contains(&range.column)).cloned().collect(),
             })
         };
-        self.manifests().filter_map(listed).collect()
+        self.manifests().filter_map(to_table_file).collect()
     }
 }
 
-/// Returns the range of `_record` (field id 1), which a chunk's manifest gives even if no other range is known, as
-/// for unsealed rows.
+/// Returns the range of `_record` (field id 1), the record number in a table with an inferred schema. A chunk's
+/// manifest gives this range even if no other is known, as for unsealed rows.
 fn range_of_records(chunk: &Manifest) -> ColumnRange {
     let [least, greatest] = [chunk.first_transid, chunk.last_transid].map(|id| id.to_le_bytes().into());
     ColumnRange { column: 1, least, greatest, nulls: 0 }

@@ -1,6 +1,7 @@
 //! Encodes Iceberg's manifests, which list the data files of a table, and its manifest lists.
 //!
-//! These Avro files are unrelated to the store's own [`Manifest`]s, each of which describes one chunk.
+//! These Avro files are unrelated to the store's own [`Manifest`]s, each of which describes one chunk. A column's
+//! *range* is its minimum, maximum and null count in one file.
 
 use std::collections::HashSet;
 
@@ -28,7 +29,9 @@ pub(crate) struct EncodedManifest {
 
 /// Encodes the Iceberg manifests of one table.
 pub(crate) struct ManifestWriter<'a> {
+    /// The name of the table's Parquet file within each chunk.
     pub(crate) file: &'a str,
+    /// The URL below which the chunks are.
     pub(crate) location: &'a str,
     pub(crate) columns: &'a [TableColumn],
     pub(crate) schema: &'a Schema,
@@ -44,8 +47,8 @@ impl ManifestWriter<'_> {
             hasher.update(&(part.len() as u64).to_le_bytes()).update(part.as_bytes());
         }
         for chunk in chunks {
-            let has_footer = self.known_ranges(chunk).is_some();
-            hasher.update(chunk.path.as_bytes()).update(chunk.chunk.as_bytes()).update(&[has_footer.into()]);
+            let has_ranges = self.known_ranges(chunk).is_some();
+            hasher.update(chunk.path.as_bytes()).update(chunk.chunk.as_bytes()).update(&[has_ranges.into()]);
         }
         hasher.finalize().to_hex().chars().take(32).collect()
     }
@@ -76,6 +79,7 @@ impl ManifestWriter<'_> {
         EncodedManifest { digest, bytes: entries.file(ENTRY_SCHEMA, &metadata, files).into(), files, rows }
     }
 
+    /// Writes the `manifest_entry` of one data file, in the field order of [`ENTRY_SCHEMA`].
     fn write_entry(&self, entries: &mut AvroWriter, chunk: &Manifest, entry: &FileEntry) {
         const ADDED: i64 = 1;
         const DATA: i64 = 0;
@@ -89,22 +93,23 @@ impl ManifestWriter<'_> {
         entries.count(entry.bytes);
 
         let ranges = self.column_ranges(chunk);
-        let mut map = |ranges: &[ColumnRange], write_entry: &dyn Fn(&mut AvroWriter, &ColumnRange)| {
+        let mut write_map = |ranges: &[ColumnRange], write_value: &dyn Fn(&mut AvroWriter, &ColumnRange)| {
             entries.some();
             entries.list(ranges, |entries, range| {
                 entries.count(range.column.into());
-                write_entry(entries, range);
+                write_value(entries, range);
             });
         };
         // `column_sizes` and `nan_value_counts` are optional, but PyIceberg's metadata tables need an empty map.
-        map(&[], &|_, _| {}); // column_sizes
-        map(&ranges, &|entries, _| entries.count(entry.rows)); // value_counts
-        map(&ranges, &|entries, range| entries.count(range.nulls)); // null_value_counts
-        map(&[], &|_, _| {}); // nan_value_counts
-        map(&ranges, &|entries, range| entries.bytes(&range.least)); // lower_bounds
-        map(&ranges, &|entries, range| entries.bytes(&range.greatest)); // upper_bounds
+        write_map(&[], &|_, _| {}); // column_sizes
+        write_map(&ranges, &|entries, _| entries.count(entry.rows)); // value_counts
+        write_map(&ranges, &|entries, range| entries.count(range.nulls)); // null_value_counts
+        write_map(&[], &|_, _| {}); // nan_value_counts
+        write_map(&ranges, &|entries, range| entries.bytes(&range.least)); // lower_bounds
+        write_map(&ranges, &|entries, range| entries.bytes(&range.greatest)); // upper_bounds
     }
 
+    /// Returns a file's ranges from its chunk's manifest, or else from its cached footer.
     fn known_ranges(&self, chunk: &Manifest) -> Option<&[ColumnRange]> {
         self.dataset.ranges(chunk, self.file).or_else(|| self.footers.of(chunk))
     }
@@ -113,18 +118,19 @@ impl ManifestWriter<'_> {
     /// numbers, from the chunk's manifest.
     fn column_ranges(&self, chunk: &Manifest) -> Vec<ColumnRange> {
         if let Some(ranges) = self.known_ranges(chunk).filter(|ranges| !ranges.is_empty()) {
-            // A file also has ranges of shadow columns, and of `long` columns that have since been widened.
-            let shown: HashSet<u32> = self.columns.iter().map(|column| column.id).collect();
-            return ranges.iter().filter(|range| shown.contains(&range.column)).cloned().collect();
+            // Leave out the columns that the table does not show: twins (hidden double columns), and `long` columns
+            // that have since been widened.
+            let visible_ids: HashSet<u32> = self.columns.iter().map(|column| column.id).collect();
+            return ranges.iter().filter(|range| visible_ids.contains(&range.column)).cloned().collect();
         }
 
-        let records = (chunk.first_transid, chunk.last_transid);
+        let record_range = (chunk.first_transid, chunk.last_transid);
         let ranges = self.columns.iter().filter_map(|column| {
             let (least, greatest) = match column.name.as_str() {
                 // With an inferred schema, `block_number` and `transid` would be the user's columns.
-                name if generation(chunk).is_some() => (name == RECORD).then_some(records)?,
+                name if generation(chunk).is_some() => (name == RECORD).then_some(record_range)?,
                 "block_number" => (chunk.first_block, chunk.last_block),
-                "transid" => records,
+                "transid" => record_range,
                 _ => return None,
             };
             let [least, greatest] = [least, greatest].map(|value| value.to_le_bytes().into());
@@ -169,10 +175,11 @@ pub(crate) fn manifest_list(
     list.file(LIST_SCHEMA, &metadata, manifests.len() as u64)
 }
 
-/// Encodes the empty manifest list of the placeholder snapshot.
+/// Encodes the empty manifest list of the placeholder snapshot, which stands for all earlier states of the table.
 ///
-/// The file has no data block, so its codec is never used. But `DuckDB` does not support this codec, and fails where it
-/// would otherwise show an empty table for an earlier time. Tools that scan all snapshots can still read the file.
+/// Time travel is not supported, and `DuckDB` would show an empty table for an earlier time. So the list names a
+/// codec that `DuckDB` lacks, which makes such a query fail. The file has no data block, so the codec is never used,
+/// and tools that scan all snapshots can still read it.
 pub(crate) fn placeholder_list() -> Vec<u8> {
     AvroWriter::default().file(LIST_SCHEMA, &[("avro.codec", "bzip2"), ("format-version", "2")], 0)
 }

@@ -1,4 +1,5 @@
-//! Converts the columns of a table into an Iceberg schema.
+//! Converts the columns of a table into an Iceberg schema. The columns come either from the plan, or from the table's
+//! inferred schema (its *shape*).
 
 use arrow_schema::{DataType, Field, Fields};
 use serde_json::{Value, json};
@@ -21,6 +22,8 @@ pub(crate) struct Schema {
 impl Schema {
     /// Returns the schema of a table whose columns the plan defines.
     pub(crate) fn of(columns: &[TableColumn]) -> Schema {
+        // Columns are only ever added, so the highest field id also serves as the schema id. A list's element has an
+        // id of its own.
         let last_column = columns.iter().map(|column| column.element.unwrap_or(column.id)).max().unwrap_or(0);
         let fields = columns.iter().map(|column| {
             let is_required = ["block_number", "transid"].contains(&column.name.as_str());
@@ -38,6 +41,7 @@ impl Schema {
 
     /// Converts an inferred schema.
     pub(crate) fn of_shape(shape: &Shape) -> Schema {
+        // A pinned column that no record has had yet appears too, as a placeholder.
         let shape = shape.with_unused_pins();
         let json =
             json!({"type": "struct", "schema-id": shape.version(), "fields": fields(&shape.table_fields())});
@@ -45,24 +49,24 @@ impl Schema {
     }
 }
 
-fn fields(all: &Fields) -> Value {
-    let one = |field: &Field| json!({"id": id_of(field), "name": field.name(), "required": !field.is_nullable(), "type": type_of(field)});
-    all.iter().map(|field| one(field)).collect()
+fn fields(arrow_fields: &Fields) -> Value {
+    let to_json = |field: &Field| json!({"id": id_of(field), "name": field.name(), "required": !field.is_nullable(), "type": type_of(field)});
+    arrow_fields.iter().map(|field| to_json(field)).collect()
 }
 
 fn type_of(field: &Field) -> Value {
     match field.data_type() {
-        DataType::Struct(all) => json!({"type": "struct", "fields": fields(all)}),
+        DataType::Struct(arrow_fields) => json!({"type": "struct", "fields": fields(arrow_fields)}),
         DataType::List(items) => {
             json!({"type": "list", "element-id": id_of(items), "element": type_of(items), "element-required": false})
         }
         DataType::Timestamp(_, None) => "timestamp".into(),
-        single => iceberg_type(&type_name(single), None),
+        scalar => iceberg_type(&type_name(scalar), None),
     }
 }
 
-/// Returns the Iceberg type for a type in `columns-<n>.json`. Iceberg has no unsigned integers, and no timestamps finer
-/// than microseconds.
+/// Returns the Iceberg type for a type name as the store's column lists (`columns-<n>.json`) spell it. `element` is
+/// the field id of a list's element. Iceberg has no unsigned integers, and no timestamps finer than microseconds.
 fn iceberg_type(name: &str, element: Option<u32>) -> Value {
     if let Some(items) = name.strip_prefix("list(").and_then(|rest| rest.strip_suffix(')')) {
         let items = iceberg_type(items, None);

@@ -62,8 +62,8 @@ pub struct IcebergTable {
 /// A cache of one table's Iceberg manifests and Parquet footers, which later snapshots reuse.
 #[derive(Debug, Default)]
 pub struct IcebergManifests {
-    /// The footers that were read. For a file without known column ranges, a manifest has only the ranges of its blocks
-    /// and records.
+    /// The column ranges (minimum and maximum) that were read from Parquet footers. For a file without known ranges,
+    /// a manifest has only the ranges of its block and record numbers.
     pub footers: Footers,
     /// The Iceberg manifests of the sealed chunks. They are valid for `cache_key`.
     sealed: Vec<EncodedManifest>,
@@ -85,8 +85,8 @@ struct CacheKey {
     chunks: Arc<Vec<Manifest>>,
     schema: Value,
     location: String,
-    /// The version of the footers.
-    footers: u64,
+    /// [`Footers::version`] when the manifests were generated.
+    footers_version: u64,
 }
 
 /// The table's current snapshot.
@@ -111,12 +111,13 @@ impl Dataset {
         let file = format!("{table}.parquet");
         let columns = &*self.columns(&file)?;
         let schema = self.shape().map_or_else(|| Schema::of(columns), Schema::of_shape);
-        let encoded = manifests.of(self, &file, location, columns, &schema);
+        let encoded_manifests = manifests.encode(self, &file, location, columns, &schema);
 
         // The sequence number grows with each record and with each manifest of the store.
         let sequence = self.sequence + self.last_record();
-        let digests: Vec<&str> = encoded.iter().map(|manifest| manifest.digest.as_str()).collect();
+        let digests: Vec<&str> = encoded_manifests.iter().map(|manifest| manifest.digest.as_str()).collect();
         let digest = blake3::hash(format!("{location} {sequence} {digests:?} {}", schema.json).as_bytes());
+        // The snapshot id is the start of the digest, as a positive number above the placeholder's id.
         let id = digest
             .as_bytes()
             .first_chunk()
@@ -124,23 +125,23 @@ impl Dataset {
             .max(PLACEHOLDER_SNAPSHOT_ID + 1);
 
         let seen_at = self.seen_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-        let seen_ms = seen_at.and_then(|since| i64::try_from(since.as_millis()).ok()).unwrap_or(0);
-        let now_ms = (seen_ms - BACKDATING_MS).max(LAST_UPDATED_MS + 1);
+        let seen_ms = seen_at.and_then(|since_epoch| i64::try_from(since_epoch.as_millis()).ok()).unwrap_or(0);
+        let backdated_ms = (seen_ms - BACKDATING_MS).max(LAST_UPDATED_MS + 1);
         let time_ms = match manifests.last_snapshot {
-            // The earlier timestamp is not reused if it lies ahead, because the clock was set back.
-            Some(last) if last.id == id && last.time_ms <= now_ms => last.time_ms,
-            _ => now_ms,
+            // The same snapshot keeps its timestamp, unless the clock has been set back to before it.
+            Some(last) if last.id == id && last.time_ms <= backdated_ms => last.time_ms,
+            _ => backdated_ms,
         };
         manifests.last_snapshot = Some(SnapshotTime { id, time_ms });
 
         let dir = format!("iceberg/{table}/metadata");
-        // Engines cache which snapshot added a manifest by the manifest's name, so each snapshot uses other names.
-        let name = |manifest: &EncodedManifest| format!("{dir}/m-{}.{id}.avro", manifest.digest);
+        // Engines cache, by a manifest's name, which snapshot added it. So the name includes the snapshot id.
+        let manifest_name = |manifest: &EncodedManifest| format!("{dir}/m-{}.{id}.avro", manifest.digest);
         let urls: Vec<_> =
-            encoded.iter().map(|manifest| (format!("{location}/{}", name(manifest)), manifest)).collect();
+            encoded_manifests.iter().map(|manifest| (format!("{location}/{}", manifest_name(manifest)), manifest)).collect();
         let list_name = format!("{dir}/snap-{id}.avro");
-        let files = encoded.iter().map(|manifest| manifest.files).sum();
-        let rows = encoded.iter().map(|manifest| manifest.rows).sum();
+        let files = encoded_manifests.iter().map(|manifest| manifest.files).sum();
+        let rows = encoded_manifests.iter().map(|manifest| manifest.rows).sum();
         let snapshot =
             Snapshot { id, sequence, time_ms, list_url: format!("{location}/{list_name}"), files, rows };
         let metadata = metadata(table, location, &schema, &snapshot);
@@ -148,7 +149,7 @@ impl Dataset {
         let metadata_name = format!("{dir}/{sequence:05}-{}.metadata.json", uuid(&text));
 
         let mut objects: Vec<(String, Bytes)> =
-            encoded.iter().map(|manifest| (name(manifest), manifest.bytes.clone())).collect();
+            encoded_manifests.iter().map(|manifest| (manifest_name(manifest), manifest.bytes.clone())).collect();
         objects.push((list_name.clone(), manifest_list(&urls, id, sequence).into()));
         objects.push((format!("{dir}/{PLACEHOLDER_LIST_NAME}"), placeholder_list().into()));
         objects.push((metadata_name.clone(), text.into()));
@@ -158,7 +159,7 @@ impl Dataset {
 
 impl IcebergManifests {
     /// Returns the table's non-empty manifests. Only those that have changed are encoded again.
-    fn of(
+    fn encode(
         &mut self,
         dataset: &Dataset,
         file: &str,
@@ -171,7 +172,7 @@ impl IcebergManifests {
             chunks: Arc::clone(&dataset.chunks),
             schema: schema.json.clone(),
             location: location.to_owned(),
-            footers: self.footers.version,
+            footers_version: self.footers.version,
         };
 
         if self.cache_key.as_ref() != Some(&cache_key) {
@@ -179,8 +180,8 @@ impl IcebergManifests {
                 mem::take(&mut self.sealed).into_iter().map(|manifest| (manifest.digest.clone(), manifest));
             let mut cache: HashMap<String, EncodedManifest> = cache.collect();
             let chunks: Vec<&Manifest> = dataset.chunks.iter().collect();
-            let (large, rest) = chunks.split_at(chunks.len() / LARGE_GROUP_CHUNKS * LARGE_GROUP_CHUNKS);
-            for group in large.chunks(LARGE_GROUP_CHUNKS).chain(rest.chunks(SMALL_GROUP_CHUNKS)) {
+            let (in_large_groups, in_small_groups) = chunks.split_at(chunks.len() / LARGE_GROUP_CHUNKS * LARGE_GROUP_CHUNKS);
+            for group in in_large_groups.chunks(LARGE_GROUP_CHUNKS).chain(in_small_groups.chunks(SMALL_GROUP_CHUNKS)) {
                 let digest = writer.digest(group);
                 self.sealed.push(cache.remove(&digest).unwrap_or_else(|| writer.manifest(group, digest)));
             }
@@ -236,7 +237,7 @@ fn metadata(table: &str, location: &str, schema: &Schema, snapshot: &Snapshot) -
                 "summary": {"operation": "append"}
             }
         ],
-        // Other engines use this log for time travel, and fail if it is empty.
+        // Other engines use this log for time travel. It is empty, so that they fail too.
         "snapshot-log": [],
         "metadata-log": [],
         "refs": {"main": {"snapshot-id": snapshot.id, "type": "branch"}}

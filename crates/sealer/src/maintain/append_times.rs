@@ -7,8 +7,9 @@ use host::unix_ms;
 
 use crate::maintain::tiers::LAST_TIER;
 
-/// Looks up append times in the chunks' manifests. Manifests from before the first epoch have none, so the modification
-/// time of the chunk's files is used, which is later than any of its records. The map caches those times by directory.
+/// Looks up append times in the chunks' manifests. Manifests from before the first epoch have no append times. For
+/// those chunks, the modification time of their files is used, which is later than any of their records. The map
+/// caches the modification times by chunk directory.
 #[derive(Debug, Default)]
 pub(crate) struct AppendTimes(HashMap<String, Option<u64>>);
 
@@ -26,7 +27,9 @@ impl AppendTimes {
         Ok(self.0.get(&chunk.path).copied().flatten().map(|time| [time; 2]))
     }
 
-    /// Returns the summary (append times and tier) for a chunk that replaces `run`. It has no column ranges yet.
+    /// Returns the summary (append times and tier) for a chunk that replaces the consecutive chunks `run`. The
+    /// columns' minimums and maximums are added later. Returns `None` before the first epoch, when manifests have no
+    /// summaries, and if the times are unknown.
     pub(crate) fn merged_summary(
         &mut self,
         chain: &ManifestChain,
@@ -36,13 +39,14 @@ impl AppendTimes {
             return Ok(None);
         };
         let summaries = || run.iter().filter_map(|chunk| chain.summary(chunk));
-        let tier =
-            summaries().map(|summary| summary.tier).max().unwrap_or(0).saturating_add((run.len() > 1).into());
+        let highest_tier = summaries().map(|summary| summary.tier).max().unwrap_or(0);
+        // A merge raises the tier. The rewrite of a single chunk keeps it.
+        let tier = highest_tier.saturating_add((run.len() > 1).into());
         // After a failover, a later record can have an earlier time.
-        let latest = summaries().map(|summary| summary.appended_ms[1]).max().unwrap_or(0);
+        let latest_ms = summaries().map(|summary| summary.appended_ms[1]).max().unwrap_or(0);
         let times = self.of(chain, first)?.zip(self.of(chain, last)?);
-        Ok(times.map(|([first, _], [_, last])| Summary {
-            appended_ms: [first, last.max(latest)],
+        Ok(times.map(|([first_ms, _], [_, last_ms])| Summary {
+            appended_ms: [first_ms, last_ms.max(latest_ms)],
             tier: tier.min(LAST_TIER),
             ..Summary::default()
         }))
@@ -50,7 +54,7 @@ impl AppendTimes {
 
     /// Evicts the chunks that are no longer live from the cache.
     pub(crate) fn forget_dead(&mut self, chain: &ManifestChain) {
-        let live = chain.live().into_iter().filter_map(|chunk| self.0.remove_entry(&chunk.path));
-        self.0 = live.collect();
+        let live_entries = chain.live().into_iter().filter_map(|chunk| self.0.remove_entry(&chunk.path));
+        self.0 = live_entries.collect();
     }
 }

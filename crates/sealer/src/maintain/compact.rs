@@ -1,5 +1,8 @@
 //! On-demand compaction: merges small chunks into larger ones, in one pass. Each new manifest names the chunks that
-//! it replaces.
+//! it replaces. The [`Keeper`](crate::Keeper) does the same continuously, by tiers.
+//!
+//! Consecutive chunks are first grouped by their manifests alone. Each [`Group`] is then split into [`Run`]s wherever
+//! a column changes its type, and each run becomes one chunk.
 
 use std::ops::RangeInclusive;
 
@@ -40,13 +43,13 @@ pub enum Compacted {
 /// [`Error::Damaged`] when a part of the store is missing or damaged; [`Error::Store`], also after too many conflicts
 /// with other writers.
 pub fn compact(plan: &Plan, store: &Store, compaction: Compaction) -> Result<Vec<Manifest>, Error> {
-    let mut written = Vec::new();
+    let mut new_chunks = Vec::new();
     compact_each(plan, store, compaction, &mut |compacted| {
         if let Compacted::Merged(manifest) = compacted {
-            written.push(*manifest);
+            new_chunks.push(*manifest);
         }
     })?;
-    Ok(written)
+    Ok(new_chunks)
 }
 
 /// Like [`compact`], and reports each run of chunks as soon as it is merged or skipped.
@@ -65,7 +68,7 @@ pub fn compact_each(
     Origin::of(&mut chain)?.ensure_complete()?;
 
     for Group { blocks, sequences } in groups(&chain, compaction)? {
-        // With a new epoch, the chain forgets the chunks that are no longer live.
+        // A chunk may be missing here: when a new epoch begins, the chain forgets the replaced and expired chunks.
         let Some(chunks) = sequences.into_iter().map(|sequence| chain.numbered(sequence).cloned()).collect()
         else {
             report(Compacted::Overtaken(blocks));
@@ -101,29 +104,30 @@ fn groups(chain: &ManifestChain, compaction: Compaction) -> Result<Vec<Group>, E
 
     let mut runs = Vec::<Vec<&Manifest>>::new();
     let mut append_times = AppendTimes::default();
-    let mut bytes = 0_u64;
-    let mut start_ms = 0;
+    let mut run_bytes = 0_u64;
+    let mut run_start_ms = 0;
     for chunk in chain.live() {
+        // Looking up append times may cost a request, so it is skipped without a limit on the time span.
         let times = if span_ms_max < u64::MAX { append_times.of(chain, chunk)? } else { None };
         let [first_ms, last_ms] = times.unwrap_or_default();
         let fits = |run: &&mut Vec<&Manifest>| {
-            run.last().is_some_and(|before| are_mergeable(before, chunk))
-                && bytes.saturating_add(chunk.bytes()) <= bytes_max
-                && last_ms.saturating_sub(start_ms) <= span_ms_max
+            run.last().is_some_and(|previous| are_mergeable(previous, chunk))
+                && run_bytes.saturating_add(chunk.bytes()) <= bytes_max
+                && last_ms.saturating_sub(run_start_ms) <= span_ms_max
         };
         if let Some(run) = runs.last_mut().filter(fits) {
             run.push(chunk);
         } else {
             runs.push(vec![chunk]);
-            bytes = 0;
-            start_ms = first_ms;
+            run_bytes = 0;
+            run_start_ms = first_ms;
         }
-        bytes = bytes.saturating_add(chunk.bytes());
+        run_bytes = run_bytes.saturating_add(chunk.bytes());
     }
 
-    let group = |run: &Vec<&Manifest>| {
+    let to_group = |run: &Vec<&Manifest>| {
         let blocks = run.first()?.first_block..=run.last()?.last_block;
         Some(Group { blocks, sequences: run.iter().map(|chunk| chunk.sequence).collect() })
     };
-    Ok(runs.iter().filter(|run| run.len() >= compaction.chunks_min.max(2)).filter_map(group).collect())
+    Ok(runs.iter().filter(|run| run.len() >= compaction.chunks_min.max(2)).filter_map(to_group).collect())
 }

@@ -1,5 +1,8 @@
 //! `GracePeriods`: garbage collection. The files that are obsolete at the start of an epoch are deleted after a grace
 //! period. The delay only protects running queries: the table's consistency does not depend on it.
+//!
+//! A file is *obsolete* when its chunk was replaced or has expired. A *sweep* deletes such files. It finds them
+//! through the *epoch's object* in the store, which lists the chunks that were still needed when the epoch began.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,6 +16,7 @@ use crate::iceberg::static_files::{remove_old_iceberg, renew_iceberg};
 pub(crate) struct GracePeriods {
     /// The epochs whose obsolete files are not deleted yet, oldest first.
     waiting: VecDeque<EpochStart>,
+    /// The newest epoch whose grace period has started.
     newest: Option<EpochStart>,
     /// Every file that was obsolete at the start of this epoch is deleted.
     pub(crate) swept_epoch: u64,
@@ -23,19 +27,19 @@ pub(crate) struct GracePeriods {
 struct EpochStart {
     epoch: u64,
     seen_at: Duration,
-    age: Duration,
+    age_when_seen: Duration,
 }
 
 impl EpochStart {
     /// Returns when the epoch reaches this age, on the monotonic clock.
     fn reaches(self, age: Duration) -> Duration {
-        self.seen_at.saturating_add(age.saturating_sub(self.age))
+        self.seen_at.saturating_add(age.saturating_sub(self.age_when_seen))
     }
 }
 
 impl GracePeriods {
-    /// Starts the grace period of the chain's epoch, unless it has started. Static Iceberg metadata is rewritten
-    /// first, because it may refer to the obsolete files.
+    /// Starts the grace period of the chain's epoch, unless it has started. Any Iceberg metadata in the store is
+    /// rewritten first, because it may refer to the obsolete files.
     pub(crate) fn start_current(
         &mut self,
         chain: &mut ManifestChain,
@@ -48,30 +52,31 @@ impl GracePeriods {
             return Ok(());
         }
 
-        let was_stale = renew_iceberg(chain.store(), chain.mark())?;
-        let mut found = VecDeque::new();
-        // A server may restart more often than the grace period lasts, so the time before its start counts too.
-        if self.newest.is_none() && !was_stale {
+        let has_rewritten_metadata = renew_iceberg(chain.store(), chain.mark())?;
+        let mut epoch_starts = VecDeque::new();
+        // A server may restart more often than the grace period lasts, so the first call reads how old the recent
+        // epochs already are. But if the Iceberg metadata was outdated until now, the grace period starts anew.
+        if self.newest.is_none() && !has_rewritten_metadata {
             for epoch in (1..=epoch).rev() {
-                let read = match Epoch::read(chain.store(), epoch) {
-                    Ok(Some(read)) => read,
+                let stored_epoch = match Epoch::read(chain.store(), epoch) {
+                    Ok(Some(stored_epoch)) => stored_epoch,
                     // The obsolete files of a damaged epoch are deleted with those of the next epoch.
                     Ok(None) | Err(Error::Damaged { .. }) => break,
                     Err(error) => return Err(error),
                 };
-                let age = Duration::from_millis(unix_ms(clock.wall()).saturating_sub(read.began_ms()));
-                found.push_front(EpochStart { epoch, seen_at: clock.monotonic(), age });
+                let age = Duration::from_millis(unix_ms(clock.wall()).saturating_sub(stored_epoch.began_ms()));
+                epoch_starts.push_front(EpochStart { epoch, seen_at: clock.monotonic(), age_when_seen: age });
                 if age >= grace {
                     break;
                 }
             }
         }
 
-        if found.is_empty() {
-            found.push_back(EpochStart { epoch, seen_at: clock.monotonic(), age: Duration::ZERO });
+        if epoch_starts.is_empty() {
+            epoch_starts.push_back(EpochStart { epoch, seen_at: clock.monotonic(), age_when_seen: Duration::ZERO });
         }
-        self.newest = found.back().copied();
-        self.waiting.extend(found);
+        self.newest = epoch_starts.back().copied();
+        self.waiting.extend(epoch_starts);
         Ok(())
     }
 
@@ -80,16 +85,16 @@ impl GracePeriods {
         epoch <= self.newest.map_or(0, |newest| newest.epoch)
     }
 
-    /// Deletes the obsolete files of the epochs whose grace period has ended. Returns whether it has done so for an
-    /// epoch.
+    /// Deletes the obsolete files of the epochs whose grace period has ended. Returns true if it has swept an epoch.
     pub(crate) fn sweep(
         &mut self,
         chain: &ManifestChain,
         now: Duration,
         grace: Duration,
     ) -> Result<bool, Error> {
-        let ended = self.waiting.iter().take_while(|start| start.reaches(grace) <= now).count();
-        let Some(number) = self.waiting.iter().take(ended).next_back().map(|start| start.epoch) else {
+        let ended_count = self.waiting.iter().take_while(|start| start.reaches(grace) <= now).count();
+        // Sweeping the newest of these epochs covers the earlier ones too.
+        let Some(number) = self.waiting.iter().take(ended_count).next_back().map(|start| start.epoch) else {
             return Ok(false);
         };
 
@@ -99,18 +104,18 @@ impl GracePeriods {
             remove_old_iceberg(chain.store(), epoch.mark())?;
             epoch.remove_dead(chain.store())?;
         } else if !Epoch::is_emptied(chain.store(), number)? {
-            if ended == self.waiting.len() {
+            if ended_count == self.waiting.len() {
                 return Err(Error::damaged(
                     format!("epoch {number}"),
                     "it is missing, so its obsolete files cannot be found",
                 ));
             }
-            // Nothing was deleted. The files are deleted with those of the next epoch.
-            self.waiting.drain(..ended);
+            // The epoch's object is missing, so nothing was deleted. The sweep of the next epoch deletes the files.
+            self.waiting.drain(..ended_count);
             return Ok(false);
         }
 
-        self.waiting.drain(..ended);
+        self.waiting.drain(..ended_count);
         self.swept_epoch = number;
         Ok(true)
     }

@@ -2,7 +2,11 @@
 //!
 //! Files are deleted by *epochs*. The keeper starts an epoch by publishing a *mark*, a special manifest that also drops
 //! the expired chunks. Every file that is obsolete at that moment is deleted after a grace period, so that running
-//! queries can finish. An unfinished pin (a type override) blocks new epochs and compaction.
+//! queries can finish. That deletion is a *sweep*. An unfinished pin (a type override) blocks new epochs and
+//! compaction.
+//!
+//! A chunk is *live* until it is replaced or expires. *Erasure* deletes the rows of given records, by rewriting their
+//! chunks.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -29,7 +33,8 @@ use crate::sharing::{SharedChain, Sharing};
 /// The largest total size of the chunks in one merge.
 const CHUNK_BYTES_MAX: u64 = 128 << 20;
 
-/// The limits of the time between two epochs, while there is a reason to start one.
+/// The shortest and the longest time between two epochs. No epoch starts unless manifests were added or chunks have
+/// expired.
 const EPOCH_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const EPOCH_INTERVAL_MAX: Duration = Duration::from_hours(1);
 
@@ -67,8 +72,8 @@ pub struct Keeper {
     /// crosses them.
     type_change_starts: HashSet<u64>,
     pin_progress: Option<PinProgress>,
-    /// The records that an unfinished erasure has confirmed as absent, by chunk id. A retry skips those chunks, so that
-    /// the erasure finishes even on a store that fails now and then.
+    /// By chunk id, the records of an unfinished erasure that the chunk is known not to contain. A retry skips those
+    /// chunks, so that the erasure finishes even on a store that fails now and then.
     confirmed_erased: HashMap<String, Vec<u64>>,
     /// How many bytes merges and erasures may still write.
     write_budget: u64,
@@ -172,6 +177,7 @@ impl Keeper {
     /// Those of [`Keeper::step`].
     pub fn delete_dead_files(&mut self) -> Result<(), Error> {
         self.with_fresh_chain(|keeper| {
+            // If manifests follow the last mark, a new epoch is needed to cover the files that they have made obsolete.
             if keeper.chain.next_sequence() - 1 > keeper.chain.mark() {
                 keeper.begin_epoch(&[])?;
             }
@@ -190,8 +196,8 @@ impl Keeper {
         self.with_fresh_chain(Keeper::try_step)
     }
 
-    /// Returns the result of a step that has nothing to do, if the [`SharedChain`] shows that nothing is due. Otherwise
-    /// call [`Keeper::step`]. Never writes to the store.
+    /// Skips a step, and its requests to the store, if the [`SharedChain`] shows that nothing is due. Returns the
+    /// result that the step would have had. If this returns `None`, call [`Keeper::step`]. Never writes to the store.
     pub fn skip_step(&mut self) -> Option<Kept> {
         let is_idle = self.is_checked
             && self.sharing.catch_up(&mut self.chain)
@@ -204,7 +210,7 @@ impl Keeper {
             .into_iter()
             .chain(self.grace_periods.deadline_of(0, self.upkeep.grace))
             .min();
-        let next_in = next_at.map(|at| at.saturating_sub(self.clock.monotonic()));
+        let next_in = next_at.map(|due_at| due_at.saturating_sub(self.clock.monotonic()));
         (is_idle && next_in != Some(Duration::ZERO)).then(|| Kept { next_in, ..Kept::default() })
     }
 
@@ -216,8 +222,8 @@ impl Keeper {
         self.with_fresh_chain(|keeper| keeper.try_erase(records))
     }
 
-    /// Rewrites the first chunk after the record `after` that lacks the n-gram filter for searches, as those from
-    /// before version 0.1.6 do. Returns the new chunk, or `None` if no such chunk is left.
+    /// Rewrites the first chunk after the record `after` that lacks the n-gram filter for searches. Chunks from
+    /// before version 0.1.6 have none. Returns the new chunk, or `None` if no such chunk is left.
     ///
     /// # Errors
     /// Those of [`Keeper::step`]. The call can be repeated.
@@ -238,9 +244,9 @@ impl Keeper {
 
     /// Returns the time until the files that were obsolete at the start of `epoch` are deleted. `None` once they are.
     pub fn files_stay_for(&self, epoch: u64) -> Option<Duration> {
-        let left = |end: Duration| end.saturating_sub(self.clock.monotonic());
+        let time_until = |end: Duration| end.saturating_sub(self.clock.monotonic());
         (self.grace_periods.swept_epoch < epoch)
-            .then(|| self.grace_periods.deadline_of(epoch, self.upkeep.grace).map_or(self.upkeep.grace, left))
+            .then(|| self.grace_periods.deadline_of(epoch, self.upkeep.grace).map_or(self.upkeep.grace, time_until))
     }
 
     /// Returns the [version](crate::Dataset::version) of the store, as far as the keeper has read it.
@@ -269,15 +275,15 @@ impl Keeper {
     ) -> Result<T, Error> {
         // Always read the store, even if the shared chain is current, because the work may delete files.
         self.sharing.begin(&mut self.chain);
-        let done = self.catch_up().and_then(|()| work(self));
-        self.sharing.finish(&self.chain, done.is_ok());
+        let result = self.catch_up().and_then(|()| work(self));
+        self.sharing.finish(&self.chain, result.is_ok());
 
-        if matches!(done, Err(Error::Damaged { .. })) && !self.chain.is_intact().unwrap_or(true) {
-            let new = Keeper::new(self.plan.clone(), self.upkeep.clone(), self.chain.store(), &self.clock);
+        if matches!(result, Err(Error::Damaged { .. })) && !self.chain.is_intact().unwrap_or(true) {
+            let fresh_keeper = Keeper::new(self.plan.clone(), self.upkeep.clone(), self.chain.store(), &self.clock);
             let sharing = std::mem::take(&mut self.sharing);
-            *self = Keeper { sharing, scratch: self.scratch.clone(), write_budget: self.write_budget, ..new };
+            *self = Keeper { sharing, scratch: self.scratch.clone(), write_budget: self.write_budget, ..fresh_keeper };
         }
-        done
+        result
     }
 
     fn catch_up(&mut self) -> Result<(), Error> {
@@ -294,21 +300,22 @@ impl Keeper {
     fn try_step(&mut self) -> Result<Kept, Error> {
         let mut kept = Kept::default();
         let grace = self.upkeep.grace;
+        // An empty store is not checked yet, and needs no maintenance.
         if !self.is_checked {
             return Ok(kept);
         }
 
         self.grace_periods.start_current(&mut self.chain, &self.clock, grace)?;
         // The next errors are propagated late, so that one failing kind of work does not block the others.
-        let swept = self.grace_periods.sweep(&self.chain, self.clock.monotonic(), grace);
+        let sweep_result = self.grace_periods.sweep(&self.chain, self.clock.monotonic(), grace);
 
         let mut next_at = Some(self.clock.monotonic() + PIN_POLL_INTERVAL);
         if !self.waits_for_pin()? {
-            let expired = self.end_epoch_if_due();
-            let merged = self.merge();
-            kept.expired = expired?;
+            let retention_result = self.end_epoch_if_due();
+            let merge_result = self.merge();
+            kept.expired = retention_result?;
             next_at = self.next_epoch_at();
-            if let Some(merged) = merged? {
+            if let Some(merged) = merge_result? {
                 kept.merged = merged;
                 next_at = Some(Duration::ZERO);
             }
@@ -316,8 +323,8 @@ impl Keeper {
 
         let next_at = next_at.into_iter().chain(self.grace_periods.deadline_of(0, grace)).min();
         Ok(Kept {
-            has_swept: swept?,
-            next_in: next_at.map(|at| at.saturating_sub(self.clock.monotonic())),
+            has_swept: sweep_result?,
+            next_in: next_at.map(|due_at| due_at.saturating_sub(self.clock.monotonic())),
             ..kept
         })
     }
@@ -330,8 +337,9 @@ impl Keeper {
             return Ok(false);
         }
 
-        let newest = self.chain.live().into_iter().map(|chunk| (generation(chunk), chunk.sequence)).max();
-        let sequence = newest.map(|(_, sequence)| sequence);
+        // A pin writes its chunks in the highest generation, so the newest of those shows its progress.
+        let last_rewritten = self.chain.live().into_iter().map(|chunk| (generation(chunk), chunk.sequence)).max();
+        let sequence = last_rewritten.map(|(_, sequence)| sequence);
         let progress = match previous {
             Some(previous) if previous.sequence == sequence => previous,
             _ => PinProgress { sequence, seen_at: now },
@@ -346,59 +354,60 @@ impl Keeper {
 
     /// Returns the time between two epochs: the grace period, or a tenth of the retention age if that is shorter.
     fn epoch_interval(&self) -> Duration {
-        let part = self.upkeep.age_max().map_or(Duration::MAX, |age| age / RETENTION_DIVISOR);
-        self.upkeep.grace.min(part).clamp(EPOCH_INTERVAL_MIN, EPOCH_INTERVAL_MAX)
+        let age_fraction = self.upkeep.age_max().map_or(Duration::MAX, |age| age / RETENTION_DIVISOR);
+        self.upkeep.grace.min(age_fraction).clamp(EPOCH_INTERVAL_MIN, EPOCH_INTERVAL_MAX)
     }
 
     /// Returns when the next epoch may be due, on the monotonic clock: either to apply retention, or because
     /// manifests were added.
     fn next_epoch_at(&self) -> Option<Duration> {
-        let for_expiry = match self.retention_ran_at {
-            Some(at) => self.expirer.next_check_at.map(|next| next.max(at + self.epoch_interval())),
+        let retention_due_at = match self.retention_ran_at {
+            Some(ran_at) => self.expirer.next_check_at.map(|check_at| check_at.max(ran_at + self.epoch_interval())),
             None => Some(Duration::ZERO),
         };
-        let for_manifests = match self.chain.next_sequence() - 1 - self.chain.mark() {
+        // The number of manifests since the last mark decides.
+        let manifests_due_at = match self.chain.next_sequence() - 1 - self.chain.mark() {
             0 => None,
             MANIFESTS_MAX.. => Some(Duration::ZERO),
             _ => Some(self.grace_periods.reaches(self.epoch_interval())),
         };
-        for_expiry.into_iter().chain(for_manifests).min()
+        retention_due_at.into_iter().chain(manifests_due_at).min()
     }
 
     /// Applies retention and starts a new epoch, if that is due. Returns the number of expired rows.
     fn end_epoch_if_due(&mut self) -> Result<u64, Error> {
         let now = self.clock.monotonic();
-        if self.next_epoch_at().is_none_or(|at| at > now) {
+        if self.next_epoch_at().is_none_or(|due_at| due_at > now) {
             return Ok(0);
         }
 
-        let count = self.expirer.count(&self.chain, &self.upkeep, &self.clock, &mut self.append_times)?;
-        let mut expired: Vec<Manifest> = self.chain.live().into_iter().take(count).cloned().collect();
+        let expired_count = self.expirer.count(&self.chain, &self.upkeep, &self.clock, &mut self.append_times)?;
+        let mut expired: Vec<Manifest> = self.chain.live().into_iter().take(expired_count).cloned().collect();
         let mut rows = 0;
         // The last chunk carries the table's schema, so it is emptied instead of dropped.
         if let Some(last) = expired.pop_if(|chunk| Some(&*chunk) == self.chain.last_live()) {
             rows += self.rewrite(last, Exclude::Everything)?.unwrap_or(0);
         }
 
-        let has_manifests = self.chain.next_sequence() - 1 > self.chain.mark();
-        if !expired.is_empty() || has_manifests {
+        let has_new_manifests = self.chain.next_sequence() - 1 > self.chain.mark();
+        if !expired.is_empty() || has_new_manifests {
             rows += self.begin_epoch(&expired)?.unwrap_or(0);
         }
         self.retention_ran_at = Some(now);
         Ok(rows)
     }
 
-    /// Starts a new epoch that drops those of the `expired` chunks that are still live. If there are none, an epoch
-    /// that another writer has just started counts too. Returns the number of dropped rows, or `None` if a pin is in
-    /// progress.
+    /// Starts a new epoch that drops those of the `expired` chunks that are still live. If there is nothing to drop,
+    /// an epoch that another writer has just started is enough. Returns the number of dropped rows, or `None` if a
+    /// pin is in progress.
     fn begin_epoch(&mut self, expired: &[Manifest]) -> Result<Option<u64>, Error> {
-        let before = self.chain.epoch();
+        let epoch_before = self.chain.epoch();
         for _ in 0..RACES_MAX {
             if is_pin_under_way(&self.chain) {
                 return Ok(None);
             }
             let drops: Vec<&Manifest> = expired.iter().filter(|chunk| self.chain.is_live(chunk)).collect();
-            if (drops.is_empty() && self.chain.epoch() > before)
+            if (drops.is_empty() && self.chain.epoch() > epoch_before)
                 || self
                     .chain
                     .begin_epoch(drops.iter().map(|chunk| chunk.chunk.clone()).collect(), &self.clock)?
@@ -421,14 +430,14 @@ impl Keeper {
         let mut failure = None;
         let mut previous = None;
         let chunks = live.iter().map_while(|chunk| {
-            let before = previous.replace(chunk);
+            let predecessor = previous.replace(chunk);
             let times =
                 if limits.span_ms_max < u64::MAX { self.append_times.of(chain, chunk) } else { Ok(None) };
             Some(ChunkInfo {
                 bytes: chunk.bytes(),
                 tier: chain.summary(chunk).map_or(0, |summary| summary.tier),
                 appended_ms: times.map_err(|error| failure = Some(error)).ok()?.unwrap_or([0; 2]),
-                can_join_previous: before.is_some_and(|before| are_mergeable(before, chunk))
+                can_join_previous: predecessor.is_some_and(|predecessor| are_mergeable(predecessor, chunk))
                     && !self.type_change_starts.contains(&chunk.first_transid),
             })
         });
@@ -458,6 +467,7 @@ impl Keeper {
         }
 
         let mut runs = Run::split(&self.chain, chunks)?;
+        // Several runs mean that a column changes its type. Remember where, so that the next merge stops there.
         let [run] = runs.as_mut_slice() else {
             self.type_change_starts
                 .extend(runs.iter().skip(1).filter_map(|run| Some(run.chunks.first()?.first_transid)));
@@ -473,8 +483,9 @@ impl Keeper {
             match run.rewrite(&self.plan, &self.scratch, &mut self.chain, Exclude::Nothing, summary)? {
                 RewriteOutcome::Published(merged) => return Ok(Some(Some(*merged))),
                 RewriteOutcome::Unchanged | RewriteOutcome::Overtaken => return Ok(Some(None)),
-                RewriteOutcome::FooterFull(taken) => {
-                    run.chunks.truncate(taken);
+                RewriteOutcome::FooterFull(fitting_chunks) => {
+                    // The Parquet footer would get too large. Merge only the chunks that fit, into the last tier.
+                    run.chunks.truncate(fitting_chunks);
                     is_final = true;
                 }
             }
@@ -482,29 +493,29 @@ impl Keeper {
     }
 
     fn try_erase(&mut self, records: &[u64]) -> Result<Erased, Error> {
-        let sealed = self.chain.head().map_or(0, |head| head.last_transid);
-        if let Some(last) = records.last().filter(|last| **last > sealed) {
+        let last_sealed = self.chain.head().map_or(0, |head| head.last_transid);
+        if let Some(last) = records.last().filter(|last| **last > last_sealed) {
             return Err(Error::plan("records", format!("record {last} is not sealed")));
         }
 
-        let mut rest = records;
+        let mut remaining_records = records;
         let mut rows = 0;
         let mut races = 0;
-        while let Some(chunk) = rest.first().and_then(|first| self.chain.live_from(*first, 0)).cloned() {
-            let (in_chunk, later) =
-                rest.split_at(rest.partition_point(|record| *record <= chunk.last_transid));
-            let is_erased = self.confirmed_erased.get(&chunk.chunk).is_some_and(|erased| erased == in_chunk);
-            let needs_rewrite = in_chunk.last() >= Some(&chunk.first_transid) && !is_erased;
-            let erased = if needs_rewrite {
+        while let Some(chunk) = remaining_records.first().and_then(|first| self.chain.live_from(*first, 0)).cloned() {
+            let (chunk_records, later_records) =
+                remaining_records.split_at(remaining_records.partition_point(|record| *record <= chunk.last_transid));
+            let is_erased = self.confirmed_erased.get(&chunk.chunk).is_some_and(|confirmed_records| confirmed_records == chunk_records);
+            let needs_rewrite = chunk_records.last() >= Some(&chunk.first_transid) && !is_erased;
+            let erased_rows = if needs_rewrite {
                 self.ensure_budget_for(&chunk)?;
-                self.rewrite(chunk, Exclude::Records(in_chunk))?
+                self.rewrite(chunk, Exclude::Records(chunk_records))?
             } else {
                 Some(0)
             };
-            match erased {
-                Some(erased) => {
-                    rest = later;
-                    rows += erased;
+            match erased_rows {
+                Some(erased_rows) => {
+                    remaining_records = later_records;
+                    rows += erased_rows;
                 }
                 None if races == RACES_MAX => return Err(too_many_conflicts("erasing rows")),
                 None => races += 1,
@@ -570,15 +581,15 @@ impl Keeper {
         let summary = self.append_times.merged_summary(&self.chain, &chunks)?;
         let Some(run) = Run::split(&self.chain, chunks)?.pop() else { return Ok(None) };
 
-        let (id, rows) = match run.rewrite(&self.plan, &self.scratch, &mut self.chain, exclude, summary)? {
-            RewriteOutcome::Published(left) => (left.chunk.clone(), rows.saturating_sub(rows_in([&*left]))),
+        let (id, removed_rows) = match run.rewrite(&self.plan, &self.scratch, &mut self.chain, exclude, summary)? {
+            RewriteOutcome::Published(new_chunk) => (new_chunk.chunk.clone(), rows.saturating_sub(rows_in([&*new_chunk]))),
             RewriteOutcome::Unchanged => (id, 0),
             RewriteOutcome::Overtaken | RewriteOutcome::FooterFull(_) => return Ok(None),
         };
         if let Exclude::Records(records) = exclude {
             self.confirmed_erased.insert(id, records.to_vec());
         }
-        Ok(Some(rows))
+        Ok(Some(removed_rows))
     }
 }
 

@@ -12,33 +12,35 @@ use serde::{Deserialize, Serialize};
 use crate::maintain::retention_clock::millis;
 use crate::plan::upkeep::{Expiry, Upkeep};
 
-/// A merged chunk may have at most the retention size and age, divided by this.
+/// The limits of a merged chunk are the table's retention size and retention age, each divided by this.
 pub(crate) const RETENTION_DIVISOR: u32 = 10;
 
 const LIMITS_FILE: &str = "upkeep/limits.json";
 const LIMITS_FILE_BYTES_MAX: u64 = 1024;
 
+/// The limits of one merged chunk. `u64::MAX` means no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Limits {
     pub(crate) bytes_max: u64,
     pub(crate) span_ms_max: u64,
 }
 
-/// Returns the retention limits that the store's last keeper applied. Rounding may make them slightly stricter than
-/// they were.
+/// Returns the table's retention limits, as the store's last keeper applied them. They are computed back from the
+/// stored limits for one chunk, so rounding may make them slightly stricter.
 ///
 /// # Errors
 /// [`Error::Store`], [`Error::Damaged`].
 pub fn last_bounds(store: &Store) -> Result<Vec<Expiry>, Error> {
     let Limits { bytes_max, span_ms_max } = Limits::read(store)?;
-    let total = |part: u64| part.checked_mul(RETENTION_DIVISOR.into()).filter(|total| *total > 0);
-    let age = total(span_ms_max).map(|ms| Expiry::Age(Duration::from_millis(ms)));
-    Ok(age.into_iter().chain(total(bytes_max).map(Expiry::Bytes)).collect())
+    let table_limit = |chunk_limit: u64| chunk_limit.checked_mul(RETENTION_DIVISOR.into()).filter(|limit| *limit > 0);
+    let age = table_limit(span_ms_max).map(|ms| Expiry::Age(Duration::from_millis(ms)));
+    Ok(age.into_iter().chain(table_limit(bytes_max).map(Expiry::Bytes)).collect())
 }
 
 impl Limits {
     pub(crate) const NONE: Limits = Limits { bytes_max: u64::MAX, span_ms_max: u64::MAX };
 
+    /// Derives the limits from a table's retention settings.
     pub(crate) fn of(upkeep: &Upkeep) -> Limits {
         Limits {
             bytes_max: upkeep.bytes_max().map_or(u64::MAX, |bytes| bytes / u64::from(RETENTION_DIVISOR)),
@@ -46,6 +48,7 @@ impl Limits {
         }
     }
 
+    /// Lowers the size limit to `bytes_max`, if it is higher.
     pub(crate) fn at_most(self, bytes_max: u64) -> Limits {
         Limits { bytes_max: self.bytes_max.min(bytes_max), ..self }
     }

@@ -1,5 +1,8 @@
 //! Data loss in a store. [`Loss::of`] finds the missing or corrupt chunks and manifests, and [`accept_loss`] drops
 //! them, so that the rest can be read again.
+//!
+//! If the manifest chain is broken, the chunks come from its [`Salvage`], the part that is still readable. A *column
+//! list* is an object in the store with the field ids and types of a plan's columns.
 
 use chunk_store::{Error, Manifest, ManifestChain, Origin, Salvage, Store};
 use host::Clock;
@@ -30,33 +33,34 @@ impl Loss {
     /// Examines a store, and changes nothing. Reads the newest 256 MiB in full, and the footer of every other file.
     ///
     /// # Errors
-    /// [`Error::Damaged`] if only a column list is lost, which is a loss that cannot be accepted, or if a later
-    /// version has written the store; [`Error::Store`].
+    /// [`Error::Damaged`] if a later version has written the store, or if the only loss is a column list, which
+    /// [`accept_loss`] cannot drop; [`Error::Store`].
     pub fn of(store: &Store) -> Result<Loss, Error> {
         let mut chain = ManifestChain::of(store);
         match chain.refresh_whole() {
             Err(broken @ Error::Damaged { .. }) => {
                 let salvage = Salvage::of(store)?;
-                let unnamed = salvage.uncovered_directories(store)?;
-                let why = match unnamed.first() {
+                let uncovered_directories = salvage.uncovered_directories(store)?;
+                let reason = match uncovered_directories.first() {
                     None => broken.to_string(),
                     Some(first) => format!(
                         "{broken}; no remaining manifest covers the rows in {} of the directories, such as \
                          {first}, and maintenance removes them after the grace period",
-                        unnamed.len()
+                        uncovered_directories.len()
                     ),
                 };
-                Ok(Loss { broken_chain: Some(why), ..Loss::among(store, salvage.chunks().collect())? })
+                Ok(Loss { broken_chain: Some(reason), ..Loss::among(store, salvage.chunks().collect())? })
             }
-            read => {
-                let mut loss = read.and_then(|()| Loss::among(store, chain.live()))?;
+            refresh_result => {
+                let mut loss = refresh_result.and_then(|()| Loss::among(store, chain.live()))?;
                 // A chunk that was replaced during the check is not lost.
                 chain.refresh()?;
                 loss.chunks.retain(|(chunk, _)| chain.is_live(chunk));
 
+                // A chain that reads without an error may still lack its newest manifests.
                 match Origin::ensure_all_manifests(&mut chain) {
-                    Err(newest @ Error::Damaged { .. }) => loss.broken_chain = Some(newest.to_string()),
-                    checked => checked?,
+                    Err(error @ Error::Damaged { .. }) => loss.broken_chain = Some(error.to_string()),
+                    result => result?,
                 }
                 if loss.is_empty() {
                     FieldIds::checked(&chain)?.ensure_no_gap(store)?;
@@ -71,25 +75,25 @@ impl Loss {
         self.broken_chain.is_none() && self.chunks.is_empty()
     }
 
-    /// Returns the loss among these chunks.
+    /// Checks these chunks, which must be ordered oldest first, and returns the loss among them.
     fn among(store: &Store, chunks: Vec<&Manifest>) -> Result<Loss, Error> {
         let mut loss = Loss::default();
-        let mut bytes_left = chunks.iter().map(|chunk| chunk.bytes()).sum::<u64>();
+        let mut unchecked_bytes = chunks.iter().map(|chunk| chunk.bytes()).sum::<u64>();
         for chunk in chunks {
             let mut tables = chunk.files.keys().filter(|file| file.ends_with(".parquet"));
-            let checked = if bytes_left <= VERIFIED_BYTES_MAX {
+            let check_result = if unchecked_bytes <= VERIFIED_BYTES_MAX {
                 store.verify(chunk)
             } else {
                 tables.try_for_each(|file| footer(store, chunk, file).map(drop))
             };
-            bytes_left -= chunk.bytes();
+            unchecked_bytes -= chunk.bytes();
 
             // A schema file that matches its digest is not lost. If it cannot be decoded, a later version wrote it.
-            let mut is_as_sealed = false;
-            let read_file = |name: &str| store.read_file(chunk, name).inspect(|_| is_as_sealed = true);
-            match checked.and_then(|()| StoredShape::read_with(chunk, read_file)) {
+            let mut has_intact_schema_file = false;
+            let read_file = |name: &str| store.read_file(chunk, name).inspect(|_| has_intact_schema_file = true);
+            match check_result.and_then(|()| StoredShape::read_with(chunk, read_file)) {
                 Ok(_) => loss.chunks_left += 1,
-                Err(Error::Damaged { name, .. }) if !is_as_sealed => loss.chunks.push((chunk.clone(), name)),
+                Err(Error::Damaged { name, .. }) if !has_intact_schema_file => loss.chunks.push((chunk.clone(), name)),
                 Err(error) => return Err(error),
             }
         }
@@ -101,7 +105,7 @@ impl Loss {
 /// its files remain. Versions without epochs reject the store afterwards. Nothing changes if nothing is lost.
 ///
 /// # Errors
-/// [`Error::Damaged`] if the store cannot have epochs, no manifest is left, or a list of columns is lost;
+/// [`Error::Damaged`] if the store cannot have epochs, no manifest is left, or a column list is lost;
 /// [`Error::Store`].
 pub fn accept_loss(store: &Store, clock: &Clock) -> Result<Loss, Error> {
     let loss = Loss::of(store)?;
@@ -116,7 +120,7 @@ pub fn accept_loss(store: &Store, clock: &Clock) -> Result<Loss, Error> {
                 Salvage::of(store)?.begin_epoch(store, clock)?;
                 continue;
             }
-            read => read?,
+            result => result?,
         }
         if loss.broken_chain.is_some() {
             Origin::of(&mut chain)?.forget_missing(store)?;
@@ -125,8 +129,8 @@ pub fn accept_loss(store: &Store, clock: &Clock) -> Result<Loss, Error> {
         let still_live = loss.chunks.iter().map(|(chunk, _)| chunk).filter(|chunk| chain.is_live(chunk));
         let drops: Vec<String> = still_live.map(|chunk| chunk.chunk.clone()).collect();
         if drops.is_empty() || chain.begin_epoch(drops, clock)? {
-            // A table with chunks from different generations has no Iceberg metadata until its sealer has repaired it.
-            // The keeper then writes the metadata.
+            // A torn table, in which no generation has all rows, gets no Iceberg metadata until its sealer has
+            // repaired it. The keeper then writes the metadata.
             if !is_torn(&chain) {
                 renew_iceberg(store, chain.mark())?;
             }

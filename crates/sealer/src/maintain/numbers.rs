@@ -1,4 +1,7 @@
 //! Keeps the record numbers of a table with an inferred schema aligned with the ids in its log.
+//!
+//! A record has an *id* in the log and a *number* in the table. The two are normally equal, but can drift apart if
+//! the table loses its newest chunks, or if another log continues it.
 
 use chunk_store::{Error, Manifest, ManifestChain, Origin, Store, Summary};
 use host::{Clock, unix_ms};
@@ -13,8 +16,8 @@ use crate::plan::Plan;
 use crate::seal::chunk_builder::{add_inferred_files, set_id_and_path};
 use crate::seal::publishing::{Draft, RACES_MAX};
 
-/// Publishes an empty chunk for the records that the log has trimmed and the table has lost. The log's first record
-/// then follows the table with its id as its number. Call this only for a log whose ids have so far equalled the
+/// Publishes an empty chunk in place of the records that the log has trimmed and the table has lost. The log's first
+/// remaining record then gets its id as its number. Call this only for a log whose ids have so far equalled the
 /// table's record numbers.
 ///
 /// # Errors
@@ -24,9 +27,9 @@ pub fn skip_lost_numbers(plan: &Plan, log: &Reader, store: &Store, clock: &Clock
     for _ in 0..RACES_MAX {
         chain.refresh()?;
         let origin = Origin::of(&mut chain)?;
-        let behind =
-            chain.head().zip(log.first_id().previous()).filter(|(head, last)| head.last_transid < last.get());
-        let Some((head, last)) = behind else { return Ok(()) };
+        let head_and_last_trimmed =
+            chain.head().zip(log.first_id().previous()).filter(|(head, last_trimmed)| head.last_transid < last_trimmed.get());
+        let Some((head, last_trimmed)) = head_and_last_trimmed else { return Ok(()) };
         let mut field_ids = FieldIds::default();
         field_ids.begin_shape(&chain, plan)?;
         let Some(stored_shape) = field_ids.stored_shape else { return Ok(()) };
@@ -34,10 +37,10 @@ pub fn skip_lost_numbers(plan: &Plan, log: &Reader, store: &Store, clock: &Clock
         let mut manifest = Manifest {
             first_block: head.last_block + 1,
             first_transid: head.last_transid + 1,
-            last_block: head.last_block + (last.get() - head.last_transid),
+            last_block: head.last_block + (last_trimmed.get() - head.last_transid),
             // The record is gone, so a digest of its id stands in for the digest of its content.
-            last_record: blake3::hash(&last.get().to_le_bytes()).to_string(),
-            last_transid: last.get(),
+            last_record: blake3::hash(&last_trimmed.get().to_le_bytes()).to_string(),
+            last_transid: last_trimmed.get(),
             replaces: Vec::new(),
             ..head.clone()
         };
@@ -50,7 +53,8 @@ pub fn skip_lost_numbers(plan: &Plan, log: &Reader, store: &Store, clock: &Clock
         let summary = Summary { appended_ms: [unix_ms(clock.wall()); 2], ..Summary::default() };
         let mut draft = Draft::new(manifest, files, Some(summary));
         if draft.write_files(plan, &mut chain)? {
-            origin.note(store, &draft.manifest, log, log.place(last))?;
+            // Record which log continues the new chunk. Once the chunk is published, the previous note is obsolete.
+            origin.note(store, &draft.manifest, log, log.place(last_trimmed))?;
             if draft.publish(&mut chain)? {
                 return origin.forget(store);
             }
@@ -60,9 +64,9 @@ pub fn skip_lost_numbers(plan: &Plan, log: &Reader, store: &Store, clock: &Clock
     Err(Error::Store { what, is_transient: true })
 }
 
-/// Returns the earliest record from which the offset between the log's ids and the table's record numbers is constant.
-/// The array has the id and the number of the first unsealed record, which define that offset. Rows are matched with
-/// records by their append times.
+/// Returns the earliest id from which the offset between the log's ids and the table's record numbers is constant.
+/// `in_log` and `in_store` are the id and the number of the first unsealed record, which define that offset. A row
+/// and a record count as the same if their append times are equal.
 ///
 /// # Errors
 /// Those of the store and the log.
@@ -72,29 +76,31 @@ pub fn first_in_step(
     [in_log, in_store]: [TransId; 2],
 ) -> Result<TransId, Error> {
     let mut chain = ManifestChain::of(store);
-    let mut first = in_log;
+    let mut first_aligned = in_log;
     chain.refresh()?;
     let id_of = |number: TransId| {
         let id = TransId::new((number.get() + in_log.get()).checked_sub(in_store.get())?);
         id.filter(|id| *id >= log.first_id())
     };
 
+    // Go backwards through the chunks, until one has a row that does not match.
     for chunk in visible_chunks(&chain)?.into_iter().rev() {
         let Some(stored_shape) = StoredShape::of(store, chunk)? else { break };
+        // The start of the unbroken sequence of matches that reaches the current row. A mismatch resets it.
         let mut aligned_from = None;
         let mut are_all_matched = true;
         for rows in stored_shape.records(store.read_file(chunk, &stored_shape.file)?)? {
             for row in rows?.iter().filter(|row| row.id < in_store) {
                 let record = id_of(row.id).and_then(|id| log.read(id).ok()?);
-                let matched = record.filter(|record| record.appended_at == row.appended_at);
-                are_all_matched &= matched.is_some();
-                aligned_from = matched.map(|record| aligned_from.unwrap_or(record.id));
+                let matching_record = record.filter(|record| record.appended_at == row.appended_at);
+                are_all_matched &= matching_record.is_some();
+                aligned_from = matching_record.map(|record| aligned_from.unwrap_or(record.id));
             }
         }
-        first = aligned_from.unwrap_or(first);
+        first_aligned = aligned_from.unwrap_or(first_aligned);
         if !are_all_matched {
             break;
         }
     }
-    Ok(first)
+    Ok(first_aligned)
 }

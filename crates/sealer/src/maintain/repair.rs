@@ -1,4 +1,8 @@
 //! `Mender`: repairs a table by rebuilding lost chunks from the records that are still in its log.
+//!
+//! A chunk is *lost* if its manifest exists, but one of its files is missing or corrupt. If the manifest itself is
+//! missing, the chunk leaves a *gap* between its neighbours. A repair must never bring back rows that were erased or
+//! have expired.
 
 use std::ops::RangeInclusive;
 use std::slice;
@@ -44,7 +48,7 @@ enum RowSource<'c> {
 struct RepairSchema {
     stored_shape: StoredShape,
     /// Whether the schema already covers the chunk's rows. Otherwise inference extends it.
-    is_final: bool,
+    covers_rows: bool,
 }
 
 impl<'a> Mender<'a> {
@@ -55,16 +59,16 @@ impl<'a> Mender<'a> {
     /// Those of the store and the log.
     pub fn open(plan: &'a Plan, log: &'a Reader, store: &Store) -> Result<Option<Mender<'a>>, Error> {
         let mut chain = ManifestChain::of(store);
-        let joined = chain.refresh_whole().and_then(|()| {
+        let join_result = chain.refresh_whole().and_then(|()| {
             let mut origin = Origin::default();
             let joined = origin.join(&mut chain, log)?;
             origin.ensure_complete().map(|()| joined)
         });
 
-        let next = TransId::after(chain.head().and_then(|head| TransId::new(head.last_transid)));
-        let is_repairable = match joined {
+        let first_unsealed = TransId::after(chain.head().and_then(|head| TransId::new(head.last_transid)));
+        let is_repairable = match join_result {
             Err(Error::Damaged { .. } | Error::Halted(_)) => false,
-            joined => joined? == Join::At(next) && !is_pin_under_way(&chain) && !is_torn(&chain),
+            result => result? == Join::At(first_unsealed) && !is_pin_under_way(&chain) && !is_torn(&chain),
         };
 
         Ok(is_repairable.then_some(Mender {
@@ -83,7 +87,8 @@ impl<'a> Mender<'a> {
         Mender { scratch: scratch.clone(), ..self }
     }
 
-    /// Excludes the `erased` records, which must be sorted, and all records up to `doubted_upto`.
+    /// Excludes the `erased` records, which must be sorted. Also excludes all records up to `doubted_upto`, for which
+    /// it is unknown whether they were erased.
     #[must_use]
     pub fn without(self, erased: &'a [u64], doubted_upto: u64) -> Mender<'a> {
         Mender { erased, doubted_upto, ..self }
@@ -94,7 +99,7 @@ impl<'a> Mender<'a> {
     /// # Errors
     /// Those of the log.
     pub fn rows_for(&self, chunk: &Manifest) -> Result<u64, Error> {
-        let rows = self.count(chunk.first_transid..=chunk.last_transid)?;
+        let rows = self.count_records(chunk.first_transid..=chunk.last_transid)?;
         // If the log has more records than the chunk had rows, a repair would bring back expired or erased rows.
         Ok(if rows <= rows_in([chunk]) { rows } else { 0 })
     }
@@ -117,23 +122,23 @@ impl<'a> Mender<'a> {
     /// # Errors
     /// Those of the store and the log. The call can be repeated.
     pub fn fill_gaps(&mut self) -> Result<u64, Error> {
-        let mut from = 0;
+        let mut search_start = 0;
         let mut rows = 0;
-        while let Some(before) = self.chain.live_from(from, 0).cloned()
-            && let Some(after) = self.chain.live_from(before.last_transid + 1, 0).cloned()
+        while let Some(previous_chunk) = self.chain.live_from(search_start, 0).cloned()
+            && let Some(next_chunk) = self.chain.live_from(previous_chunk.last_transid + 1, 0).cloned()
         {
-            from = after.first_transid;
-            let gap = before.last_transid + 1..=after.first_transid - 1;
-            let count = self.count(gap.clone())?;
-            let sources = [RowSource::Chunk(&before), RowSource::Log(gap), RowSource::Chunk(&after)];
-            if count > 0 && self.replace(&[before.clone(), after.clone()], &sources)? {
-                rows += count;
+            search_start = next_chunk.first_transid;
+            let gap = previous_chunk.last_transid + 1..=next_chunk.first_transid - 1;
+            let gap_rows = self.count_records(gap.clone())?;
+            let sources = [RowSource::Chunk(&previous_chunk), RowSource::Log(gap), RowSource::Chunk(&next_chunk)];
+            if gap_rows > 0 && self.replace(&[previous_chunk.clone(), next_chunk.clone()], &sources)? {
+                rows += gap_rows;
             }
         }
         Ok(rows)
     }
 
-    fn count(&self, ids: RangeInclusive<u64>) -> Result<u64, Error> {
+    fn count_records(&self, ids: RangeInclusive<u64>) -> Result<u64, Error> {
         let mut count = 0;
         self.for_each_record(ids, &mut |_| {
             count += 1;
@@ -142,11 +147,11 @@ impl<'a> Mender<'a> {
         Ok(count)
     }
 
-    /// Calls `each` for every record in `ids` that is readable and not excluded.
+    /// Calls `visit` for every record in `ids` that is readable and not excluded.
     fn for_each_record(
         &self,
         ids: RangeInclusive<u64>,
-        each: &mut dyn FnMut(RecordRef<'_>) -> Result<(), Error>,
+        visit: &mut dyn FnMut(RecordRef<'_>) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let first =
             TransId::after(TransId::new(self.doubted_upto.max(ids.start() - 1))).max(self.log.first_id());
@@ -156,9 +161,9 @@ impl<'a> Mender<'a> {
                 Err(rtrans::Error::Corrupt(_)) => continue,
                 batch => batch?,
             };
-            let mut kept =
+            let mut kept_records =
                 batch.records().filter(|record| self.erased.binary_search(&record.id.get()).is_err());
-            kept.try_for_each(&mut *each)?;
+            kept_records.try_for_each(&mut *visit)?;
         }
         Ok(())
     }
@@ -167,10 +172,10 @@ impl<'a> Mender<'a> {
     /// the schema, or if another writer came first.
     fn replace(&mut self, run: &[Manifest], sources: &[RowSource<'_>]) -> Result<bool, Error> {
         let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(false) };
-        let Some(RepairSchema { mut stored_shape, is_final }) = self.schema_for(last)? else {
+        let Some(RepairSchema { mut stored_shape, covers_rows }) = self.schema_for(last)? else {
             return Ok(false);
         };
-        if !is_final {
+        if !covers_rows {
             // The lost chunks may have been the only ones that recorded the start or the end of a column drop.
             Arc::make_mut(&mut stored_shape.shape).follow_drops(
                 &self.plan.pins(),
@@ -180,16 +185,16 @@ impl<'a> Mender<'a> {
         }
 
         let job = Job::Repair(first.first_transid);
-        let (EncodedFile { prefix, rest: bytes, rows }, mut after, ()) =
+        let (EncodedFile { prefix, rest: bytes, rows }, mut extended_schema, ()) =
             stored_shape.encode(&self.scratch, job, |file_builder| {
                 sources.iter().try_for_each(|source| self.add(source, file_builder))
             })?;
-        if !is_final && !self.erased.is_empty() {
-            let counted = self.count_offsets(&stored_shape.shape, first, last)?;
-            Arc::make_mut(&mut after.shape).take_offsets_of(&counted);
+        if !covers_rows && !self.erased.is_empty() {
+            let schema_with_offsets = self.count_offsets(&stored_shape.shape, first, last)?;
+            Arc::make_mut(&mut extended_schema.shape).take_offsets_of(&schema_with_offsets);
         }
-        // A new column would get a field id that a later chunk already uses for another column.
-        if is_final && after.shape.file_schema() != stored_shape.shape.file_schema() {
+        // Give up if the rows have added a column: a later chunk may already use its field id for another one.
+        if covers_rows && extended_schema.shape.file_schema() != stored_shape.shape.file_schema() {
             return Ok(false);
         }
 
@@ -200,7 +205,7 @@ impl<'a> Mender<'a> {
             &prefix,
             bytes,
             rows,
-            if is_final { &stored_shape } else { &after },
+            if covers_rows { &stored_shape } else { &extended_schema },
         );
         set_id_and_path(self.plan, &mut manifest, 0)?;
         if manifest.chunk == last.chunk {
@@ -217,17 +222,17 @@ impl<'a> Mender<'a> {
             .is_some())
     }
 
-    /// Advances the partition offsets of an earlier schema past the chunks from `first` to `last`. Erased records get
-    /// no row, but their offsets must not be used again. Chunks without any row are not repaired, so they count here
-    /// too.
-    fn count_offsets(&self, earlier: &Shape, first: &Manifest, last: &Manifest) -> Result<Shape, Error> {
-        let mut shape = earlier.clone();
-        let before = self
+    /// Returns an earlier schema whose Kafka partition offsets are advanced past the chunks from `first` to `last`.
+    /// The offsets are counted in the log, because erased records get no row, but their offsets must not be used
+    /// again. The count starts after the last earlier chunk with rows, because chunks without rows are not repaired.
+    fn count_offsets(&self, earlier_schema: &Shape, first: &Manifest, last: &Manifest) -> Result<Shape, Error> {
+        let mut shape = earlier_schema.clone();
+        let previous_chunk = self
             .chain
             .live()
             .into_iter()
             .rfind(|chunk| chunk.last_transid < first.first_transid && rows_in([*chunk]) > 0);
-        let start = TransId::after(before.and_then(|chunk| TransId::new(chunk.last_transid)))
+        let start = TransId::after(previous_chunk.and_then(|chunk| TransId::new(chunk.last_transid)))
             .max(self.log.first_id());
 
         for batch in self.log.batches(start..TransId::after(TransId::new(last.last_transid))).in_passing() {
@@ -242,6 +247,7 @@ impl<'a> Mender<'a> {
         Ok(shape)
     }
 
+    /// Adds the rows of a source to the new chunk's file.
     fn add(&self, source: &RowSource<'_>, file_builder: &mut FileBuilder<'_, '_>) -> Result<(), Error> {
         let chunk = match source {
             RowSource::Log(ids) => {
@@ -260,14 +266,14 @@ impl<'a> Mender<'a> {
     /// earlier schema.
     fn schema_for(&self, chunk: &Manifest) -> Result<Option<RepairSchema>, Error> {
         let live = self.chain.live();
-        let (earlier, later) =
-            live.split_at(live.partition_point(|other| other.last_transid < chunk.first_transid));
+        let (earlier_chunks, later_chunks) =
+            live.split_at(live.partition_point(|candidate| candidate.last_transid < chunk.first_transid));
         let candidates =
-            later.iter().map(|other| (other, true)).chain(earlier.iter().rev().map(|other| (other, false)));
-        for (other, is_final) in candidates {
-            match StoredShape::of(self.chain.store(), other) {
+            later_chunks.iter().map(|candidate| (candidate, true)).chain(earlier_chunks.iter().rev().map(|candidate| (candidate, false)));
+        for (candidate, covers_rows) in candidates {
+            match StoredShape::of(self.chain.store(), candidate) {
                 Err(Error::Damaged { .. }) => {}
-                read => return Ok(read?.map(|stored_shape| RepairSchema { stored_shape, is_final })),
+                result => return Ok(result?.map(|stored_shape| RepairSchema { stored_shape, covers_rows })),
             }
         }
 
@@ -277,6 +283,6 @@ impl<'a> Mender<'a> {
         };
         let stored_shape =
             StoredShape { file: table.file.clone(), generation, shape: Arc::new(self.plan.first_shape()) };
-        Ok(Some(RepairSchema { stored_shape, is_final: false }))
+        Ok(Some(RepairSchema { stored_shape, covers_rows: false }))
     }
 }

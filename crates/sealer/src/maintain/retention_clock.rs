@@ -2,7 +2,7 @@
 //! jump of the wall clock cannot empty a table.
 //!
 //! It advances at most twice as fast as the monotonic clock, and never beyond the object store's own clock. A file in
-//! the store preserves it across restarts.
+//! the store preserves it across restarts. In that file and in the code, its time is called `steady_ms`.
 
 use std::time::Duration;
 
@@ -53,32 +53,32 @@ impl RetentionClock {
     }
 
     /// Advances the clock, stores it, and returns it in milliseconds since the Unix epoch. After a restart, downtime
-    /// cannot be told from a clock jump, so at most `pause_max` of it counts.
+    /// cannot be told from a clock jump, so at most `downtime_max` of it counts.
     pub(crate) fn advance(
         &mut self,
         store: &Store,
         clock: &Clock,
-        pause_max: Duration,
+        downtime_max: Duration,
     ) -> Result<u64, Error> {
         let wall_ms = unix_ms(clock.wall());
         let now = clock.monotonic();
-        let stored = store.place().get(CLOCK_FILE, CLOCK_FILE_BYTES_MAX)?;
-        let steady_ms = match stored.and_then(|bytes| serde_json::from_slice::<StoredClock>(&bytes).ok()) {
+        let stored_bytes = store.place().get(CLOCK_FILE, CLOCK_FILE_BYTES_MAX)?;
+        let steady_ms = match stored_bytes.and_then(|bytes| serde_json::from_slice::<StoredClock>(&bytes).ok()) {
             None => wall_ms,
-            Some(state) => {
+            Some(stored_clock) => {
                 let limit_ms = match self.last {
                     Some(last) => last.steady_ms.saturating_add(2 * millis(now.saturating_sub(last.at))),
                     // A process that restarts repeatedly must not advance faster than one that keeps running.
-                    None => state
+                    None => stored_clock
                         .steady_ms
-                        .saturating_add(millis(pause_max).min(wall_ms.saturating_sub(state.wall_ms) * 2)),
+                        .saturating_add(millis(downtime_max).min(wall_ms.saturating_sub(stored_clock.wall_ms) * 2)),
                 };
-                wall_ms.min(limit_ms).max(state.steady_ms)
+                wall_ms.min(limit_ms).max(stored_clock.steady_ms)
             }
         };
 
-        let state = serde_json::to_vec(&StoredClock { steady_ms, wall_ms }).expect("numbers become JSON");
-        store.place().put(CLOCK_FILE, state.into())?;
+        let json = serde_json::to_vec(&StoredClock { steady_ms, wall_ms }).expect("numbers become JSON");
+        store.place().put(CLOCK_FILE, json.into())?;
         self.last = Some(LastAdvance { steady_ms, at: now });
         // The modification time of the file just written shows the store's own clock.
         let store_time = store.place().list_dated(FOLDER)?.into_iter().filter_map(|(_, time)| time).max();

@@ -1,5 +1,8 @@
 //! Rewrites one or more consecutive chunks as a single chunk, and publishes that as their replacement. Compaction keeps
 //! all rows, while erasure and retention exclude some.
+//!
+//! The columns are either *planned* (the plan defines them) or *inferred* from the records. Only a chunk with an
+//! inferred schema has a generation, which is how the code tells the two apart.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::mem;
@@ -37,7 +40,7 @@ pub(crate) struct Run {
     pub(crate) chunks: Vec<Manifest>,
     /// The union of the chunks' columns. Empty for a table with an inferred schema.
     columns: Columns,
-    /// Read after the chunks were published, so it has the field ids of all their columns.
+    /// The store's field ids. They were read after the chunks were published, so they cover all their columns.
     field_ids: FieldIds,
     /// Whether the rewrite stops with [`RewriteOutcome::FooterFull`] at [`COLUMN_CHUNKS_MAX`].
     pub(crate) limits_footer_size: bool,
@@ -47,8 +50,8 @@ pub(crate) struct Run {
 /// every reader keep the whole footer in memory.
 const COLUMN_CHUNKS_MAX: usize = 24 << 10;
 
-/// Small chunks are downloaded together, up to this number and size. For a large chunk, merging takes longer than the
-/// request.
+/// Small chunks are downloaded together, up to this number and total size. Large chunks would gain little, because
+/// merging one takes longer than its request.
 const DOWNLOADS_MAX: usize = 16;
 const DOWNLOAD_BYTES_MAX: u64 = 4 << 20;
 
@@ -80,7 +83,7 @@ pub(crate) enum RewriteOutcome {
 /// The result of encoding a run, before anything is published.
 #[expect(clippy::large_enum_variant, reason = "a rewrite returns one, and none is stored")]
 enum EncodeOutcome {
-    /// The new chunk's files. The last one starts with the spilled prefix.
+    /// The new chunk's files. The start of the last file may have been spilled to disk, and is then in the prefix.
     Files(SpilledPrefix, ChunkFiles),
     /// This many of the chunks already fill the Parquet footer.
     FooterFull(usize),
@@ -94,7 +97,7 @@ pub(crate) fn are_mergeable(one: &Manifest, other: &Manifest) -> bool {
         && one
             .files
             .iter()
-            .all(|(name, file)| other.files.get(name).is_none_or(|same| same.kind == file.kind))
+            .all(|(name, file)| other.files.get(name).is_none_or(|other_file| other_file.kind == file.kind))
 }
 
 /// Returns the number of rows in all files of some chunks.
@@ -106,7 +109,7 @@ impl Run {
     /// Splits [mergeable](are_mergeable) chunks into runs wherever a column changes its type, because one file cannot
     /// have both types.
     pub(crate) fn split(chain: &ManifestChain, chunks: Vec<Manifest>) -> Result<Vec<Run>, Error> {
-        // Within a generation, a field id keeps its type.
+        // An inferred schema needs no split, because a field id keeps its type within a generation.
         if chunks.first().and_then(generation).is_some() {
             return Ok(vec![Run {
                 chunks,
@@ -131,9 +134,9 @@ impl Run {
             }
 
             match runs.last_mut().and_then(|run| Some((union_columns(&run.columns, &chunk_columns)?, run))) {
-                Some((all, run)) => {
+                Some((merged_columns, run)) => {
                     run.chunks.push(chunk);
-                    run.columns = all;
+                    run.columns = merged_columns;
                 }
                 None => runs.push(Run {
                     chunks: vec![chunk],
@@ -165,6 +168,7 @@ impl Run {
 
         let mut filter = RowFilter { exclude, excluded_rows: 0 };
         let encoded = scratch.work(Job::Merge(first_transid), |work| {
+            // A job that has to wait for memory is restarted, so the count starts again.
             filter.excluded_rows = 0;
             if generation(last).is_some() {
                 return self.encode_inferred(chain, &mut filter, &mut manifest, work);
@@ -180,7 +184,7 @@ impl Run {
                 return Ok(RewriteOutcome::Overtaken);
             }
             Err(error) => return Err(error),
-            Ok((EncodeOutcome::FooterFull(taken), _)) => return Ok(RewriteOutcome::FooterFull(taken)),
+            Ok((EncodeOutcome::FooterFull(fitting_chunks), _)) => return Ok(RewriteOutcome::FooterFull(fitting_chunks)),
             Ok((EncodeOutcome::Files(prefix, files), reservation)) => (prefix, files, reservation),
         };
         prefix.keep_reservation(reservation, files.iter().map(|(_, bytes)| bytes.len()).sum());
@@ -194,22 +198,24 @@ impl Run {
             return Ok(RewriteOutcome::Unchanged);
         }
 
-        // In SQD's layout the new chunk goes into the top-level directory of the first chunk.
-        let top = first.path.split('/').next().and_then(|top| top.parse().ok()).unwrap_or(first_block);
-        set_id_and_path(plan, &mut manifest, top)?;
+        // In SQD's layout (that of its blockchain archives), chunks are grouped in numbered top-level directories.
+        // The new chunk goes into that of the first chunk.
+        let top_block = first.path.split('/').next().and_then(|folder| folder.parse().ok()).unwrap_or(first_block);
+        set_id_and_path(plan, &mut manifest, top_block)?;
         let published =
             Draft::new(manifest, files, summary).with_prefix(prefix).replace(plan, chain, &self.chunks)?;
         Ok(published
             .map_or(RewriteOutcome::Overtaken, |manifest| RewriteOutcome::Published(Box::new(manifest))))
     }
 
+    /// Returns the number of rows in the run, according to the Parquet footers.
     fn rows_in_files(&self, chain: &ManifestChain) -> Result<u64, Error> {
         let files = self.chunks.iter().flat_map(|chunk| tables_of(chunk).map(move |file| (chunk, file)));
         files.map(|(chunk, file)| Ok(rows_of(&parquet_file::footer(chain.store(), chunk, file)?))).sum()
     }
 
-    /// Encodes the rows of a table with an inferred schema. Columns are matched by field id, and shadow columns are
-    /// kept.
+    /// Encodes the rows of a table with an inferred schema. Columns are matched by field id, and twins (the hidden
+    /// double columns) are kept.
     fn encode_inferred(
         &self,
         chain: &ManifestChain,
@@ -241,15 +247,15 @@ impl Run {
         };
 
         let mut downloaded = VecDeque::new();
-        for (taken, chunk) in self.chunks.iter().enumerate() {
-            if self.limits_footer_size && taken >= 2 && encoder.column_chunks() >= COLUMN_CHUNKS_MAX {
-                return Ok(EncodeOutcome::FooterFull(taken));
+        for (chunks_added, chunk) in self.chunks.iter().enumerate() {
+            if self.limits_footer_size && chunks_added >= 2 && encoder.column_chunks() >= COLUMN_CHUNKS_MAX {
+                return Ok(EncodeOutcome::FooterFull(chunks_added));
             }
             if downloaded.is_empty() {
-                let next = next_download_batch(self.chunks.get(taken..).unwrap_or_default());
-                let bytes: u64 = next.iter().map(Manifest::bytes).sum();
+                let download_batch = next_download_batch(self.chunks.get(chunks_added..).unwrap_or_default());
+                let bytes: u64 = download_batch.iter().map(Manifest::bytes).sum();
                 work.reserve(encoder.memory_bytes() + buffered_bytes + usize::try_from(bytes).unwrap_or(0))?;
-                downloaded = chain.store().read_files(next, file)?.into();
+                downloaded = chain.store().read_files(download_batch, file)?.into();
             }
 
             let (reader, reader_bytes) = reader_of_shape(file, downloaded.pop_front().unwrap_or_default())?;
@@ -330,11 +336,11 @@ impl Run {
 /// Returns the first chunk, and the following ones that are downloaded with it.
 fn next_download_batch(chunks: &[Manifest]) -> &[Manifest] {
     let mut bytes = 0;
-    let fitting = chunks.iter().take(DOWNLOADS_MAX).take_while(|chunk| {
+    let fitting_chunks = chunks.iter().take(DOWNLOADS_MAX).take_while(|chunk| {
         bytes += chunk.bytes();
         bytes <= DOWNLOAD_BYTES_MAX
     });
-    chunks.get(..fitting.count().max(1)).unwrap_or_default()
+    chunks.get(..fitting_chunks.count().max(1)).unwrap_or_default()
 }
 
 /// Removes the excluded rows from batches, and counts them.
@@ -346,8 +352,8 @@ struct RowFilter<'a> {
 impl RowFilter<'_> {
     /// Returns the remaining rows. `column` is the name of the column with the record numbers.
     fn apply(&mut self, rows: RecordBatch, column: &str) -> Result<RecordBatch, ArrowError> {
-        let all = rows.num_rows();
-        let kept = match self.exclude {
+        let rows_before = rows.num_rows();
+        let kept_rows = match self.exclude {
             Exclude::Nothing => rows,
             Exclude::Everything => RecordBatch::new_empty(rows.schema()),
             Exclude::Records(records) => {
@@ -361,31 +367,31 @@ impl RowFilter<'_> {
                 filter_record_batch(&rows, &mask)?
             }
         };
-        self.excluded_rows += (all - kept.num_rows()) as u64;
-        Ok(kept)
+        self.excluded_rows += (rows_before - kept_rows.num_rows()) as u64;
+        Ok(kept_rows)
     }
 }
 
 /// Returns the union of two sets of columns, or `None` if a column has two types. A column that only one side has
 /// becomes nullable.
 fn union_columns(one: &Columns, other: &Columns) -> Option<Columns> {
-    let mut all = one.clone();
+    let mut merged_columns = one.clone();
     for (name, schema) in other {
-        let existing = all.entry(name.clone()).or_insert_with(|| SchemaRef::clone(schema));
-        if existing == schema {
+        let existing_schema = merged_columns.entry(name.clone()).or_insert_with(|| SchemaRef::clone(schema));
+        if existing_schema == schema {
             continue;
         }
 
-        let both = [Schema::clone(existing), Schema::clone(schema)];
-        let merged = Schema::try_merge(both.clone()).ok()?;
-        let is_in_both = |field: &Field| both.iter().all(|one| one.field_with_name(field.name()).is_ok());
+        let both_schemas = [Schema::clone(existing_schema), Schema::clone(schema)];
+        let merged = Schema::try_merge(both_schemas.clone()).ok()?;
+        let is_in_both = |field: &Field| both_schemas.iter().all(|side| side.field_with_name(field.name()).is_ok());
         let fields = merged
             .fields()
             .iter()
             .map(|field| Field::clone(field).with_nullable(field.is_nullable() || !is_in_both(field)));
-        *existing = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
+        *existing_schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
     }
-    Some(all)
+    Some(merged_columns)
 }
 
 /// Converts a batch to `schema`, and fills the columns that it lacks with nulls.
@@ -400,13 +406,13 @@ fn with_missing_columns(batch: &RecordBatch, schema: &SchemaRef) -> Result<Recor
 /// Returns the ranges of missing block numbers within the chunks and between them.
 fn gaps(run: &[Manifest]) -> Vec<[u64; 2]> {
     let mut gaps = Vec::new();
-    let mut next = run.first().map_or(0, |chunk| chunk.first_block);
+    let mut expected_block = run.first().map_or(0, |chunk| chunk.first_block);
     for chunk in run {
-        if next < chunk.first_block {
-            gaps.push([next, chunk.first_block - 1]);
+        if expected_block < chunk.first_block {
+            gaps.push([expected_block, chunk.first_block - 1]);
         }
         gaps.extend(&chunk.gaps);
-        next = chunk.last_block.saturating_add(1);
+        expected_block = chunk.last_block.saturating_add(1);
     }
     gaps
 }

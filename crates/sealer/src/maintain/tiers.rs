@@ -1,4 +1,4 @@
-//! The tiered compaction policy, which selects the chunks to merge next. Pure.
+//! The keeper's tiered compaction policy, which selects the chunks to merge next. It does no I/O.
 //!
 //! A newly sealed chunk has tier 0, and sixteen chunks of one tier are merged into a chunk of the next tier. Chunks
 //! that together reach the limit for size or time span are merged at once, into the last tier. A chunk of the last tier
@@ -37,37 +37,39 @@ pub(crate) struct Merge {
 
 /// Returns the next merge, if one is due. Consumes `chunks` only as far as needed.
 pub(crate) fn next_merge(chunks: impl Iterator<Item = ChunkInfo>, limits: Limits) -> Option<Merge> {
-    // Group the chunks that will end up in the same chunk of the last tier. A complete group is merged at once.
-    let mut start = 0;
+    // Group the chunks that will end up in the same chunk of the last tier. A group is complete when the next chunk
+    // cannot join it, and is then merged at once.
+    let mut group_start = 0;
     let mut group = Vec::<ChunkInfo>::new();
-    let mut bytes = 0_u64;
+    let mut group_bytes = 0_u64;
     for (index, chunk) in chunks.enumerate() {
-        let is_finished = chunk.tier >= LAST_TIER || chunk.bytes > limits.bytes_max / 2;
-        let span = group.first().map_or(0, |first| chunk.appended_ms[1].saturating_sub(first.appended_ms[0]));
-        let fits = bytes.saturating_add(chunk.bytes) <= limits.bytes_max && span <= limits.span_ms_max;
-        if is_finished || !fits || !chunk.can_join_previous {
+        let needs_no_merge = chunk.tier >= LAST_TIER || chunk.bytes > limits.bytes_max / 2;
+        let span_ms = group.first().map_or(0, |first| chunk.appended_ms[1].saturating_sub(first.appended_ms[0]));
+        let fits = group_bytes.saturating_add(chunk.bytes) <= limits.bytes_max && span_ms <= limits.span_ms_max;
+        if needs_no_merge || !fits || !chunk.can_join_previous {
             if group.len() > 1 {
-                return Some(Merge { indices: start..index, is_final: true });
+                return Some(Merge { indices: group_start..index, is_final: true });
             }
-            start = index + usize::from(is_finished);
+            group_start = index + usize::from(needs_no_merge);
             group.clear();
-            bytes = 0;
+            group_bytes = 0;
         }
-        if !is_finished {
+        if !needs_no_merge {
             group.push(chunk);
-            bytes += chunk.bytes;
+            group_bytes += chunk.bytes;
         }
         if group.len() == CHUNKS_MAX {
-            return Some(Merge { indices: start..index + 1, is_final: false });
+            return Some(Merge { indices: group_start..index + 1, is_final: false });
         }
     }
 
     // The newest group is still growing. Merge within it wherever a tier has enough chunks, lowest tier first.
     (0..LAST_TIER).find_map(|tier| {
-        let mut first = start;
+        let mut run_start = group_start;
+        // A run is a sequence of chunks between those of higher tiers.
         group.split(|chunk| chunk.tier > tier).find_map(|run| {
-            let indices = first..first + run.len();
-            first = indices.end + 1;
+            let indices = run_start..run_start + run.len();
+            run_start = indices.end + 1;
             (run.iter().filter(|chunk| chunk.tier == tier).count() >= FAN_IN)
                 .then_some(Merge { indices, is_final: false })
         })

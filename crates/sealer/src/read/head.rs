@@ -1,6 +1,10 @@
 //! `Head`: the unsealed records of a log, encoded as a list of small Parquet *parts* that queries read like chunks.
 //!
-//! New records are added as a small part, so that a query pays only for what is new. Small parts are merged later.
+//! New records are added as a small part, so that a query pays only for what is new. Later, a *run* of consecutive
+//! small parts is merged into one.
+//!
+//! The *record cursor* is the state that passes from one record to the next: the current block, and the inferred
+//! schema. Each part continues with the cursor of the previous one.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -22,26 +26,26 @@ use crate::rows::trial::Misfits;
 use crate::seal::chunk_builder::{ChunkBase, ChunkBuilder, EncodedChunk, halt_if_trimmed, set_id_and_path};
 use crate::seal::resume_point::ResumePoint;
 
-/// A part ends when its records reach this size. Parts are built in memory, and the part in which a new chunk ends has
-/// to be rebuilt.
+/// A part ends when its records reach this size. The limit exists because parts are built in memory, and because a
+/// part has to be rebuilt if a new chunk ends inside it.
 const PART_BYTES_MAX: u64 = 16 << 20;
 
 /// A last part below this size is *open*: it is rebuilt together with the next records, which costs no more than a new
 /// part.
 const OPEN_BYTES_MAX: u64 = 16 << 10;
 
-/// The size that a record counts besides its payload, so that many empty records fill a part too.
+/// Added to the size of each record's payload, so that many empty records fill a part too.
 const RECORD_OVERHEAD_BYTES: u64 = 32;
 
 /// The fewest parts in a merge. None of them may have more than a quarter of their total size, so each merge makes a
 /// record's part at least four times as large.
 const MERGE_PARTS_MIN: usize = 8;
 
-/// With more parts than this, a query merges some itself, if they have at most [`INLINE_MERGE_BYTES_MAX`].
+/// With more parts than this, a query merges a run itself, if the run has at most [`INLINE_MERGE_BYTES_MAX`].
 const PARTS_SOFT_MAX: usize = 64;
 const INLINE_MERGE_BYTES_MAX: u64 = 1 << 20;
 
-/// With more parts than this, a query runs a merge of any size, because no background task seems to merge.
+/// With more parts than this, a query merges a run of any size, because no background task seems to do so.
 const PARTS_HARD_MAX: usize = 256;
 
 /// The inputs that all parts of a head are built with. They change when the manifest chain does.
@@ -69,6 +73,7 @@ pub(crate) struct Part {
     cursor_before: Option<RecordCursor>,
     /// The record cursor after the last record.
     pub(crate) cursor: RecordCursor,
+    /// The records that fit no table.
     pub(crate) misfits: Option<Misfits>,
 }
 
@@ -77,27 +82,29 @@ pub(crate) struct Part {
 pub(crate) struct Head {
     pub(crate) context: Arc<HeadContext>,
     pub(crate) parts: Vec<Arc<Part>>,
-    /// Parts that were built before the last chunk was sealed, and lie after it. They are reused once the records
-    /// before them are rebuilt, provided that the rebuilt part ends with the same cursor state as they began with.
+    /// Parts of the previous head whose records are still unsealed. They move to `parts` once the records before them
+    /// are rebuilt, provided that the rebuilt part ends with the cursor that the first of them began with.
     carried_over: Vec<Arc<Part>>,
 }
 
 impl Head {
     /// Returns the head that follows the last chunk of `context`. Reuses the parts of the previous head where possible.
-    pub(crate) fn new(context: Arc<HeadContext>, before: Option<Head>) -> Head {
+    pub(crate) fn new(context: Arc<HeadContext>, previous_head: Option<Head>) -> Head {
         let mut carried_over = Vec::new();
-        let is_compatible = |old: &Head| {
-            let old = &old.context;
-            (old.resume.shift(), &old.field_ids.tables) == (context.resume.shift(), &context.field_ids.tables)
-                && (old.resume != context.resume
-                    || old.field_ids.stored_shape == context.field_ids.stored_shape)
+        // Parts can be reused if the record numbers and the plan's columns are the same. If no chunk was sealed in
+        // between, the inferred schema must be the same too.
+        let is_compatible = |previous: &Head| {
+            let previous = &previous.context;
+            (previous.resume.shift(), &previous.field_ids.tables) == (context.resume.shift(), &context.field_ids.tables)
+                && (previous.resume != context.resume
+                    || previous.field_ids.stored_shape == context.field_ids.stored_shape)
         };
 
-        if let Some(old) = before.filter(is_compatible) {
-            if old.context.resume == context.resume {
-                return Head { context, ..old };
+        if let Some(previous) = previous_head.filter(is_compatible) {
+            if previous.context.resume == context.resume {
+                return Head { context, ..previous };
             }
-            carried_over = [old.parts, old.carried_over].concat();
+            carried_over = [previous.parts, previous.carried_over].concat();
             carried_over.retain(|part| part.first > context.resume.in_log);
         }
         Head { context, parts: Vec::new(), carried_over }
@@ -112,13 +119,13 @@ impl Head {
         log: &Reader,
         scratch: &Scratch,
     ) -> Option<Arc<Part>> {
-        let end = self.parts.last()?.last.id;
-        let mut newer = Head::new(Arc::clone(context), Some(self));
-        if !newer.parts.is_empty() || newer.next() > end {
+        let last_in_head = self.parts.last()?.last.id;
+        let mut next_head = Head::new(Arc::clone(context), Some(self));
+        if !next_head.parts.is_empty() || next_head.next() > last_in_head {
             return None;
         }
-        newer.grow(log, end, scratch).ok()?;
-        newer.parts.into_iter().next()
+        next_head.grow(log, last_in_head, scratch).ok()?;
+        next_head.parts.into_iter().next()
     }
 
     /// Adds the result of [`Head::build_remainder`] as the first part, unless this head already has parts.
@@ -137,31 +144,32 @@ impl Head {
     /// Adds one part, or extends the open one, with records up to `last` at most.
     pub(crate) fn grow(&mut self, log: &Reader, last: TransId, scratch: &Scratch) -> Result<(), Error> {
         let is_open = |part: &&Arc<Part>| part.bytes < OPEN_BYTES_MAX && part.first >= log.first_id();
-        let open = self.parts.last().filter(is_open);
-        let (first, cursor) = match open {
-            Some(open) => (open.first, open.cursor_before.clone()),
+        let open_part = self.parts.last().filter(is_open);
+        let (first, cursor) = match open_part {
+            Some(open_part) => (open_part.first, open_part.cursor_before.clone()),
             None => (self.next(), self.parts.last().map(|part| part.cursor.clone())),
         };
 
+        // Stop before the carried-over parts, so that they can follow the new part.
         let last = self
             .carried_over
             .first()
             .and_then(|part| part.first.previous())
-            .map_or(last, |end| end.min(last));
-        let (last, bytes) = measure(&self.context.plan, log, first, last)?;
+            .map_or(last, |last_before_carried| last_before_carried.min(last));
+        let (last, bytes) = find_part_end(&self.context.plan, log, first, last)?;
         let part = self.context.build_part(log, first, last, bytes, cursor, scratch)?;
 
-        self.parts.truncate(self.parts.len() - usize::from(open.is_some()));
+        self.parts.truncate(self.parts.len() - usize::from(open_part.is_some()));
         self.push(Arc::new(part));
         Ok(())
     }
 
     /// Adds a part, followed by the carried-over parts if they continue it.
     fn push(&mut self, part: Arc<Part>) {
-        let next = self.carried_over.first().filter(|next| next.first == part.last.id.next());
-        let fits = next.map(|next| next.cursor_before.as_ref() == Some(&part.cursor));
+        let carried_part = self.carried_over.first().filter(|carried_part| carried_part.first == part.last.id.next());
+        let has_same_cursor = carried_part.map(|carried_part| carried_part.cursor_before.as_ref() == Some(&part.cursor));
         self.parts.push(part);
-        match fits {
+        match has_same_cursor {
             Some(true) => self.parts.append(&mut self.carried_over),
             Some(false) => self.carried_over.clear(),
             None => {}
@@ -191,7 +199,7 @@ impl Head {
 
     /// Replaces a run of parts with their merged part, if the head still has that run.
     pub(crate) fn replace(&mut self, run: &[Arc<Part>], merged: Part) {
-        let is_run = |parts: &[Arc<Part>]| parts.iter().zip(run).all(|(one, other)| Arc::ptr_eq(one, other));
+        let is_run = |parts: &[Arc<Part>]| parts.iter().zip(run).all(|(part, run_part)| Arc::ptr_eq(part, run_part));
         if let Some(start) = self.parts.windows(run.len()).position(is_run) {
             self.parts.splice(start..start + run.len(), [Arc::new(merged)]);
         }
@@ -212,12 +220,12 @@ impl HeadContext {
         run: &[Arc<Part>],
         scratch: &Scratch,
     ) -> Result<Option<Part>, Error> {
-        let Some((first, last)) = run.first().zip(run.last()) else { return Ok(None) };
+        let Some((first_part, last_part)) = run.first().zip(run.last()) else { return Ok(None) };
         let bytes = run.iter().map(|part| part.bytes).sum();
         let merged =
-            self.build_part(log, first.first, last.last.id, bytes, first.cursor_before.clone(), scratch)?;
+            self.build_part(log, first_part.first, last_part.last.id, bytes, first_part.cursor_before.clone(), scratch)?;
         // The next part was built from the run's final cursor, so the merged part must end with the same one.
-        Ok(Some(merged).filter(|merged| (&merged.cursor, merged.last) == (&last.cursor, last.last)))
+        Ok(Some(merged).filter(|merged| (&merged.cursor, merged.last) == (&last_part.cursor, last_part.last)))
     }
 
     fn build_part(
@@ -238,8 +246,8 @@ impl HeadContext {
         let EncodedChunk { mut manifest, last, files, trial, cursor, prefix: _memory, .. } =
             builder.build_from(&base, cursor, last, Job::Part)?;
 
-        // SQD's layout would name the part after its last block's hash, which does not change with each record. Without
-        // the hash, the name depends on the content.
+        // SQD's layout (that of its blockchain archives) would name the part after its last block's hash, which does
+        // not change with each record. Without the hash, the name depends on the content.
         manifest.last_hash = None;
         let top_block = self.top_block.unwrap_or(manifest.first_block);
         set_id_and_path(&self.plan, &mut manifest, top_block)?;
@@ -256,7 +264,7 @@ impl HeadContext {
 }
 
 /// Returns the last record and the size of the part that begins with `first`, and ends with `last` at the latest.
-fn measure(plan: &Plan, log: &Reader, first: TransId, last: TransId) -> Result<(TransId, u64), Error> {
+fn find_part_end(plan: &Plan, log: &Reader, first: TransId, last: TransId) -> Result<(TransId, u64), Error> {
     let mut bytes = 0;
     for batch in record_runs(plan, log, log.batches(first..=last), last.next()) {
         for record in batch.map_err(|error| halt_if_trimmed(first, error))?.records() {
@@ -272,20 +280,20 @@ fn measure(plan: &Plan, log: &Reader, first: TransId, last: TransId) -> Result<(
 /// Given the sizes of all parts, returns the indices of the newest run that is worth merging.
 fn run_to_merge(sizes: &[u64]) -> Option<Range<usize>> {
     (MERGE_PARTS_MIN..=sizes.len()).rev().find_map(|end| {
-        let mut all = 0;
+        let mut total_size = 0;
         let mut largest = 0;
-        let mut found = None;
+        let mut longest_run = None;
         for (start, size) in sizes.iter().enumerate().take(end).rev() {
-            all += size;
+            total_size += size;
             largest = largest.max(*size);
-            if all > PART_BYTES_MAX {
+            if total_size > PART_BYTES_MAX {
                 break;
             }
-            if end - start >= MERGE_PARTS_MIN && 4 * largest <= all {
-                found = Some(start..end);
+            if end - start >= MERGE_PARTS_MIN && 4 * largest <= total_size {
+                longest_run = Some(start..end);
             }
         }
-        found
+        longest_run
     })
 }
 

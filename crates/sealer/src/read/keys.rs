@@ -1,4 +1,6 @@
-//! `KeyedRow`: the Kafka keys of a table with an inferred schema, read without its other columns.
+//! `KeyedRow`: scans the Kafka keys of a table with an inferred schema, without reading its other columns.
+//!
+//! A server needs the keys to tell what an erasure does to each key's latest value.
 
 use std::io::Cursor;
 use std::ops::Range;
@@ -27,13 +29,14 @@ use crate::inference::{KEY, RECORD, TOMBSTONE};
 use crate::read::newest::{FileSlice, out_of_range};
 use crate::read::objects::scratch_error;
 
-/// A row that has a Kafka key. A server needs these to tell what an erasure does to each key's latest value.
+/// A row that has a Kafka key.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct KeyedRow<'a> {
     /// The id of its record.
     pub id: TransId,
-    /// The key as `_key_json` shows it, which does not depend on the version of its schema, or else as `_key` does.
+    /// The key. It is the column `_key_json` where that has a value, because a decoded key does not depend on the
+    /// version of its Avro or Protobuf schema. Otherwise it is the column `_key`.
     pub key: &'a str,
     /// Whether the record deletes its key.
     pub is_tombstone: bool,
@@ -115,31 +118,31 @@ fn scan_file(
         .map_err(|error| read_error(name, error))?;
     let footer = metadata.metadata();
     let schema = metadata.parquet_schema();
-    let leaf = |name: &str| schema.columns().iter().position(|column| column.path().parts() == [name]);
-    let [Some(record), Some(key), Some(tombstone)] = [RECORD, KEY, TOMBSTONE].map(leaf) else {
+    let leaf_index = |name: &str| schema.columns().iter().position(|column| column.path().parts() == [name]);
+    let [Some(record), Some(key), Some(tombstone)] = [RECORD, KEY, TOMBSTONE].map(leaf_index) else {
         return Ok(());
     };
-    let leaves: Vec<usize> = [record, key, tombstone].into_iter().chain(leaf(key_json)).collect();
+    let leaves: Vec<usize> = [record, key, tombstone].into_iter().chain(leaf_index(key_json)).collect();
 
-    for (number, group) in footer.row_groups().iter().enumerate() {
+    for (group_index, group) in footer.row_groups().iter().enumerate() {
         let nulls = group.column(key).statistics().and_then(Statistics::null_count_opt);
         if nulls.unwrap_or(0) == group.num_rows().cast_unsigned() {
             continue;
         }
 
-        let mut memory = footer.memory_size() + pages_bytes(group);
+        let mut memory_bytes = footer.memory_size() + pages_bytes(group);
         let mut columns = Vec::new();
         for &leaf in &leaves {
             let (start, len) = group.column(leaf).byte_range();
-            memory = memory.saturating_add(usize::try_from(len).unwrap_or(0));
-            work.reserve(memory)?;
+            memory_bytes = memory_bytes.saturating_add(usize::try_from(len).unwrap_or(0));
+            work.reserve(memory_bytes)?;
             columns.push(FileSlice { offset: start, bytes: read(start..start.saturating_add(len))? });
         }
 
         let reader =
             ParquetRecordBatchReaderBuilder::new_with_metadata(ColumnSlices(columns), metadata.clone())
                 .with_projection(ProjectionMask::leaves(schema, leaves.iter().copied()))
-                .with_row_groups(vec![number])
+                .with_row_groups(vec![group_index])
                 .with_batch_size(batch_rows(footer))
                 .build();
         for rows in reader.map_err(|error| read_error(name, error))? {
@@ -150,6 +153,8 @@ fn scan_file(
     Ok(())
 }
 
+/// Visits the keyed rows of a batch. Returns `None` if a system column is missing or invalid. `key_json` is the name
+/// of the column with the decoded keys.
 fn visit_rows(rows: &RecordBatch, key_json: &str, visit: &mut dyn FnMut(KeyedRow<'_>)) -> Option<()> {
     let ids = rows.column_by_name(RECORD)?.as_primitive_opt::<Int64Type>()?;
     let keys = rows.column_by_name(KEY)?.as_string_opt::<i32>()?;
@@ -164,7 +169,8 @@ fn visit_rows(rows: &RecordBatch, key_json: &str, visit: &mut dyn FnMut(KeyedRow
 }
 
 impl ColumnSlices {
-    fn at(&self, offset: u64) -> Result<&FileSlice, ParquetError> {
+    fn slice_at(&self, offset: u64) -> Result<&FileSlice, ParquetError> {
+        // The length of a slice is its end offset in the file.
         self.0.iter().find(|column| (column.offset..column.len()).contains(&offset)).ok_or_else(out_of_range)
     }
 }
@@ -179,10 +185,10 @@ impl ChunkReader for ColumnSlices {
     type T = Cursor<Bytes>;
 
     fn get_read(&self, start: u64) -> Result<Cursor<Bytes>, ParquetError> {
-        self.at(start)?.get_read(start)
+        self.slice_at(start)?.get_read(start)
     }
 
     fn get_bytes(&self, start: u64, length: usize) -> Result<Bytes, ParquetError> {
-        self.at(start)?.get_bytes(start, length)
+        self.slice_at(start)?.get_bytes(start, length)
     }
 }

@@ -1,4 +1,8 @@
-//! `LiveStore`: an `ObjectStore` that adds the unsealed records of a log to its store, for engines that list files.
+//! `LiveStore`: an `ObjectStore` that adds the unsealed records of a log to its store, for engines that find a
+//! table's files by listing directories instead of through Iceberg.
+//!
+//! Two stores occur here. The *underlying store* is a whole bucket or directory. The *sealed store* is the folder in
+//! it that has the plan's chunks and manifests.
 
 use std::collections::{BTreeSet, HashSet};
 use std::fmt;
@@ -23,7 +27,8 @@ use crate::plan::{Layout, Plan};
 use crate::read::live_tables::LiveTables;
 use crate::read::objects::Objects;
 
-/// The memory limit for the files of earlier listings, which have no disk to spill to.
+/// The memory limit for the files of unsealed records, including those of earlier listings. There is no disk to spill
+/// them to.
 const MEMORY_BYTES_MAX: u64 = 256 << 20;
 
 /// A function that returns the current snapshot of a dataset. It may block the thread.
@@ -47,6 +52,7 @@ pub struct LiveStore {
     /// The path in `store` at which the sealed store begins.
     prefix: Path,
     layout: Layout,
+    /// The files of unsealed records, which exist only in this process.
     objects: Objects,
     snapshots: Snapshots,
 }
@@ -69,7 +75,7 @@ impl LiveStore {
         let new_tables = move || LiveTables::new(plan.clone(), &sealed, &scratch, &clock);
 
         let state = Mutex::new((log, new_tables()));
-        let kept = objects.clone();
+        let objects_to_sweep = objects.clone();
         let snapshots = move || {
             let mut state = locked(&state);
             let (log, tables) = &mut *state;
@@ -78,7 +84,7 @@ impl LiveStore {
                 *log = Reader::open(path)?;
                 *tables = new_tables();
             }
-            kept.sweep();
+            objects_to_sweep.sweep();
             tables.refresh(log)?;
             tables.snapshot(log)
         };
@@ -122,40 +128,42 @@ impl LiveStore {
         spawn_blocking(snapshot_with_files).await?.map_err(read_error)
     }
 
-    /// Lists the store. The snapshot is taken first, so that each of its chunks is among the listed objects.
-    async fn listed(
+    /// Lists the snapshot's chunks and unsealed records, and all objects that belong to no chunk. The snapshot is
+    /// taken first, so that each of its chunks is among the listed objects.
+    async fn list_visible(
         self,
         prefix: Path,
     ) -> object_store::Result<BoxStream<'static, object_store::Result<ObjectMeta>>> {
-        let (dataset, mut files) = self.snapshot_with_files().await?;
-        // An engine that lists folder by folder may reach a part after a newer snapshot has replaced it.
+        let (dataset, mut head_files) = self.snapshot_with_files().await?;
+        // An engine that lists folder by folder may reach a part after a newer snapshot has replaced it. So look that
+        // folder's files up in `objects`, which still keeps them.
         if prefix.filename().is_some_and(|folder| folder.ends_with("-head")) {
             let locations = dataset.files().map(|file| prefix.clone().join(file));
-            files = locations.filter_map(|file| self.objects.meta(&self.url_of(&file), &file)).collect();
+            head_files = locations.filter_map(|file| self.objects.meta(&self.url_of(&file), &file)).collect();
         }
-        files.retain(|file| file.location.prefix_matches(&prefix));
+        head_files.retain(|file| file.location.prefix_matches(&prefix));
 
-        let chunks: HashSet<String> = dataset.chunks.iter().map(|chunk| chunk.path.clone()).collect();
-        let stored = self.store.list(Some(&prefix).filter(|prefix| !prefix.as_ref().is_empty()));
+        let visible_chunks: HashSet<String> = dataset.chunks.iter().map(|chunk| chunk.path.clone()).collect();
+        let stored_objects = self.store.list(Some(&prefix).filter(|prefix| !prefix.as_ref().is_empty()));
         let is_visible = move |meta: &ObjectMeta| {
-            ready(self.chunk_of(&meta.location).is_none_or(|chunk| chunks.contains(&chunk)))
+            ready(self.chunk_of(&meta.location).is_none_or(|chunk| visible_chunks.contains(&chunk)))
         };
-        Ok(stored.try_filter(is_visible).chain(stream::iter(files).map(Ok)).boxed())
+        Ok(stored_objects.try_filter(is_visible).chain(stream::iter(head_files).map(Ok)).boxed())
     }
 
     /// Returns the directory of the chunk that an object belongs to, if it belongs to one.
     fn chunk_of(&self, location: &Path) -> Option<String> {
-        let name: Vec<String> =
+        let segments: Vec<String> =
             location.prefix_match(&self.prefix)?.map(|part| part.as_ref().to_owned()).collect();
-        let (_, dir) = name.split_last()?;
-        self.has_chunks(dir.first()?).then(|| dir.join("/"))
+        let (_, dir) = segments.split_last()?;
+        self.is_chunk_folder(dir.first()?).then(|| dir.join("/"))
     }
 
     /// Returns whether a folder at the top of the sealed store is for chunks.
-    fn has_chunks(&self, top: &str) -> bool {
+    fn is_chunk_folder(&self, top: &str) -> bool {
         match self.layout {
             Layout::Loghold => top == "chunks",
-            // In SQD's layout the top directories have numbers as names.
+            // In SQD's layout (that of its blockchain archives), the top-level folders have numbers as names.
             Layout::Sqd => top.bytes().all(|byte| byte.is_ascii_digit()),
         }
     }
@@ -163,7 +171,7 @@ impl LiveStore {
     /// Returns whether there may be chunks below a path. Other listings do not depend on the log.
     fn may_have_chunks(&self, prefix: &Path) -> bool {
         let top = prefix.prefix_match(&self.prefix).and_then(|mut parts| parts.next());
-        self.prefix.prefix_matches(prefix) || top.is_some_and(|top| self.has_chunks(top.as_ref()))
+        self.prefix.prefix_matches(prefix) || top.is_some_and(|top| self.is_chunk_folder(top.as_ref()))
     }
 
     fn url_of(&self, location: &Path) -> String {
@@ -187,38 +195,39 @@ impl fmt::Display for LiveStore {
 impl ObjectStore for LiveStore {
     async fn get_opts(&self, location: &Path, options: GetOptions) -> object_store::Result<GetResult> {
         match self.objects.get(&self.url_of(location), location, &options).await {
-            Some(found) => found,
+            Some(response) => response,
             None => self.store.get_opts(location, options).await,
         }
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, object_store::Result<ObjectMeta>> {
-        let below = prefix.cloned().unwrap_or_default();
-        if !self.may_have_chunks(&below) {
+        let listed_path = prefix.cloned().unwrap_or_default();
+        if !self.may_have_chunks(&listed_path) {
             return self.store.list(prefix);
         }
-        stream::once(self.clone().listed(below)).try_flatten().boxed()
+        stream::once(self.clone().list_visible(listed_path)).try_flatten().boxed()
     }
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> object_store::Result<ListResult> {
-        let above = prefix.cloned().unwrap_or_default();
+        let listed_path = prefix.cloned().unwrap_or_default();
         // A listing above the sealed store always includes the folder that leads to it, even if the store is empty.
-        let towards = self.prefix.prefix_match(&above).and_then(|mut parts| parts.next());
-        if towards.is_some() || !self.may_have_chunks(&above) {
-            let mut listed = self.store.list_with_delimiter(prefix).await?;
-            listed.common_prefixes.extend(towards.map(|folder| above.clone().join(folder)));
-            listed.common_prefixes.sort();
-            listed.common_prefixes.dedup();
-            return Ok(listed);
+        let folder_to_store = self.prefix.prefix_match(&listed_path).and_then(|mut parts| parts.next());
+        if folder_to_store.is_some() || !self.may_have_chunks(&listed_path) {
+            let mut listing = self.store.list_with_delimiter(prefix).await?;
+            listing.common_prefixes.extend(folder_to_store.map(|folder| listed_path.clone().join(folder)));
+            listing.common_prefixes.sort();
+            listing.common_prefixes.dedup();
+            return Ok(listing);
         }
 
+        // Derive the direct children from a recursive listing, because only that listing has the right chunks.
         let mut folders = BTreeSet::new();
         let mut objects = Vec::new();
-        let mut found = self.list(prefix);
-        while let Some(meta) = found.try_next().await? {
-            let parts: Vec<_> = meta.location.prefix_match(&above).into_iter().flatten().take(2).collect();
+        let mut all_objects = self.list(prefix);
+        while let Some(meta) = all_objects.try_next().await? {
+            let parts: Vec<_> = meta.location.prefix_match(&listed_path).into_iter().flatten().take(2).collect();
             if let [folder, _] = parts.as_slice() {
-                folders.insert(above.clone().join(folder.clone()));
+                folders.insert(listed_path.clone().join(folder.clone()));
             } else {
                 objects.push(meta);
             }

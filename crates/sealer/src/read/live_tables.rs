@@ -1,4 +1,8 @@
-//! `LiveTables`: the sealed chunks of a dataset and the unsealed records of its log, as one set of tables.
+//! `LiveTables`: the sealed chunks of a dataset and the unsealed records of its log, as one set of tables. Queries
+//! get their snapshots here.
+//!
+//! A cached [`View`] has the chunks, and the head of unsealed records that follows them. A snapshot only extends the
+//! head. The view is rebuilt when the store is refreshed, or when the log no longer continues it.
 
 use std::sync::{Arc, Mutex};
 
@@ -74,10 +78,10 @@ struct View {
     head: Option<Head>,
     /// The scan of [`LiveTables::is_due`], kept between calls.
     finder: Option<BoundaryFinder>,
-    /// The log's timeline when it was compared with the chain.
-    since: Moment,
+    /// The point in the log's history at which the log was compared with the chain. It reveals later rollbacks.
+    compared_at: Moment,
     /// The log's next id at that time.
-    next: TransId,
+    next_log_id: TransId,
     /// The last sealed record and its digest, which reveal a rollback by a program that keeps no timelines.
     last_sealed: Option<(Place, String)>,
 }
@@ -113,16 +117,16 @@ impl LiveTables {
     /// the log.
     pub fn snapshot(&self, log: &Reader) -> Result<Dataset, Error> {
         log.refresh()?;
-        let wanted = log.next_id();
-        let mut failure = None;
+        let end_id = log.next_id();
+        let mut last_halt = None;
         for _ in 0..RACES_MAX {
             let mut view = locked(&self.view);
-            if let Some(current) = View::if_valid(&mut view, log) {
-                let grown = self.grow(current, log, wanted);
-                match (grown, View::if_valid(&mut view, log)) {
-                    (Ok(()), Some(current)) => return Ok(current.dataset(&self.clock)),
-                    // A sealer may have published and trimmed these records.
-                    (Err(error @ Error::Halted(_)), Some(_)) => failure = Some(error),
+            if let Some(valid_view) = View::if_valid(&mut view, log) {
+                let grow_result = self.grow(valid_view, log, end_id);
+                match (grow_result, View::if_valid(&mut view, log)) {
+                    (Ok(()), Some(valid_view)) => return Ok(valid_view.dataset(&self.clock)),
+                    // A sealer may have published and trimmed these records, so read the store and retry.
+                    (Err(error @ Error::Halted(_)), Some(_)) => last_halt = Some(error),
                     (Err(error), Some(_)) => return Err(error),
                     // The view became invalid, so the records may be from both sides of a rollback.
                     (_, None) => {}
@@ -133,13 +137,13 @@ impl LiveTables {
         }
 
         let what = "reading the unsealed records: the log kept being trimmed or rolled back".to_owned();
-        Err(failure.unwrap_or(Error::Store { what, is_transient: true }))
+        Err(last_halt.unwrap_or(Error::Store { what, is_transient: true }))
     }
 
-    /// Extends the head with the records before `wanted`, and merges parts if there are too many.
-    fn grow(&self, current: &mut View, log: &Reader, wanted: TransId) -> Result<(), Error> {
+    /// Extends the head with the records before `end_id`, and merges parts if there are too many.
+    fn grow(&self, valid_view: &mut View, log: &Reader, end_id: TransId) -> Result<(), Error> {
         // After a rollback the log may end earlier than it did.
-        let Some((head, last)) = current.head.as_mut().zip(wanted.min(log.next_id()).previous()) else {
+        let Some((head, last)) = valid_view.head.as_mut().zip(end_id.min(log.next_id()).previous()) else {
             return Ok(());
         };
         while head.next() <= last {
@@ -182,75 +186,80 @@ impl LiveTables {
     fn rebuild_view(&self, state: &mut StoreState, log: &Reader, should_poll: bool) -> Result<(), Error> {
         // Retry a mismatch between log and chain if either has changed during the comparison.
         let mut races = 0;
-        let found = loop {
-            let since = log.moment();
-            let polled = if should_poll || races > 0 { state.poll() } else { Ok(()) };
-            let found = polled.and_then(|()| {
+        let joined = loop {
+            let compared_at = log.moment();
+            let poll_result = if should_poll || races > 0 { state.poll() } else { Ok(()) };
+            let attempt = poll_result.and_then(|()| {
                 state.adopt_last_chunk();
                 let StoreState { tables, origin, .. } = &mut *state;
                 let sequence_before = tables.chain.next_sequence();
-                let found = self.join(tables, origin, log, since);
-                if matches!(found, Err(Error::Halted(Halt::TrimmedUnsealed { .. }))) {
+                let joined = self.join(tables, origin, log, compared_at);
+                if matches!(joined, Err(Error::Halted(Halt::TrimmedUnsealed { .. }))) {
                     tables.chain.refresh()?;
                 }
-                Ok((found, sequence_before != tables.chain.next_sequence()))
+                Ok((joined, sequence_before != tables.chain.next_sequence()))
             });
             races += 1;
-            match found {
+            match attempt {
                 Ok((Err(Error::Halted(_)), has_grown))
-                    if races < RACES_MAX && (has_grown || is_rolled_back(log, since)) => {}
-                found => break found.and_then(|(found, _)| found),
+                    if races < RACES_MAX && (has_grown || is_rolled_back(log, compared_at)) => {}
+                outcome => break outcome.and_then(|(joined, _)| joined),
             }
         };
 
-        let (mut newer, context) = found.inspect_err(|error| {
+        // If the log or the plan does not fit the store, discard the view. After other errors, queries continue with
+        // it.
+        let (mut new_view, context) = joined.inspect_err(|error| {
             if matches!(error, Error::Halted(_) | Error::Plan { .. }) {
                 *locked(&self.view) = None;
             }
         })?;
 
         // Rebuild the first part without holding the view's lock, so that queries continue meanwhile.
-        let before = View::if_valid(&mut locked(&self.view), log).and_then(|current| current.head.clone());
+        let current_head = View::if_valid(&mut locked(&self.view), log).and_then(|valid_view| valid_view.head.clone());
         let context = context.map(Arc::new);
-        let remainder = before
+        let remainder = current_head
             .zip(context.as_ref())
             .and_then(|(head, context)| head.build_remainder(context, log, &self.scratch));
 
         // Install the new view. It reuses the parts of the old one, if that is still valid.
         let mut view = locked(&self.view);
         let mut old_head = None;
-        if let Some(old) = view.take().filter(|old| old.is_valid(log)) {
-            let old_resume = old.head.as_ref().map(|head| head.context.resume);
-            if old_resume == context.as_ref().map(|new| new.resume) {
-                newer.finder = old.finder;
+        if let Some(old_view) = view.take().filter(|old_view| old_view.is_valid(log)) {
+            let old_resume = old_view.head.as_ref().map(|head| head.context.resume);
+            if old_resume == context.as_ref().map(|new_context| new_context.resume) {
+                new_view.finder = old_view.finder;
             }
-            old_head = old.head;
+            old_head = old_view.head;
         }
-        newer.head = context.map(|context| Head::new(context, old_head));
-        if let Some((head, remainder)) = newer.head.as_mut().zip(remainder) {
+        new_view.head = context.map(|context| Head::new(context, old_head));
+        if let Some((head, remainder)) = new_view.head.as_mut().zip(remainder) {
             head.begin_with_remainder(remainder);
         }
-        *view = Some(newer);
+        *view = Some(new_view);
         Ok(())
     }
 
-    /// Finds where the log continues the store, and checks that the log has all records that the store lacks. An empty
-    /// store begins where the log does, unless the sealer's position shows that earlier records were sealed into it.
+    /// Finds where the log continues the store, and checks that the log has all records that the store lacks. Returns
+    /// a view without a head, and the context for building that head, which is `None` while the log is behind the
+    /// store.
     fn join(
         &self,
         tables: &mut SealedTables,
         origin: &mut Origin,
         log: &Reader,
-        since: Moment,
+        compared_at: Moment,
     ) -> Result<(View, Option<HeadContext>), Error> {
         log.refresh()?;
-        let next = log.next_id();
+        let next_log_id = log.next_id();
         let resume = ResumePoint::for_reader(&self.plan, &mut tables.chain, origin, log)?;
         let chain = &tables.chain;
         let first = log.first_id();
         if let Some(resume) = resume.filter(|resume| resume.in_log < first) {
             return Err(Halt::TrimmedUnsealed { next: resume.in_log, first }.into());
         }
+        // An empty store normally begins where the log does. But if the log is trimmed and the sealer has a position,
+        // earlier records were sealed, and the store has lost them.
         if chain.head().is_none()
             && first > TransId::FIRST
             && let Some(position) =
@@ -274,7 +283,7 @@ impl LiveTables {
             let ChunkBase { head, top_block, .. } = ChunkBase::of(&tables.chain, resume);
             HeadContext { plan: Arc::clone(&self.plan), field_ids, sealed: head.cloned(), top_block, resume }
         });
-        Ok((View { sealed, head: None, finder: None, since, next, last_sealed }, context))
+        Ok((View { sealed, head: None, finder: None, compared_at, next_log_id, last_sealed }, context))
     }
 
     /// Does background work: encodes new records ahead of the next query, and merges small parts. Never reads the
@@ -285,7 +294,7 @@ impl LiveTables {
     pub fn tend(&self, log: &Reader) -> Result<(), Error> {
         let last = log.last();
         if let Some(head) =
-            View::if_valid(&mut locked(&self.view), log).and_then(|current| current.head.as_mut())
+            View::if_valid(&mut locked(&self.view), log).and_then(|valid_view| valid_view.head.as_mut())
             && let Some(last) = last.filter(|last| head.next() <= *last)
         {
             head.grow(log, last, &self.scratch)?;
@@ -305,12 +314,12 @@ impl LiveTables {
     /// Merges the parts that `choose` selects. The view is not locked during a merge, so queries do not wait for it.
     fn merge(&self, log: &Reader, choose: fn(&Head) -> Option<Vec<Arc<Part>>>) -> Result<(), Error> {
         for _ in 0..MERGES_MAX {
-            let next = |head: &Head| Some((Arc::clone(&head.context), choose(head)?));
-            let found = locked(&self.view).as_ref().and_then(|current| next(current.head.as_ref()?));
-            let Some((context, run)) = found else { break };
+            let pick_run = |head: &Head| Some((Arc::clone(&head.context), choose(head)?));
+            let picked_run = locked(&self.view).as_ref().and_then(|valid_view| pick_run(valid_view.head.as_ref()?));
+            let Some((context, run)) = picked_run else { break };
             let Some(merged) = context.merge(log, &run, &self.scratch)? else { break };
             if let Some(head) =
-                View::if_valid(&mut locked(&self.view), log).and_then(|current| current.head.as_mut())
+                View::if_valid(&mut locked(&self.view), log).and_then(|valid_view| valid_view.head.as_mut())
             {
                 head.replace(&run, merged);
             }
@@ -321,11 +330,11 @@ impl LiveTables {
     /// Returns the dataset's status, as far as it was read. `None` if the store has to be read first.
     pub fn outlook(&self, log: &Reader) -> Option<Outlook> {
         let mut view = locked(&self.view);
-        let current = View::if_valid(&mut view, log)?;
-        let parts = current.head.as_ref().map_or(&[][..], |head| &head.parts);
+        let valid_view = View::if_valid(&mut view, log)?;
+        let parts = valid_view.head.as_ref().map_or(&[][..], |head| &head.parts);
         Some(Outlook {
-            dataset: current.dataset(&self.clock),
-            first_unsealed: current.head.as_ref().map(|head| head.context.resume.in_log),
+            dataset: valid_view.dataset(&self.clock),
+            first_unsealed: valid_view.head.as_ref().map(|head| head.context.resume.in_log),
             misfits: parts.iter().rev().find_map(|part| part.misfits.clone()),
             halt: parts.last().and_then(|part| part.cursor.halt.clone()),
         })
@@ -338,19 +347,19 @@ impl LiveTables {
 
     /// Returns whether a sealer would seal a chunk of the unsealed records now. Never reads the store.
     pub fn is_due(&self, log: &Reader) -> bool {
-        let taken =
-            |current: &mut View| Some((Arc::clone(&current.head.as_ref()?.context), current.finder.take()));
-        let Some((context, finder)) = View::if_valid(&mut locked(&self.view), log).and_then(taken) else {
+        let take_finder =
+            |valid_view: &mut View| Some((Arc::clone(&valid_view.head.as_ref()?.context), valid_view.finder.take()));
+        let Some((context, finder)) = View::if_valid(&mut locked(&self.view), log).and_then(take_finder) else {
             return false;
         };
 
         let finder = finder.filter(|finder| finder.can_continue(context.resume.in_log, log));
         let mut finder = finder.unwrap_or_else(|| BoundaryFinder::new(&self.plan, &context.base()));
-        let found = finder.find_end(&self.plan, log, None, &self.clock);
-        if let Some(current) = locked(&self.view).as_mut() {
-            current.finder = Some(finder);
+        let chunk_end = finder.find_end(&self.plan, log, None, &self.clock);
+        if let Some(valid_view) = locked(&self.view).as_mut() {
+            valid_view.finder = Some(finder);
         }
-        matches!(found, Ok(Some(_)))
+        matches!(chunk_end, Ok(Some(_)))
     }
 }
 
@@ -364,7 +373,8 @@ impl StoreState {
         Ok(())
     }
 
-    /// Takes the timeline note and the schema of the last chunk from the sealer, if this process has sealed that chunk.
+    /// Takes the last chunk's schema and timeline note (which identifies its log) from the sealer, if this process
+    /// has sealed that chunk.
     fn adopt_last_chunk(&mut self) {
         let Some(chunk) = self.sharing.last_chunk() else { return };
         if !self.origin.is_of(&self.tables.chain) && chunk.origin.is_of(&self.tables.chain) {
@@ -387,7 +397,7 @@ impl View {
         let is_unchanged =
             |place: Place, id, digest: &str| has_record(log, place, id, digest) || place.id < log.first_id();
         let Some(head) = &self.head else {
-            return log.next_id() == self.next && !is_rolled_back(log, self.since);
+            return log.next_id() == self.next_log_id && !is_rolled_back(log, self.compared_at);
         };
         let has_last = match (head.parts.last(), &self.last_sealed) {
             (Some(part), _) => is_unchanged(
@@ -398,22 +408,23 @@ impl View {
             (None, Some((place, digest))) => is_unchanged(*place, place.id, digest),
             (None, None) => true,
         };
-        has_last && !is_rolled_back(log, self.since)
+        has_last && !is_rolled_back(log, self.compared_at)
     }
 
     fn dataset(&self, clock: &Clock) -> Dataset {
         let head = self.head.iter().flat_map(|head| &head.parts).map(|part| Arc::clone(&part.files));
         let mut dataset =
             Dataset { head: head.collect(), seen_at: Some(clock.wall()), ..self.sealed.clone() };
-        let newest = self.head.as_ref().and_then(|head| head.parts.last()?.cursor.shape.clone());
-        if let Some((stored_shape, newest)) = dataset.stored_shape.as_mut().zip(newest) {
-            stored_shape.shape = newest;
+        let newest_schema = self.head.as_ref().and_then(|head| head.parts.last()?.cursor.shape.clone());
+        if let Some((stored_shape, newest_schema)) = dataset.stored_shape.as_mut().zip(newest_schema) {
+            stored_shape.shape = newest_schema;
         }
         dataset
     }
 }
 
 fn is_rolled_back(log: &Reader, since: Moment) -> bool {
+    // Every rollback affects the highest possible id.
     let any_id = TransId::new(u64::MAX).unwrap_or(TransId::FIRST);
     matches!(log.expect_kept(any_id, since), Err(rtrans::Error::RolledBack { .. }))
 }

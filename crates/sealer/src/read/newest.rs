@@ -1,4 +1,7 @@
 //! `NewestRows`: a preview of the latest rows of a table with an inferred schema, formatted as text.
+//!
+//! It needs no query engine. It reads the Parquet files backwards, first those of the unsealed records and then the
+//! chunks, until it has enough rows.
 
 use std::io::Cursor;
 use std::ops::Range;
@@ -73,24 +76,24 @@ impl Dataset {
         let file = &stored_shape.file;
         let schema = Arc::new(Schema::new(stored_shape.shape.table_fields()));
         let has_rows = |chunk: &&Manifest| chunk.files.get(file).is_some_and(|entry| entry.rows > 0);
-        let mut unsealed =
+        let mut unsealed_files =
             self.head.iter().rev().flat_map(|part| &part.files).filter(|(name, _)| name == file);
         let mut chunks = self.chunks.iter().rev().filter(has_rows);
 
         let mut newest = NewestRows::default();
-        while let Some(wanted) = count.checked_sub(newest.rows.len()).filter(|wanted| *wanted > 0) {
-            let mut earlier = if let Some((_, blob)) = unsealed.next() {
+        while let Some(missing_rows) = count.checked_sub(newest.rows.len()).filter(|missing_rows| *missing_rows > 0) {
+            let mut earlier_rows = if let Some((_, blob)) = unsealed_files.next() {
                 work.reserve(usize::try_from(blob.len()).unwrap_or(0))?;
                 let bytes = blob.read(0..blob.len()).map_err(|error| scratch_error(&error))?;
                 let footer = ParquetMetaDataReader::new()
                     .parse_and_finish(&bytes)
                     .map_err(|error| read_error(file, error))?;
-                last_rows(work, file, footer, &schema, wanted, |_| {
+                last_rows(work, file, footer, &schema, missing_rows, |_| {
                     Ok(FileSlice { offset: 0, bytes: bytes.clone() })
                 })?
             } else if let Some(chunk) = chunks.next() {
                 let name = chunk.object_name(file);
-                last_rows(work, &name, footer(store, chunk, file)?, &schema, wanted, |range| {
+                last_rows(work, &name, footer(store, chunk, file)?, &schema, missing_rows, |range| {
                     let bytes = store.place().get_part(&name, range.clone())?;
                     let bytes = bytes.ok_or_else(|| Error::damaged(&name, "it is missing"))?;
                     Ok(FileSlice { offset: range.start, bytes })
@@ -98,30 +101,30 @@ impl Dataset {
             } else {
                 break;
             };
-            newest.rows.append(&mut earlier.rows);
-            if !earlier.columns.is_empty() {
-                newest.columns = earlier.columns;
+            newest.rows.append(&mut earlier_rows.rows);
+            if !earlier_rows.columns.is_empty() {
+                newest.columns = earlier_rows.columns;
             }
         }
         Ok(newest)
     }
 }
 
-/// Returns the last `wanted` rows of a file, converted to `schema`. `read` fetches a byte range of the file.
+/// Returns the last `rows_max` rows of a file, converted to `schema`. `read` fetches a byte range of the file.
 fn last_rows(
     work: &mut Work<'_>,
     name: &str,
     footer: ParquetMetaData,
     schema: &SchemaRef,
-    wanted: usize,
+    rows_max: usize,
     read: impl Fn(Range<u64>) -> Result<FileSlice, Error>,
 ) -> Result<NewestRows, Error> {
-    let batch_size = batch_rows(&footer).min(wanted);
+    let batch_size = batch_rows(&footer).min(rows_max);
     let footer = Arc::new(footer);
     let mut newest = NewestRows::default();
-    for (number, group) in footer.row_groups().iter().enumerate().rev() {
-        let all = usize::try_from(group.num_rows()).unwrap_or(0);
-        let count = wanted.saturating_sub(newest.rows.len()).min(all);
+    for (group_index, group) in footer.row_groups().iter().enumerate().rev() {
+        let group_rows = usize::try_from(group.num_rows()).unwrap_or(0);
+        let count = rows_max.saturating_sub(newest.rows.len()).min(group_rows);
         if count == 0 {
             continue;
         }
@@ -133,14 +136,15 @@ fn last_rows(
             footer.memory_size() + usize::try_from(end - start).unwrap_or(0) + 2 * pages_bytes(group);
         work.reserve(reader_bytes)?;
 
-        let last = RowSelection::from(vec![RowSelector::skip(all - count), RowSelector::select(count)]);
+        let selection = RowSelection::from(vec![RowSelector::skip(group_rows - count), RowSelector::select(count)]);
         let reader =
-            pages::reader(read(start..end)?, Arc::clone(&footer), number..number + 1, batch_size, Some(last));
-        let index = newest.rows.len();
+            pages::reader(read(start..end)?, Arc::clone(&footer), group_index..group_index + 1, batch_size, Some(selection));
+        // A row group yields its batches oldest first. Inserting each at the same index puts the newest first.
+        let insert_index = newest.rows.len();
         for rows in reader.map_err(|error| read_error(name, error))? {
             let rows = rows.map_err(|error| read_error(name, error))?;
             work.reserve(reader_bytes + 2 * rows.get_array_memory_size())?;
-            newest.insert(index, &rows, schema).map_err(|error| read_error(name, error))?;
+            newest.insert(insert_index, &rows, schema).map_err(|error| read_error(name, error))?;
         }
     }
     Ok(newest)
@@ -169,13 +173,14 @@ impl NewestRows {
 /// Returns the largest total number of list items at any nesting level of a column.
 fn max_list_items(column: &dyn Array) -> usize {
     match (column.as_struct_opt(), column.as_list_opt::<i32>()) {
-        (Some(all), _) => all.columns().iter().map(|field| max_list_items(field.as_ref())).max().unwrap_or(0),
+        (Some(structs), _) => structs.columns().iter().map(|field| max_list_items(field.as_ref())).max().unwrap_or(0),
         (_, Some(list)) => list.values().len().max(max_list_items(list.values().as_ref())),
         _ => 0,
     }
 }
 
-/// Drops the list items that would be cut from a cell's text anyway. The column must have one row, or few items.
+/// Drops the list items that would be cut from a cell's text anyway. All rows share one limit, so the column must
+/// have a single row, or no more than [`CELL_CHARACTERS_MAX`] items in total.
 fn truncate_lists(column: &ArrayRef) -> Result<ArrayRef, ArrowError> {
     let nulls = column.nulls().cloned();
     Ok(match column.data_type() {
@@ -186,15 +191,15 @@ fn truncate_lists(column: &ArrayRef) -> Result<ArrayRef, ArrowError> {
         }
         DataType::List(field) => {
             let list = column.as_list::<i32>();
-            let mut left = CELL_CHARACTERS_MAX;
+            let mut items_left = CELL_CHARACTERS_MAX;
             let lengths = list.offsets().lengths().map(|len| {
-                let kept = len.min(left);
-                left -= kept;
-                kept
+                let kept_items = len.min(items_left);
+                items_left -= kept_items;
+                kept_items
             });
             let offsets = OffsetBuffer::from_lengths(lengths.collect::<Vec<_>>());
-            let first = list.value_offsets().first().map_or(0, |first| first.as_usize());
-            let items = truncate_lists(&list.values().slice(first, CELL_CHARACTERS_MAX - left))?;
+            let first_item = list.value_offsets().first().map_or(0, |first_item| first_item.as_usize());
+            let items = truncate_lists(&list.values().slice(first_item, CELL_CHARACTERS_MAX - items_left))?;
             Arc::new(ListArray::try_new(Arc::clone(field), offsets, items, nulls)?)
         }
         _ => ArrayRef::clone(column),
@@ -206,12 +211,13 @@ fn find_leaves(prefix: &str, fields: &Fields, columns: &[ArrayRef], leaves: &mut
     for (field, column) in fields.iter().zip(columns) {
         let name = format!("{prefix}{}", field.name());
         match column.as_struct_opt() {
-            Some(inner) => find_leaves(&format!("{name}."), inner.fields(), inner.columns(), leaves),
+            Some(structs) => find_leaves(&format!("{name}."), structs.fields(), structs.columns(), leaves),
             None => leaves.push((name, ArrayRef::clone(column))),
         }
     }
 }
 
+/// Formats one cell, and truncates it. Returns `None` for null, and for an unsupported type.
 fn cell(column: &ArrayRef, row: usize) -> Option<String> {
     let text = match (column.data_type(), cell_as_json(column.as_ref(), row)?) {
         (_, Value::Null) => return None,
@@ -228,7 +234,7 @@ fn cell(column: &ArrayRef, row: usize) -> Option<String> {
 
 impl FileSlice {
     /// Returns the bytes from the file offset `start` to the end of the slice.
-    fn rest(&self, start: u64) -> Result<Bytes, ParquetError> {
+    fn bytes_from(&self, start: u64) -> Result<Bytes, ParquetError> {
         let skipped = start.checked_sub(self.offset).and_then(|skipped| usize::try_from(skipped).ok());
         skipped
             .filter(|skipped| *skipped <= self.bytes.len())
@@ -242,6 +248,7 @@ pub(super) fn out_of_range() -> ParquetError {
 }
 
 impl Length for FileSlice {
+    /// Returns the file offset at which the slice ends, because the reader takes the slice for the whole file.
     fn len(&self) -> u64 {
         self.offset.saturating_add(self.bytes.len() as u64)
     }
@@ -251,11 +258,11 @@ impl ChunkReader for FileSlice {
     type T = Cursor<Bytes>;
 
     fn get_read(&self, start: u64) -> Result<Cursor<Bytes>, ParquetError> {
-        self.rest(start).map(Cursor::new)
+        self.bytes_from(start).map(Cursor::new)
     }
 
     fn get_bytes(&self, start: u64, length: usize) -> Result<Bytes, ParquetError> {
-        let rest = self.rest(start)?;
+        let rest = self.bytes_from(start)?;
         (length <= rest.len()).then(|| rest.slice(..length)).ok_or_else(out_of_range)
     }
 }

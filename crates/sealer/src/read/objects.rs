@@ -1,5 +1,8 @@
 //! `Objects`: the files that snapshots refer to, but that exist only in this process: the Parquet files of unsealed
 //! records, and Iceberg metadata. They are kept for as long as a query may read them.
+//!
+//! Their bytes are in the *scratch space* ([`Scratch`]), which uses memory up to a limit, and then a disk if it has
+//! one.
 
 use std::collections::HashMap;
 use std::io;
@@ -41,7 +44,7 @@ impl Objects {
     /// How long all files of a snapshot can be read after it was loaded.
     pub const KEPT_FOR: Duration = Duration::from_mins(10);
 
-    /// The shorter time that applies when the memory is full and there is no disk.
+    /// Replaces [`Objects::KEPT_FOR`] when the memory is full and there is no disk.
     const KEPT_AT_LEAST: Duration = Duration::from_secs(10);
 
     /// Returns an empty set of files.
@@ -87,11 +90,12 @@ impl Objects {
     fn keep(&self, url: String, blob: Blob) {
         let created_at = self.clock.wall();
         let referenced_at = self.clock.monotonic();
-        let new = Entry { blob, created_at, referenced_at };
-        locked(&self.entries).entry(url).or_insert_with(|| new.clone()).referenced_at = referenced_at;
+        let new_entry = Entry { blob, created_at, referenced_at };
+        locked(&self.entries).entry(url).or_insert_with(|| new_entry.clone()).referenced_at = referenced_at;
     }
 
     fn find(&self, url: &str) -> Option<Entry> {
+        // An Iceberg manifest has another name in each snapshot, but is kept once, under its shared name.
         locked(&self.entries).get(&*shared_name(url)).cloned()
     }
 
@@ -99,26 +103,27 @@ impl Objects {
     pub fn sweep(&self) {
         let age_max = if self.scratch.is_overfull() { Objects::KEPT_AT_LEAST } else { Objects::KEPT_FOR };
         let now = self.clock.monotonic();
-        let is_old = |_: &String, entry: &mut Entry| now.saturating_sub(entry.referenced_at) > age_max;
+        let is_expired = |_: &String, entry: &mut Entry| now.saturating_sub(entry.referenced_at) > age_max;
         // Drop the files after the lock is released, because that may wait for the disk.
-        let old: Vec<_> = locked(&self.entries).extract_if(is_old).collect();
-        drop(old);
+        let expired: Vec<_> = locked(&self.entries).extract_if(is_expired).collect();
+        drop(expired);
     }
 
     /// Removes the files in a folder of a bucket that no snapshot has referred to for `age_max`. May wait for the disk.
     pub fn sweep_folder(&self, folder: &str, age_max: Duration) {
         let now = self.clock.monotonic();
         let is_in_folder = |url: &str| {
+            // The key is what follows `scheme://bucket/`.
             url.splitn(4, '/')
                 .nth(3)
                 .and_then(|key| key.strip_prefix(folder))
                 .is_some_and(|rest| rest.starts_with('/'))
         };
-        let is_old = |url: &String, entry: &mut Entry| {
+        let is_expired = |url: &String, entry: &mut Entry| {
             is_in_folder(url) && now.saturating_sub(entry.referenced_at) >= age_max
         };
-        let old: Vec<_> = locked(&self.entries).extract_if(is_old).collect();
-        drop(old);
+        let expired: Vec<_> = locked(&self.entries).extract_if(is_expired).collect();
+        drop(expired);
     }
 
     /// Returns the metadata of the file at `url`, under the object name `location`.
@@ -151,27 +156,27 @@ impl Entry {
     }
 
     fn get(self, location: &Path, options: &GetOptions) -> object_store::Result<GetResult> {
-        let failed = |source| object_store::Error::Generic { store: "scratch", source };
+        let store_error = |source| object_store::Error::Generic { store: "scratch", source };
         let meta = self.meta(location);
         options.check_preconditions(&meta)?;
         let range = match &options.range {
-            Some(range) => range.as_range(meta.size).map_err(|error| failed(error.into()))?,
+            Some(range) => range.as_range(meta.size).map_err(|error| store_error(error.into()))?,
             None => 0..meta.size,
         };
 
         let blob = self.blob;
-        let wanted = if options.head { 0..0 } else { range.clone() };
+        let body_range = if options.head { 0..0 } else { range.clone() };
         let payload = GetResultPayload::Stream(if blob.is_on_disk() {
-            let read = move |start: u64| {
+            let read_piece = move |start: u64| {
                 let blob = blob.clone();
-                let piece = start..wanted.end.min(start + PIECE_BYTES as u64);
+                let piece = start..body_range.end.min(start + PIECE_BYTES as u64);
                 async move {
-                    spawn_blocking(move || blob.read(piece)).await?.map_err(|error| failed(error.into()))
+                    spawn_blocking(move || blob.read(piece)).await?.map_err(|error| store_error(error.into()))
                 }
             };
-            stream::iter(wanted.clone().step_by(PIECE_BYTES)).then(read).boxed()
+            stream::iter(body_range.clone().step_by(PIECE_BYTES)).then(read_piece).boxed()
         } else {
-            stream::iter([blob.read(wanted).map_err(|error| failed(error.into()))]).boxed()
+            stream::iter([blob.read(body_range).map_err(|error| store_error(error.into()))]).boxed()
         });
         let attributes = object_store::Attributes::default();
         let extensions = object_store::Extensions::default();

@@ -1,5 +1,8 @@
 //! `Reading`: a sequential scan over a dataset's chunks and then its log, while both grow. A record that moves from the
 //! log into a chunk during the scan is returned exactly once.
+//!
+//! The caller requests a range of *blocks*. A block is a single record, or consecutive records with the same block
+//! number. The scan returns [`Line`]s, each of which is a record, a row, or the notice of a rollback.
 
 use chunk_store::{Error, Halt, ManifestChain, Origin, Store};
 use std::collections::VecDeque;
@@ -87,24 +90,24 @@ pub struct Covered {
 
 impl Covered {
     /// Counts a line. Block numbers never decrease, except after a rollback.
-    pub(crate) fn add(&mut self, wanted: &Range<u64>, block: u64) {
-        let expected = self.last.map_or(wanted.start, |last| last.saturating_add(1));
-        if block > expected {
-            self.gaps.push(expected..block);
+    pub(crate) fn add(&mut self, requested_blocks: &Range<u64>, block: u64) {
+        let expected_block = self.last.map_or(requested_blocks.start, |last| last.saturating_add(1));
+        if block > expected_block {
+            self.gaps.push(expected_block..block);
         }
         self.first.get_or_insert(block);
         self.last = self.last.max(Some(block));
         self.lines += 1;
     }
 
-    /// Forgets the blocks from `from` on, after a rollback.
-    pub(crate) fn truncate(&mut self, from: u64) {
+    /// Forgets the blocks from `first_removed` on, after a rollback.
+    pub(crate) fn truncate(&mut self, first_removed: u64) {
         self.gaps.retain_mut(|gap| {
-            gap.end = gap.end.min(from);
+            gap.end = gap.end.min(first_removed);
             gap.start < gap.end
         });
-        self.last = self.last.map(|last| last.min(from.saturating_sub(1)));
-        if self.first.is_some_and(|first| first >= from) {
+        self.last = self.last.map(|last| last.min(first_removed.saturating_sub(1)));
+        if self.first.is_some_and(|first| first >= first_removed) {
             self.first = None;
             self.last = None;
         }
@@ -114,8 +117,8 @@ impl Covered {
 /// A scan of a range of blocks: first from the chunks, then from the log. Records that are sealed, trimmed or compacted
 /// during the scan are found at their new location.
 ///
-/// The position is the number of the next record in the store; the log may number the same records
-/// differently. So no record is returned twice, and records that are missing are reported.
+/// The scan's position is the number that the next record has in the store, even if the log gives that record another
+/// id. So no record is returned twice, and records that are missing are reported.
 #[doc(alias("scan"))]
 pub struct Reading {
     chain: ManifestChain,
@@ -123,7 +126,7 @@ pub struct Reading {
     /// The log whose unsealed records follow the chunks, and the plan by which it is sealed.
     log: Option<(Plan, Reader)>,
     /// The requested blocks.
-    wanted: Range<u64>,
+    requested_blocks: Range<u64>,
     /// The store's number for the next record to return.
     next: TransId,
     phase: Phase,
@@ -154,15 +157,15 @@ struct LogTail {
 impl std::fmt::Debug for Reading {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Reading")
-            .field("wanted", &self.wanted)
+            .field("wanted", &self.requested_blocks)
             .field("next", &self.next)
             .finish_non_exhaustive()
     }
 }
 
 impl Reading {
-    /// Creates a reading of these blocks from the chunks of a store. If a log is given, with the plan by
-    /// which it is sealed, its unsealed records follow.
+    /// Creates a scan of these blocks in the chunks of a store. If `head` has a log and the plan by which it is
+    /// sealed, the log's unsealed records follow the chunks.
     pub fn new(store: &Store, head: Option<(Plan, Reader)>, blocks: Range<u64>) -> Reading {
         let phase = if blocks.is_empty() { Phase::Done } else { Phase::Seek };
         let chain = ManifestChain::of(store);
@@ -171,7 +174,7 @@ impl Reading {
             chain,
             origin,
             log: head,
-            wanted: blocks,
+            requested_blocks: blocks,
             next: TransId::FIRST,
             phase,
             covered: Covered::default(),
@@ -188,8 +191,7 @@ impl Reading {
         matches!(self.phase, Phase::Done)
     }
 
-    /// Returns the next line. `None` if there was none within this time, and after the last line of the
-    /// range.
+    /// Returns the next line. Returns `None` if no line arrived within `timeout`, or if the whole range was read.
     ///
     /// # Errors
     /// [`Error::Damaged`] when a chunk differs from its manifest; [`Error::Halted`] when the log has another
@@ -221,31 +223,32 @@ impl Reading {
             };
 
             let Some(block) = line.block() else { return Ok(Some(line)) };
-            if block >= self.wanted.end {
+            if block >= self.requested_blocks.end {
                 self.phase = Phase::Done;
                 return Ok(None);
             }
             // A compacted chunk may begin before the next record.
             let is_new = !matches!(self.phase, Phase::Chunk(..)) || line.id() >= Some(self.next);
-            if block >= self.wanted.start && is_new {
-                self.covered.add(&self.wanted, block);
+            if block >= self.requested_blocks.start && is_new {
+                self.covered.add(&self.requested_blocks, block);
                 return Ok(Some(line));
             }
         }
     }
 
-    /// Finds the next record in a chunk or in the log, and enters the phase that reads it. Returns `false` if the
-    /// record does not exist yet, or is beyond the range.
+    /// Finds the next record in a chunk or in the log, and enters the phase that reads it. Returns `true` if the
+    /// caller should continue at once, in that phase or with another seek. Returns `false` if the record does not
+    /// exist yet, or is beyond the range.
     fn seek(&mut self, timeout: Duration) -> Result<bool, Error> {
-        let start = self.wanted.start;
-        let next = self.next.get();
+        let first_block = self.requested_blocks.start;
+        let next_record = self.next.get();
         // The store is polled for new chunks only after the cached ones were read.
-        if self.chain.live_from(next, start).is_none() {
+        if self.chain.live_from(next_record, first_block).is_none() {
             self.chain.refresh()?;
         }
-        if let Some(chunk) = self.chain.live_from(next, start) {
+        if let Some(chunk) = self.chain.live_from(next_record, first_block) {
             let Some(last) = TransId::new(chunk.last_transid) else { return Ok(false) };
-            if chunk.first_block >= self.wanted.end {
+            if chunk.first_block >= self.requested_blocks.end {
                 self.phase = Phase::Done;
                 return Ok(false);
             }
@@ -258,26 +261,27 @@ impl Reading {
         }
 
         // No chunk has the record, so continue in the log, if there is one.
-        let sealed = self.chain.head();
-        if let Some(head) = sealed.and_then(|head| TransId::new(head.last_transid)) {
+        let last_chunk = self.chain.head();
+        if let Some(head) = last_chunk.and_then(|head| TransId::new(head.last_transid)) {
             self.next = self.next.max(head.next());
         }
         let Some((plan, log)) = &self.log else {
-            let known = self.chain.next_sequence();
+            // This check may read more manifests. If it does, seek again.
+            let sequence_before = self.chain.next_sequence();
             Origin::ensure_all_manifests(&mut self.chain)?;
-            return Ok(self.chain.next_sequence() != known);
+            return Ok(self.chain.next_sequence() != sequence_before);
         };
         if plan.numbering == Numbering::OnePerBlock {
             // The number of the first requested record follows from its block number.
-            let wanted = self.wanted.start.saturating_sub(plan.first_block).saturating_add(1);
-            self.next = self.next.max(TransId::new(wanted).unwrap_or(TransId::FIRST));
+            let first_requested = self.requested_blocks.start.saturating_sub(plan.first_block).saturating_add(1);
+            self.next = self.next.max(TransId::new(first_requested).unwrap_or(TransId::FIRST));
         }
 
         log.refresh()?;
-        let known = self.chain.next_sequence();
-        let began = log.moment();
+        let sequence_before = self.chain.next_sequence();
+        let before_join = log.moment();
         let resume = ResumePoint::for_reader(plan, &mut self.chain, &mut self.origin, log)?;
-        if self.chain.next_sequence() != known {
+        if self.chain.next_sequence() != sequence_before {
             // The next record may be in one of the new chunks.
             return Ok(true);
         }
@@ -293,13 +297,13 @@ impl Reading {
         let base = ChunkBase::of(&self.chain, resume);
         let last = log.last().filter(|last| *last >= resume.in_log);
         let cursor = match last.map(|last| base.cursor_to(plan, log, last)) {
-            // The follower finds out whether trimmed records were sealed in the meantime.
+            // `follow` reports the trim later, and `handle_trim` checks whether those records were sealed.
             None | Some(Err(Error::Halted(Halt::TrimmedUnsealed { .. }))) => base.cursor(plan),
             Some(cursor) => cursor?,
         };
         let follow = log.follow(resume.to_log(self.next));
-        // The follower reports only later rollbacks, so start over if one has just happened.
-        if let Err(rtrans::Error::RolledBack { .. }) = log.expect_kept(resume.to_log(self.next), began) {
+        // `follow` reports only later rollbacks, so start over if one has just happened.
+        if let Err(rtrans::Error::RolledBack { .. }) = log.expect_kept(resume.to_log(self.next), before_join) {
             return Ok(true);
         }
         let tail = LogTail { resume, follow, cursor, types, rows: VecDeque::new() };
@@ -344,14 +348,15 @@ impl Reading {
     }
 
     /// Continues after the next record was trimmed from the log: it is in a chunk by now, or it is lost.
-    fn handle_trim(&mut self, first: TransId) -> Result<(), Error> {
+    /// `first_in_log` is the store's number for the log's first remaining record.
+    fn handle_trim(&mut self, first_in_log: TransId) -> Result<(), Error> {
         self.chain.refresh()?;
-        let sealed = self.chain.head().map_or(0, |head| head.last_transid);
-        if sealed < self.next.get() {
-            if let Some(last) = first.previous().filter(|last| *last >= self.next) {
+        let last_sealed = self.chain.head().map_or(0, |head| head.last_transid);
+        if last_sealed < self.next.get() {
+            if let Some(last) = first_in_log.previous().filter(|last| *last >= self.next) {
                 self.covered.lost.push((self.next, last));
             }
-            self.next = self.next.max(first);
+            self.next = self.next.max(first_in_log);
         }
         self.phase = Phase::Seek;
         Ok(())
@@ -368,18 +373,18 @@ impl Reading {
         self.phase = Phase::Seek;
 
         if let Some((plan, log)) = &self.log {
-            let from = match (&plan.numbering, in_log) {
+            let first_invalid_block = match (&plan.numbering, in_log) {
                 (Numbering::OnePerBlock, _) => {
                     plan.first_block.saturating_add(restart_at.get().saturating_sub(1))
                 }
                 (Numbering::Fields(_), Some(after)) => {
-                    // 0 if the record cannot be read any more.
+                    // If the record cannot be read any more, all blocks count as invalid.
                     let record = log.read(after).ok().flatten();
                     record.and_then(|record| block_number_of(plan, &record)).map_or(0, |block| block + 1)
                 }
                 (Numbering::Fields(_), None) => plan.first_block,
             };
-            self.covered.truncate(from);
+            self.covered.truncate(first_invalid_block);
         }
         was_returned.then_some(Line::RolledBack { after })
     }

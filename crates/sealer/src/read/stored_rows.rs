@@ -1,5 +1,8 @@
 //! `ChunkRows`: reads the rows of a chunk's files, merged into the order in which their records were appended. Only one
 //! batch of each file is decoded at a time.
+//!
+//! A [`Reading`](crate::Reading) returns these rows as its lines. A *raw* file has whole records, and the other files
+//! have typed columns. Each row names its record in the column `transid`, which gives the order.
 
 use chunk_store::{Error, FileKind, Manifest, Store};
 use std::iter;
@@ -27,7 +30,7 @@ use crate::values::time_text::rfc3339;
 pub(crate) struct ChunkRows {
     files: Vec<FileRows>,
     /// For a table with an inferred schema, the records that are rebuilt from its rows. `files` is empty then.
-    rebuilt: Option<Box<dyn Iterator<Item = Result<Line, Error>> + Send>>,
+    rebuilt_records: Option<Box<dyn Iterator<Item = Result<Line, Error>> + Send>>,
 }
 
 /// The rows of one table.
@@ -41,12 +44,14 @@ struct FileRows {
 }
 
 impl ChunkRows {
-    /// Opens a chunk's file of raw records if it has one, and otherwise all its files.
+    /// Opens a chunk. With an inferred schema, its records are rebuilt from its rows. Otherwise this opens its raw
+    /// file if it has one, or else all its files.
     pub(crate) fn open(store: &Store, manifest: &Manifest) -> Result<ChunkRows, Error> {
         if let Some(stored_shape) = StoredShape::of(store, manifest)? {
             let first_block = manifest.first_block;
             let first_id = manifest.first_transid;
-            let line = move |record: Record| {
+            // With an inferred schema, each record is a block of its own.
+            let to_line = move |record: Record| {
                 Ok(Line::Record {
                     block: first_block.saturating_add(record.id.get().saturating_sub(first_id)),
                     record,
@@ -56,11 +61,11 @@ impl ChunkRows {
                 move |records| {
                     records.map_or_else(
                         |error| vec![Err(error)],
-                        |records| records.into_iter().map(line).collect(),
+                        |records| records.into_iter().map(to_line).collect(),
                     )
                 },
             );
-            return Ok(ChunkRows { files: Vec::new(), rebuilt: Some(Box::new(lines)) });
+            return Ok(ChunkRows { files: Vec::new(), rebuilt_records: Some(Box::new(lines)) });
         }
 
         let names: Vec<&str> = match manifest.raw_file() {
@@ -73,24 +78,24 @@ impl ChunkRows {
             let kind = manifest.files.get(name).map_or(FileKind::Table, |file| file.kind);
             files.push(FileRows::new(name.to_owned(), kind, batches));
         }
-        Ok(ChunkRows { files, rebuilt: None })
+        Ok(ChunkRows { files, rebuilt_records: None })
     }
 
     /// Reads rows that were just built in memory.
     pub(crate) fn of(tables: Vec<TableBatch>) -> ChunkRows {
-        let file = |TableBatch { file, kind, batch }| FileRows::new(file, kind, iter::once(Ok(batch)));
-        ChunkRows { files: tables.into_iter().map(file).collect(), rebuilt: None }
+        let to_file_rows = |TableBatch { file, kind, batch }| FileRows::new(file, kind, iter::once(Ok(batch)));
+        ChunkRows { files: tables.into_iter().map(to_file_rows).collect(), rebuilt_records: None }
     }
 
     /// Returns the next row, which is that of the earliest record in any of the files.
     pub(crate) fn next(&mut self) -> Result<Option<Line>, Error> {
-        if let Some(rebuilt) = &mut self.rebuilt {
-            return rebuilt.next().transpose();
+        if let Some(rebuilt_records) = &mut self.rebuilt_records {
+            return rebuilt_records.next().transpose();
         }
         let mut earliest: Option<(u64, &mut FileRows)> = None;
         for file in &mut self.files {
             if let Some(transid) = file.peek_id()?
-                && earliest.as_ref().is_none_or(|(least, _)| transid < *least)
+                && earliest.as_ref().is_none_or(|(earliest_id, _)| transid < *earliest_id)
             {
                 earliest = Some((transid, file));
             }
@@ -162,6 +167,7 @@ fn read_u64(batch: &RecordBatch, name: &str, row: usize) -> Option<u64> {
     }
 }
 
+/// Converts a row of a raw file into its record. Returns `None` if a column is missing or has another type.
 fn read_record(batch: &RecordBatch, row: usize, id: TransId) -> Option<Record> {
     let type_no = batch.column_by_name("type")?.as_primitive_opt::<UInt32Type>()?;
     let times = batch.column_by_name("appended_at")?.as_primitive_opt::<TimestampMicrosecondType>()?;
@@ -179,7 +185,7 @@ fn read_record(batch: &RecordBatch, row: usize, id: TransId) -> Option<Record> {
 fn timestamp_as_json<T: ArrowTimestampType>(column: &dyn Array, row: usize) -> Option<Value> {
     let times = column.as_primitive_opt::<T>()?;
     let mut text = times.value_as_datetime(row).map(|time| rfc3339(time.and_utc()));
-    // Only a table with an inferred schema has timestamps without a time zone.
+    // A timestamp without a time zone must not end in `Z`. Only a table with an inferred schema has such timestamps.
     if let Some(text) = text.as_mut().filter(|_| times.timezone().is_none()) {
         text.truncate(text.trim_end_matches('Z').len());
     }
@@ -201,7 +207,7 @@ pub(super) fn cell_as_json(column: &dyn Array, row: usize) -> Option<Value> {
         DataType::Decimal128(..) => {
             let column = column.as_primitive_opt::<Decimal128Type>()?;
             match u64::try_from(column.value(row)) {
-                // A column of the type `u64`.
+                // A plan's type `u64` is stored as a decimal, but shown as a number.
                 Ok(value) if *column.data_type() == Decimal::U64.data_type() => Value::from(value),
                 // As text, because most readers of JSON lose digits of a long number.
                 _ => Value::from(column.value_as_string(row)),

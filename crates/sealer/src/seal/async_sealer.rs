@@ -1,4 +1,5 @@
-//! `AsyncSealer`: a sealer for async programs.
+//! `AsyncSealer`: a sealer for async programs. A [`Sealer`] blocks its thread, so for each step it is moved into a
+//! blocking task, which returns it with the step's result.
 
 use std::panic::resume_unwind;
 
@@ -34,7 +35,8 @@ use crate::seal::sealer::{Sealer, Step};
 #[derive(Debug)]
 pub struct AsyncSealer {
     /// `None` while a step runs.
-    idle: Option<Box<Sealer>>,
+    idle_sealer: Option<Box<Sealer>>,
+    /// The task of the running step. It is kept here, so that it outlives a cancelled call.
     task: Option<JoinHandle<TaskOutput>>,
 }
 
@@ -48,7 +50,7 @@ struct TaskOutput {
 impl AsyncSealer {
     /// Wraps a sealer.
     pub fn new(sealer: Sealer) -> AsyncSealer {
-        AsyncSealer { idle: Some(Box::new(sealer)), task: None }
+        AsyncSealer { idle_sealer: Some(Box::new(sealer)), task: None }
     }
 
     /// Waits until a chunk is sealed, and returns it. If the future is dropped earlier, the current step
@@ -68,12 +70,13 @@ impl AsyncSealer {
     /// Returns the sealer between two calls, for example to read its rejected records. `None` while the step of a
     /// cancelled call is outstanding.
     pub fn sealer(&self) -> Option<&Sealer> {
-        self.idle.as_deref()
+        self.idle_sealer.as_deref()
     }
 
     /// Runs one step, and waits for new records if there is nothing to seal.
     async fn step(&mut self) -> Result<Step, Error> {
-        if let Some(mut sealer) = self.idle.take() {
+        // Without an idle sealer, a cancelled call has left its task behind, and this call awaits that one.
+        if let Some(mut sealer) = self.idle_sealer.take() {
             self.task = Some(spawn_blocking(|| {
                 let step = match sealer.step() {
                     Ok(Step::Waiting { records }) => sealer.wait().map(|()| Step::Waiting { records }),
@@ -85,7 +88,7 @@ impl AsyncSealer {
         let task = self.task.as_mut().expect("a sealer is idle or at work");
         let TaskOutput { sealer, step } =
             task.await.unwrap_or_else(|error| resume_unwind(error.into_panic()));
-        self.idle = Some(sealer);
+        self.idle_sealer = Some(sealer);
         step
     }
 }

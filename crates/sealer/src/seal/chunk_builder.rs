@@ -1,5 +1,10 @@
 //! `ChunkBuilder`: encodes a range of log records into the files of one chunk, and creates the chunk's manifest.
-//! Nothing here writes a chunk to the store.
+//! Nothing here uploads these files.
+//!
+//! The columns are either *planned* (the plan defines them) or *inferred* from the records. A *record cursor* assigns
+//! each record to its *block*, a group of consecutive records with the same block number. *SQD's layout* is an
+//! optional naming scheme for chunk directories, as in the blockchain archives of SQD. It groups the chunks in
+//! *top-level directories*.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -67,6 +72,7 @@ pub(crate) struct ChunkBase<'a> {
 impl ChunkBase<'_> {
     /// Returns the state after all sealed chunks.
     pub(crate) fn of(chain: &ManifestChain, resume: ResumePoint) -> ChunkBase<'_> {
+        // If the last top-level directory is full, the index is past the last chunk, and `top_block` is `None`.
         let chunks_in_top = chain.sealed_len() % CHUNKS_PER_TOP;
         let top_block = chain.sealed(chain.sealed_len() - chunks_in_top).map(|chunk| chunk.first_block);
         ChunkBase { head: chain.head(), top_block, resume }
@@ -79,8 +85,8 @@ impl ChunkBase<'_> {
 
     /// Returns a record cursor that continues after the last sealed block.
     pub(crate) fn cursor(&self, plan: &Plan) -> RecordCursor {
-        let least = self.head.map_or(plan.first_block, |head| head.last_block.saturating_add(1));
-        RecordCursor::new(least, self.head.and_then(|head| head.last_hash.clone()))
+        let next_block = self.head.map_or(plan.first_block, |head| head.last_block.saturating_add(1));
+        RecordCursor::new(next_block, self.head.and_then(|head| head.last_hash.clone()))
             .shifted(self.resume.shift())
     }
 
@@ -153,7 +159,7 @@ impl ChunkBuilder<'_> {
         job: Job,
     ) -> Result<EncodedChunk, Error> {
         let ChunkBuilder { plan, log, scratch, .. } = self;
-        let place = log.place(last);
+        let last_place = log.place(last);
         let mut shape = cursor.shape.take().unwrap_or_else(|| Arc::clone(&stored_shape.shape));
         // A schema from an earlier version switches to the current inference rules at this chunk.
         if !shape.has_newest_rule() {
@@ -179,7 +185,7 @@ impl ChunkBuilder<'_> {
         let files = add_inferred_files(&mut manifest, &prefix, bytes, rows, &stored_shape);
         cursor.shape = Some(stored_shape.shape);
         set_id_and_path(plan, &mut manifest, 0)?;
-        Ok(EncodedChunk { manifest, last: place, files, prefix, trial, untaken: Untaken::default(), cursor })
+        Ok(EncodedChunk { manifest, last: last_place, files, prefix, trial, untaken: Untaken::default(), cursor })
     }
 
     /// Builds the chunk of tables whose columns the plan defines.
@@ -191,16 +197,16 @@ impl ChunkBuilder<'_> {
         job: Job,
     ) -> Result<EncodedChunk, Error> {
         let ChunkBuilder { plan, field_ids, log, scratch } = self;
-        let place = log.place(last);
+        let last_place = log.place(last);
         let (((mut manifest, trial, untaken), (files, entries)), _) = scratch.work(job, |work| {
             // These files are built in memory. Their size is estimated from the first record.
-            let record_bytes = log.peek(base.next()).map_or(0, |record| record.len as u64);
-            let bytes = record_bytes
+            let first_record_bytes = log.peek(base.next()).map_or(0, |record| record.len as u64);
+            let estimated_bytes = first_record_bytes
                 .saturating_mul(last.next().get().saturating_sub(base.next().get()))
                 .min(plan.cut.bytes)
-                .max(record_bytes);
+                .max(first_record_bytes);
             work.reserve(
-                usize::try_from(bytes.saturating_mul(MEMORY_PER_RECORD_BYTE)).unwrap_or(usize::MAX),
+                usize::try_from(estimated_bytes.saturating_mul(MEMORY_PER_RECORD_BYTE)).unwrap_or(usize::MAX),
             )?;
 
             let (filled, encoder) = encode_concurrently(field_ids, |emit| {
@@ -215,7 +221,7 @@ impl ChunkBuilder<'_> {
         set_id_and_path(plan, &mut manifest, top_block)?;
         Ok(EncodedChunk {
             manifest,
-            last: place,
+            last: last_place,
             files,
             prefix: SpilledPrefix::default(),
             trial,
@@ -244,25 +250,25 @@ pub(crate) fn fill_tables(
 
     let keys = keys(plan);
     let mut tables = TableBuilders::new(plan, types, &keys);
-    let taken = MappedPaths::new(plan, &keys);
+    let mapped_paths = MappedPaths::new(plan, &keys);
     let mut untaken = Untaken::default();
-    let mut times = EarlyTimestamps::default();
-    let mut emit = |filled: TableBatch| {
-        times.add(&filled);
-        emit(filled);
+    let mut early_timestamps = EarlyTimestamps::default();
+    let mut emit = |batch: TableBatch| {
+        early_timestamps.add(&batch);
+        emit(batch);
     };
 
     let manifest = for_each_row(plan, log, base, cursor, last, &mut |row| {
-        let fitted = tables.push(row);
-        if let (false, Ok(document)) = (fitted.is_empty(), row.document) {
-            taken.count(&mut untaken, row.record.id, document, fitted);
+        let fitted_tables = tables.push(row);
+        if let (false, Ok(document)) = (fitted_tables.is_empty(), row.document) {
+            mapped_paths.count(&mut untaken, row.record.id, document, fitted_tables);
         }
         tables.take_full_batches(&mut emit)
     })?;
 
     let misfits = tables.misfits.take();
     tables.finish()?.into_iter().for_each(&mut emit);
-    let trial = Trial { misfits, early: times.early(), ..clean_trial(&manifest) };
+    let trial = Trial { misfits, early: early_timestamps.early(), ..clean_trial(&manifest) };
     Ok((manifest, trial, untaken))
 }
 
@@ -271,7 +277,7 @@ fn clean_trial(manifest: &Manifest) -> Trial {
     Trial { records: manifest.last_transid - manifest.first_transid + 1, misfits: None, early: Vec::new() }
 }
 
-/// Calls `each` for every readable record up to `last`, and returns the partial manifest that [`fill_tables`]
+/// Calls `visit` for every readable record up to `last`, and returns the partial manifest that [`fill_tables`]
 /// describes.
 fn for_each_row(
     plan: &Plan,
@@ -279,21 +285,22 @@ fn for_each_row(
     base: &ChunkBase<'_>,
     cursor: &mut RecordCursor,
     last: TransId,
-    each: &mut dyn FnMut(Row<'_>) -> Result<(), Error>,
+    visit: &mut dyn FnMut(Row<'_>) -> Result<(), Error>,
 ) -> Result<Manifest, Error> {
     let first = base.next();
     let keys = keys(plan);
+    // The first and the latest block so far.
     let mut blocks: Option<(u64, u64)> = None;
     let mut gaps = Vec::new();
-    let mut last_record = None;
-    let mut next = first;
+    let mut last_digest = None;
+    let mut expected_id = first;
 
     for record_run in record_runs(plan, log, log.batches(first..=last).in_passing(), last.next()) {
         let record_run = record_run.map_err(|error| halt_if_trimmed(first, error))?;
         for record in record_run.records() {
             // A manifest stores only the first and the last id, and the log is trimmed up to the last one.
-            assert_eq!(record.id, next, "the records of a chunk have ids without holes");
-            next = next.next();
+            assert_eq!(record.id, expected_id, "the records of a chunk have ids without holes");
+            expected_id = expected_id.next();
 
             let document = document(plan, &keys, record.type_no.0, record.bytes);
             let assigned = cursor.step(plan, record.id, record.type_no.0, &document)?;
@@ -303,17 +310,18 @@ fn for_each_row(
             }
             blocks = Some((first_block, assigned.block));
 
-            let stored = RecordRef { id: base.resume.to_store(record.id), ..record };
+            let renumbered = RecordRef { id: base.resume.to_store(record.id), ..record };
+            // A record whose loss an operator has accepted keeps its id, but gets no row.
             if let RecordRun::Read(_) = record_run {
-                each(Row { assigned: &assigned, record: stored, document: &document })?;
+                visit(Row { assigned: &assigned, record: renumbered, document: &document })?;
             }
             if record.id == last {
-                last_record = Some(record_digest(stored.id, stored.type_no, stored.bytes));
+                last_digest = Some(record_digest(renumbered.id, renumbered.type_no, renumbered.bytes));
             }
         }
     }
 
-    let Some(((first_block, last_block), last_record)) = blocks.zip(last_record) else {
+    let Some(((first_block, last_block), last_digest)) = blocks.zip(last_digest) else {
         return Err(Halt::LogDiffers { sealed: last, last: log.last() }.into());
     };
     Ok(Manifest {
@@ -325,7 +333,7 @@ fn for_each_row(
         gaps,
         last_block,
         last_hash: cursor.last_hash.clone(),
-        last_record,
+        last_record: last_digest,
         last_transid: base.resume.to_store(last).get(),
         path: String::new(),
         previous: None,
@@ -336,7 +344,7 @@ fn for_each_row(
 }
 
 /// Lists the two files of a chunk with an inferred schema in its manifest, and returns them: the schema file and the
-/// Parquet file. The Parquet file consists of the spilled prefix and `bytes`.
+/// Parquet file. The Parquet file consists of `prefix`, which was spilled to disk, followed by `bytes`.
 pub(crate) fn add_inferred_files(
     manifest: &mut Manifest,
     prefix: &SpilledPrefix,
@@ -344,13 +352,13 @@ pub(crate) fn add_inferred_files(
     rows: u64,
     stored_shape: &StoredShape,
 ) -> ChunkFiles {
-    let (name, shape) = stored_shape.shape_file();
+    let (schema_name, schema_bytes) = stored_shape.shape_file();
     manifest.files = BTreeMap::from([
-        (name.clone(), SpilledPrefix::default().entry(&shape, FileKind::Table, 0)),
+        (schema_name.clone(), SpilledPrefix::default().entry(&schema_bytes, FileKind::Table, 0)),
         (stored_shape.file.clone(), prefix.entry(&bytes, FileKind::Table, rows)),
     ]);
     manifest.version = stored_shape::VERSION;
-    vec![(name, shape), (stored_shape.file.clone(), bytes)]
+    vec![(schema_name, schema_bytes), (stored_shape.file.clone(), bytes)]
 }
 
 /// Asserts that the chunk's file of raw records, if it has one, has a row for each id.
@@ -384,7 +392,7 @@ pub(crate) fn reserve_directory(store: &Store, plan: &Plan, manifest: &mut Manif
         && store.place().get(&claim, CLAIM_BYTES_MAX)?.is_none();
     let is_taken = is_foreign
         || (store.place().put_new(&claim, id.clone())? == Created::Before
-            && store.place().get(&claim, CLAIM_BYTES_MAX)?.is_some_and(|taken| taken != id));
+            && store.place().get(&claim, CLAIM_BYTES_MAX)?.is_some_and(|claimant_id| claimant_id != id));
     if is_taken && let Some((blocks, _)) = manifest.path.rsplit_once('-') {
         let short_id = manifest.chunk.get(..8).unwrap_or(&manifest.chunk);
         manifest.path = format!("{blocks}-{short_id}");

@@ -1,4 +1,8 @@
 //! `continue_store`: lets a new, restored or rolled back log continue a store, and keeps the records of both.
+//!
+//! A sealer halts if its log lacks the store's last sealed record, because the two histories have diverged. An
+//! operator then calls this function. It writes a *timeline note*, an object in the store that says which record of
+//! which log follows the last chunk. The existing notes usually *prove* which records of the log are sealed already.
 
 use chunk_store::{
     Error, Halt, Join, Manifest, ManifestChain, Origin, Role, Store, open_consumer, record_digest, register,
@@ -8,7 +12,7 @@ use rtrans::{Reader, TransId};
 use crate::plan::{Late, Numbering, Plan};
 use crate::seal::resume_point::{ensure_same_dataset, first_with_block_number};
 
-/// The most attempts while a sealer of the old log keeps adding chunks.
+/// The most attempts to write the timeline note, while a sealer of the old log keeps adding chunks.
 const RACES_MAX: usize = 8;
 
 /// The reasons why a store may be unable to prove which records of a log it has.
@@ -21,8 +25,8 @@ const NO_PROOF_REASONS: &str =
 pub struct Continuation {
     /// The first record of the log that is not in the store. It is only needed where the store cannot prove it.
     pub from: Option<TransId>,
-    /// Whether to continue although records were trimmed before they were sealed, or manifests are missing. It
-    /// also lets `from` overrule the store.
+    /// Whether to continue although records were trimmed before they were sealed, or manifests are missing. It also
+    /// lets `from` differ from the record that the store proves.
     pub accepts_loss: bool,
 }
 
@@ -75,20 +79,20 @@ pub fn continue_store(
     let mut has_written_note = false;
     let mut lost = None;
     for _ in 0..RACES_MAX {
-        // The position is read first, so that a sealer that runs does not seem to be ahead of the store.
-        let position = log.consumer_status(&plan.consumer)?.and_then(|status| status.position);
+        // Read the position before the store. Otherwise a running sealer could seem to be ahead of the store.
+        let sealer_position = log.consumer_status(&plan.consumer)?.and_then(|status| status.position);
         chain.refresh()?;
 
         // Find where the log continues the store at present, if it does.
         let mut origin = Origin::default();
-        let joined = match origin.join(&mut chain, log) {
-            Ok(Join::At(at)) => Some(at),
+        let current_start = match origin.join(&mut chain, log) {
+            Ok(Join::At(id)) => Some(id),
             Ok(Join::Behind) | Err(Error::Halted(Halt::LogDiffers { .. })) => None,
             Err(error) => return Err(error),
         };
-        if let Err(missing) = origin.ensure_complete() {
+        if let Err(missing_manifests) = origin.ensure_complete() {
             if !options.accepts_loss {
-                return Err(missing);
+                return Err(missing_manifests);
             }
             origin.forget_missing(store)?;
             is_changed = true;
@@ -96,10 +100,11 @@ pub fn continue_store(
 
         // Decide at which record the log should continue the store.
         let head = chain.head();
+        // After the note is written, `from` is ignored, because a sealer may already have moved past it.
         let from = if has_written_note { None } else { options.from };
-        let proved = prove_first_unsealed(&origin, joined, head, log)?;
-        let unsealed = first_unsealed(proved, Continuation { from, ..options }, log)?;
-        if let Some(joined) = joined.filter(|joined| *joined > unsealed) {
+        let proof = prove_first_unsealed(&origin, current_start, head, log)?;
+        let unsealed = first_unsealed(proof, Continuation { from, ..options }, log)?;
+        if let Some(joined) = current_start.filter(|start| *start > unsealed) {
             let what = format!(
                 "this log already continues the store at record {joined}, and that position cannot move back"
             );
@@ -113,22 +118,22 @@ pub fn continue_store(
             lost = next.previous().map(|last| (unsealed, last));
         }
 
-        // The sealer's consumer position must not lie beyond that record.
+        // The sealer's consumer position must lie before `next`, so move it back if necessary.
         let first_late = first_late(plan, head, log, next)?;
         let sealed = head.and(next.previous());
-        if let Some(position) = position.filter(|position| Some(*position) > sealed) {
-            if joined.is_some() && !options.accepts_loss {
+        if let Some(position) = sealer_position.filter(|position| Some(*position) > sealed) {
+            if current_start.is_some() && !options.accepts_loss {
                 return Err(Halt::StoreBehind { position, sealed }.into());
             }
             open_consumer(log, &plan.consumer, Role::Sealer)?.reset(sealed)?;
             is_changed = true;
         }
 
-        match head.filter(|_| joined != Some(next)) {
+        match head.filter(|_| current_start != Some(next)) {
             // Write a timeline note. The next iteration checks that it took effect.
             Some(head) => origin.continue_with(store, head, log, next)?,
             None => {
-                return Ok(Continued { is_changed, lost, first_late, ..continued(head, log, next) });
+                return Ok(Continued { is_changed, lost, first_late, ..unchanged_result(head, log, next) });
             }
         }
         is_changed = true;
@@ -141,12 +146,13 @@ pub fn continue_store(
 /// Returns the first record of the log that the store does not have, or why the store cannot prove which it is.
 fn prove_first_unsealed(
     origin: &Origin,
-    joined: Option<TransId>,
+    current_start: Option<TransId>,
     head: Option<&Manifest>,
     log: &Reader,
 ) -> Result<Result<TransId, String>, Error> {
-    let first = joined.or_else(|| origin.first_unsealed(log));
-    if let (None, Some(TransId::FIRST), Some(head)) = (joined, first, head)
+    let first = current_start.or_else(|| origin.first_unsealed(log));
+    // The notes say that none of the log is sealed. A copy of the last sealed record in the log casts doubt on that.
+    if let (None, Some(TransId::FIRST), Some(head)) = (current_start, first, head)
         && let Some(id) = find_copy_of_last_sealed(head, log)?
     {
         return Ok(Err(format!(
@@ -156,10 +162,11 @@ fn prove_first_unsealed(
     Ok(first.ok_or_else(|| NO_PROOF_REASONS.to_owned()))
 }
 
-/// Returns the first record of another log that equals the last sealed one. Producers may have written the same
+/// Returns the first record of the log that has the type and the bytes of the last sealed one. Producers may have
+/// written the same
 /// records to both logs, or an import may have given them new ids.
 fn find_copy_of_last_sealed(head: &Manifest, log: &Reader) -> Result<Option<TransId>, Error> {
-    let sealed = TransId::new(head.last_transid).unwrap_or(TransId::FIRST);
+    let last_sealed = TransId::new(head.last_transid).unwrap_or(TransId::FIRST);
     for batch in log.batches(..) {
         let batch = match batch {
             Err(rtrans::Error::Corrupt(_)) => continue,
@@ -167,7 +174,7 @@ fn find_copy_of_last_sealed(head: &Manifest, log: &Reader) -> Result<Option<Tran
         };
         let mut records = batch.records();
         if let Some(copy) =
-            records.find(|record| record_digest(sealed, record.type_no, record.bytes) == head.last_record)
+            records.find(|record| record_digest(last_sealed, record.type_no, record.bytes) == head.last_record)
         {
             return Ok(Some(copy.id));
         }
@@ -175,7 +182,8 @@ fn find_copy_of_last_sealed(head: &Manifest, log: &Reader) -> Result<Option<Tran
     Ok(None)
 }
 
-/// Returns the first record from `next` on, if its block is sealed already and the plan rejects it for that.
+/// Checks the first record from `next` on that has a block number. Returns it if it is *late*: its block is sealed
+/// already, so the plan will reject it. Fails instead if the plan stops sealing at late records.
 fn first_late(
     plan: &Plan,
     head: Option<&Manifest>,
@@ -197,12 +205,12 @@ fn first_late(
 
 /// Returns the first unsealed record: the one that the operator names if that is allowed, or else the proved one.
 fn first_unsealed(
-    proved: Result<TransId, String>,
+    proof: Result<TransId, String>,
     options: Continuation,
     log: &Reader,
 ) -> Result<TransId, Error> {
     let invalid_from = |what: String| Err(Error::plan("from", what));
-    match (proved, options.from) {
+    match (proof, options.from) {
         (Ok(proved), Some(named)) if proved != named && !options.accepts_loss => {
             invalid_from(format!("the log's first unsealed record is {proved}, not {named}"))
         }
@@ -216,7 +224,8 @@ fn first_unsealed(
     }
 }
 
-fn continued(head: Option<&Manifest>, log: &Reader, next: TransId) -> Continued {
+/// Returns the result for a log that already continues the store at `next`.
+fn unchanged_result(head: Option<&Manifest>, log: &Reader, next: TransId) -> Continued {
     Continued {
         is_changed: false,
         first_in_log: next,

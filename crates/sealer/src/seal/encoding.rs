@@ -1,4 +1,5 @@
-//! `ChunkEncoder`: encodes the rows of a plan's tables as the Parquet files of one chunk.
+//! `ChunkEncoder`: encodes the rows of a plan's tables as the Parquet files of one chunk. Sealing and compaction use
+//! it if the plan defines the columns.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::sync_channel;
@@ -15,7 +16,7 @@ use crate::rows::tables::TableBatch;
 /// The length of the encoder thread's queue: two batches, so that a short delay on one side does not stall the other.
 const BATCHES_AHEAD: usize = 2;
 
-/// Rows that take less memory than this are encoded in about the time that starting a thread takes.
+/// Smaller amounts of rows get no second thread, because encoding them takes about as long as starting one.
 const THREAD_BYTES_MIN: usize = 64 << 10;
 
 /// The files of one chunk while they are encoded.
@@ -37,8 +38,8 @@ impl ChunkEncoder {
         encoder.add(&rows.batch)
     }
 
-    /// Returns the files and their entries for a manifest. `blocks.parquet` is the last file, because in
-    /// SQD's layout it shows that the chunk is complete.
+    /// Returns the files and their entries for a manifest. `blocks.parquet` is the last file, because readers of
+    /// SQD's layout (that of its blockchain archives) take it as the sign that a chunk is complete.
     pub(crate) fn finish(self) -> Result<(ChunkFiles, BTreeMap<String, FileEntry>), Error> {
         let mut files = Vec::new();
         let mut entries = BTreeMap::new();
@@ -59,17 +60,17 @@ pub(super) fn encode_concurrently<T>(
     fill: impl FnOnce(&mut dyn FnMut(TableBatch)) -> Result<T, Error>,
 ) -> Result<(T, ChunkEncoder), Error> {
     thread::scope(|scope| {
-        let mut buffered = Vec::new();
-        let mut bytes = 0;
+        let mut buffered_batches = Vec::new();
+        let mut emitted_bytes = 0;
         let mut second_thread = None;
-        let filled = fill(&mut |rows| {
-            bytes += rows.batch.get_array_memory_size();
-            if bytes < THREAD_BYTES_MIN {
-                return buffered.push(rows);
+        let fill_result = fill(&mut |rows| {
+            emitted_bytes += rows.batch.get_array_memory_size();
+            if emitted_bytes < THREAD_BYTES_MIN {
+                return buffered_batches.push(rows);
             }
             let (sender, _) = second_thread.get_or_insert_with(|| {
                 let (sender, receiver) = sync_channel(BATCHES_AHEAD);
-                let batches = mem::take(&mut buffered).into_iter().chain(receiver);
+                let batches = mem::take(&mut buffered_batches).into_iter().chain(receiver);
                 let thread = thread::Builder::new().name("sealer-encode".to_owned());
                 (sender, thread.spawn_scoped(scope, || encode(batches, field_ids)))
             });
@@ -78,13 +79,14 @@ pub(super) fn encode_concurrently<T>(
         });
 
         let Some((sender, thread)) = second_thread else {
-            return Ok((filled?, encode(buffered, field_ids)?));
+            return Ok((fill_result?, encode(buffered_batches, field_ids)?));
         };
+        // Closing the channel lets the encoder thread finish.
         drop(sender);
         let what = |error| format!("starting a thread: {error}");
         let thread = thread.map_err(|error| Error::Store { what: what(error), is_transient: true })?;
         let chunk_encoder = thread.join().unwrap_or_else(|panicked| panic::resume_unwind(panicked));
-        Ok((filled?, chunk_encoder?))
+        Ok((fill_result?, chunk_encoder?))
     })
 }
 

@@ -1,4 +1,7 @@
-//! Sealing: builds chunks from the final records of a log, and publishes them in the store.
+//! Sealing: builds chunks from the records of a log, and publishes them in the store.
+//!
+//! Start at `sealer`, which has the loop. A step uses `resume_point`, `boundary_finder`, `chunk_builder` and
+//! `publishing`, in that order.
 
 pub(crate) mod async_sealer;
 pub(crate) mod boundary_finder;

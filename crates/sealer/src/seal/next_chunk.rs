@@ -25,7 +25,7 @@ const BYTES_MIN: u64 = 4 << 20;
 #[derive(Debug)]
 pub(crate) struct NextChunkBuilder {
     inputs: BuildInputs,
-    /// The log's timeline before any of the chunk's records was read.
+    /// A point in the log's history before any of the chunk's records was read. It reveals a later rollback.
     started_at: Moment,
     thread: JoinHandle<Option<EncodedChunk>>,
 }
@@ -50,8 +50,9 @@ impl BuildInputs {
 }
 
 impl NextChunkBuilder {
-    /// Starts to build the chunk after `previous`, which began at `resume` and has `previous_size`. Returns `None`
-    /// unless the table has an inferred schema, `previous` is large, and at least as many records are waiting again.
+    /// Starts to build the chunk after `previous`, which began at `resume` and has `previous_size`. Returns `None` if
+    /// that does not pay or is not supported. It requires a table with an inferred schema, a large `previous`, and at
+    /// least as many waiting records as `previous` has.
     pub(crate) fn start(
         builder: ChunkBuilder<'_>,
         previous: &EncodedChunk,
@@ -61,15 +62,17 @@ impl NextChunkBuilder {
         clock: &Clock,
     ) -> Option<NextChunkBuilder> {
         let resume = resume.moved_to(previous.last.id.next());
-        let waiting = builder.log.next_id().get().saturating_sub(resume.in_log.get());
-        // If the previous chunk holds a memory reservation, the next one probably would too, and be discarded below.
+        let waiting_records = builder.log.next_id().get().saturating_sub(resume.in_log.get());
+        // If the previous chunk holds a memory reservation, the next one probably would too. Such a chunk is
+        // discarded below.
         if previous_size.bytes < BYTES_MIN
-            || waiting < previous_size.records
+            || waiting_records < previous_size.records
             || previous.prefix.holds_memory()
         {
             return None;
         }
 
+        // Inference continues from the schema after the previous chunk.
         let mut field_ids = builder.field_ids.clone();
         field_ids.stored_shape.as_mut()?.shape = Arc::clone(previous.cursor.shape.as_ref()?);
         let head = previous.manifest.clone();
@@ -79,7 +82,7 @@ impl NextChunkBuilder {
         let clock = clock.clone();
         let inputs = BuildInputs::of(&ChunkBase { head: Some(&head), top_block: None, resume }, &field_ids);
 
-        let work = move || {
+        let build = move || {
             let base = ChunkBase { head: Some(&head), top_block: None, resume };
             let mut finder = BoundaryFinder::new(&plan, &base);
             // Errors are ignored here: the next step will hit them again, and report them.
@@ -92,7 +95,7 @@ impl NextChunkBuilder {
             // The previous chunk's upload may be waiting for memory, so this chunk must not hold a reservation.
             builder.build(&base, last).ok().filter(|encoded| !encoded.prefix.holds_memory())
         };
-        let thread = Builder::new().name("sealer-ahead".to_owned()).spawn(work).ok()?;
+        let thread = Builder::new().name("sealer-ahead".to_owned()).spawn(build).ok()?;
         Some(NextChunkBuilder { inputs, started_at, thread })
     }
 
@@ -105,7 +108,7 @@ impl NextChunkBuilder {
         last: TransId,
     ) -> Option<EncodedChunk> {
         let encoded = self.thread.join().ok()??;
-        let is_same = self.inputs == BuildInputs::of(base, field_ids) && encoded.last.id == last;
-        (is_same && log.expect_kept(last, self.started_at).is_ok()).then_some(encoded)
+        let has_same_inputs = self.inputs == BuildInputs::of(base, field_ids) && encoded.last.id == last;
+        (has_same_inputs && log.expect_kept(last, self.started_at).is_ok()).then_some(encoded)
     }
 }

@@ -4,6 +4,9 @@
 //! the manifest that replaces the last chunk. Until then queries see the replaced chunks, and sealers continue in the
 //! old generation, so a crash changes nothing. A retry resumes after the chunks that are already rewritten, because a
 //! long rewrite would otherwise never finish on a store that fails now and then.
+//!
+//! A pin can also be a *drop*, which removes a column. A *past drop* has ended: the column accepts values again, but
+//! earlier records still lose theirs. A chunk is *live* until a manifest replaces it or lets it expire.
 
 use std::sync::Arc;
 use std::{fmt, slice};
@@ -31,8 +34,8 @@ pub trait PinGuard: fmt::Debug + Send + Sync {
 }
 
 /// Cancels an unfinished pin (a type override), and deletes the files that it has written. The table keeps its visible
-/// chunks, so no disk space is needed. Returns false if no pin is in progress, or if one of the chunks that it has
-/// replaced is lost.
+/// chunks, so no disk space is needed. Returns false if no pin is in progress. It also returns false if the original
+/// chunks cannot be restored, because one of them is lost, or a new epoch has begun since they were replaced.
 ///
 /// A sealer whose plan still has the pin starts it again.
 ///
@@ -50,6 +53,7 @@ pub(crate) fn abandon(chain: &mut ManifestChain, clock: &Clock) -> Result<bool, 
             return Ok(false);
         }
         let rewritten: Vec<Manifest> = made_by_pin(chain).into_iter().cloned().collect();
+        // The mark is the manifest that began the current epoch. Only replacements after it can be taken back.
         if rewritten.iter().any(|chunk| chunk.sequence < chain.mark()) {
             return Ok(false);
         }
@@ -80,6 +84,7 @@ pub(crate) fn apply_pins(
 
     let pins = plan.pins();
     let past_drops = plan.past_drops();
+    // Each iteration changes the table at most once. The next one checks whether anything is left to do.
     for _ in 0..RACES_MAX {
         if pins.is_empty() && past_drops.is_empty() {
             return Ok(());
@@ -87,11 +92,11 @@ pub(crate) fn apply_pins(
         let Some(last) = chain.last_live().cloned() else { return Ok(()) };
         let Some(mut stored_shape) = StoredShape::of(chain.store(), &last)? else { return Ok(()) };
 
-        // Cancel an unfinished column drop that the plan has withdrawn. A rewrite reads the live chunks, and the ones
-        // that the drop has already rewritten lack values that the table still shows.
+        // Cancel an unfinished drop that the plan has withdrawn. Otherwise the next rewrite would read the chunks
+        // that the drop has already rewritten, and these lack values that queries still see.
         let is_withdrawn =
-            |begun: &Pin| begun.is_dropped() && !pins.contains(begun) && !stored_shape.shape.has_pin(begun);
-        if schema_in_progress(chain)?.is_some_and(|rewritten| rewritten.pins().iter().any(is_withdrawn))
+            |pin: &Pin| pin.is_dropped() && !pins.contains(pin) && !stored_shape.shape.has_pin(pin);
+        if schema_in_progress(chain)?.is_some_and(|schema| schema.pins().iter().any(is_withdrawn))
             && abandon(chain, clock)?
         {
             continue;
@@ -99,9 +104,9 @@ pub(crate) fn apply_pins(
 
         let missing_pins: Vec<_> = pins.iter().filter(|pin| !stored_shape.shape.has_pin(pin)).collect();
         if missing_pins.is_empty() && past_drops.iter().all(|past| stored_shape.shape.has_past_drop(past)) {
-            // Undo a pin in progress that the plan has replaced. No sealer would finish it, and it blocks epochs,
-            // compaction and erasure.
-            let is_replaced = |rewritten: Arc<Shape>| pins.iter().any(|pin| !rewritten.has_pin(pin));
+            // The table has all that the plan wants. If a rewrite with other pins is in progress, undo it: no sealer
+            // would finish it, and it blocks epochs, compaction and erasure.
+            let is_replaced = |schema: Arc<Shape>| pins.iter().any(|pin| !schema.has_pin(pin));
             if schema_in_progress(chain)?.is_some_and(is_replaced) && !abandon(chain, clock)? {
                 revert_pin(plan, chain, scratch)?;
             }
@@ -160,42 +165,43 @@ fn rewrite_table(
     Arc::make_mut(&mut stored_shape.shape).reset_counts();
     stored_shape.generation = chain.live().into_iter().filter_map(generation).max().unwrap_or(0) + 1;
 
-    let mut next = 0;
+    let mut next_record = 0;
     let mut races = 0;
-    let mut epoch = None;
+    // The epoch in which the first chunk was rewritten. `None` until then.
+    let mut rewrite_epoch = None;
     // Resume an interrupted rewrite with the same pins.
     if let Some(rewritten) = last_rewritten(chain)
-        && let Some(after) = StoredShape::of(chain.store(), rewritten)?
-        && after.shape.pins() == stored_shape.shape.pins()
+        && let Some(resumed_schema) = StoredShape::of(chain.store(), rewritten)?
+        && resumed_schema.shape.pins() == stored_shape.shape.pins()
     {
-        next = rewritten.last_transid + 1;
-        stored_shape = after;
-        epoch = Some(chain.epoch());
+        next_record = rewritten.last_transid + 1;
+        stored_shape = resumed_schema;
+        rewrite_epoch = Some(chain.epoch());
     }
 
     while let Some(chunk) =
-        chain.live_from(next, 0).filter(|chunk| generation(chunk) < Some(stored_shape.generation))
+        chain.live_from(next_record, 0).filter(|chunk| generation(chunk) < Some(stored_shape.generation))
     {
         let chunk = chunk.clone();
         let store = chain.store();
         let Some(chunk_schema) = StoredShape::of(store, &chunk)? else { break };
         Arc::make_mut(&mut stored_shape.shape).inherit_drops(&chunk_schema.shape, chunk.last_transid);
         let job = Job::Pin(chunk.first_transid);
-        let (encoded, after, ()) = stored_shape
+        let (encoded, updated_schema, ()) = stored_shape
             .encode(scratch, job, |file_builder| file_builder.add_chunk(store, &chunk, &chunk_schema))?;
         if let Some(guard) = guard {
             let EncodedFile { prefix, rest, .. } = &encoded;
             guard.expect_may_write(prefix.len() + rest.len() as u64)?;
         }
 
-        let mut draft = replacement_draft(plan, chain, &chunk, encoded, &after)?;
+        let mut draft = replacement_draft(plan, chain, &chunk, encoded, &updated_schema)?;
         // A new epoch may mean that the chunks rewritten so far were abandoned.
-        draft.only_in_epoch = epoch;
+        draft.only_in_epoch = rewrite_epoch;
         if draft.replace(plan, chain, slice::from_ref(&chunk))?.is_some() {
-            next = chunk.last_transid + 1;
-            stored_shape = after;
-            epoch = epoch.or(Some(chain.epoch()));
-        } else if epoch.is_some_and(|epoch| epoch != chain.epoch()) {
+            next_record = chunk.last_transid + 1;
+            stored_shape = updated_schema;
+            rewrite_epoch = rewrite_epoch.or(Some(chain.epoch()));
+        } else if rewrite_epoch.is_some_and(|epoch| epoch != chain.epoch()) {
             break;
         } else if races == RACES_MAX {
             return Err(too_many_conflicts());
@@ -211,10 +217,10 @@ fn rewrite_table(
 /// chunk, because chunks of its generation may then be missing, or belong to another attempt.
 fn last_rewritten(chain: &ManifestChain) -> Option<&Manifest> {
     let live = chain.live();
-    let newest = live.iter().copied().filter_map(generation).max();
-    let count = live.iter().take_while(|chunk| generation(chunk) == newest).count();
-    let (rewritten, rest) = live.split_at(count);
-    let is_interrupted = !rest.is_empty() && rest.iter().all(|chunk| generation(chunk) < newest);
+    let newest_generation = live.iter().copied().filter_map(generation).max();
+    let rewritten_count = live.iter().take_while(|chunk| generation(chunk) == newest_generation).count();
+    let (rewritten, remaining) = live.split_at(rewritten_count);
+    let is_interrupted = !remaining.is_empty() && remaining.iter().all(|chunk| generation(chunk) < newest_generation);
     rewritten
         .last()
         .copied()

@@ -1,5 +1,6 @@
-//! `Draft`: uploads the files of a new chunk, and publishes its manifest with a conditional put, which decides between
-//! concurrent writers.
+//! `Draft`: the last step of sealing, compaction, pins and repairs. It uploads the files of a new chunk, and
+//! publishes its manifest with a conditional put. If several writers race for the manifest's sequence number, one of
+//! them wins.
 
 use chunk_store::{Error, Manifest, ManifestChain, Store, Summary};
 
@@ -20,7 +21,7 @@ pub(crate) struct Draft {
     files: ChunkFiles,
     /// The start of the last file, if that was spilled to disk. `files` has the rest.
     prefix: SpilledPrefix,
-    /// The chunk's statistics. Column ranges are added when it is published, and only in a store with epochs.
+    /// The chunk's statistics. In a store with epochs, [`Draft::publish`] adds each column's minimum and maximum.
     summary: Option<Summary>,
     upload: Option<Upload>,
     /// If set, [`Draft::replace`] gives up once the store is in another epoch.
@@ -94,17 +95,17 @@ impl Draft {
         chain.publish_with(&self.manifest, self.summary.as_ref())
     }
 
-    /// Publishes the chunk as the replacement of consecutive chunks. `None` if another writer has replaced one of
-    /// them first.
+    /// Publishes the draft as the replacement of these consecutive chunks. Returns `None` if another writer has
+    /// replaced or dropped one of them first, or if the store has left [`Draft::only_in_epoch`].
     pub(crate) fn replace(
         mut self,
         plan: &Plan,
         chain: &mut ManifestChain,
-        run: &[Manifest],
+        chunks: &[Manifest],
     ) -> Result<Option<Manifest>, Error> {
-        self.manifest.replaces = run.iter().map(|chunk| chunk.chunk.clone()).collect();
+        self.manifest.replaces = chunks.iter().map(|chunk| chunk.chunk.clone()).collect();
         for _ in 0..RACES_MAX {
-            if !is_still_live(chain, run)? || self.only_in_epoch.is_some_and(|epoch| epoch != chain.epoch()) {
+            if !is_still_live(chain, chunks)? || self.only_in_epoch.is_some_and(|epoch| epoch != chain.epoch()) {
                 return Ok(None);
             }
             if self.write_files(plan, chain)? && self.publish(chain)? {
@@ -125,6 +126,7 @@ pub(crate) fn put_files(
     files: &ChunkFiles,
     prefix: &SpilledPrefix,
 ) -> Result<(), Error> {
+    // Only an upload to a bucket needs a memory reservation. It is held until this function returns.
     let _memory = (!store.url().starts_with("file:")).then(|| prefix.reserve_for_upload());
     for (index, (file, bytes)) in files.iter().enumerate() {
         let name = chunk.object_name(file);
@@ -138,7 +140,7 @@ pub(crate) fn put_files(
 }
 
 /// Reads the chain to its end, and returns true if these chunks are still part of the dataset.
-pub(crate) fn is_still_live(chain: &mut ManifestChain, run: &[Manifest]) -> Result<bool, Error> {
+pub(crate) fn is_still_live(chain: &mut ManifestChain, chunks: &[Manifest]) -> Result<bool, Error> {
     chain.refresh()?;
-    Ok(run.iter().all(|chunk| chain.is_live(chunk)))
+    Ok(chunks.iter().all(|chunk| chain.is_live(chunk)))
 }

@@ -1,10 +1,15 @@
-//! `ResumePoint`: where a log continues after the sealed records.
+//! `ResumePoint`: where a log continues after the sealed records. The sealer starts its next chunk there, and readers
+//! switch there from the chunks to the log.
 //!
 //! A record has an *id* in the log and a *number* in the store. The two are equal for the log that was sealed first. A
-//! log that continues the store later has other ids, and a timeline note in the store records where it begins.
+//! log that continues the store later has other ids. A *timeline note*, an object in the store, then records which id
+//! follows the last chunk.
 //!
-//! If the plan links blocks by their parent hashes, another machine may have the same blockchain in a log with other
-//! ids. In such a log the next block is found by its block number, and its parent hash is checked when it is read.
+//! A plan for a blockchain can *link* its blocks: each block names the hash of its parent. Another machine may have
+//! the same blockchain in a log with other ids. In such a log the next block is found by its block number, and its
+//! parent hash is checked when it is read.
+//!
+//! In this file, `head` is the manifest of the last sealed chunk.
 
 use chunk_store::{Error, Halt, Join, Manifest, ManifestChain, Origin, compare_log};
 use rtrans::{Reader, Record, TransId};
@@ -18,7 +23,7 @@ use crate::values::json_path::Keys;
 pub(crate) struct ResumePoint {
     pub(crate) in_log: TransId,
     in_store: TransId,
-    /// The log does not contain the last sealed record, but it has a block that may follow it.
+    /// Whether the point was found by block number, because the log does not contain the last sealed record.
     pub(crate) is_by_block: bool,
 }
 
@@ -62,14 +67,14 @@ impl ResumePoint {
         head: Option<&Manifest>,
         log: &Reader,
     ) -> Result<Option<ResumePoint>, Error> {
-        let found = match (linked_head(plan, head), head) {
+        let result = match (linked_head(plan, head), head) {
             (Some((head, hash)), _) => ResumePoint::by_block(plan, head, hash, log),
             (None, Some(head)) => compare_log(head, log).map(|()| Some(ResumePoint::with_same_ids(head))),
             (None, None) => Ok(Some(ResumePoint::at(None, log.first_id()))),
         };
-        match found {
+        match result {
             Err(Error::Halted(_)) => Ok(None),
-            found => Ok(found?.filter(|resume| resume.in_log >= log.first_id())),
+            result => Ok(result?.filter(|resume| resume.in_log >= log.first_id())),
         }
     }
 
@@ -81,9 +86,9 @@ impl ResumePoint {
         log: &Reader,
     ) -> Result<Option<ResumePoint>, Error> {
         let same_ids = ResumePoint::with_same_ids(head);
-        let compared = compare_log(head, log);
+        let comparison = compare_log(head, log);
         let first = log.first_id();
-        let is_trimmed = match compared {
+        let is_trimmed = match comparison {
             Ok(()) if first <= same_ids.in_log => return Ok(Some(same_ids)),
             // Nothing was compared, because the log begins later.
             Ok(()) => true,
@@ -92,6 +97,7 @@ impl ResumePoint {
         };
 
         let Some(in_log) = first_after_block(plan, log, head.last_block)? else { return Ok(None) };
+        // After a trim, only the parent hash can show that no block is missing before this one.
         if is_trimmed && !matches!(check_parent_link(plan, log, in_log, hash)?, Ok(true)) {
             return Err(Halt::TrimmedUnsealed { next: same_ids.in_log, first }.into());
         }
@@ -110,9 +116,9 @@ impl ResumePoint {
         log: &Reader,
     ) -> Result<Option<ResumePoint>, Error> {
         ensure_same_dataset(plan, chain)?;
-        let found = ResumePoint::find(plan, chain, origin, log);
+        let result = ResumePoint::find(plan, chain, origin, log);
         origin.ensure_complete()?;
-        match (found, linked_head(plan, chain.head())) {
+        match (result, linked_head(plan, chain.head())) {
             (Err(Error::Halted(Halt::TrimmedUnsealed { .. })), Some((head, _))) => {
                 Ok(Some(ResumePoint::with_same_ids(head)))
             }
@@ -120,7 +126,7 @@ impl ResumePoint {
                 check_parent_link(plan, log, resume.in_log, hash)??;
                 Ok(Some(resume))
             }
-            (found, _) => found,
+            (result, _) => result,
         }
     }
 
@@ -154,8 +160,8 @@ fn linked_head<'a>(plan: &Plan, head: Option<&'a Manifest>) -> Option<(&'a Manif
 
 /// Checks that a store is empty, or has the plan's dataset.
 pub(crate) fn ensure_same_dataset(plan: &Plan, chain: &ManifestChain) -> Result<(), Error> {
-    let Some(other) = chain.last().filter(|last| last.dataset != plan.dataset) else { return Ok(()) };
-    let what = format!("the store holds {:?}, but the plan specifies {:?}", other.dataset, plan.dataset);
+    let Some(foreign_chunk) = chain.last().filter(|last| last.dataset != plan.dataset) else { return Ok(()) };
+    let what = format!("the store holds {:?}, but the plan specifies {:?}", foreign_chunk.dataset, plan.dataset);
     Err(Error::plan("dataset", what))
 }
 
@@ -176,14 +182,15 @@ pub(crate) fn check_compatibility(
     ensure_same_dataset(plan, chain)?;
     let resume = ResumePoint::find(plan, chain, origin, log)?;
 
-    // Only a log with linked blocks may be behind. In any other log, the next record would be mistaken for a sealed
-    // one.
+    // Only a log with linked blocks may be behind the store. Any other log would give its next record the id of a
+    // sealed one, so that record would never be sealed.
     if let (None, Some(head), None) = (resume, chain.head(), linked_head(plan, chain.head())) {
         let sealed = TransId::new(head.last_transid).unwrap_or(TransId::FIRST);
         return Err(Halt::LogDiffers { sealed, last: log.last() }.into());
     }
 
-    // A log that was trimmed before its first chunk begins late, and has no position yet.
+    // Find the last sealed id of the log, which the position must not exceed. With an empty store there is none, even
+    // if the log's first records were trimmed.
     let sealed =
         resume.map_or_else(|| log.next_id().previous(), |resume| chain.head().and(resume.in_log.previous()));
     match position.filter(|position| Some(*position) > sealed) {
@@ -198,8 +205,8 @@ fn shift_id(id: TransId, from: TransId, to: TransId) -> TransId {
     TransId::new(number).unwrap_or(TransId::FIRST)
 }
 
-/// Checks that the block that begins with record `first` has the parent `hash`. The inner result is `Ok(false)` if
-/// the log does not have that block yet.
+/// Checks that the block that begins with record `first` has the parent `hash`. The inner result is `Ok(true)` if it
+/// does, the [`Halt`] if it does not, and `Ok(false)` if the log does not have that block yet.
 fn check_parent_link(
     plan: &Plan,
     log: &Reader,
@@ -213,6 +220,7 @@ fn check_parent_link(
             if let Err(halt) = cursor.step(plan, record.id, record.type_no.0, &document) {
                 return Ok(Err(halt));
             }
+            // The cursor takes on a new hash only after it has accepted the block.
             if cursor.last_hash.as_deref() != Some(hash) {
                 return Ok(Ok(true));
             }
@@ -221,36 +229,36 @@ fn check_parent_link(
     Ok(Ok(false))
 }
 
-/// Returns the first record whose block number is above `block`. Block numbers never decrease, so a binary search finds
-/// it. If the plan rejects late records, the log may contain some, and is searched linearly.
+/// Returns the first record whose block number is above `block`. Block numbers normally never decrease, so a binary
+/// search finds it. With [`Late::Reject`] the log may have records that are out of order, so it is searched linearly.
 fn first_after_block(plan: &Plan, log: &Reader, block: u64) -> Result<Option<TransId>, Error> {
     let (Some(first), Some(last)) = (log.first(), log.last()) else { return Ok(None) };
     if plan.late == Late::Reject {
-        let mut next = first.get();
-        while let Some((id, number)) = first_with_block_number(plan, log, next..last.get() + 1)? {
+        let mut search_start = first.get();
+        while let Some((id, number)) = first_with_block_number(plan, log, search_start..last.get() + 1)? {
             if number > block {
                 return Ok(Some(id));
             }
-            next = id.get() + 1;
+            search_start = id.get() + 1;
         }
         return Ok(None);
     }
 
     let mut low = first.get();
     let mut high = last.get() + 1;
-    let mut found = None;
+    let mut first_match = None;
     while low < high {
         let middle = low + (high - low) / 2;
         match first_with_block_number(plan, log, middle..high)? {
             Some((id, number)) if number <= block => low = id.get() + 1,
             Some((id, _)) => {
                 high = middle;
-                found = Some(id);
+                first_match = Some(id);
             }
             None => high = middle,
         }
     }
-    Ok(found)
+    Ok(first_match)
 }
 
 /// Returns the first of these records that has a block number, and that number.

@@ -1,6 +1,10 @@
 //! `Sealer`: the loop that flushes the final records of a log into chunks, and publishes each chunk exactly once.
 //!
-//! A record is *final* once the plan's finality rule allows it to be sealed. Each step does the following:
+//! A record is *final* once the plan's finality rule allows it to be sealed. Under the rule `mark`, the log's writer
+//! *finalizes* records, after which they cannot be rolled back. A *timeline note* is an object in the store that
+//! identifies the log from which a chunk was sealed.
+//!
+//! Each step does the following:
 //!
 //! 1. It reads the store's new manifests, and finds where the log continues after them ([`ResumePoint`]).
 //! 2. It scans the log for the end of the next chunk ([`BoundaryFinder`]).
@@ -32,8 +36,8 @@ use crate::seal::publishing::{Draft, RACES_MAX};
 use crate::seal::resume_point::{ResumePoint, check_compatibility};
 use crate::sharing::{SealedChunk, SharedChain, Sharing};
 
-/// The longest wait for a record. Nothing wakes the sealer when the finalization mark moves or a record reaches the
-/// plan's age limit.
+/// The longest wait for a record. It is short, because nothing wakes the sealer when records are finalized or reach
+/// the plan's age limit.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// How often a sealer with unsealed records polls the store although no chunk is due.
@@ -91,7 +95,8 @@ pub struct Sealer {
     next_chunk: Option<NextChunkBuilder>,
     /// The timeline notes of the last chunk, which identify the log that it was sealed from.
     origin: Origin,
-    /// The log's timeline when the step began. The step is valid only for records that were not rolled back since.
+    /// The point in the log's history at which the step began. The step is valid only for records that were not
+    /// rolled back since.
     step_start: Moment,
     /// Where the log continues after the last sealed record; `None` while the log does not reach that far.
     resume: Option<ResumePoint>,
@@ -116,8 +121,8 @@ pub struct Sealer {
 }
 
 impl Sealer {
-    /// Returns a sealer from a log into the plan's store. It registers as a consumer of the log, under the
-    /// plan's name for it. From now on the log keeps all records that are not sealed.
+    /// Returns a sealer from a log into the plan's store. It registers as a consumer of the log, under the plan's
+    /// consumer name. From now on the log keeps all records that are not sealed.
     ///
     /// # Errors
     /// [`Error::Plan`] when the plan needs the log's writer and `source` is a reader; [`Error::Log`] with
@@ -233,10 +238,10 @@ impl Sealer {
     /// Those of [`Sealer::step`].
     pub fn seal_now(&mut self) -> Result<Vec<Manifest>, Error> {
         self.reader.refresh()?;
-        let end = std::mem::replace(&mut self.end, self.reader.last());
+        let previous_end = std::mem::replace(&mut self.end, self.reader.last());
         self.finder = None;
         let sealed = self.seal_all();
-        self.end = end;
+        self.end = previous_end;
         self.finder = None;
         sealed
     }
@@ -280,14 +285,14 @@ impl Sealer {
     /// Returns whether a step may have something to do. This reads only the log, and not the store, so it can be called
     /// after every append.
     pub fn is_due(&mut self) -> bool {
-        let previous = self.finder.take().filter(|finder| finder.can_continue(finder.first, &self.reader));
-        let Some(mut finder) = previous.filter(|_| !self.was_rolled_back()) else { return true };
-        let found = self
+        let valid_finder = self.finder.take().filter(|finder| finder.can_continue(finder.first, &self.reader));
+        let Some(mut finder) = valid_finder.filter(|_| !self.was_rolled_back()) else { return true };
+        let chunk_end = self
             .finalization_mark()
             .and_then(|mark| finder.find_end(&self.plan, &self.reader, mark, &self.clock));
         // An error counts as due: the step will hit it again, and report it.
-        self.finder = found.is_ok().then_some(finder);
-        !matches!(found, Ok(None))
+        self.finder = chunk_end.is_ok().then_some(finder);
+        !matches!(chunk_end, Ok(None))
     }
 
     /// Returns the last record that the log's writer has finalized, if the plan's finality is `mark`.
@@ -298,7 +303,9 @@ impl Sealer {
         })
     }
 
+    /// Returns whether the log was rolled back since the last step began.
     fn was_rolled_back(&self) -> bool {
+        // Every rollback affects the highest possible id.
         let any_id = TransId::new(u64::MAX).unwrap_or(TransId::FIRST);
         matches!(self.reader.expect_kept(any_id, self.step_start), Err(rtrans::Error::RolledBack { .. }))
     }
@@ -306,8 +313,8 @@ impl Sealer {
     fn try_step(&mut self) -> Result<Step, Error> {
         let is_current = self.sharing.begin(&mut self.chain);
         let step = self.seal_next(is_current);
-        // Without a boundary finder, `is_due` would request another step only to find that no chunk is due. If the
-        // resume point cannot be found, that step reports the error.
+        // Create the finder for the next chunk now. Without one, `is_due` would request another step only to find
+        // that no chunk is due. If the resume point cannot be found, that step reports the error.
         if matches!(step, Ok(Step::Sealed(_)))
             && self.sharing.is_enabled()
             && self.find_resume_point().is_ok()
@@ -343,10 +350,10 @@ impl Sealer {
         let mark = self.finalization_mark()?;
         self.reader.refresh()?;
         let is_reader = matches!(self.source, Source::Reader(_));
-        let previous = self.finder.take().filter(|finder| finder.can_continue(first, &self.reader));
-        let mut finder = previous.unwrap_or_else(|| self.new_finder(resume));
-        let found = finder.find_end(&self.plan, &self.reader, mark, &self.clock)?;
-        let Some(last) = found else {
+        let valid_finder = self.finder.take().filter(|finder| finder.can_continue(first, &self.reader));
+        let mut finder = valid_finder.unwrap_or_else(|| self.new_finder(resume));
+        let chunk_end = finder.find_end(&self.plan, &self.reader, mark, &self.clock)?;
+        let Some(last) = chunk_end else {
             let records = finder.sealable.records;
             self.finder = Some(finder);
             self.last_idle_step_at = Some(self.clock.monotonic());
@@ -354,17 +361,17 @@ impl Sealer {
         };
 
         field_ids.begin_shape(&self.chain, &self.plan).map_err(|error| unless_removed(&self.chain, error))?;
-        let mut validated = None;
+        let mut validated_chunk = None;
         if self.chain.last().is_none() {
             if self.validates_first_chunk && field_ids.stored_shape.is_none() {
-                let mut projected = field_ids.clone();
-                projected.preview_columns(&self.chain, &self.plan)?;
+                let mut previewed_ids = field_ids.clone();
+                previewed_ids.preview_columns(&self.chain, &self.plan)?;
                 // This build writes nothing to the store.
-                let encoded = self.builder(&projected).build(&base, last)?;
+                let encoded = self.builder(&previewed_ids).build(&base, last)?;
                 if let Some(doubt) = encoded.trial.doubt() {
                     return Err(Error::plan(FIRST_CHUNK, doubt));
                 }
-                validated = Some((projected.tables, encoded));
+                validated_chunk = Some((previewed_ids.tables, encoded));
             }
             if self.must_check_store {
                 self.chain.store().check()?;
@@ -380,7 +387,7 @@ impl Sealer {
         }
 
         field_ids.add_columns(&self.chain, |types| schemas(&self.plan, types))?;
-        let prebuilt = match validated {
+        let prebuilt = match validated_chunk {
             // Only a reader can reuse the validated chunk: a writer's records could change until it finalized them.
             Some((tables, encoded)) if is_reader && tables == field_ids.tables => Some(encoded),
             _ => next_chunk.and_then(|next_chunk| next_chunk.take(&field_ids, &self.reader, &base, last)),
@@ -390,6 +397,7 @@ impl Sealer {
             None => self.builder(&field_ids).build(&base, last)?,
         };
 
+        // Build the next chunk during this upload. A writer cannot, because it has to finalize the records first.
         if is_reader && !self.is_store_local() {
             let builder = self.builder(&field_ids);
             self.next_chunk = NextChunkBuilder::start(
@@ -471,8 +479,8 @@ impl Sealer {
             if !matches!(step, Ok(Step::Sealed(_) | Step::Overtaken)) {
                 self.wait()?;
             }
-            if let Some(end) = is_over() {
-                return Ok(end);
+            if let Some(outcome) = is_over() {
+                return Ok(outcome);
             }
         }
     }
@@ -486,12 +494,12 @@ impl Sealer {
     }
 
     /// Like [`Sealer::is_due`], and also true once a minute while records wait, because another machine may have
-    /// sealed them. With a [`SharedChain`], that happens only after it was invalidated.
+    /// sealed them. With a [`SharedChain`], this polling happens only after the shared chain was invalidated.
     pub fn wants_step(&mut self) -> bool {
-        let is_recent = self
+        let has_polled_recently = self
             .last_idle_step_at
-            .is_some_and(|at| self.clock.monotonic().saturating_sub(at) < POLL_INTERVAL);
-        let should_poll = !is_recent && !self.sharing.is_current();
+            .is_some_and(|step_time| self.clock.monotonic().saturating_sub(step_time) < POLL_INTERVAL);
+        let should_poll = !has_polled_recently && !self.sharing.is_current();
         self.is_due()
             || (should_poll && self.finder.as_ref().is_some_and(|finder| finder.sealable.records > 0))
     }
@@ -505,8 +513,8 @@ impl Sealer {
     /// record, and its next block has another parent than the last sealed block.
     fn is_on_fork(&self, error: &Error) -> bool {
         let Error::Halted(Halt::ParentDiffers { expected, .. }) = error else { return false };
-        let sealed = self.chain.head().and_then(|head| head.last_hash.as_ref());
-        self.resume.is_some_and(|resume| resume.is_by_block) && sealed == Some(expected)
+        let last_sealed_hash = self.chain.head().and_then(|head| head.last_hash.as_ref());
+        self.resume.is_some_and(|resume| resume.is_by_block) && last_sealed_hash == Some(expected)
     }
 
     /// Moves the position in the log to the end of the chain. The first call also validates the plan and applies its
@@ -551,24 +559,25 @@ impl Sealer {
     }
 
     /// Commits the position in the log, and trims the sealed records if the plan says so.
-    fn commit_position(&mut self, sealed: Option<TransId>) -> Result<(), Error> {
-        let Some(last) = sealed else { return Ok(()) };
-        let before = self.consumer.position();
-        // After a rollback the id belongs to a record that is not sealed, and no trim may pass it.
+    fn commit_position(&mut self, last_sealed: Option<TransId>) -> Result<(), Error> {
+        let Some(last) = last_sealed else { return Ok(()) };
+        let previous_position = self.consumer.position();
+        // If the log was rolled back, the id now belongs to an unsealed record, which must not be trimmed. So check
+        // for a rollback both before and after the commit.
         self.reader.expect_kept(last, self.step_start)?;
-        if before < Some(last) {
+        if previous_position < Some(last) {
             self.consumer.commit(last)?;
             if let Err(rtrans::Error::RolledBack { after }) = self.reader.expect_kept(last, self.step_start) {
-                self.consumer.reset(before.min(after))?;
+                self.consumer.reset(previous_position.min(after))?;
                 return Err(rtrans::Error::RolledBack { after }.into());
             }
         }
 
         if let (Source::Writer(log), Retain::Unsealed) = (&self.source, self.plan.retain) {
-            let others = log.consumers()?.into_iter().filter(|consumer| consumer.name != self.plan.consumer);
-            let slowest = others.map(|consumer| TransId::after(consumer.position)).min();
-            let first = slowest.map_or(last.next(), |slowest| slowest.min(last.next()));
-            log.trim_before(first)?;
+            let other_consumers = log.consumers()?.into_iter().filter(|consumer| consumer.name != self.plan.consumer);
+            let slowest = other_consumers.map(|consumer| TransId::after(consumer.position)).min();
+            let first_kept = slowest.map_or(last.next(), |slowest| slowest.min(last.next()));
+            log.trim_before(first_kept)?;
         }
         Ok(())
     }
@@ -576,17 +585,17 @@ impl Sealer {
     /// Publishes a chunk, and then commits the position in the log.
     fn publish(&mut self, encoded: EncodedChunk, resume: ResumePoint) -> Result<Step, Error> {
         let EncodedChunk { manifest, last, files, prefix, trial, untaken, .. } = encoded;
-        let time = |id| self.reader.peek(id).and_then(|record| record.appended_at);
-        let time_ms = |id| unix_ms(time(id).unwrap_or_else(|| self.clock.wall()));
-        // Recovered records keep their append time, so time can go backwards where a timeline begins. Retention needs
-        // the latest time.
-        let starts = self.reader.timelines();
-        let within = starts.iter().filter(|start| resume.in_log < start.id && start.id <= last.id);
-        let latest = within
-            .filter_map(|start| time(start.id.previous()?))
+        let append_time = |id| self.reader.peek(id).and_then(|record| record.appended_at);
+        let append_ms = |id| unix_ms(append_time(id).unwrap_or_else(|| self.clock.wall()));
+        // Retention needs the chunk's latest append time. Recovered records keep their original time, so time can go
+        // backwards where a timeline begins. Therefore the last record before each such start counts too.
+        let timeline_starts = self.reader.timelines();
+        let starts_in_chunk = timeline_starts.iter().filter(|start| resume.in_log < start.id && start.id <= last.id);
+        let latest_ms = starts_in_chunk
+            .filter_map(|start| append_time(start.id.previous()?))
             .map(unix_ms)
-            .fold(time_ms(last.id), u64::max);
-        let appended_ms = [time_ms(resume.in_log), latest];
+            .fold(append_ms(last.id), u64::max);
+        let appended_ms = [append_ms(resume.in_log), latest_ms];
 
         let mut draft = Draft::new(manifest, files, Some(Summary { appended_ms, ..Summary::default() }))
             .with_prefix(prefix);
@@ -636,9 +645,9 @@ impl Sealer {
         // The chunk stays valid as long as the last sealed chunk and the table's schema file do not change.
         let predecessor_of = |chain: &ManifestChain| {
             let files = chain.last_live().into_iter().flat_map(|chunk| &chunk.files);
-            let shape =
+            let schema_digests =
                 files.filter(|(name, _)| !name.ends_with(".parquet")).map(|(_, file)| file.blake3.clone());
-            (chain.head().map(|head| head.chunk.clone()), shape.collect::<Vec<_>>())
+            (chain.head().map(|head| head.chunk.clone()), schema_digests.collect::<Vec<_>>())
         };
         let predecessor = predecessor_of(&self.chain);
 
@@ -650,6 +659,7 @@ impl Sealer {
                 continue;
             }
             self.ensure_log_has_chunk(&draft.manifest, last, resume)?;
+            // Blocks that are linked by parent hashes identify their history themselves, and need no timeline note.
             let origin = match self.plan.parent {
                 Some(_) => Origin::default(),
                 None => self.origin.note(self.chain.store(), &draft.manifest, &self.reader, last)?,
@@ -672,11 +682,12 @@ impl Sealer {
         let id = last.id;
         let likeness = self.reader.look(last)?;
         let digest = |record: Record| record_digest(resume.to_store(id), record.type_no, &record.bytes);
-        let read = self.reader.read(id);
-        if read.is_err() && likeness == Likeness::Same && is_given_up(&self.reader, id..=id) {
+        let read_result = self.reader.read(id);
+        // An unreadable record is no error if an operator has accepted its loss.
+        if read_result.is_err() && likeness == Likeness::Same && is_given_up(&self.reader, id..=id) {
             return Ok(());
         }
-        match read?.map(digest) {
+        match read_result?.map(digest) {
             Some(digest) if likeness == Likeness::Same && digest == manifest.last_record => Ok(()),
             _ => Err(Halt::LogDiffers { sealed: id, last: self.reader.last() }.into()),
         }

@@ -1,5 +1,8 @@
 //! Sealing diagnostics: what a sealer would do next, what blocks it, and a dry run of the next chunk. Everything here
 //! is read-only, so a sealer may run at the same time.
+//!
+//! A record is *final* once the plan's finality rule allows it to be sealed. A *trial* is a dry run. Its *untaken*
+//! values are those that match no column, and *unplaced* records are those without a block number.
 
 use chunk_store::{Error, Halt, Manifest, ManifestChain, Origin, Store};
 use host::Clock;
@@ -34,10 +37,10 @@ pub struct Why {
     pub sealed: Option<Manifest>,
     /// The last record of the log.
     pub last: Option<TransId>,
-    /// How many records follow that chunk in the log, final or not.
+    /// How many records of the log follow the last sealed chunk, final or not.
     pub unsealed: u64,
     /// The size of the final unsealed records, up to the end of the next chunk. Always empty for a plan with the
-    /// finality `mark`, because only the process that writes the log knows the mark.
+    /// finality `mark`, because only the process that writes the log knows which records it has finalized.
     pub pending: Pending,
     /// What a sealer would do next.
     pub state: SealState,
@@ -61,15 +64,16 @@ pub fn unplaced(plan: &Plan, log: &Reader, sealed: Option<&Manifest>) -> Result<
 /// [`Error::Plan`] when the store belongs to another dataset; [`Error::Store`], [`Error::Log`],
 /// [`Error::Damaged`]. Whatever stops a sealer is part of the result, and not an error.
 pub fn why(plan: &Plan, log: &Reader, store: &Store, clock: &Clock) -> Result<Why, Error> {
-    // The position is read first, so that a sealer that runs does not seem to be ahead of the store.
+    // Read the position before the store. Otherwise a running sealer could seem to be ahead of the store.
     let position = log.consumer_status(&plan.consumer)?.and_then(|consumer| consumer.position);
     let mut chain = ManifestChain::of(store);
     let mut origin = Origin::default();
     chain.refresh()?;
-    let checked = check_compatibility(plan, &mut chain, &mut origin, log, position);
+    let resume_result = check_compatibility(plan, &mut chain, &mut origin, log, position);
 
-    let resume = checked.clone().ok().flatten();
-    let first_unsealed = match &checked {
+    let resume = resume_result.clone().ok().flatten();
+    // The unsealed records are counted even if the log does not fit the store.
+    let first_unsealed = match &resume_result {
         Ok(resume) => resume.map(|resume| resume.in_log),
         Err(Error::Halted(Halt::StoreBehind { sealed, .. })) => {
             Some(log.first_id().max(TransId::after(*sealed)))
@@ -78,11 +82,11 @@ pub fn why(plan: &Plan, log: &Reader, store: &Store, clock: &Clock) -> Result<Wh
     };
 
     let mut finder = resume.map(|resume| BoundaryFinder::new(plan, &ChunkBase::of(&chain, resume)));
-    let found = checked.and_then(|_| match &mut finder {
+    let chunk_end = resume_result.and_then(|_| match &mut finder {
         Some(finder) => finder.find_end(plan, log, None, clock),
         None => Ok(None),
     });
-    let state = match found {
+    let state = match chunk_end {
         Ok(Some(last)) => SealState::Ready { last },
         Ok(None) => SealState::Waiting,
         Err(Error::Halted(halt)) => SealState::Halted(halt),
@@ -132,10 +136,10 @@ pub fn trial_with_untaken(
         return Ok(None);
     };
 
-    let trial_end = TransId::new(resume.in_log.get().saturating_add(TRIAL_RECORDS_MAX - 1)).unwrap_or(last);
+    let last_allowed = TransId::new(resume.in_log.get().saturating_add(TRIAL_RECORDS_MAX - 1)).unwrap_or(last);
     let types = FieldIds::of(&chain)?.types;
     let base = ChunkBase::of(&chain, resume);
-    let last = last.min(trial_end);
+    let last = last.min(last_allowed);
     fill_tables(plan, types, log, &base, &mut base.cursor_to(plan, log, last)?, last, &mut drop)
         .map(|(_, trial, untaken)| Some((trial, untaken)))
 }
