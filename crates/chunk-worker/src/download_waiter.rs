@@ -1,4 +1,8 @@
-//! `DownloadWaiter`: waits until each chunk of a set is downloaded (ready) or given up, and reports the progress.
+//! `DownloadWaiter`: lets a command wait for the downloads that it has requested, and reports their progress.
+//!
+//! The data manager (`Hold`) downloads and retries in the background, possibly forever, so the waiter decides when to
+//! stop. Each chunk is *pending*, *ready* (downloaded), or *given up*: no longer waited for, although the data
+//! manager may keep retrying it.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
@@ -17,9 +21,9 @@ use crate::pause_tracker::{PauseTracker, StuckReason};
 const TICK: Duration = Duration::from_millis(200);
 
 /// The pause after a check of all chunks is at least this multiple of the check's duration.
-const SCAN_PAUSE_FACTOR: u32 = 10;
+const CHECK_PAUSE_FACTOR: u32 = 10;
 
-/// Shorter periods without received data are ignored.
+/// A period without received data has to last this long before it counts against the retry limit.
 const IDLE_MIN: Duration = Duration::from_secs(1);
 
 /// The default for [`RetryLimit::Timeout`].
@@ -59,15 +63,16 @@ pub enum WaitOutcome {
 pub struct DownloadWaiter<'a> {
     hold: &'a Hold,
     watch: Watch,
+    /// The size of each wanted chunk, if it is known.
     sizes: HashMap<ChunkId, Option<u64>>,
     /// Which chunks are pending, ready or given up.
     pub tracker: DownloadTracker,
-    pauses: PauseTracker,
+    pause_tracker: PauseTracker,
     /// Whether events were missed, so that all chunks have to be checked.
     has_missed_events: bool,
     /// The earliest time for the next check of all chunks.
-    next_scan: Instant,
-    began: Instant,
+    next_full_check_at: Instant,
+    started_at: Instant,
     /// The data manager's count of downloaded bytes at the last tick.
     fetched_bytes: u64,
     /// The tick at which `fetched_bytes` last changed.
@@ -83,10 +88,10 @@ impl<'a> DownloadWaiter<'a> {
             watch: hold.watch(),
             tracker: DownloadTracker::new(wanted.chunks.keys().copied(), wanted.retry_limit),
             sizes: wanted.chunks,
-            pauses: PauseTracker::default(),
+            pause_tracker: PauseTracker::default(),
             has_missed_events: false,
-            next_scan: now,
-            began: now,
+            next_full_check_at: now,
+            started_at: now,
             fetched_bytes: 0,
             last_data_at: now,
         }
@@ -107,7 +112,7 @@ impl<'a> DownloadWaiter<'a> {
                 },
                 _ = ticks.tick() => self.tick(listener),
             }
-            if let Some(stuck) = self.pauses.stuck(self.hold) {
+            if let Some(stuck) = self.pause_tracker.stuck(self.hold) {
                 return WaitOutcome::Stuck(stuck);
             }
         }
@@ -125,9 +130,9 @@ impl<'a> DownloadWaiter<'a> {
             Event::Quarantined { id, reason } => self.handle_corruption(id, &reason, listener),
             Event::Lagged(_) => {
                 self.has_missed_events = true;
-                self.pauses.refresh(self.hold);
+                self.pause_tracker.refresh(self.hold);
             }
-            other => self.pauses.handle_event(other, listener),
+            other => self.pause_tracker.handle_event(other, listener),
         }
     }
 
@@ -143,8 +148,8 @@ impl<'a> DownloadWaiter<'a> {
             listener.notice(Notice::Failure(id, format!("download failed: {reason}")));
         } else if self.tracker.pending.contains(&id) {
             let next_try = show_duration(next_try.unwrap_or_default());
-            let what = format!("attempt {attempts} failed, retrying in {next_try}: {reason}");
-            listener.notice(Notice::Failure(id, what));
+            let message = format!("attempt {attempts} failed, retrying in {next_try}: {reason}");
+            listener.notice(Notice::Failure(id, message));
         }
     }
 
@@ -155,20 +160,20 @@ impl<'a> DownloadWaiter<'a> {
         if !is_fetched_again {
             self.tracker.record_failure(id, 0, reason, None);
         }
-        let then =
+        let consequence =
             if is_fetched_again { "downloading it again" } else { "and its source is no longer known" };
-        listener.notice(Notice::Note(format!("chunk {}: corrupt, {then}: {reason}", hex_id(&id))));
+        listener.notice(Notice::Note(format!("chunk {}: corrupt, {consequence}: {reason}", hex_id(&id))));
     }
 
     /// Reads the state of every pending chunk from the data manager. Runs at the start, and after events were missed.
     fn check_all(&mut self, listener: &mut impl Listener) {
         self.has_missed_events = false;
-        let began = Instant::now();
+        let check_started_at = Instant::now();
         let pending: Vec<ChunkId> = self.tracker.pending.iter().copied().collect();
         for id in pending {
             self.check_chunk(id, listener);
         }
-        self.next_scan = Instant::now() + began.elapsed() * SCAN_PAUSE_FACTOR;
+        self.next_full_check_at = Instant::now() + check_started_at.elapsed() * CHECK_PAUSE_FACTOR;
     }
 
     fn check_chunk(&mut self, id: ChunkId, listener: &mut impl Listener) {
@@ -189,9 +194,9 @@ impl<'a> DownloadWaiter<'a> {
     fn tick(&mut self, listener: &mut impl Listener) {
         let fetched_bytes = self.hold.totals().fetched_bytes;
         self.report_progress(fetched_bytes, listener);
-        self.pauses.report_source_backoffs(self.hold, listener);
+        self.pause_tracker.report_source_backoffs(self.hold, listener);
         let now = Instant::now();
-        if self.has_missed_events && now >= self.next_scan {
+        if self.has_missed_events && now >= self.next_full_check_at {
             self.check_all(listener);
         }
         if self.fetched_bytes == fetched_bytes {
@@ -202,7 +207,8 @@ impl<'a> DownloadWaiter<'a> {
         }
     }
 
-    /// Gives up the failed chunks whose retry limit is exceeded after no download has received data for `idle_for`.
+    /// Gives up the failed chunks that have exceeded their retry limit. `idle_for` is the time since any download
+    /// last received data.
     fn give_up_idle_chunks(&mut self, idle_for: Duration, listener: &mut impl Listener) {
         if idle_for < IDLE_MIN {
             return;
@@ -216,8 +222,8 @@ impl<'a> DownloadWaiter<'a> {
             let reason = status.last_error.unwrap_or_default();
             if self.tracker.record_idle(id, status.attempts, &reason, idle_for) {
                 let idle_for = show_duration(idle_for);
-                let what = format!("download failed after {idle_for} without data: {reason}");
-                listener.notice(Notice::Failure(id, what));
+                let message = format!("download failed after {idle_for} without data: {reason}");
+                listener.notice(Notice::Failure(id, message));
             }
         }
     }
@@ -234,7 +240,7 @@ impl<'a> DownloadWaiter<'a> {
             bytes_all: self.sizes.values().try_fold(0u64, |sum, size| sum.checked_add((*size)?)),
             bytes_fetched,
         };
-        listener.progress(self.began.elapsed(), &overall, &in_flight);
+        listener.progress(self.started_at.elapsed(), &overall, &in_flight);
     }
 }
 
@@ -281,7 +287,7 @@ impl DownloadTracker {
     ) -> bool {
         let is_exhausted = match (self.retry_limit, next_try) {
             (_, None) => true,
-            (RetryLimit::Timeout(time), Some(next_try)) => next_try >= time,
+            (RetryLimit::Timeout(timeout), Some(next_try)) => next_try >= timeout,
             (RetryLimit::Attempts(attempts_max), _) => attempts >= attempts_max,
         };
         is_exhausted && self.give_up(id, reason)
@@ -291,7 +297,7 @@ impl DownloadTracker {
     /// chunk is given up because of it.
     fn record_idle(&mut self, id: ChunkId, attempts: u32, reason: &str, idle_for: Duration) -> bool {
         let is_exhausted = match self.retry_limit {
-            RetryLimit::Timeout(time) => idle_for >= time,
+            RetryLimit::Timeout(timeout) => idle_for >= timeout,
             // While the data manager backs off from a source, chunks that it never attempted get no failures, so a
             // limit on attempts alone would never end the wait.
             RetryLimit::Attempts(_) => idle_for >= RETRY_TIMEOUT && attempts == 0,
@@ -305,11 +311,11 @@ impl DownloadTracker {
 
     /// Gives up a chunk, and returns whether it was pending.
     fn give_up(&mut self, id: ChunkId, reason: &str) -> bool {
-        let is_new = self.pending.remove(&id);
-        if is_new {
+        let was_pending = self.pending.remove(&id);
+        if was_pending {
             self.given_up.insert(id, reason.to_owned());
         }
-        is_new
+        was_pending
     }
 
     /// Returns whether this chunk belongs to the set.

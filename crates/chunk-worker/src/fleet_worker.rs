@@ -1,5 +1,8 @@
-//! `FleetWorker`: downloads the chunks that a fleet's plan assigns to this worker (its *share*), evicts the others,
-//! and reports its local chunks in heartbeats.
+//! `FleetWorker`: the loop of one worker in a *fleet*, a group of machines that divide a store's chunks among them.
+//!
+//! A *planner* publishes numbered *plans* in the store, which assign each worker its *share* of the chunks. The
+//! worker downloads its share into the data manager (`Hold`), evicts the other chunks, and reports its local chunks
+//! in heartbeats. A chunk is *dead* once its store has replaced or dropped it.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -16,8 +19,8 @@ use crate::error::Error;
 use crate::manifest_cache::ManifestCache;
 use crate::sealed_chunk::descriptor;
 
-/// How many steps run per heartbeat interval. Each step checks the local disks, which needs no request to the store,
-/// and reports new chunks at once.
+/// How many calls of [`FleetWorker::step`] run per heartbeat interval. Each step checks the local chunks, which needs
+/// no request to the store, and reports new ones at once.
 const STEPS_PER_HEARTBEAT: u32 = 3;
 
 /// The maximum number of polls for a new plan per heartbeat interval.
@@ -36,7 +39,8 @@ const ATTEMPTS_MAX: u32 = 4;
 #[derive(Clone, Debug)]
 pub struct WorkerConfig {
     /// The heartbeat fields that never change: `version`, `name`, `home`, `rack`, `address` and `capacity`. The name
-    /// must be unique in the fleet, and `home` serves to detect a duplicate.
+    /// must be unique in the fleet. `home` identifies the local chunk store, and so reveals two workers with one
+    /// name.
     pub heartbeat_template: Heartbeat,
     /// The time between two heartbeats, unless the worker's state changes sooner.
     pub heartbeat_interval: Duration,
@@ -68,7 +72,7 @@ pub struct FleetWorker {
     /// When the worker last polled for a new plan.
     plan_polled_at: Option<Duration>,
     /// When the worker last checked the stores for dead chunks.
-    dead_checked_at: Option<Duration>,
+    dead_chunks_checked_at: Option<Duration>,
     /// Whether the share has changed since the last heartbeat.
     has_new_share: bool,
     /// The local chunks that are to be deleted, each with its deadline.
@@ -93,7 +97,7 @@ struct ChunkKey {
 /// A heartbeat, and the monotonic time at which this worker wrote or first saw it.
 struct TimedHeartbeat {
     heartbeat: Heartbeat,
-    at: Duration,
+    seen_at: Duration,
 }
 
 /// A worker's progress in downloading its share. The JSON field names are a stable interface.
@@ -133,7 +137,7 @@ impl FleetWorker {
             stores: BTreeMap::new(),
             orphans: HashSet::new(),
             plan_polled_at: None,
-            dead_checked_at: None,
+            dead_chunks_checked_at: None,
             has_new_share: false,
             evictions: HashMap::new(),
             clock: Clock::system(),
@@ -179,6 +183,7 @@ impl FleetWorker {
             self.plan_polled_at = Some(now);
         }
 
+        // An error of this check is returned last, so that it does not stop the downloads and the heartbeat.
         let dead_check = self.expire_dead_chunks();
         // A replaced chunk is evicted before its successor is requested, so that no reader gets a block twice.
         self.evict_due_chunks();
@@ -196,8 +201,8 @@ impl FleetWorker {
     /// The worker checks this itself, so that erased rows disappear even if no planner is running.
     fn expire_dead_chunks(&mut self) -> Result<(), Error> {
         let now = self.clock.monotonic();
-        if self.dead_checked_at.is_none_or(|at| now.saturating_sub(at) >= self.config.heartbeat_interval) {
-            self.dead_checked_at = Some(now);
+        if self.dead_chunks_checked_at.is_none_or(|checked_at| now.saturating_sub(checked_at) >= self.config.heartbeat_interval) {
+            self.dead_chunks_checked_at = Some(now);
             for store in self.stores.values_mut() {
                 self.evictions.extend(store.take_dead()?.into_iter().map(|id| (id, now)));
             }
@@ -207,9 +212,9 @@ impl FleetWorker {
 
     /// Returns whether it is time to poll for a new plan. A worker without a plan polls in every step.
     fn is_poll_due(&self) -> bool {
-        let since = self.plan_polled_at.map(|at| self.clock.monotonic().saturating_sub(at));
+        let time_since_poll = self.plan_polled_at.map(|polled_at| self.clock.monotonic().saturating_sub(polled_at));
         self.plan.number == 0
-            || since.is_none_or(|since| since >= self.config.heartbeat_interval / POLLS_PER_HEARTBEAT)
+            || time_since_poll.is_none_or(|time_since_poll| time_since_poll >= self.config.heartbeat_interval / POLLS_PER_HEARTBEAT)
     }
 
     /// Polls for a new plan, and switches to it.
@@ -232,14 +237,14 @@ impl FleetWorker {
         };
 
         let urls = |plan: &Plan| plan.stores.iter().map(|store| store.url.clone()).collect::<Vec<_>>();
-        let is_same = self.own_entry(&self.plan).is_some_and(|before| before.share == entry.share)
+        let is_share_unchanged = self.own_entry(&self.plan).is_some_and(|current_entry| current_entry.share == entry.share)
             && urls(&self.plan) == urls(&plan);
-        let share = if is_same { self.share.clone() } else { self.fleet_store.share(&plan, entry)? };
-        for (store_index, planned) in plan.stores.iter().enumerate() {
-            self.open_store(&planned.url)?;
+        let share = if is_share_unchanged { self.share.clone() } else { self.fleet_store.share(&plan, entry)? };
+        for (store_index, planned_store) in plan.stores.iter().enumerate() {
+            self.open_store(&planned_store.url)?;
             let lists = [share.keeps.get(store_index), share.hands_over.get(store_index)];
             let numbers = lists.into_iter().flatten().flat_map(Ranges::iter).filter(|number| *number > 0);
-            if let Some(store) = self.stores.get_mut(&planned.url) {
+            if let Some(store) = self.stores.get_mut(&planned_store.url) {
                 store.load(numbers)?;
             }
         }
@@ -250,19 +255,19 @@ impl FleetWorker {
         let deferred = deferred
             .flat_map(|(store_index, list)| list.iter().map(move |number| ChunkKey { store_index, number }));
         self.deferred = deferred.map(|key| (key, self.deferred.get(&key).copied().unwrap_or(now))).collect();
-        self.has_new_share |= !is_same;
+        self.has_new_share |= !is_share_unchanged;
         self.plan = plan;
         self.share = share;
         self.schedule_evictions();
         Ok(())
     }
 
-    /// Reads the plans that follow the newest one read, up to the number in the planner status. Without a planner
-    /// status, reads until the store has no further plan.
+    /// Reads the plans that follow `newest_plan`, until the store has no further one. Stops at the plan number in the
+    /// planner's published status, if there is one, which saves a request.
     fn read_newest_plan(&mut self) -> Result<(), Error> {
         loop {
-            let known = self.newest_plan.as_ref().map_or(0, |plan| plan.number);
-            let Some(plan) = self.fleet_store.next_plan(known)? else { return Ok(()) };
+            let last_read_number = self.newest_plan.as_ref().map_or(0, |plan| plan.number);
+            let Some(plan) = self.fleet_store.next_plan(last_read_number)? else { return Ok(()) };
             let is_newest = self
                 .fleet_health
                 .as_ref()
@@ -279,9 +284,11 @@ impl FleetWorker {
         plan.workers.iter().find(|entry| entry.name == self.config.heartbeat_template.name)
     }
 
+    /// Creates the manifest cache of a store, unless it exists.
     fn open_store(&mut self, url: &str) -> Result<(), Error> {
         if !self.stores.contains_key(url) {
             self.stores.insert(url.to_owned(), ManifestCache::new((self.open)(url)?));
+            // The new store may have the orphans' manifests, so they have to be searched for again.
             self.orphans.clear();
         }
         Ok(())
@@ -292,18 +299,19 @@ impl FleetWorker {
     fn identify_local_chunks(&mut self) -> Result<(), Error> {
         let mut orphans: HashSet<ChunkId> =
             self.hold.statuses().into_iter().map(|status| status.id).collect();
-        self.remove_known(&mut orphans);
+        self.remove_cached_chunks(&mut orphans);
         if !orphans.is_subset(&self.orphans) {
             self.stores.values_mut().try_for_each(|store| store.find(&orphans))?;
-            self.remove_known(&mut orphans);
+            self.remove_cached_chunks(&mut orphans);
         }
         self.orphans = orphans;
         Ok(())
     }
 
-    fn remove_known(&self, orphans: &mut HashSet<ChunkId>) {
+    /// Removes the chunks whose manifests are cached from `chunk_ids`.
+    fn remove_cached_chunks(&self, chunk_ids: &mut HashSet<ChunkId>) {
         for (_, id) in self.stores.values().flat_map(ManifestCache::iter) {
-            orphans.remove(&id);
+            chunk_ids.remove(&id);
         }
     }
 
@@ -322,7 +330,7 @@ impl FleetWorker {
                 if status.as_ref().is_some_and(|status| status.attempts >= ATTEMPTS_MAX) {
                     failing.entry(store.url().to_owned()).or_default().push(key.number);
                 }
-                // This also cancels a pending deletion of the chunk.
+                // A chunk that awaits its deletion is not wanted. Requesting it cancels the deletion.
                 if status.is_none_or(|status| !status.is_wanted) && !self.is_deferred(key) {
                     self.hold.download_chunk(descriptor(store.url(), manifest)?)?;
                 }
@@ -337,17 +345,17 @@ impl FleetWorker {
     /// Returns whether a download should still wait for a peer to get the chunk first.
     fn is_deferred(&self, key: ChunkKey) -> bool {
         let wait = self.config.heartbeat_interval.saturating_mul(DEFERRAL_HEARTBEATS);
-        let since = self.deferred.get(&key);
-        since.is_some_and(|since| self.clock.monotonic().saturating_sub(*since) < wait)
+        let deferred_at = self.deferred.get(&key);
+        deferred_at.is_some_and(|deferred_at| self.clock.monotonic().saturating_sub(*deferred_at) < wait)
     }
 
-    /// Returns the chunks in the share, including those that are being handed over.
+    /// Returns the chunks in the share, including those that the worker keeps only until other workers have them.
     fn assigned_chunks(&self) -> impl Iterator<Item = (ChunkKey, &ManifestCache)> {
         let lists = self.share.keeps.iter().zip(&self.share.hands_over);
         self.plan.stores.iter().zip(lists).enumerate().flat_map(
-            |(store_index, (planned, (keeps, hands_over)))| {
+            |(store_index, (planned_store, (keeps, hands_over)))| {
                 let numbers = keeps.iter().chain(hands_over.iter()).filter(|number| *number > 0);
-                let store = self.stores.get(&planned.url);
+                let store = self.stores.get(&planned_store.url);
                 numbers.filter_map(move |number| Some((ChunkKey { store_index, number }, store?)))
             },
         )
@@ -378,7 +386,8 @@ impl FleetWorker {
             });
         }
 
-        // Dead and replaced chunks are evicted without the drain delay.
+        // Dead chunks are evicted without the drain delay. An orphan is dead if its dataset belongs to a store whose
+        // whole manifest chain is cached, because such a store may forget the manifests of dead chunks.
         let tracked_datasets: Vec<_> =
             self.stores.values().filter_map(ManifestCache::tracked_dataset).collect();
         let is_dead = |id: &&ChunkId| {
@@ -391,11 +400,11 @@ impl FleetWorker {
     fn evict_due_chunks(&mut self) {
         let now = self.clock.monotonic();
         self.evictions.retain(|id, evict_at| {
-            let stays = *evict_at > now;
-            if !stays {
+            let is_kept = *evict_at > now;
+            if !is_kept {
                 self.hold.delete_chunk(*id);
             }
-            stays
+            is_kept
         });
     }
 
@@ -408,13 +417,13 @@ impl FleetWorker {
         let now = self.clock.monotonic();
         let holds = self.local_chunks();
         let halted_by = self.halted_by().map(str::to_owned);
-        if let Some(TimedHeartbeat { heartbeat: last, at }) = &self.last_heartbeat {
-            let is_same = last.holds == holds
+        if let Some(TimedHeartbeat { heartbeat: last, seen_at }) = &self.last_heartbeat {
+            let is_state_unchanged = last.holds == holds
                 && !self.has_new_share
                 && last.conditions == conditions
                 && last.halted_by == halted_by
                 && last.failing == failing;
-            if now.saturating_sub(*at) < self.config.heartbeat_interval && is_same {
+            if now.saturating_sub(*seen_at) < self.config.heartbeat_interval && is_state_unchanged {
                 return Ok(());
             }
         }
@@ -427,10 +436,10 @@ impl FleetWorker {
         }
 
         let since_epoch = host::unix_time(self.clock.wall());
-        let time = u64::try_from(since_epoch.as_millis()).unwrap_or_default();
+        let unix_millis = u64::try_from(since_epoch.as_millis()).unwrap_or_default();
         let heartbeat = Heartbeat {
             // The sequence starts at the current time, so that a restart does not repeat the last number.
-            sequence: last_sequence.map_or(time, |last| last + 1),
+            sequence: last_sequence.map_or(unix_millis, |last| last + 1),
             unix_time: since_epoch.as_secs(),
             plan: self.plan.number,
             holds,
@@ -443,7 +452,7 @@ impl FleetWorker {
         };
 
         self.fleet_store.write_heartbeat(&heartbeat)?;
-        self.last_heartbeat = Some(TimedHeartbeat { heartbeat, at: now });
+        self.last_heartbeat = Some(TimedHeartbeat { heartbeat, seen_at: now });
         self.has_new_share = false;
         self.refresh_fleet_health(now)
     }
@@ -482,7 +491,7 @@ impl FleetWorker {
     /// worker's first heartbeat, the result is [`Error::NameTaken`].
     fn owns_name(&mut self, now: Duration) -> Result<bool, Error> {
         let name = &self.config.heartbeat_template.name;
-        let Some(stored) = self
+        let Some(foreign_heartbeat) = self
             .fleet_store
             .heartbeat_of(name)?
             .filter(|heartbeat| heartbeat.home != self.config.heartbeat_template.home)
@@ -491,10 +500,10 @@ impl FleetWorker {
         };
         match &self.name_conflict {
             _ if self.last_heartbeat.is_some() => Err(Error::NameTaken(name.clone())),
-            Some(seen) if seen.heartbeat.sequence != stored.sequence => Err(Error::NameTaken(name.clone())),
-            Some(seen) => Ok(now.saturating_sub(seen.at) > self.config.heartbeat_interval * 3 / 2),
+            Some(first_sighting) if first_sighting.heartbeat.sequence != foreign_heartbeat.sequence => Err(Error::NameTaken(name.clone())),
+            Some(first_sighting) => Ok(now.saturating_sub(first_sighting.seen_at) > self.config.heartbeat_interval * 3 / 2),
             None => {
-                self.name_conflict = Some(TimedHeartbeat { heartbeat: stored, at: now });
+                self.name_conflict = Some(TimedHeartbeat { heartbeat: foreign_heartbeat, seen_at: now });
                 Ok(false)
             }
         }
@@ -502,14 +511,14 @@ impl FleetWorker {
 
     /// Returns the manifest numbers of the local chunks, by store URL.
     fn local_chunks(&self) -> BTreeMap<String, Ranges> {
-        let local = |store: &ManifestCache| {
+        let local_numbers = |store: &ManifestCache| {
             store
                 .iter()
                 .filter(|(_, id)| self.hold.get_chunk(*id).is_some())
                 .map(|(number, _)| number)
                 .collect()
         };
-        self.stores.iter().map(|(url, store)| (url.clone(), local(store))).collect()
+        self.stores.iter().map(|(url, store)| (url.clone(), local_numbers(store))).collect()
     }
 }
 

@@ -1,5 +1,9 @@
-//! `Follower`: mirrors a store into a data manager. It downloads new chunks as they are sealed, and deletes the
-//! chunks that they replace.
+//! `Follower`: mirrors a store into a data manager (`Hold`), so that queries can read its chunks from local disk.
+//!
+//! In each *round*, the follower polls the store's manifests, requests the new chunks, and deletes the chunks that
+//! they replace. A chunk is *live* until the store replaces or expires it, and *local* once it is downloaded. A
+//! *continuous* follower runs forever. A *one-off* run ends when every chunk is local or *given up* (no longer waited
+//! for).
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -57,7 +61,7 @@ pub struct Follower<'a> {
     /// The store's manifests. `None` before the store is opened, and while a blocking task uses them.
     chain: Option<ManifestChain>,
     watch: Watch,
-    pauses: PauseTracker,
+    pause_tracker: PauseTracker,
     /// The number of consecutive rounds in which no download could continue.
     rounds_stuck: u32,
     /// The progress since the follower was created.
@@ -69,30 +73,31 @@ pub struct Follower<'a> {
     /// The store's epoch at the last [`Follower::reconcile`].
     reconciled_epoch: Option<u64>,
     /// The number of polls so far.
-    polls: u64,
+    poll_count: u64,
     /// The chunks that are requested, but not downloaded yet.
     pending: HashMap<ChunkId, Manifest>,
     /// The chunks that were given up. The retention guard keeps their records in the log.
     given_up: HashMap<ChunkId, Manifest>,
-    /// Local chunks that the store has replaced or dropped. Each is deleted once a live chunk that overlaps it is
-    /// local, or at once if no such chunk is wanted.
+    /// Local chunks that the store has replaced or dropped. Each serves readers until a live chunk that overlaps it
+    /// is local. If the follower wants no such chunk, it is deleted at once.
     replaced: HashMap<ChunkId, BlockRange>,
     /// Chunks of the dataset that were local at the start, but are in no manifest, as after the store was restored
     /// from a backup. Each is deleted once a live chunk that overlaps it is local.
     orphans: HashMap<ChunkId, BlockRange>,
     /// The id of the last record in the manifests that were read.
-    sealed: u64,
+    last_sealed_record: u64,
     /// The deleted chunks whose removal a one-off run waits for at its end.
     deleted: Vec<ChunkId>,
     /// Keeps records in the log until their chunks are local.
     retention_guard: Option<RetentionGuard>,
     presence_checker: PresenceChecker,
     /// Downloaded chunks whose files have since been deleted from outside. The next poll requests them again.
-    lost: HashSet<ChunkId>,
-    /// When no download was last pending.
+    lost_chunks: HashSet<ChunkId>,
+    /// The last time at which no download was pending.
     caught_up_at: Instant,
     /// When the store last responded to a poll.
     last_response_at: Instant,
+    /// Whether any poll of the store has succeeded.
     has_responded: bool,
 }
 
@@ -120,22 +125,22 @@ impl<'a> Follower<'a> {
             config: FollowerConfig { store, ..config },
             chain,
             watch: hold.watch(),
-            pauses: PauseTracker::default(),
+            pause_tracker: PauseTracker::default(),
             rounds_stuck: 0,
             overall: OverallProgress { bytes_all: Some(0), ..OverallProgress::default() },
             poll_interval: POLL_INTERVAL,
             sequence: 0,
             reconciled_epoch: None,
-            polls: 0,
+            poll_count: 0,
             pending: HashMap::new(),
             given_up: HashMap::new(),
             replaced: HashMap::new(),
             orphans: HashMap::new(),
-            sealed: 0,
+            last_sealed_record: 0,
             deleted: Vec::new(),
             retention_guard,
             presence_checker: PresenceChecker::default(),
-            lost: HashSet::new(),
+            lost_chunks: HashSet::new(),
             caught_up_at: now,
             last_response_at: now,
             has_responded: false,
@@ -149,12 +154,12 @@ impl<'a> Follower<'a> {
     /// Those of the store, the data manager and the log, and [`Error::ListenerStopped`]. A follower that is not
     /// continuous also returns [`Error::Stuck`] if all disks are full or have failed.
     pub async fn run(&mut self, listener: &mut impl Listener) -> Result<usize, Error> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         if self.chain.is_none() {
             self.wait_for_dir(listener).await;
         }
 
-        let mut is_first = true;
+        let mut is_first_round = true;
         loop {
             self.round(listener).await?;
             if self.config.is_continuous {
@@ -162,26 +167,26 @@ impl<'a> Follower<'a> {
             }
 
             let is_done = !self.config.is_continuous && self.pending.is_empty();
-            if self.sequence == 0 && (is_first || is_done) {
+            if self.sequence == 0 && (is_first_round || is_done) {
                 let store = &self.config.store;
-                let end = if is_done { "" } else { ": waiting for chunks" };
-                listener.notice(Notice::Note(format!("nothing is sealed in {store} yet{end}")));
+                let suffix = if is_done { "" } else { ": waiting for chunks" };
+                listener.notice(Notice::Note(format!("nothing is sealed in {store} yet{suffix}")));
             }
-            is_first = false;
+            is_first_round = false;
             if is_done {
                 self.wait_for_deletions().await;
                 return Ok(self.overall.chunks_given_up);
             }
 
             self.ensure_not_stuck()?;
-            self.report_progress(began.elapsed(), listener);
+            self.report_progress(started_at.elapsed(), listener);
 
             // Handle events until the next poll is due.
             let mut next_poll = std::pin::pin!(sleep(self.poll_interval));
             loop {
                 tokio::select! {
                     () = &mut next_poll => break,
-                    lost = self.presence_checker.wait_for_lost(self.hold) => self.lost.extend(lost),
+                    lost_chunks = self.presence_checker.wait_for_lost(self.hold) => self.lost_chunks.extend(lost_chunks),
                     event = self.watch.next() => self.handle_event(event.ok_or(Error::Closed)?, listener)?,
                 }
                 if !self.config.is_continuous && self.pending.is_empty() {
@@ -206,8 +211,8 @@ impl<'a> Follower<'a> {
         Ok(self.pending.keys().copied().collect())
     }
 
-    /// Waits up to `DELETION_TIMEOUT` until the files of the deleted chunks are removed. A chunk that a lease or a
-    /// reference keeps on disk stays hidden, and query engines skip it.
+    /// Waits up to `DELETION_TIMEOUT` until the files of the deleted chunks are removed. A reader can keep the files
+    /// on disk for longer. The chunk is then hidden, and query engines skip it.
     async fn wait_for_deletions(&mut self) {
         let deleted = async {
             for id in self.deleted.drain(..) {
@@ -215,7 +220,7 @@ impl<'a> Follower<'a> {
                 let _stays_hidden = self.hold.gone(id).await;
             }
         };
-        let _kept_by_somebody = tokio::time::timeout(DELETION_TIMEOUT, deleted).await;
+        let _timed_out = tokio::time::timeout(DELETION_TIMEOUT, deleted).await;
     }
 
     fn lag(&mut self) -> Lag {
@@ -243,7 +248,7 @@ impl<'a> Follower<'a> {
 
     /// Fails if no download could continue for several rounds. A continuous follower waits for disk space instead.
     fn ensure_not_stuck(&mut self) -> Result<(), Error> {
-        let stuck = self.pauses.stuck(self.hold);
+        let stuck = self.pause_tracker.stuck(self.hold);
         self.rounds_stuck = if stuck.is_some() { self.rounds_stuck.saturating_add(1) } else { 0 };
         match stuck {
             Some(stuck) if self.rounds_stuck >= ROUNDS_STUCK_MAX && !self.config.is_continuous => {
@@ -254,7 +259,7 @@ impl<'a> Follower<'a> {
     }
 
     fn report_progress(&mut self, elapsed: Duration, listener: &mut impl Listener) {
-        self.pauses.report_source_backoffs(self.hold, listener);
+        self.pause_tracker.report_source_backoffs(self.hold, listener);
         if self.pending.is_empty() {
             return;
         }
@@ -275,26 +280,26 @@ impl<'a> Follower<'a> {
         let chain = self.chain.take();
         let store = self.config.store.clone();
         // The manifests of lost chunks were already read, so finding them again needs a read from the start.
-        let sequence = if self.lost.is_empty() { self.sequence } else { 0 };
-        let is_first = !self.has_responded;
-        self.polls += 1;
-        let checks_identity = self.polls.is_multiple_of(POLLS_PER_IDENTITY_CHECK);
+        let sequence = if self.lost_chunks.is_empty() { self.sequence } else { 0 };
+        let is_first_read = !self.has_responded;
+        self.poll_count += 1;
+        let checks_identity = self.poll_count.is_multiple_of(POLLS_PER_IDENTITY_CHECK);
 
         let task = chunk_store::spawn_store_work(move || {
             let mut chain = match chain {
                 Some(chain) => chain,
                 None => ManifestChain::open(&store)?,
             };
-            if checks_identity && let Some(newer) = reopen_if_recreated(&mut chain) {
-                let manifests = Ok(newer.manifests().to_vec());
-                return Ok(PollResult { chain: newer, manifests, is_recreated: true });
+            if checks_identity && let Some(new_chain) = reopen_if_recreated(&mut chain) {
+                let manifests = Ok(new_chain.manifests().to_vec());
+                return Ok(PollResult { chain: new_chain, manifests, is_recreated: true });
             }
-            let checked = if is_first {
+            let completeness_check = if is_first_read {
                 chain.refresh().and_then(|()| Origin::ensure_all_manifests(&mut chain))
             } else {
                 Ok(())
             };
-            let manifests = checked.and_then(|()| chain.next_after(sequence));
+            let manifests = completeness_check.and_then(|()| chain.next_after(sequence));
             Ok::<_, chunk_store::Error>(PollResult { chain, manifests, is_recreated: false })
         });
         let PollResult { chain, manifests, is_recreated } =
@@ -303,7 +308,7 @@ impl<'a> Follower<'a> {
 
         if is_recreated {
             self.sequence = 0;
-            self.sealed = 0;
+            self.last_sealed_record = 0;
             self.reconciled_epoch = None;
         }
 
@@ -311,10 +316,10 @@ impl<'a> Follower<'a> {
             Ok(manifests) => {
                 self.last_response_at = Instant::now();
                 self.has_responded = true;
-                let lost = std::mem::take(&mut self.lost);
+                let lost_chunks = std::mem::take(&mut self.lost_chunks);
                 let is_needed = |manifest: &Manifest| {
                     manifest.sequence > self.sequence
-                        || id_of(&manifest.chunk).is_some_and(|id| lost.contains(&id))
+                        || id_of(&manifest.chunk).is_some_and(|id| lost_chunks.contains(&id))
                 };
                 let manifests: Vec<Manifest> = manifests.into_iter().filter(is_needed).collect();
 
@@ -348,19 +353,19 @@ impl<'a> Follower<'a> {
 
     /// Requests the live chunks among these manifests from the data manager, and records the chunks that they replace.
     fn request_chunks(&mut self, manifests: Vec<Manifest>) -> Result<(), Error> {
-        if let Some(first) = manifests.first().filter(|_| self.sequence == 0) {
-            let dataset = dataset(&first.dataset)?;
-            let local = self.hold.statuses().into_iter().filter(|status| status.dataset_id == dataset);
-            self.orphans = local.map(|status| (status.id, status.block_range)).collect();
+        if let Some(first_manifest) = manifests.first().filter(|_| self.sequence == 0) {
+            let dataset = dataset(&first_manifest.dataset)?;
+            let local_chunks = self.hold.statuses().into_iter().filter(|status| status.dataset_id == dataset);
+            self.orphans = local_chunks.map(|status| (status.id, status.block_range)).collect();
         }
 
         for manifest in manifests {
             self.sequence = self.sequence.max(manifest.sequence);
-            self.sealed = self.sealed.max(manifest.last_transid);
+            self.last_sealed_record = self.last_sealed_record.max(manifest.last_transid);
             self.hold.note_dataset(&manifest.dataset);
             // This applies even if the new chunk is itself replaced: the follower may have missed several compactions.
-            for old in replaced_by(&manifest) {
-                self.note_replaced(old);
+            for replaced_id in replaced_by(&manifest) {
+                self.note_replaced(replaced_id);
             }
 
             let Some(id) = id_of(&manifest.chunk) else { continue };
@@ -382,16 +387,16 @@ impl<'a> Follower<'a> {
     /// Compares the local chunks with the store's live chunks, once per epoch. New manifests alone are not enough:
     /// they do not name expired chunks, and a chunk may have been created and deleted between two polls.
     ///
-    /// A store without epochs is compared only if its table uses schema inference (manifest version above 1), because
-    /// other datasets may also have local chunks from other sources.
+    /// Skips a store that has neither epochs nor schema inference (its manifests have version 1), because its dataset
+    /// may also have local chunks from other sources.
     fn reconcile(&mut self) -> Result<(), Error> {
         let Some(chain) = &self.chain else { return Ok(()) };
-        let Some(last) = chain.last() else { return Ok(()) };
-        if self.reconciled_epoch == Some(chain.epoch()) || (chain.epoch() == 0 && last.version == 1) {
+        let Some(last_manifest) = chain.last() else { return Ok(()) };
+        if self.reconciled_epoch == Some(chain.epoch()) || (chain.epoch() == 0 && last_manifest.version == 1) {
             return Ok(());
         }
 
-        let dataset = dataset(&last.dataset)?;
+        let dataset = dataset(&last_manifest.dataset)?;
         let live = chain.live();
         // If a pin (a type override) is rolled back, the chunks that its rewrite replaced become live again.
         let is_revived = |id: ChunkId| {
@@ -427,17 +432,19 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// Deletes the replaced chunks that are no longer needed. A replaced chunk stays only if it is ready, no other
-    /// replaced chunk contains it, and it has wanted successors of which none is local yet.
+    /// Deletes the replaced chunks that readers no longer need. A replaced chunk stays while all of this is true:
+    ///
+    /// - It is downloaded, and no other downloaded, replaced chunk contains it.
+    /// - The follower wants at least one live chunk that overlaps it, and none of those is local yet.
     fn remove_replaced(&mut self) {
         let Some(chain) = &self.chain else { return };
         let hold = self.hold;
-        let ready = self.replaced.keys().filter_map(|id| Some((hold.get_chunk(*id)?.block_range(), *id)));
-        let needed = outermost(ready.collect());
+        let ready_chunks = self.replaced.keys().filter_map(|id| Some((hold.get_chunk(*id)?.block_range(), *id)));
+        let outermost_ids = outermost(ready_chunks.collect());
         let is_wanted = |live: &&Manifest| overlaps(live, &self.config.blocks);
         let is_obsolete = |id: &ChunkId, blocks: &mut BlockRange| {
             let mut live_chunks = live_chunks_in(chain, blocks).filter(is_wanted).peekable();
-            !needed.contains(id)
+            !outermost_ids.contains(id)
                 || live_chunks.peek().is_none()
                 || live_chunks.any(|live| is_local(hold, live))
         };
@@ -469,18 +476,19 @@ impl<'a> Follower<'a> {
     /// Lets the log drop the records whose chunks are local. This runs once per round and not per chunk, because it
     /// scans all pending chunks, and calls fsync.
     async fn release_log_records(&mut self, listener: &mut impl Listener) -> Result<(), Error> {
-        let missing = self.pending.values().chain(self.given_up.values());
-        let held = held_upto(self.sealed, missing.map(|manifest| manifest.first_transid));
+        let missing_chunks = self.pending.values().chain(self.given_up.values());
+        let last_releasable = held_upto(self.last_sealed_record, missing_chunks.map(|manifest| manifest.first_transid));
         let Some(mut retention_guard) =
-            self.retention_guard.take_if(|retention_guard| retention_guard.is_behind(held))
+            self.retention_guard.take_if(|retention_guard| retention_guard.is_behind(last_releasable))
         else {
             return Ok(());
         };
 
+        // The guard and the chain move to a blocking thread, which hands them back.
         let mut chain = self.chain.take();
         let released = chunk_store::spawn_store_work(move || {
             let released = match &mut chain {
-                Some(chain) => retention_guard.release(chain, held),
+                Some(chain) => retention_guard.release(chain, last_releasable),
                 None => Ok(()),
             };
             (retention_guard, chain, released)
@@ -507,11 +515,11 @@ impl<'a> Follower<'a> {
                 Ok(())
             }
             Event::Lagged(_) => {
-                self.pauses.refresh(self.hold);
+                self.pause_tracker.refresh(self.hold);
                 self.collect_arrivals(listener)
             }
             event => {
-                self.pauses.handle_event(event, listener);
+                self.pause_tracker.handle_event(event, listener);
                 Ok(())
             }
         }
@@ -519,10 +527,10 @@ impl<'a> Follower<'a> {
 
     /// Handles the pending chunks that have become ready without a received event, in manifest order.
     fn collect_arrivals(&mut self, listener: &mut impl Listener) -> Result<(), Error> {
-        let local = self.pending.iter().filter(|(id, _)| self.hold.get_chunk(**id).is_some());
-        let mut local: Vec<(u64, ChunkId)> = local.map(|(id, manifest)| (manifest.sequence, *id)).collect();
-        local.sort_unstable();
-        local.into_iter().try_for_each(|(_, id)| self.handle_arrival(id, listener))
+        let arrivals = self.pending.iter().filter(|(id, _)| self.hold.get_chunk(**id).is_some());
+        let mut arrivals: Vec<(u64, ChunkId)> = arrivals.map(|(id, manifest)| (manifest.sequence, *id)).collect();
+        arrivals.sort_unstable();
+        arrivals.into_iter().try_for_each(|(_, id)| self.handle_arrival(id, listener))
     }
 
     /// Reports a downloaded chunk, and deletes the chunks that it replaces.
@@ -542,9 +550,9 @@ impl<'a> Follower<'a> {
 /// does not count, because it may only be unmounted. Errors are left to the next read.
 fn reopen_if_recreated(chain: &mut ManifestChain) -> Option<ManifestChain> {
     let is_recreated = chain.last()?.version > 1 && !chain.is_intact().ok()?;
-    let mut newer = is_recreated.then(|| ManifestChain::of(chain.store()))?;
-    newer.refresh().and_then(|()| Origin::ensure_all_manifests(&mut newer)).ok()?;
-    newer.last().is_some().then_some(newer)
+    let mut new_chain = is_recreated.then(|| ManifestChain::of(chain.store()))?;
+    new_chain.refresh().and_then(|()| Origin::ensure_all_manifests(&mut new_chain)).ok()?;
+    new_chain.last().is_some().then_some(new_chain)
 }
 
 /// Converts the panic of a blocking store task into an error.

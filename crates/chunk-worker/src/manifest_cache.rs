@@ -1,5 +1,8 @@
-//! `ManifestCache`: the manifests that a fleet worker needs from one store: those of its assigned chunks, and of its
-//! other local chunks. The store may have a thousand times as many.
+//! `ManifestCache`: the manifests that a fleet worker needs from one store. A fleet's plan names a chunk only by the
+//! number of its manifest, so the worker needs the manifest to learn the chunk's id and files.
+//!
+//! Only the manifests of assigned and local chunks are cached, because the store may have a thousand times as many. A
+//! chunk is *live* until the store replaces or drops it, and *dead* afterwards.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -10,14 +13,15 @@ use fleet::map_concurrently;
 use crate::sealed_chunk::{dataset, id_of};
 
 /// Manifests are read in up to this many concurrent batches.
-const PARTS: usize = 32;
+const BATCHES_MAX: usize = 32;
 
 /// A subset of one store's manifests.
 #[derive(Debug)]
 pub(crate) struct ManifestCache {
     store: Store,
-    /// The full manifest chain, for stores in which chunks can die: those with epochs, where a manifest cannot be
-    /// read by its number alone, and those whose table uses schema inference (manifest version above 1).
+    /// The full manifest chain. It is tracked only for stores in which chunks can die: stores with epochs, and stores
+    /// whose table uses schema inference (manifest version above 1). With epochs, a manifest also cannot be read by
+    /// its number alone.
     chain: Option<ManifestChain>,
     /// The cached manifests with their chunk ids, by manifest number.
     chunks: BTreeMap<u64, (ChunkId, Manifest)>,
@@ -44,64 +48,63 @@ impl ManifestCache {
         self.chunks.iter().map(|(number, (id, _))| (*number, *id))
     }
 
-    /// Loads the manifests with these numbers, unless they are cached. Skips chunks that the chain shows to have died
-    /// since the plan was computed.
+    /// Loads the manifests with these numbers, unless they are cached. If the full chain is tracked, skips dead chunks.
     pub(crate) fn load(&mut self, numbers: impl Iterator<Item = u64>) -> Result<(), Error> {
-        let mut new: Vec<u64> = numbers.filter(|number| !self.chunks.contains_key(number)).collect();
-        new.sort_unstable();
-        new.dedup();
-        if new.is_empty() {
+        let mut uncached_numbers: Vec<u64> = numbers.filter(|number| !self.chunks.contains_key(number)).collect();
+        uncached_numbers.sort_unstable();
+        uncached_numbers.dedup();
+        if uncached_numbers.is_empty() {
             return Ok(());
         }
 
         if let Some(chain) = self.chain()? {
-            let found: Vec<Manifest> = new
+            let live_manifests: Vec<Manifest> = uncached_numbers
                 .iter()
                 .filter_map(|number| chain.numbered(*number))
                 .filter(|manifest| chain.is_live(manifest))
                 .cloned()
                 .collect();
-            self.insert(found);
+            self.insert(live_manifests);
             return Ok(());
         }
 
-        let parts: Vec<&[u64]> = new.chunks(new.len().div_ceil(PARTS).max(1)).collect();
-        let read = map_concurrently(&parts, |numbers| {
+        let batches: Vec<&[u64]> = uncached_numbers.chunks(uncached_numbers.len().div_ceil(BATCHES_MAX).max(1)).collect();
+        let manifests_by_batch = map_concurrently(&batches, |numbers| {
             let mut manifests = Vec::with_capacity(numbers.len());
             match self.store.some_manifests(numbers, &mut |manifest| manifests.push(manifest))? {
                 None => Ok(manifests),
-                Some(missing) => {
+                Some(missing_number) => {
                     let what = "it is missing, although a fleet plan refers to it";
-                    Err(Error::damaged(format!("manifest {missing} of {}", self.store.url()), what))
+                    Err(Error::damaged(format!("manifest {missing_number} of {}", self.store.url()), what))
                 }
             }
         })?;
-        self.insert(read.into_iter().flatten());
+        self.insert(manifests_by_batch.into_iter().flatten());
         Ok(())
     }
 
     /// Searches all manifests of the store for these chunks, and caches the matches.
     pub(crate) fn find(&mut self, ids: &HashSet<ChunkId>) -> Result<(), Error> {
         let is_searched = |manifest: &Manifest| id_of(&manifest.chunk).is_some_and(|id| ids.contains(&id));
-        let mut found = Vec::new();
+        let mut matches = Vec::new();
         match self.chain()? {
             Some(chain) => {
-                found.extend(chain.manifests().iter().filter(|manifest| is_searched(manifest)).cloned());
+                matches.extend(chain.manifests().iter().filter(|manifest| is_searched(manifest)).cloned());
             }
             None => {
                 self.store.each_manifest(&mut |manifest| {
                     if is_searched(&manifest) {
-                        found.push(manifest);
+                        matches.push(manifest);
                     }
                 })?;
             }
         }
-        self.insert(found);
+        self.insert(matches);
         Ok(())
     }
 
-    /// Removes the chunks that the store has replaced or dropped from the cache, and returns them. Only stores with
-    /// epochs or schema inference are checked, because no other store ever deletes rows.
+    /// Removes the dead chunks from the cache, and returns them. Only stores with epochs or schema inference are
+    /// checked, because no other store ever deletes rows.
     pub(crate) fn take_dead(&mut self) -> Result<Vec<ChunkId>, Error> {
         if self.chain.is_none() && self.chunks.values().any(|(_, manifest)| manifest.version > 1) {
             self.chain = Some(ManifestChain::of(&self.store));
@@ -141,13 +144,14 @@ impl ManifestCache {
     /// Returns the cached chunks outside `wanted` that overlap a wanted chunk. They have been replaced, because live
     /// chunks never overlap.
     pub(crate) fn replaced_by_any(&self, wanted: &HashSet<ChunkId>) -> Vec<ChunkId> {
-        let (live, others): (Vec<_>, Vec<_>) = self.chunks.values().partition(|(id, _)| wanted.contains(id));
-        let ends: BTreeMap<u64, u64> =
-            live.iter().map(|(_, chunk)| (chunk.first_block, chunk.last_block)).collect();
+        let (wanted_chunks, unwanted_chunks): (Vec<_>, Vec<_>) = self.chunks.values().partition(|(id, _)| wanted.contains(id));
+        let last_block_by_first: BTreeMap<u64, u64> =
+            wanted_chunks.iter().map(|(_, chunk)| (chunk.first_block, chunk.last_block)).collect();
+        // Wanted chunks are disjoint, so it is enough to check the last one that starts before the chunk ends.
         let is_replaced = |chunk: &Manifest| {
-            ends.range(..=chunk.last_block).next_back().is_some_and(|(_, last)| *last >= chunk.first_block)
+            last_block_by_first.range(..=chunk.last_block).next_back().is_some_and(|(_, last)| *last >= chunk.first_block)
         };
-        others.into_iter().filter(|(_, chunk)| is_replaced(chunk)).map(|(id, _)| *id).collect()
+        unwanted_chunks.into_iter().filter(|(_, chunk)| is_replaced(chunk)).map(|(id, _)| *id).collect()
     }
 
     /// Drops the manifests of the chunks for which `is_needed` returns false.

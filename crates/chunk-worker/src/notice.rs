@@ -1,4 +1,5 @@
-//! The messages and progress that a task reports, and the `Listener` trait that receives them.
+//! How the tasks of this crate report to their caller. A task, such as following a store, prints nothing itself. It
+//! passes messages and download progress to a `Listener`, which a command or the server implements.
 
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ pub enum Notice {
 pub struct OverallProgress {
     /// The number of chunks that are ready.
     pub chunks_ready: usize,
-    /// The number of chunks that were given up.
+    /// The number of chunks that were given up: the task no longer waits for them, because their downloads failed.
     pub chunks_given_up: usize,
     /// The total number of chunks.
     pub chunks_all: usize,
@@ -37,7 +38,7 @@ pub struct OverallProgress {
     pub bytes_fetched: u64,
 }
 
-/// How far a follower is behind its store.
+/// How far a [`Follower`](crate::Follower) is behind the store that it mirrors.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lag {
     /// The number of records in the chunks that are sealed, but still to be downloaded.
@@ -56,7 +57,7 @@ pub trait Listener {
     /// Receives the task's progress and its elapsed time, up to several times per second.
     fn progress(&mut self, _elapsed: Duration, _overall: &OverallProgress, _in_flight: &[ChunkProgress]) {}
 
-    /// Receives a follower's lag, once per round.
+    /// Receives a follower's lag, after each poll of the store.
     fn lag(&mut self, _lag: Lag) {}
 
     /// Receives each chunk that a follower has downloaded.

@@ -1,5 +1,8 @@
-//! `PauseTracker`: tracks and reports the two ways in which the data manager pauses downloads. It backs off from a
-//! failing source, and it pauses a data directory whose disk is full or has failed.
+//! `PauseTracker`: tells a task that waits for downloads why they have stopped, so that it can inform the user or fail.
+//!
+//! The data manager (`Hold`) stops downloads in two ways. It *backs off* from a failing source (a server or bucket),
+//! and it *pauses* a data directory whose disk is full or has failed. A task is *stuck* if all directories are
+//! paused.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -11,7 +14,7 @@ use quantity::show_duration;
 
 use crate::notice::{Listener, Notice};
 
-/// A shorter backoff is rounded up to this when it is compared with the next one.
+/// A reported backoff is recorded as at least this long, so that the doublings of very short ones are not reported.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 
 /// Why no download can continue, with the message from a data directory. A failed disk sorts after a full one, and is
@@ -36,7 +39,7 @@ impl StuckReason {
 #[derive(Debug, Default)]
 pub(crate) struct PauseTracker {
     /// The paused data directories, each with its reason.
-    paused: HashMap<PathBuf, StuckReason>,
+    paused_dirs: HashMap<PathBuf, StuckReason>,
     /// The longest reported backoff of each source.
     reported_backoffs: HashMap<String, Duration>,
 }
@@ -48,10 +51,10 @@ impl PauseTracker {
             Event::Paused { data_dir, reason, until_restart } => {
                 listener
                     .notice(Notice::Note(format!("{}: downloads are paused: {reason}", data_dir.display())));
-                self.paused.insert(data_dir, StuckReason::new(reason, until_restart));
+                self.paused_dirs.insert(data_dir, StuckReason::new(reason, until_restart));
             }
             Event::Resumed(data_dir) => {
-                self.paused.remove(&data_dir);
+                self.paused_dirs.remove(&data_dir);
                 listener.notice(Notice::Note(format!("{}: downloads resumed", data_dir.display())));
             }
             _ => {}
@@ -61,15 +64,15 @@ impl PauseTracker {
     /// Reads the state of every data directory from the data manager, after events were missed.
     pub(crate) fn refresh(&mut self, hold: &Hold) {
         let dirs = hold.data_dirs().into_iter();
-        self.paused = dirs
+        self.paused_dirs = dirs
             .filter_map(|dir| Some((dir.path, StuckReason::new(dir.paused?, dir.until_restart))))
             .collect();
     }
 
     /// Returns why no download can continue, if every data directory is paused and no download is in progress.
     pub(crate) fn stuck(&self, hold: &Hold) -> Option<StuckReason> {
-        let is_stuck = hold.totals().staging == 0 && self.paused.len() >= hold.data_dirs().len();
-        self.paused.values().max().filter(|_| is_stuck).cloned()
+        let is_stuck = hold.totals().staging == 0 && self.paused_dirs.len() >= hold.data_dirs().len();
+        self.paused_dirs.values().max().filter(|_| is_stuck).cloned()
     }
 
     /// Reports the sources that the data manager backs off from after repeated failures. No download fails during a

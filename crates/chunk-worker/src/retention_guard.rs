@@ -1,5 +1,6 @@
-//! `RetentionGuard`: keeps records in a log until a follower has downloaded their chunks. It registers as a consumer
-//! of the log, so that trims stop at its position.
+//! `RetentionGuard`: keeps records in a log until a follower (a task that mirrors the store to local disk) has
+//! downloaded their chunks. It registers as a consumer of the log, so that trims stop at its position. To *release*
+//! records is to move that position past them.
 
 use std::path::Path;
 
@@ -16,7 +17,7 @@ pub struct RetentionGuard {
     /// Checks that this log is the one that is sealed into the store.
     origin: Origin,
     /// The last record that was released for trimming, by its id in the store.
-    released: u64,
+    last_released: u64,
 }
 
 impl RetentionGuard {
@@ -34,47 +35,49 @@ impl RetentionGuard {
     /// Those of [`Reader::consumer`].
     pub fn with_reader(log: Reader, name: &str) -> Result<RetentionGuard, rtrans::Error> {
         let consumer = open_consumer(&log, name, Role::Follower)?;
-        Ok(RetentionGuard { log, consumer, origin: Origin::default(), released: 0 })
+        Ok(RetentionGuard { log, consumer, origin: Origin::default(), last_released: 0 })
     }
 
-    /// Returns whether [`RetentionGuard::release`] has not yet released the records up to `held`.
-    pub(crate) fn is_behind(&self, held: u64) -> bool {
-        held > self.released
+    /// Returns whether some records up to `last_releasable` are not released yet.
+    pub(crate) fn is_behind(&self, last_releasable: u64) -> bool {
+        last_releasable > self.last_released
     }
 
-    /// Lets the log trim the records up to the one with the id `held` in the store. Blocks the thread.
+    /// Lets the log trim the records up to `last_releasable`, which is a record id in the store. Blocks the thread.
     ///
     /// Every call matches the log against the store again, because a rollback may have reused ids for other records.
-    pub(crate) fn release(&mut self, chain: &mut ManifestChain, held: u64) -> Result<(), Error> {
+    pub(crate) fn release(&mut self, chain: &mut ManifestChain, last_releasable: u64) -> Result<(), Error> {
         self.log.refresh()?;
-        let began = self.log.moment();
+        let log_moment = self.log.moment();
         let joined = self.origin.join(chain, &self.log).map_err(|error| match error {
             chunk_store::Error::Halted(halt) => Error::LogMismatch(halt),
             other => other.into(),
         })?;
         // If the log is behind the store, the next round retries.
-        let (Join::At(next), Some(last_chunk)) = (joined, chain.head()) else { return Ok(()) };
+        let (Join::At(first_unsealed), Some(last_chunk)) = (joined, chain.head()) else { return Ok(()) };
 
         // Read the stored position: a rollback moves it back, and an open consumer notices only when it reads.
         let position = self.log.consumer_status(self.consumer.name())?.and_then(|status| status.position);
-        let not_held = last_chunk.last_transid.saturating_sub(held);
-        let upto = TransId::new(next.get().saturating_sub(not_held).saturating_sub(1));
-        if let Some(upto) = upto.filter(|upto| Some(*upto) > position) {
-            match self.log.expect_kept(upto, began) {
+        // A record's id in the log may differ from its id in the store, so count back from the first unsealed record.
+        let records_to_keep = last_chunk.last_transid.saturating_sub(last_releasable);
+        let new_position = TransId::new(first_unsealed.get().saturating_sub(records_to_keep).saturating_sub(1));
+        if let Some(new_position) = new_position.filter(|new_position| Some(*new_position) > position) {
+            // After a rollback since `log_moment`, the id may belong to another record. The next call retries.
+            match self.log.expect_kept(new_position, log_moment) {
                 Err(rtrans::Error::RolledBack { .. }) => return Ok(()),
-                kept => kept.and_then(|()| self.consumer.reset(Some(upto)))?,
+                check => check.and_then(|()| self.consumer.reset(Some(new_position)))?,
             }
         }
 
-        self.released = held;
+        self.last_released = last_releasable;
         Ok(())
     }
 }
 
-/// Returns the last record that the log may trim. `needed` has the first record of each missing chunk, and `sealed`
-/// is the last sealed record.
-pub(crate) fn held_upto(sealed: u64, needed: impl Iterator<Item = u64>) -> u64 {
-    needed.map(|first| first.saturating_sub(1)).min().map_or(sealed, |before| before.min(sealed))
+/// Returns the last record that the log may trim: the one before the first missing chunk, and at most `last_sealed`.
+/// `first_missing_records` has the first record of each chunk that is wanted, but not local.
+pub(crate) fn held_upto(last_sealed: u64, first_missing_records: impl Iterator<Item = u64>) -> u64 {
+    first_missing_records.map(|first| first.saturating_sub(1)).min().map_or(last_sealed, |last_held| last_held.min(last_sealed))
 }
 
 #[cfg(test)]

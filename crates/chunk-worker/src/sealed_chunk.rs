@@ -1,4 +1,5 @@
-//! Converts the manifest of a sealed chunk into the data manager's descriptor and ids.
+//! Translates between a store and the data manager. A store lists each sealed chunk in a manifest. The data manager
+//! has its own binary ids, and downloads a chunk from a *descriptor* (`DataChunk`): its ids, blocks and file URLs.
 
 use chunk_store::Manifest;
 use data_manager::data_chunk::{ChunkId, DataChunk, DatasetId, dataset_id, parse_hex_id};
@@ -18,7 +19,8 @@ pub(crate) fn descriptor(store: &str, manifest: &Manifest) -> Result<DataChunk, 
     Ok(DataChunk { id, dataset_id: dataset(&manifest.dataset)?, block_range, files })
 }
 
-/// Returns the dataset id for the dataset name in a manifest. Unlike a name that a user types, it is not trimmed.
+/// Returns the dataset id for the dataset name in a manifest, which is a hexadecimal id or a plain name. Unlike in a
+/// name that a user types, surrounding whitespace counts.
 pub(crate) fn dataset(name: &str) -> Result<DatasetId, Error> {
     match parse_hex_id(name) {
         Some(id) => Ok(id),

@@ -1,5 +1,7 @@
-//! `SimulatedFleet`: one real worker among many simulated ones, for tests and benchmarks. Time is simulated, and the
-//! store is in memory and counts requests.
+//! `SimulatedFleet`: lets tests and benchmarks measure what one worker costs in a large fleet, in requests and memory.
+//!
+//! It runs one real `FleetWorker` and a real planner, which assigns the chunks to workers in numbered *plans*. The
+//! other workers exist only as heartbeats. Time is simulated, and the store is in memory and counts requests.
 
 use std::collections::{BTreeMap, HashMap};
 use std::error::Error;
@@ -39,7 +41,8 @@ pub struct SimulatedFleet {
     /// The chunks of the store.
     pub chain: ManifestChain,
     planner: Planner,
-    others: Vec<Heartbeat>,
+    /// The last heartbeat of each simulated worker.
+    simulated_workers: Vec<Heartbeat>,
     /// The data manager of the real worker.
     pub hold: Hold,
     /// The real worker.
@@ -53,8 +56,8 @@ impl SimulatedFleet {
     /// # Errors
     /// Those of the store and of the data manager.
     pub fn new(hold: &std::path::Path, workers: u64, chunks: u64) -> Outcome<SimulatedFleet> {
-        let manual = ManualClock::new(UNIX_EPOCH);
-        let clock = manual.clock();
+        let manual_clock = ManualClock::new(UNIX_EPOCH);
+        let clock = manual_clock.clock();
         let memory = Arc::new(MemoryStore {
             objects: Mutex::default(),
             clock: clock.clone(),
@@ -73,7 +76,7 @@ impl SimulatedFleet {
             capacity,
             ..Heartbeat::default()
         };
-        let other = |number: u64| {
+        let simulated_worker = |number: u64| {
             let name = format!("other-{number:05}");
             Heartbeat { address: Some(format!("http://{name}")), ..heartbeat(name) }
         };
@@ -83,8 +86,8 @@ impl SimulatedFleet {
             heartbeat_interval: HEARTBEAT_INTERVAL,
             drain_delay: HEARTBEAT_INTERVAL * 4,
         };
-        let open = store.clone();
-        let worker = FleetWorker::new(&hold, FleetStore::new(&store), config, move |_| Ok(open.clone()));
+        let worker_store = store.clone();
+        let worker = FleetWorker::new(&hold, FleetStore::new(&store), config, move |_| Ok(worker_store.clone()));
 
         let rules = vec![ReplicationRule { dataset: None, range: ReplicaRange::all(COPIES) }];
         let stores = std::slice::from_ref(&store);
@@ -95,10 +98,10 @@ impl SimulatedFleet {
             memory,
             locator: ChunkLocator::new("real".to_owned()),
             locator_store: FleetStore::new(&store),
-            clock: manual,
+            clock: manual_clock,
             chain: ManifestChain::of(&store),
             planner: planner.with_poll_interval(HEARTBEAT_INTERVAL),
-            others: (1..workers).map(other).collect(),
+            simulated_workers: (1..workers).map(simulated_worker).collect(),
             hold,
             worker: worker.with_clock(clock),
         };
@@ -111,7 +114,7 @@ impl SimulatedFleet {
     /// # Errors
     /// Those of the store.
     pub fn seal(&mut self) -> Outcome<()> {
-        let first = self.chain.manifests().len() as u64;
+        let chunk_index = self.chain.manifests().len() as u64;
         let digest = "01".repeat(32);
         let file = FileEntry {
             blake3: digest.clone(),
@@ -125,17 +128,17 @@ impl SimulatedFleet {
             chunk: String::new(),
             dataset: "d".to_owned(),
             files: BTreeMap::from([("records.parquet".to_owned(), file)]),
-            first_block: first,
-            first_transid: first + 1,
+            first_block: chunk_index,
+            first_transid: chunk_index + 1,
             gaps: Vec::new(),
-            last_block: first,
+            last_block: chunk_index,
             last_hash: None,
             last_record: digest,
-            last_transid: first + 1,
-            path: format!("chunks/{first}"),
+            last_transid: chunk_index + 1,
+            path: format!("chunks/{chunk_index}"),
             previous: self.chain.last().map(Manifest::digest),
             replaces: Vec::new(),
-            sequence: first + 1,
+            sequence: chunk_index + 1,
             version: 1,
         };
         manifest.chunk = manifest.computed_id().ok_or("the manifest has no id")?.to_hex();
@@ -150,7 +153,7 @@ impl SimulatedFleet {
     /// # Errors
     /// Those of the store and of the data manager.
     pub fn simulate_interval(&mut self) -> Outcome<u64> {
-        let before = self.memory.requests.load(Ordering::Relaxed);
+        let requests_before = self.memory.requests.load(Ordering::Relaxed);
         let interval = self.worker.step_interval();
         for _ in 0..HEARTBEAT_INTERVAL.as_secs() / interval.as_secs() {
             self.worker.step(Vec::new())?;
@@ -159,7 +162,7 @@ impl SimulatedFleet {
             }
             self.clock.advance(interval);
         }
-        let requests = self.memory.requests.load(Ordering::Relaxed) - before;
+        let requests = self.memory.requests.load(Ordering::Relaxed) - requests_before;
         self.run_planner()?;
         Ok(requests)
     }
@@ -176,11 +179,11 @@ impl SimulatedFleet {
     /// # Errors
     /// Those of the store.
     pub fn update_locator(&self) -> Outcome<u64> {
-        let before = self.memory.requests.load(Ordering::Relaxed);
+        let requests_before = self.memory.requests.load(Ordering::Relaxed);
         if let Some(plan) = self.worker.newest_plan() {
             self.locator.update(&self.locator_store, plan, |_| Ok(self.chain.store().clone()))?;
         }
-        Ok(self.memory.requests.load(Ordering::Relaxed) - before)
+        Ok(self.memory.requests.load(Ordering::Relaxed) - requests_before)
     }
 
     /// Writes the heartbeats of the simulated workers, and runs one planning round.
@@ -189,13 +192,13 @@ impl SimulatedFleet {
         let plan = fleet_store.newer_plan(0)?.unwrap_or_default();
         let shares = fleet_store.shares(&plan)?;
         let workers = plan.workers.iter().zip(&shares);
-        let holds: HashMap<&str, Ranges> = workers
+        let chunks_by_worker: HashMap<&str, Ranges> = workers
             .map(|(worker, share)| (&*worker.name, share.keeps.first().cloned().unwrap_or_default()))
             .collect();
 
-        for heartbeat in &mut self.others {
+        for heartbeat in &mut self.simulated_workers {
             heartbeat.sequence += 1;
-            let held = holds.get(&*heartbeat.name).cloned().unwrap_or_default();
+            let held = chunks_by_worker.get(&*heartbeat.name).cloned().unwrap_or_default();
             heartbeat.holds = BTreeMap::from([(URL.to_owned(), held)]);
             fleet_store.write_heartbeat(heartbeat)?;
         }
@@ -205,7 +208,7 @@ impl SimulatedFleet {
 
     /// Drops the real worker, and returns the rest of the fleet, so that a benchmark can measure the worker's memory.
     pub fn without_worker(self) -> impl Sized {
-        (self.chain, self.planner, self.others)
+        (self.chain, self.planner, self.simulated_workers)
     }
 
     /// Returns a new handle to the fleet's coordination objects.
@@ -223,6 +226,7 @@ struct MemoryStore {
 }
 
 impl MemoryStore {
+    /// Counts one request, and locks the objects for it.
     fn count_request(&self) -> MutexGuard<'_, BTreeMap<String, (Bytes, SystemTime)>> {
         self.requests.fetch_add(1, Ordering::Relaxed);
         locked(&self.objects)
@@ -256,10 +260,10 @@ impl Place for MemoryStore {
     fn list_dated(&self, directory: &str) -> Result<Vec<Dated>, chunk_store::Error> {
         let prefix = format!("{}/", directory.trim_end_matches('/'));
         let objects = self.count_request();
-        let below = objects.range(prefix.clone()..).map_while(|(name, (_, written))| {
+        let descendants = objects.range(prefix.clone()..).map_while(|(name, (_, written))| {
             name.strip_prefix(&prefix).map(|name| (name.to_owned(), Some(*written)))
         });
-        Ok(below.filter(|(name, _)| !name.contains('/')).collect())
+        Ok(descendants.filter(|(name, _)| !name.contains('/')).collect())
     }
 
     fn remove(&self, name: &str) -> Result<(), chunk_store::Error> {

@@ -74,8 +74,8 @@ fn start_verification(hold: &Hold, chunks: Vec<ChunkId>) -> Result<Option<Verifi
 pub(crate) struct PresenceChecker {
     verification: Option<Verification>,
     clock: Clock,
-    began: Duration,
-    next_check: Duration,
+    check_started_at: Duration,
+    next_check_at: Duration,
     /// The chunks that were missing at the last check. Each is reported only once, because the caller may be unable
     /// to restore it.
     missing: HashSet<ChunkId>,
@@ -85,12 +85,12 @@ impl Default for PresenceChecker {
     fn default() -> PresenceChecker {
         let clock = Clock::system();
         // The first check can wait, because the follower verifies existing chunks when it first reads the store.
-        let next_check = clock.monotonic().saturating_add(CHECK_INTERVAL);
+        let next_check_at = clock.monotonic().saturating_add(CHECK_INTERVAL);
         PresenceChecker {
             verification: None,
             clock,
-            began: Duration::ZERO,
-            next_check,
+            check_started_at: Duration::ZERO,
+            next_check_at,
             missing: HashSet::new(),
         }
     }
@@ -100,16 +100,17 @@ impl PresenceChecker {
     /// Starts a check if one is due, and none is running.
     pub(crate) fn start_if_due(&mut self, hold: &Hold) -> Result<(), Error> {
         let now = self.clock.monotonic();
-        if self.verification.is_none() && self.next_check <= now {
+        if self.verification.is_none() && self.next_check_at <= now {
             self.verification = start_verification(hold, hold.list_chunks())?;
-            self.began = now;
-            self.next_check = now.saturating_add(CHECK_INTERVAL);
+            self.check_started_at = now;
+            self.next_check_at = now.saturating_add(CHECK_INTERVAL);
         }
         Ok(())
     }
 
-    /// Waits for the running check to end, or forever if there is none. Returns the newly missing chunks that the
-    /// data manager cannot download again by itself, because it no longer knows their source.
+    /// Waits for the running check to end, or forever if there is none. Returns the newly *lost* chunks: their files
+    /// are missing, and the data manager cannot download them again by itself, because it no longer knows their
+    /// source.
     pub(crate) async fn wait_for_lost(&mut self, hold: &Hold) -> Vec<ChunkId> {
         match &mut self.verification {
             // This also returns when the data manager is closed, which needs no handling here.
@@ -119,12 +120,13 @@ impl PresenceChecker {
 
         self.verification = None;
         let now = self.clock.monotonic();
-        let took = now.saturating_sub(self.began);
-        self.next_check = self.next_check.max(now.saturating_add(took.saturating_mul(CHECK_PAUSE_FACTOR)));
+        let check_duration = now.saturating_sub(self.check_started_at);
+        self.next_check_at = self.next_check_at.max(now.saturating_add(check_duration.saturating_mul(CHECK_PAUSE_FACTOR)));
 
+        // `Away` means that a chunk's files have vanished from the disk.
         let unready = hold.statuses_unready().into_iter();
         let missing = unready.filter(|status| status.state == ChunkState::Away && !status.is_wanted);
-        let before = std::mem::replace(&mut self.missing, missing.map(|status| status.id).collect());
-        self.missing.difference(&before).copied().collect()
+        let previously_missing = std::mem::replace(&mut self.missing, missing.map(|status| status.id).collect());
+        self.missing.difference(&previously_missing).copied().collect()
     }
 }

@@ -3,6 +3,10 @@
 //!
 //! API calls change the desired state, the task loop (`tasks.rs`) polls for the next action, and tasks report their
 //! results. The catalogue does no I/O, and releases its lock before it notifies anyone.
+//!
+//! A chunk is *wanted* from its request until its deletion, and *ready* (or *visible*) while readers can find it. A
+//! *hidden* chunk was published, but is deleted, corrupt or unavailable (`Away`). A *lease* keeps chunks on disk as a
+//! pin does, but is stored in a file, and expires. An *assignment* replaces the whole set of wanted chunks.
 
 pub(crate) mod chunk_ref;
 pub(crate) mod snapshot;
@@ -83,38 +87,38 @@ pub(crate) struct DataCatalogue {
     /// Set under the state's lock, so a call is either rejected, or makes its change before the task loop ends.
     is_closed: AtomicBool,
     wakeup: Arc<Wakeup>,
-    started: Duration,
+    opened_at: Duration,
 }
 
 impl DataCatalogue {
-    /// Builds the catalogue from what startup found. `locations` must be those of the ready chunks in `found`, and must
+    /// Builds the catalogue from what startup found. `locations` must be those of the ready chunks in `startup_contents`, and must
     /// notify `wakeup`.
     pub(crate) fn new(
         wakeup: Arc<Wakeup>,
         locations: Locations,
         spaces: Vec<DirSpace>,
-        found: StartupContents,
+        startup_contents: StartupContents,
         free_bytes_min: u64,
         chunks_in_flight_max: usize,
         clock: Clock,
     ) -> DataCatalogue {
         let mut ready_chunks = ReadyChunks::new(locations);
         let mut disks = Disks::new(spaces, free_bytes_min);
-        let last_sequence = found.last_sequence();
-        for ready_chunk in &found.ready {
+        let last_sequence = startup_contents.last_sequence();
+        for ready_chunk in &startup_contents.ready {
             disks.adjust(ready_chunk.dir(), ready_chunk.bytes(), 0);
         }
-        ready_chunks.load(found.ready);
+        ready_chunks.load(startup_contents.ready);
         let snapshot = ready_chunks.changed().unwrap_or_default();
 
-        let started = clock.monotonic();
+        let opened_at = clock.monotonic();
         let mut state = State::new(ready_chunks, disks, last_sequence, chunks_in_flight_max);
         // Leases come first, because they decide what may be removed.
-        state.leases.load(found.leases, host::unix_ms(clock.wall()));
-        for record in found.absent {
+        state.leases.load(startup_contents.leases, host::unix_ms(clock.wall()));
+        for record in startup_contents.absent {
             state.found_absent(record);
         }
-        for (record, why) in found.hidden {
+        for (record, why) in startup_contents.hidden {
             match why {
                 HideReason::Damaged if state.leases.is_held(&record.id, record.dir) => {
                     state.unrepaired.insert(record.id);
@@ -124,10 +128,10 @@ impl DataCatalogue {
                 HideReason::Away => state.found_away(record, Defect::Missing),
             }
         }
-        for id in &found.unverified {
+        for id in &startup_contents.unverified {
             state.mark_unverified(id);
         }
-        for (id, staged) in found.staged {
+        for (id, staged) in startup_contents.staged {
             state.found_staged(id, staged);
         }
 
@@ -139,18 +143,18 @@ impl DataCatalogue {
             events: Some(broadcast::Sender::new(EVENTS_BEHIND_MAX)).into(),
             is_closed: AtomicBool::new(false),
             wakeup,
-            started,
+            opened_at,
         }
     }
 
     /// Returns the time since the data manager was opened.
     pub(crate) fn now(&self) -> Duration {
-        self.visible.clock.monotonic().saturating_sub(self.started)
+        self.visible.clock.monotonic().saturating_sub(self.opened_at)
     }
 
     pub(crate) fn watch(&self) -> Watch {
-        let ended = || broadcast::channel(1).1;
-        Watch { receiver: lock(&self.events).as_ref().map_or_else(ended, broadcast::Sender::subscribe) }
+        let closed_receiver = || broadcast::channel(1).1;
+        Watch { receiver: lock(&self.events).as_ref().map_or_else(closed_receiver, broadcast::Sender::subscribe) }
     }
 
     /// Rejects all further calls, and ends all waits and watchers. Running tasks can still report their results.
@@ -238,12 +242,14 @@ impl DataCatalogue {
         .unwrap_or(false)
     }
 
+    /// Makes `wanted` the current assignment, with this id. `drop` says when the other chunks are deleted.
     pub(crate) fn apply(&self, id: String, drop: Dropping, wanted: Vec<WantedChunk>) -> Result<()> {
         let members: HashSet<ChunkId> = wanted.iter().map(|wanted| wanted.chunk.id).collect();
         let assignment = AssignmentProgress::new(id, members, drop);
         self.call(|state, effects| state.apply(assignment, wanted, effects))
     }
 
+    /// Returns the id of the current assignment, if all its chunks are ready.
     pub(crate) fn applied(&self) -> Option<String> {
         self.lock().assignment.as_ref().and_then(AssignmentProgress::applied).map(str::to_string)
     }
@@ -258,26 +264,26 @@ impl DataCatalogue {
         })
     }
 
-    /// Calls `poll` after every change until it returns a value. Returns `None` if `time` passes first.
+    /// Calls `poll` after every change until it returns a value. Returns `None` if `timeout` passes first.
     pub(crate) fn wait_for<R>(
         &self,
-        time: Duration,
+        timeout: Duration,
         mut poll: impl FnMut(&DataCatalogue) -> Option<R>,
     ) -> Option<R> {
-        let deadline = self.now().saturating_add(time);
+        let deadline = self.now().saturating_add(timeout);
         loop {
-            let seen = self.lock().changes;
-            if let Some(found) = poll(self) {
-                return Some(found);
+            let changes_seen = self.lock().changes;
+            if let Some(value) = poll(self) {
+                return Some(value);
             }
-            let left = deadline.saturating_sub(self.now());
-            if left.is_zero() {
+            let time_left = deadline.saturating_sub(self.now());
+            if time_left.is_zero() {
                 return None;
             }
 
-            // The wait ends at once if anything has changed since `seen` was read.
+            // The wait ends at once if anything has changed since `changes_seen` was read.
             let state = self.lock();
-            let waited = self.changed.wait_timeout_while(state, left, |state| state.changes == seen);
+            let waited = self.changed.wait_timeout_while(state, time_left, |state| state.changes == changes_seen);
             drop(waited.unwrap_or_else(PoisonError::into_inner));
         }
     }
@@ -288,8 +294,8 @@ impl DataCatalogue {
             let mut changed_in_tasks = std::pin::pin!(self.changed_in_tasks.notified());
             // Registers the waiter before polling, so that no change is missed.
             changed_in_tasks.as_mut().enable();
-            if let Some(found) = poll(self) {
-                return found;
+            if let Some(value) = poll(self) {
+                return value;
             }
             changed_in_tasks.await;
         }
@@ -307,10 +313,10 @@ impl DataCatalogue {
         &self,
         change: impl FnOnce(&mut State, Moment) -> Result<LeaseChange>,
     ) -> Result<LeaseChange> {
-        let at = self.moment();
+        let moment = self.moment();
         self.call(|state, effects| {
             effects.wakes = true;
-            change(state, at)
+            change(state, moment)
         })
     }
 
@@ -327,21 +333,21 @@ impl DataCatalogue {
     }
 
     pub(crate) fn leases(&self) -> Vec<LeaseStatus> {
-        let at = self.moment();
-        self.lock().lease_statuses(at)
+        let moment = self.moment();
+        self.lock().lease_statuses(moment)
     }
 
     // ---- current state ----
 
-    pub(crate) fn statuses(&self, which: impl Fn(&DatasetId, &BlockRange) -> bool) -> Vec<ChunkStatus> {
+    pub(crate) fn statuses(&self, is_selected: impl Fn(&DatasetId, &BlockRange) -> bool) -> Vec<ChunkStatus> {
         let now = self.now();
         let clock = &self.visible.clock;
         let (mut statuses, ready) = {
             let state = self.lock();
-            (state.unready_statuses(now, clock, &which), self.visible.load())
+            (state.unready_statuses(now, clock, &is_selected), self.visible.load())
         };
         // There may be a million ready chunks, so they are listed without the lock.
-        let ready = ready.iter().filter(|chunk| which(chunk.dataset_id(), &chunk.block_range()));
+        let ready = ready.iter().filter(|chunk| is_selected(chunk.dataset_id(), &chunk.block_range()));
         statuses.extend(ready.map(|chunk| report_status::ready_status(chunk, clock)));
         self.add_lease_names(&mut statuses);
         statuses
@@ -357,9 +363,9 @@ impl DataCatalogue {
     }
 
     fn add_lease_names(&self, statuses: &mut [ChunkStatus]) {
-        for some in statuses.chunks_mut(STATUSES_PER_LOCK) {
+        for batch in statuses.chunks_mut(STATUSES_PER_LOCK) {
             let state = self.lock();
-            for status in some {
+            for status in batch {
                 status.leases = state.leases.holding(&status.id);
             }
         }
@@ -379,8 +385,8 @@ impl DataCatalogue {
     /// count.
     pub(crate) fn is_present_or_pending(&self, id: &ChunkId) -> bool {
         let state = self.lock();
-        let is_busy = |entry: &Entry| entry.wanted.is_some() || !matches!(entry.actual, ActualState::Away);
-        state.ready_chunks.get(id).is_some() || state.entries.get(id).is_some_and(is_busy)
+        let is_present_or_pending = |entry: &Entry| entry.wanted.is_some() || !matches!(entry.actual, ActualState::Away);
+        state.ready_chunks.get(id).is_some() || state.entries.get(id).is_some_and(is_present_or_pending)
     }
 
     // ---- the task loop ----
@@ -398,9 +404,10 @@ impl DataCatalogue {
     /// Returns the time until the next timer is due, when `next_action` may have more work.
     pub(crate) fn next_time(&self) -> Option<Duration> {
         let now = self.now();
-        self.lock().next_time(now).map(|at| at.saturating_sub(now))
+        self.lock().next_time(now).map(|due_at| due_at.saturating_sub(now))
     }
 
+    /// Stops all writes to a data directory until the next startup, because an fsync has failed or it was lost.
     pub(crate) fn poison(&self, dir: u16, reason: &str) {
         self.change(|state, effects| state.disks.poison(dir, reason, effects));
     }

@@ -1,5 +1,9 @@
-//! `OpenDir`: one open data directory. It handles locking, crash recovery at startup, and moving chunks to the trash or
-//! to quarantine.
+//! `OpenDir`: one open data directory. It handles locking, crash recovery at startup, and moving chunks to the trash
+//! (to be deleted) or to quarantine (corrupt, and kept for inspection).
+//!
+//! Recovery starts from the *index* (`CatalogueFile`), a snapshot and a journal. The journal *announces* each chunk
+//! before its rename. A *hidden* chunk is listed, but is deleted, corrupt or unavailable. *Staged parts* are a
+//! partial download.
 
 pub(crate) mod aside;
 pub(crate) mod dataset_names;
@@ -51,7 +55,7 @@ pub(crate) enum Access {
 const INTERNAL_DIRS: [&str; 6] =
     [layout::STAGING, layout::TRASH, layout::QUARANTINE, layout::CATALOGUE, layout::LEASES, layout::HIDDEN];
 
-/// How often a read-only open reads the index, which the owner may replace during a read.
+/// The maximum number of attempts to read the index in a read-only open. The owner may replace it during a read.
 const READS_MAX: u32 = 3;
 
 /// One data directory.
@@ -63,17 +67,16 @@ pub(crate) struct OpenDir {
     access: Access,
     /// Whether startup has already checked every chunk, because there was no valid index.
     pub(crate) has_checked_chunks: bool,
-    /// Whether startup has visited every chunk directory, and each was complete or listed in the index. The background
-    /// scan could then find no unknown chunk.
+    /// Whether startup has scanned the directories, and added every chunk that it saw. The background scan for
+    /// unknown chunks is then skipped.
     pub(crate) has_scanned_all: bool,
-    /// The metadata of the partial downloads found at startup, from their part maps.
+    /// The metadata of the partial downloads found at startup.
     pub(crate) partial: HashMap<ChunkId, PartialChunk>,
     /// The highest suffix that an earlier run gave to a directory in the trash or in quarantine.
-    found_aside: u64,
+    last_suffix_at_startup: u64,
     /// The last suffix given to a directory in the trash or in quarantine. No suffix is used twice.
-    last_aside: AtomicU64,
-    /// `None` after the directory was released. Locked for that, and to check that the directory is still
-    /// owned.
+    last_suffix: AtomicU64,
+    /// The directory's exclusive lock. `None` in a read-only open, and after the directory was released.
     lock: Mutex<Option<DirLock>>,
     /// Corruption that was found at or after startup, and that no verification has reported yet. Each chunk is reported
     /// at most once.
@@ -92,14 +95,14 @@ impl OpenDir {
         access: Access,
         locations: &mut Locations,
     ) -> Result<(OpenDir, Option<CatalogueFile>, StartupContents)> {
-        let shown = disk.root().display().to_string();
-        let failed = |error| Error::io(format!("opening the data directory {shown}"), error);
+        let root_text = disk.root().display().to_string();
+        let failed = |error| Error::io(format!("opening the data directory {root_text}"), error);
         let lock = match access {
-            Access::ReadWrite => Some(lock_and_prepare(&disk, &shown)?),
+            Access::ReadWrite => Some(lock_and_prepare(&disk, &root_text)?),
             Access::ReadOnly => None,
         };
 
-        let found_aside = last_aside(&disk);
+        let last_suffix_at_startup = highest_suffix(&disk);
         let mut data_dir = OpenDir {
             disk,
             dir,
@@ -107,30 +110,30 @@ impl OpenDir {
             has_checked_chunks: false,
             has_scanned_all: false,
             partial: HashMap::new(),
-            found_aside,
-            last_aside: AtomicU64::new(found_aside),
+            last_suffix_at_startup,
+            last_suffix: AtomicU64::new(last_suffix_at_startup),
             lock: Mutex::new(lock),
             damage: Mutex::default(),
         };
 
-        let (contents, mut found) = data_dir.recover(locations).map_err(failed)?;
+        let (contents, mut startup) = data_dir.recover(locations).map_err(failed)?;
         let file = match access {
-            Access::ReadWrite => Some(data_dir.resume_index(&contents, &mut found).map_err(failed)?),
+            Access::ReadWrite => Some(data_dir.resume_index(&contents, &mut startup).map_err(failed)?),
             Access::ReadOnly => None,
         };
-        Ok((data_dir, file, found))
+        Ok((data_dir, file, startup))
     }
 
     /// Opens the index for appending, or rebuilds it.
-    fn resume_index(&self, contents: &Contents, found: &mut StartupContents) -> io::Result<CatalogueFile> {
+    fn resume_index(&self, contents: &Contents, startup: &mut StartupContents) -> io::Result<CatalogueFile> {
         // If the journal is short, its few chunks are inserted one by one later. That is cheaper than sorting
         // all chunks here.
         if contents.needs_snapshot() {
-            found.ready.sort_by_key(|ready_chunk| ready_chunk.order());
+            startup.ready.sort_by_key(|ready_chunk| ready_chunk.order());
         }
-        let absent = found.absent.iter().map(|record| (record.clone(), HideReason::Away));
-        let hidden: Vec<(Record, HideReason)> = found.hidden.iter().cloned().chain(absent).collect();
-        CatalogueFile::resume(&self.disk, contents, &found.ready, &hidden)
+        let absent = startup.absent.iter().map(|record| (record.clone(), HideReason::Away));
+        let hidden: Vec<(Record, HideReason)> = startup.hidden.iter().cloned().chain(absent).collect();
+        CatalogueFile::resume(&self.disk, contents, &startup.ready, &hidden)
     }
 
     fn read_index(&self, locations: &mut Locations) -> io::Result<Contents> {
@@ -150,42 +153,43 @@ impl OpenDir {
         let mut contents = self.read_index(locations)?;
         let leases = lease_file::read_all(&self.disk, self.dir)?;
         let ready = mem::take(&mut contents.ready);
-        let mut found =
+        let mut startup =
             StartupContents { ready, leases, staged: self.staged(), ..StartupContents::default() };
 
-        self.hide_absent(&mut found);
-        let kept = self.resolve_announced(mem::take(&mut contents.announced), &mut found)?;
-        found.ready.extend(kept.iter().filter_map(|record| locations.ready_chunk(record)));
+        self.hide_absent(&mut startup);
+        let published = self.resolve_announced(mem::take(&mut contents.announced), &mut startup)?;
+        startup.ready.extend(published.iter().filter_map(|record| locations.ready_chunk(record)));
 
         for (record, why) in mem::take(&mut contents.hidden) {
             match why {
                 HideReason::Away if scan::check(&self.disk, &record).is_ok() => {
-                    found.ready.extend(locations.ready_chunk(&record));
+                    startup.ready.extend(locations.ready_chunk(&record));
                 }
-                HideReason::Away => found.hidden.push((record, why)),
+                HideReason::Away => startup.hidden.push((record, why)),
                 HideReason::Unwanted | HideReason::Damaged => {
                     let dir_exists = self.dir_exists(&record)?;
                     // A deletion must not be forgotten. The removal is tried, and the chunk stays hidden as
                     // long as it fails.
                     if dir_exists.is_none() {
-                        found.unverified.push(record.id);
+                        startup.unverified.push(record.id);
                     }
                     if dir_exists != Some(false) {
-                        found.hidden.push((record, why));
+                        startup.hidden.push((record, why));
                     }
                 }
             }
         }
 
         if let Some(doubt) = &contents.rebuild_reason {
-            self.has_checked_chunks = found.ready.is_empty();
-            self.scan_into(&mut found, &contents.deleted, locations)?;
+            // If the index listed no ready chunk, all of them come from the scan, which checks each.
+            self.has_checked_chunks = startup.ready.is_empty();
+            self.scan_into(&mut startup, &contents.deleted, locations)?;
             // A new data directory has no catalogue either, which is no reason for a warning.
-            if !found.ready.is_empty() && self.access == Access::ReadWrite {
+            if !startup.ready.is_empty() && self.access == Access::ReadWrite {
                 tracing::warn!(data_dir = %self.disk.root().display(), %doubt, "the chunk catalog was rebuilt from the directories");
             }
         }
-        Ok((contents, found))
+        Ok((contents, startup))
     }
 
     /// Moves chunks without a directory from `ready` to `absent`, for instance because a dataset is not
@@ -193,26 +197,26 @@ impl OpenDir {
     ///
     /// Only the first chunk of each dataset is checked. If it is missing, all chunks of the dataset are
     /// checked.
-    fn hide_absent(&self, found: &mut StartupContents) {
+    fn hide_absent(&self, startup: &mut StartupContents) {
         let is_absent =
             |ready_chunk: &Arc<ReadyChunk>| matches!(self.dir_exists(&ready_chunk.record()), Ok(Some(false)));
-        let first = found.ready.chunk_by(|one, other| one.dataset_id() == other.dataset_id());
-        let lacking: HashSet<DatasetId> = first
+        let datasets = startup.ready.chunk_by(|one, other| one.dataset_id() == other.dataset_id());
+        let incomplete_datasets: HashSet<DatasetId> = datasets
             .filter_map(|dataset| dataset.first())
             .filter(|ready_chunk| is_absent(ready_chunk))
             .map(|ready_chunk| *ready_chunk.dataset_id())
             .collect();
 
-        if lacking.is_empty() {
+        if incomplete_datasets.is_empty() {
             return;
         }
-        let absent = found.ready.extract_if(.., |ready_chunk| {
-            lacking.contains(ready_chunk.dataset_id()) && is_absent(ready_chunk)
+        let absent = startup.ready.extract_if(.., |ready_chunk| {
+            incomplete_datasets.contains(ready_chunk.dataset_id()) && is_absent(ready_chunk)
         });
-        found.absent = absent.map(|ready_chunk| ready_chunk.record()).collect();
-        let count = found.absent.len();
+        startup.absent = absent.map(|ready_chunk| ready_chunk.record()).collect();
+        let count = startup.absent.len();
         tracing::warn!(data_dir = %self.disk.root().display(), count, "chunks are missing on disk, and are hidden until their files return");
-        for record in &found.absent {
+        for record in &startup.absent {
             self.record_damage(record.id, "its directory does not exist".to_string());
         }
     }
@@ -225,34 +229,34 @@ impl OpenDir {
     fn resolve_announced(
         &self,
         announced: Vec<Record>,
-        found: &mut StartupContents,
+        startup: &mut StartupContents,
     ) -> io::Result<Vec<Record>> {
-        let staged: HashSet<ChunkId> = found.staged.iter().map(|(id, _)| *id).collect();
-        let mut kept = Vec::new();
+        let staged: HashSet<ChunkId> = startup.staged.iter().map(|(id, _)| *id).collect();
+        let mut published = Vec::new();
         for record in announced {
             if self.dir_exists(&record)? == Some(true) {
-                kept.push(record);
+                published.push(record);
             } else if !staged.contains(&record.id) {
-                found.hidden.push((record, HideReason::Away));
+                startup.hidden.push((record, HideReason::Away));
             }
         }
-        if self.access == Access::ReadOnly { Ok(kept) } else { self.make_durable(kept) }
+        if self.access == Access::ReadOnly { Ok(published) } else { self.make_durable(published) }
     }
 
     /// Adds the chunks that are in the directories but not in the index.
     fn scan_into(
         &mut self,
-        found: &mut StartupContents,
+        startup: &mut StartupContents,
         deleted: &HashSet<ChunkId>,
         locations: &mut Locations,
     ) -> io::Result<()> {
-        let ready = found.ready.iter().map(|ready_chunk| ready_chunk.id);
-        let hidden = found.hidden.iter().map(|(record, _)| record).chain(&found.absent);
-        let known: HashSet<ChunkId> = ready.chain(hidden.map(|record| record.id)).collect();
-        let mut sequence = found.last_sequence();
+        let ready = startup.ready.iter().map(|ready_chunk| ready_chunk.id);
+        let hidden = startup.hidden.iter().map(|(record, _)| record).chain(&startup.absent);
+        let known_ids: HashSet<ChunkId> = ready.chain(hidden.map(|record| record.id)).collect();
+        let mut sequence = startup.last_sequence();
         self.has_scanned_all = true;
 
-        for candidate in scan::Walk::begin(&self.disk)?.filter(|candidate| !known.contains(&candidate.id)) {
+        for candidate in scan::Walk::begin(&self.disk)?.filter(|candidate| !known_ids.contains(&candidate.id)) {
             let scan::Inspection::Chunk(mut record) = scan::inspect(&self.disk, self.dir, &candidate) else {
                 self.has_scanned_all = false;
                 continue;
@@ -260,9 +264,9 @@ impl OpenDir {
             sequence += 1;
             record.sequence = sequence;
             if deleted.contains(&record.id) {
-                found.hidden.push((record, HideReason::Unwanted));
+                startup.hidden.push((record, HideReason::Unwanted));
             } else {
-                found.ready.extend(locations.ready_chunk(&record));
+                startup.ready.extend(locations.ready_chunk(&record));
             }
         }
         Ok(())
@@ -271,22 +275,22 @@ impl OpenDir {
     /// Syncs directories into which a killed run may have renamed chunks without a sync. Returns the chunks
     /// that are durable now. Chunks in a directory that cannot be opened are left out, because it cannot be
     /// synced either.
-    fn make_durable(&self, mut kept: Vec<Record>) -> io::Result<Vec<Record>> {
-        let paths: Vec<PathBuf> = kept.iter().map(Record::path).collect();
+    fn make_durable(&self, mut records: Vec<Record>) -> io::Result<Vec<Record>> {
+        let paths: Vec<PathBuf> = records.iter().map(Record::path).collect();
         let parents: BTreeSet<&Path> = paths.iter().filter_map(|path| path.parent()).collect();
         if parents.len() > SINGLE_SYNCS_MAX && self.disk.try_sync_all()? {
-            return Ok(kept);
+            return Ok(records);
         }
         for parent in parents {
             match self.disk.sync_dir(parent) {
                 Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
                     tracing::warn!(%error, "chunks of a directory that cannot be opened are not shown");
-                    kept.retain(|record| record.path().parent() != Some(parent));
+                    records.retain(|record| record.path().parent() != Some(parent));
                 }
                 synced => synced?,
             }
         }
-        Ok(kept)
+        Ok(records)
     }
 
     /// Returns whether a chunk's directory exists, or `None` if its path cannot be accessed.
@@ -354,8 +358,8 @@ impl OpenDir {
         lock(&self.damage).extract_if(.., |(id, _)| is_selected(id)).collect()
     }
 
-    fn next_aside(&self) -> u64 {
-        self.last_aside.fetch_add(1, Ordering::Relaxed) + 1
+    fn next_suffix(&self) -> u64 {
+        self.last_suffix.fetch_add(1, Ordering::Relaxed) + 1
     }
 
     /// Deletes the directories that earlier runs moved to the trash.
@@ -363,7 +367,7 @@ impl OpenDir {
         let mut result = Ok(());
         for entry in self.disk.list(Path::new(layout::TRASH))? {
             let number = entry.name.to_str().and_then(layout::parse_set_aside_name).map(|(_, number)| number);
-            if number.is_none_or(|number| number > self.found_aside) {
+            if number.is_none_or(|number| number > self.last_suffix_at_startup) {
                 // The entry is not the data manager's, or this run moved it here and a removal task will delete it.
                 continue;
             }
@@ -383,8 +387,8 @@ impl OpenDir {
         let moved = if why == HideReason::Damaged {
             self.move_to_quarantine(&record.id, &path)
         } else {
-            let aside = layout::aside_path(layout::TRASH, &record.id, self.next_aside());
-            self.disk.take_away(&path, &aside).map(|()| aside)
+            let destination = layout::aside_path(layout::TRASH, &record.id, self.next_suffix());
+            self.disk.take_away(&path, &destination).map(|()| destination)
         };
         match moved {
             Err(error) if is_absent(&error) => Ok(None),
@@ -394,18 +398,18 @@ impl OpenDir {
 
     /// Moves a directory to quarantine without changing it.
     fn move_to_quarantine(&self, id: &ChunkId, path: &Path) -> io::Result<PathBuf> {
-        let aside = layout::aside_path(layout::QUARANTINE, id, self.next_aside());
-        match self.disk.move_dir(path, &aside) {
+        let destination = layout::aside_path(layout::QUARANTINE, id, self.next_suffix());
+        match self.disk.move_dir(path, &destination) {
             // The directory is on another mount and cannot leave it. It is renamed in place, to a name that
             // no chunk has.
             Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {
-                drop(self.disk.remove_dir(&aside));
+                drop(self.disk.remove_dir(&destination));
                 let mut name = OsString::from(".");
-                name.push(aside.file_name().unwrap_or_default());
-                let beside = path.with_file_name(name);
-                self.disk.rename(path, &beside).map(|()| beside)
+                name.push(destination.file_name().unwrap_or_default());
+                let sibling_path = path.with_file_name(name);
+                self.disk.rename(path, &sibling_path).map(|()| sibling_path)
             }
-            moved => moved.map(|()| aside),
+            moved => moved.map(|()| destination),
         }
     }
 
@@ -460,17 +464,17 @@ impl OpenDir {
 }
 
 /// Locks a data directory, and creates the internal directories in it.
-fn lock_and_prepare(disk: &Disk, shown: &str) -> Result<DirLock> {
-    let failed = |error| Error::io(format!("opening the data directory {shown}"), error);
+fn lock_and_prepare(disk: &Disk, root_text: &str) -> Result<DirLock> {
+    let failed = |error| Error::io(format!("opening the data directory {root_text}"), error);
     ensure_no_foreign_entries(disk).map_err(failed)?;
-    let lock = disk.lock_tree(Path::new(layout::LOCK)).map_err(|error| lock_error(disk, shown, error))?;
+    let lock = disk.lock_tree(Path::new(layout::LOCK)).map_err(|error| lock_error(disk, root_text, error))?;
     for name in INTERNAL_DIRS {
         create_internal_dir(disk, Path::new(name)).map_err(failed)?;
     }
 
     if !disk.keeps_names().map_err(failed)? {
         tracing::warn!(
-            data_dir = shown,
+            data_dir = root_text,
             "its file system cannot sync a directory: a power failure may lose new chunks"
         );
     }
@@ -481,6 +485,7 @@ fn lock_and_prepare(disk: &Disk, shown: &str) -> Result<DirLock> {
 /// manager deletes or overwrites.
 fn ensure_no_foreign_entries(disk: &Disk) -> io::Result<()> {
     let kind = |name: &str| host::if_exists(disk.stat(Path::new(name))).map(|stat| Some(stat?.kind));
+    // Every directory that was ever opened for writing has a quarantine directory.
     if kind(layout::QUARANTINE)?.is_some() {
         return Ok(());
     }
@@ -534,18 +539,18 @@ fn list_or_warn(disk: &Disk, path: &Path) -> Vec<Entry> {
 
 /// Returns the highest suffix of the directories in the trash and in quarantine. If a higher one is missed, a move to
 /// that name fails, and the retry takes the next number.
-fn last_aside(disk: &Disk) -> u64 {
-    let mut last = 0;
+fn highest_suffix(disk: &Disk) -> u64 {
+    let mut highest = 0;
     for parent in [layout::TRASH, layout::QUARANTINE] {
         for entry in list_or_warn(disk, Path::new(parent)) {
             let number = entry.name.to_str().and_then(layout::parse_set_aside_name).map(|(_, number)| number);
-            last = last.max(number.unwrap_or_default());
+            highest = highest.max(number.unwrap_or_default());
         }
     }
-    last
+    highest
 }
 
-fn lock_error(disk: &Disk, shown: &str, error: LockError) -> Error {
+fn lock_error(disk: &Disk, root_text: &str, error: LockError) -> Error {
     let lock = layout::LOCK;
     let is_no_file = || disk.stat(Path::new(lock)).is_ok_and(|stat| stat.kind != Kind::File);
 
@@ -567,12 +572,12 @@ fn lock_error(disk: &Disk, shown: &str, error: LockError) -> Error {
         // second could move the lock file that the first has just created.
         LockError::Io(error) if is_no_file() => {
             let what = format!(
-                "{shown}/{lock} is not a regular file, so the data directory cannot be locked: the data \
+                "{root_text}/{lock} is not a regular file, so the data directory cannot be locked: the data \
                  manager did not create it; inspect it and move it away"
             );
             return Error::io(what, error);
         }
-        LockError::Io(error) => return Error::io(format!("locking the data directory {shown}"), error),
+        LockError::Io(error) => return Error::io(format!("locking the data directory {root_text}"), error),
     };
-    Error::new(ErrorKind::Locked, format!("the data directory {shown} is {what}"))
+    Error::new(ErrorKind::Locked, format!("the data directory {root_text} is {what}"))
 }

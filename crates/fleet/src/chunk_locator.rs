@@ -1,5 +1,8 @@
 //! `ChunkLocator`: finds the workers of a fleet that have a chunk. A worker that serves a bucket uses it to read any
-//! chunk from a peer instead of the store.
+//! chunk from a *peer* (another worker) instead of the store.
+//!
+//! The locator is an index of the newest *plan*, the document that assigns each worker its *share* of the chunks. A
+//! plan identifies a chunk by its store and the number of its manifest.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -63,14 +66,14 @@ impl ChunkLocator {
         plan: &Arc<Plan>,
         open: impl Fn(&str) -> Result<Store, Error>,
     ) -> Result<(), Error> {
-        let last = self.locations().plan.clone();
-        if last.as_ref().is_some_and(|last| last.number >= plan.number) {
+        let previous_plan = self.locations().plan.clone();
+        if previous_plan.as_ref().is_some_and(|previous_plan| previous_plan.number >= plan.number) {
             return Ok(());
         }
 
         let urls = |plan: &Plan| plan.stores.iter().map(|store| store.url.clone()).collect::<Vec<_>>();
         // Chunks are indexed by the position of their store in the plan, so a changed store list needs a rebuild.
-        let last = last.filter(|last| urls(last) == urls(plan));
+        let previous_plan = previous_plan.filter(|previous_plan| urls(previous_plan) == urls(plan));
 
         let is_peer = |worker: &&PlannedWorker| {
             worker.name != self.own_name && matches!(worker.state, WorkerState::Here | WorkerState::Leaving)
@@ -80,11 +83,11 @@ impl ChunkLocator {
         let shares = fleet_store.shares_of(plan, &peers, &changes.shares)?;
 
         let mut chunks = Vec::new();
-        for (store_index, planned) in plan.stores.iter().enumerate() {
-            let before = last.as_ref().and_then(|last| last.stores.get(store_index));
-            let placed = before.map_or(0, |before| before.manifests);
-            let new = new_chunks(planned, placed, &mut changes, &open)?;
-            chunks.extend(new.into_iter().map(|(hash, number)| (hash, ChunkKey { store_index, number })));
+        for (store_index, planned_store) in plan.stores.iter().enumerate() {
+            let previous_store = previous_plan.as_ref().and_then(|previous_plan| previous_plan.stores.get(store_index));
+            let last_indexed = previous_store.map_or(0, |previous_store| previous_store.manifests);
+            let added_chunks = new_chunks(planned_store, last_indexed, &mut changes, &open)?;
+            chunks.extend(added_chunks.into_iter().map(|(hash, number)| (hash, ChunkKey { store_index, number })));
         }
         let peers = peers
             .iter()
@@ -93,7 +96,7 @@ impl ChunkLocator {
             .collect();
 
         let mut locations = self.locations.write().unwrap_or_else(PoisonError::into_inner);
-        if last.is_none() {
+        if previous_plan.is_none() {
             locations.chunks.clear();
         }
         locations.chunks.extend(chunks);
@@ -102,25 +105,27 @@ impl ChunkLocator {
         Ok(())
     }
 
-    /// Returns the addresses of the peers that have or will have the object with this URL, except suspended ones.
-    /// Peers that are handing the chunk over come first, because the others may still be downloading it.
+    /// Returns the addresses of the peers that have or will have the chunk file with the URL `object`. Omits the
+    /// addresses for which `is_suspended` returns true.
+    ///
+    /// Peers that keep the chunk only until it has moved come first, because the others may still be downloading it.
     pub fn holders_of(&self, object: &str, is_suspended: impl Fn(&str) -> bool) -> Vec<Arc<str>> {
-        let key = hash_of(object.rsplit_once('/').map_or("", |(directory, _)| directory));
+        let directory_hash = hash_of(object.rsplit_once('/').map_or("", |(directory, _)| directory));
         let locations = self.locations();
-        let Some(chunk) = locations.chunks.get(&key) else { return Vec::new() };
-        let holders = |list: fn(&Share) -> &Vec<Ranges>| {
-            let has = |share: &Share| {
+        let Some(chunk) = locations.chunks.get(&directory_hash) else { return Vec::new() };
+        let holders_in = |list: fn(&Share) -> &Vec<Ranges>| {
+            let has_chunk = |share: &Share| {
                 list(share).get(chunk.store_index).is_some_and(|chunks| chunks.contains(chunk.number))
             };
             let peers =
-                locations.peers.iter().filter(|peer| has(&peer.share) && !is_suspended(&peer.address));
+                locations.peers.iter().filter(|peer| has_chunk(&peer.share) && !is_suspended(&peer.address));
             let mut holders: Vec<Arc<str>> = peers.map(|peer| Arc::clone(&peer.address)).collect();
             // The order differs from chunk to chunk, which spreads the requests over all holders.
-            let first = usize::try_from(key % holders.len().max(1) as u64).unwrap_or_default();
-            holders.rotate_left(first);
+            let rotation = usize::try_from(directory_hash % holders.len().max(1) as u64).unwrap_or_default();
+            holders.rotate_left(rotation);
             holders
         };
-        [holders(|share| &share.hands_over), holders(|share| &share.keeps)].concat()
+        [holders_in(|share| &share.hands_over), holders_in(|share| &share.keeps)].concat()
     }
 
     /// Returns the addresses of all peers.
@@ -133,38 +138,38 @@ impl ChunkLocator {
     }
 }
 
-/// Returns the directory hash and the manifest number of each chunk in a store after manifest number `placed`. Reads
+/// Returns the directory hash and the manifest number of each chunk in a store after manifest number `last_indexed`. Reads
 /// the store only if `changes` does not list these chunks.
 fn new_chunks(
-    planned: &PlannedStore,
-    placed: u64,
+    planned_store: &PlannedStore,
+    last_indexed: u64,
     changes: &mut PlanChanges,
     open: impl Fn(&str) -> Result<Store, Error>,
 ) -> Result<Vec<(u64, u64)>, Error> {
-    let mut new = Vec::new();
-    let mut add = |path: &str, number| new.push((hash_of(&format!("{}/{path}", planned.url)), number));
-    match changes.chunks.remove(&planned.url).filter(|added| added.after <= placed) {
+    let mut chunks = Vec::new();
+    let mut add_chunk = |path: &str, number| chunks.push((hash_of(&format!("{}/{path}", planned_store.url)), number));
+    match changes.chunks.remove(&planned_store.url).filter(|added| added.after <= last_indexed) {
         Some(added) => {
             for (path, number) in added.paths.iter().zip(added.after + 1..) {
-                if number > placed && !path.is_empty() {
-                    add(path, number);
+                if number > last_indexed && !path.is_empty() {
+                    add_chunk(path, number);
                 }
             }
         }
-        None if planned.manifests > placed => {
-            let store = open(&planned.url)?;
+        None if planned_store.manifests > last_indexed => {
+            let store = open(&planned_store.url)?;
             if store.has_epochs()? {
-                for manifest in ManifestChain::of(&store).next_after(placed)? {
-                    add(&manifest.path, manifest.sequence);
+                for manifest in ManifestChain::of(&store).next_after(last_indexed)? {
+                    add_chunk(&manifest.path, manifest.sequence);
                 }
             } else {
-                let numbers: Vec<u64> = (placed + 1..=planned.manifests).collect();
-                store.some_manifests(&numbers, &mut |manifest| add(&manifest.path, manifest.sequence))?;
+                let numbers: Vec<u64> = (last_indexed + 1..=planned_store.manifests).collect();
+                store.some_manifests(&numbers, &mut |manifest| add_chunk(&manifest.path, manifest.sequence))?;
             }
         }
         None => {}
     }
-    Ok(new)
+    Ok(chunks)
 }
 
 fn hash_of(directory: &str) -> u64 {

@@ -1,5 +1,9 @@
-//! The JSON documents under `fleet/`. Other programs read them too, so their keys are a stable interface. Unknown keys
-//! are ignored, which allows rolling upgrades of a fleet.
+//! The JSON documents through which a fleet coordinates, under `fleet/` in its store. Each worker writes a
+//! `Heartbeat`. A *planner* reads those, and writes a `Plan`, which assigns each worker its `Share` of the chunks. A
+//! *copy* is one replica of a chunk on one worker.
+//!
+//! Other programs read the documents too, so their keys are a stable interface. Unknown keys are ignored, which
+//! allows rolling upgrades of a fleet.
 
 use std::collections::BTreeMap;
 
@@ -37,8 +41,8 @@ pub struct Heartbeat {
     pub plan: u64,
     /// The manifest numbers of the worker's local chunks, by store URL.
     pub holds: BTreeMap<String, Ranges>,
-    /// The total size of the local chunks in bytes, including partial downloads. Earlier versions write neither this
-    /// field nor the following ones.
+    /// The total size of the local chunks in bytes, including partial downloads. Older workers omit this field and
+    /// the following ones.
     #[serde(default)]
     pub stored: u64,
     /// The disk space that is still available for chunks, in bytes.
@@ -72,7 +76,7 @@ pub struct PlannerStatus {
     pub lost_after_ms: u64,
     /// The number of the plan that was in effect.
     pub plan: u64,
-    /// Whether placement is suspended because too many workers are silent.
+    /// Whether placement is suspended because too many workers are silent (see [`WorkerState::Silent`]).
     pub is_frozen: bool,
     /// The number of workers.
     pub workers: u64,
@@ -273,13 +277,14 @@ impl Share {
         self.len() == 0
     }
 
-    /// Returns how many of the share's chunks are missing from a worker's heartbeat. `stores` are the plan's stores.
+    /// Returns how many of the share's chunks a worker lacks, according to its heartbeat. `stores` are the plan's
+    /// stores.
     pub fn missing_at(&self, heartbeat: &Heartbeat, stores: &[PlannedStore]) -> u64 {
         let lists = stores.iter().zip(self.keeps.iter().zip(&self.hands_over));
         let missing = lists.map(|(store, (keeps, hands_over))| {
             let holds = heartbeat.holds.get(&store.url);
-            let all = keeps.iter().chain(hands_over.iter());
-            all.filter(|number| holds.is_none_or(|holds| !holds.contains(*number))).count() as u64
+            let assigned_numbers = keeps.iter().chain(hands_over.iter());
+            assigned_numbers.filter(|number| holds.is_none_or(|holds| !holds.contains(*number))).count() as u64
         });
         missing.sum()
     }

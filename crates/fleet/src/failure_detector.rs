@@ -1,5 +1,8 @@
-//! `FailureDetector` decides from heartbeats which workers are silent or lost. `StallDetector` finds workers that send
-//! heartbeats, but whose downloads make no progress.
+//! Tells the planner, which assigns chunks to a fleet's workers, which workers have failed.
+//!
+//! `FailureDetector` decides from heartbeats which workers are *silent* (readers avoid them) or *lost* (their chunks
+//! are reassigned). If too many are silent, placement is *frozen*: no chunk moves. `StallDetector` finds *stalled*
+//! workers, which send heartbeats, but whose downloads make no progress.
 //!
 //! Clocks of different machines are never compared. A heartbeat's age counts from the moment when this planner first
 //! saw it. Only the first heartbeat seen from a worker gets its initial age from the store's clock.
@@ -42,14 +45,15 @@ pub struct FailureDetector {
 /// The last heartbeat seen from one worker.
 #[derive(Debug)]
 struct Observation {
-    /// The heartbeat's `home` and `sequence`, which together identify it.
+    /// The heartbeat's `home` (the id of the worker's local chunk store) and `sequence`, which together identify it.
     id: (String, u64),
     /// When the heartbeat was first seen.
-    since: Duration,
-    /// The age of the heartbeat at `since`.
+    first_seen_at: Duration,
+    /// The age of the heartbeat at `first_seen_at`.
     age: Duration,
-    /// Whether the worker has sent a new heartbeat since this planner first saw it, or was not in the last plan.
-    is_fresh: bool,
+    /// Whether the worker has shown that it runs: its heartbeat has changed since this planner first saw it, or it
+    /// has joined since the last plan.
+    is_known_alive: bool,
 }
 
 /// The failure detector's result for the whole fleet.
@@ -80,16 +84,16 @@ impl FailureDetector {
             let previous = previous_state(&heartbeat.name);
             // No worker becomes lost when it is first seen, because the whole fleet may be starting.
             let age = (*age).min(timeouts.silent);
-            let first = Observation { id: id.clone(), since: now, age, is_fresh: previous.is_none() };
-            let seen = self.observations.entry(heartbeat.name.clone()).or_insert(first);
-            if seen.id != id {
-                *seen = Observation { id, since: now, age: Duration::ZERO, is_fresh: true };
+            let first_observation = Observation { id: id.clone(), first_seen_at: now, age, is_known_alive: previous.is_none() };
+            let observation = self.observations.entry(heartbeat.name.clone()).or_insert(first_observation);
+            if observation.id != id {
+                *observation = Observation { id, first_seen_at: now, age: Duration::ZERO, is_known_alive: true };
             }
 
-            let silent_for = now.saturating_sub(seen.since).saturating_add(seen.age);
+            let silent_for = now.saturating_sub(observation.first_seen_at).saturating_add(observation.age);
             // A worker that was silent in the last plan stays silent until it sends a new heartbeat.
             let is_silent = silent_for >= timeouts.silent
-                || (!seen.is_fresh && matches!(previous, Some(WorkerState::Silent | WorkerState::Lost)));
+                || (!observation.is_known_alive && matches!(previous, Some(WorkerState::Silent | WorkerState::Lost)));
             match previous {
                 Some(WorkerState::Lost) if is_silent => Silence::Lost,
                 _ if silent_for >= timeouts.lost => Silence::Long,
@@ -101,18 +105,18 @@ impl FailureDetector {
 
         // Drained and paused workers are expected to go down, so they do not count towards a freeze.
         let is_exempt = |name: &String| leaving.contains(name) || paused.contains(name);
-        let staying = statuses.iter().zip(&silences).filter(|(status, _)| !is_exempt(&status.heartbeat.name));
-        let counted: Vec<&Silence> =
-            staying.map(|(_, silence)| silence).filter(|silence| **silence != Silence::Lost).collect();
-        let silent = counted.iter().filter(|silence| ***silence != Silence::None).count();
-        let is_frozen = silent > 1 && silent * FREEZE_DIVISOR > counted.len();
+        let non_exempt = statuses.iter().zip(&silences).filter(|(status, _)| !is_exempt(&status.heartbeat.name));
+        let counted_silences: Vec<&Silence> =
+            non_exempt.map(|(_, silence)| silence).filter(|silence| **silence != Silence::Lost).collect();
+        let silent_count = counted_silences.iter().filter(|silence| ***silence != Silence::None).count();
+        let is_frozen = silent_count > 1 && silent_count * FREEZE_DIVISOR > counted_silences.len();
         if is_frozen {
             self.frozen_at = Some(now);
         }
 
         // After a store outage, the workers return one by one. The last ones get a grace period.
         let may_declare_lost =
-            !is_frozen && self.frozen_at.is_none_or(|at| now.saturating_sub(at) >= timeouts.silent);
+            !is_frozen && self.frozen_at.is_none_or(|frozen_at| now.saturating_sub(frozen_at) >= timeouts.silent);
         let state = |(status, silence): (&WorkerStatus, &Silence)| match silence {
             Silence::Lost => WorkerState::Lost,
             Silence::Long if may_declare_lost && !paused.contains(&status.heartbeat.name) => {
@@ -155,7 +159,7 @@ struct DownloadProgress {
     bytes: u64,
     chunks: u64,
     /// The last time at which the worker made progress, or had nothing to download.
-    since: Duration,
+    waiting_since: Duration,
     /// When the worker was declared stalled.
     stalled_at: Option<Duration>,
 }
@@ -171,22 +175,22 @@ impl StallDetector {
         timeout: Duration,
     ) -> bool {
         let chunks = heartbeat.holds.values().map(Ranges::len).sum();
-        let first = DownloadProgress { since: now, ..DownloadProgress::default() };
-        let seen = self.observations.entry(heartbeat.name.clone()).or_insert(first);
-        let has_progressed = heartbeat.stored > seen.bytes || chunks > seen.chunks;
-        seen.bytes = heartbeat.stored;
-        seen.chunks = chunks;
+        let first_observation = DownloadProgress { waiting_since: now, ..DownloadProgress::default() };
+        let progress = self.observations.entry(heartbeat.name.clone()).or_insert(first_observation);
+        let has_progressed = heartbeat.stored > progress.bytes || chunks > progress.chunks;
+        progress.bytes = heartbeat.stored;
+        progress.chunks = chunks;
 
-        let is_backoff_over = seen
+        let is_backoff_over = progress
             .stalled_at
-            .is_some_and(|at| now.saturating_sub(at) >= timeout.saturating_mul(STALL_BACKOFF_FACTOR));
-        if has_progressed || is_backoff_over || (!has_pending && seen.stalled_at.is_none()) {
-            seen.since = now;
-            seen.stalled_at = None;
-        } else if now.saturating_sub(seen.since) >= timeout {
-            seen.stalled_at.get_or_insert(now);
+            .is_some_and(|stalled_at| now.saturating_sub(stalled_at) >= timeout.saturating_mul(STALL_BACKOFF_FACTOR));
+        if has_progressed || is_backoff_over || (!has_pending && progress.stalled_at.is_none()) {
+            progress.waiting_since = now;
+            progress.stalled_at = None;
+        } else if now.saturating_sub(progress.waiting_since) >= timeout {
+            progress.stalled_at.get_or_insert(now);
         }
-        seen.stalled_at.is_some()
+        progress.stalled_at.is_some()
     }
 
     /// Forgets the workers for which `is_known` returns false.

@@ -1,4 +1,8 @@
-//! `FleetHealth`: the last status that a planner published, and whether any planner is still running.
+//! `FleetHealth`: what a worker or a status command knows about the whole fleet.
+//!
+//! A *planner*, the process that assigns chunks to workers, publishes a status after each poll of the heartbeats. It
+//! counts the missing chunk copies, and the workers that are *silent* (their heartbeat is overdue) or *lost* (silent
+//! for so long that their chunks were reassigned). `FleetHealth` adds whether any planner is still running.
 
 use std::time::Duration;
 
@@ -39,18 +43,18 @@ impl FleetHealth {
 
     /// Returns whether the planner status is so old that no planner seems to be running.
     pub fn is_planner_stopped(&self) -> bool {
-        let missed = Duration::from_millis(self.planner_status.every_ms).saturating_mul(MISSED_POLLS_MAX);
-        self.planner_idle_for > missed.max(Duration::from_millis(self.planner_status.silent_after_ms))
+        let missed_polls_time = Duration::from_millis(self.planner_status.every_ms).saturating_mul(MISSED_POLLS_MAX);
+        self.planner_idle_for > missed_polls_time.max(Duration::from_millis(self.planner_status.silent_after_ms))
     }
 
     /// Recomputes the worker counts from the ages of all heartbeats.
     pub fn recount_workers(&mut self, ages: &[Duration]) {
         let count_older =
             |millis| ages.iter().filter(|age| **age >= Duration::from_millis(millis)).count() as u64;
-        let lost = count_older(self.planner_status.lost_after_ms);
+        let lost_count = count_older(self.planner_status.lost_after_ms);
         self.planner_status.workers = ages.len() as u64;
-        self.planner_status.workers_silent = count_older(self.planner_status.silent_after_ms) - lost;
-        self.planner_status.workers_lost = lost;
+        self.planner_status.workers_silent = count_older(self.planner_status.silent_after_ms) - lost_count;
+        self.planner_status.workers_lost = lost_count;
     }
 }
 

@@ -1,4 +1,5 @@
-//! `FleetStore`: reads and writes the objects through which workers and planners coordinate.
+//! `FleetStore`: reads and writes the objects through which a fleet coordinates. Workers write heartbeats. A
+//! *planner* reads them, and publishes numbered *plans*, which assign each worker its *share* of the chunks.
 //!
 //! | Object | Content | Written by |
 //! |---|---|---|
@@ -43,8 +44,8 @@ const CHANGES: &str = "changes";
 /// The maximum size of a document. A share of a million chunks takes 8 MB.
 const DOCUMENT_BYTES_MAX: u64 = 64 << 20;
 
-/// The plans are listed once per this many GETs that find no next plan. A GET misses newer plans only if the reader
-/// is so far behind that its next plan was deleted, and a LIST costs ten times as much.
+/// A reader polls for the next plan with a GET, and lists the plans only once per this many misses, because a LIST
+/// costs ten times as much. The listing helps a reader that is so far behind that its next plan was deleted.
 const MISSES_PER_LISTING: u32 = 512;
 
 /// How many plans are retained. This gives a reader hours to read the next plan before it is deleted.
@@ -120,8 +121,8 @@ impl FleetStore {
     /// # Errors
     /// [`Error::Store`]; [`Error::Damaged`] if a heartbeat is invalid.
     pub fn worker_statuses(&self, now: SystemTime) -> Result<Vec<WorkerStatus>, Error> {
-        let listed = self.backend().list_dated(WORKERS)?;
-        let statuses = map_concurrently(&listed, |(object, written)| {
+        let listing = self.backend().list_dated(WORKERS)?;
+        let statuses = map_concurrently(&listing, |(object, written)| {
             let name = format!("{WORKERS}/{object}");
             // The worker may have been removed since the listing.
             let Some(heartbeat) = self.read::<Heartbeat>(&name)? else { return Ok(None) };
@@ -131,7 +132,7 @@ impl FleetStore {
                     format!("it belongs to another worker, {:?}", heartbeat.name),
                 ));
             }
-            Ok(Some(WorkerStatus { age: age(&listed, *written, now), heartbeat }))
+            Ok(Some(WorkerStatus { age: age(&listing, *written, now), heartbeat }))
         });
         Ok(statuses?.into_iter().flatten().collect())
     }
@@ -141,8 +142,8 @@ impl FleetStore {
     /// # Errors
     /// [`Error::Store`].
     pub fn heartbeat_ages(&self, now: SystemTime) -> Result<Vec<Duration>, Error> {
-        let listed = self.backend().list_dated(WORKERS)?;
-        Ok(listed.iter().map(|(_, written)| age(&listed, *written, now)).collect())
+        let listing = self.backend().list_dated(WORKERS)?;
+        Ok(listing.iter().map(|(_, written)| age(&listing, *written, now)).collect())
     }
 
     /// Returns the last heartbeat of one worker.
@@ -176,12 +177,12 @@ impl FleetStore {
     /// # Errors
     /// [`Error::Store`].
     pub fn planner_status_age(&self, now: SystemTime) -> Result<Duration, Error> {
-        let mut listed = self.backend().list_dated(PLANNERS)?;
+        let mut listing = self.backend().list_dated(PLANNERS)?;
         let workers = self.backend().list_dated(WORKERS)?;
-        let planner_status =
-            listed.iter().find(|(name, _)| name == PLANNER_STATUS).and_then(|(_, written)| *written);
-        listed.extend(workers);
-        Ok(age(&listed, planner_status, now))
+        let status_written_at =
+            listing.iter().find(|(name, _)| name == PLANNER_STATUS).and_then(|(_, written)| *written);
+        listing.extend(workers);
+        Ok(age(&listing, status_written_at, now))
     }
 
     pub(crate) fn write_planner_status(&self, planner_status: &PlannerStatus) -> Result<(), Error> {
@@ -258,20 +259,20 @@ impl FleetStore {
     /// # Errors
     /// Those of [`FleetStore::newer_plan`].
     pub fn next_plan(&self, after: u64) -> Result<Option<Plan>, Error> {
-        let mut next = after + 1;
+        let mut next_number = after + 1;
         if after == 0 {
             // Old plans are deleted, so the first numbers may be missing.
-            let Some(last) = self.backend().list(PLANS, "")?.iter().filter_map(|name| number_of(name)).max()
+            let Some(newest_number) = self.backend().list(PLANS, "")?.iter().filter_map(|name| number_of(name)).max()
             else {
                 return Ok(None);
             };
-            next = last;
+            next_number = newest_number;
         }
 
-        let found = self.read::<Plan>(&plan_name(next))?;
-        if let Some(plan) = found.as_ref().filter(|plan| plan.number != next) {
+        let next_plan = self.read::<Plan>(&plan_name(next_number))?;
+        if let Some(plan) = next_plan.as_ref().filter(|plan| plan.number != next_number) {
             return Err(Error::damaged(
-                plan_name(next),
+                plan_name(next_number),
                 format!("it identifies itself as plan {}", plan.number),
             ));
         }
@@ -279,14 +280,14 @@ impl FleetStore {
         let is_listing_due = || {
             after > 0 && self.plan_misses.fetch_add(1, Ordering::Relaxed).is_multiple_of(MISSES_PER_LISTING)
         };
-        if found.is_none()
+        if next_plan.is_none()
             && is_listing_due()
             && self.backend().list(PLANS, &format!("{after:020}.json"))?.len() > 1
         {
             // The next plan was already deleted, so skip to the newest one.
             return self.next_plan(0);
         }
-        Ok(found)
+        Ok(next_plan)
     }
 
     /// Returns the share of each worker in a plan, in the plan's order. Shares that are unchanged since the last call
@@ -298,18 +299,18 @@ impl FleetStore {
         self.shares_of(plan, &plan.workers.iter().collect::<Vec<_>>(), &BTreeMap::new())
     }
 
-    /// Returns the shares of some of a plan's workers. `new` has shares that the caller has already read, by worker
+    /// Returns the shares of some of a plan's workers. `shares_already_read` has shares that the caller has already read, by worker
     /// name.
     pub(crate) fn shares_of(
         &self,
         plan: &Plan,
         workers: &[&PlannedWorker],
-        new: &BTreeMap<String, Share>,
+        shares_already_read: &BTreeMap<String, Share>,
     ) -> Result<Vec<Arc<Share>>, Error> {
         let cached = locked(&self.shares).clone();
         let shares = map_concurrently(workers, |worker| {
             let name = worker.share.as_ref().map(|share| share_name(&worker.name, share)).unwrap_or_default();
-            let share = match (cached.get(&name), new.get(&worker.name)) {
+            let share = match (cached.get(&name), shares_already_read.get(&worker.name)) {
                 (Some(share), _) => Arc::clone(share),
                 (None, Some(share)) => Arc::new(share.clone()),
                 (None, None) => Arc::new(self.share(plan, worker)?),
@@ -327,14 +328,14 @@ impl FleetStore {
     /// # Errors
     /// [`Error::Store`]; [`Error::Damaged`] if the share is missing, or does not match the plan.
     pub fn share(&self, plan: &Plan, worker: &PlannedWorker) -> Result<Share, Error> {
-        let Some(name) = &worker.share else { return Ok(Share::empty(plan.stores.len())) };
-        let object = share_name(&worker.name, name);
+        let Some(share_id) = &worker.share else { return Ok(Share::empty(plan.stores.len())) };
+        let object = share_name(&worker.name, share_id);
         let bytes = self.backend().get(&object, DOCUMENT_BYTES_MAX)?;
         let bytes =
             bytes.ok_or_else(|| Error::damaged(&object, "it is missing, although a plan refers to it"))?;
 
         let share: Share = decode(&object, &bytes)?;
-        let is_intact = digest(&bytes) == name.digest;
+        let is_intact = digest(&bytes) == share_id.digest;
         if !is_intact || share.keeps.len() > plan.stores.len() || share.hands_over.len() != share.keeps.len()
         {
             return Err(Error::damaged(object, "it differs from the object that the plan refers to"));
@@ -345,9 +346,9 @@ impl FleetStore {
     /// Writes a share. It has no effect until a plan that refers to it is published.
     pub(crate) fn write_share(&self, plan: u64, worker: &str, share: &Share) -> Result<ShareId, Error> {
         let bytes = encode(share);
-        let name = ShareId { plan, digest: digest(&bytes) };
-        self.backend().put(&share_name(worker, &name), bytes.into())?;
-        Ok(name)
+        let share_id = ShareId { plan, digest: digest(&bytes) };
+        self.backend().put(&share_name(worker, &share_id), bytes.into())?;
+        Ok(share_id)
     }
 
     /// Writes the changes of a plan that is not published yet, and returns their digest. Writes nothing and returns
@@ -358,9 +359,9 @@ impl FleetStore {
         if is_empty || bytes.len() as u64 > DOCUMENT_BYTES_MAX {
             return Ok(None);
         }
-        let name = ShareId { plan, digest: digest(&bytes) };
-        self.backend().put(&share_name(CHANGES, &name), bytes.into())?;
-        Ok(Some(name.digest))
+        let share_id = ShareId { plan, digest: digest(&bytes) };
+        self.backend().put(&share_name(CHANGES, &share_id), bytes.into())?;
+        Ok(Some(share_id.digest))
     }
 
     /// Returns the changes of a plan, or `None` if they are not stored as one object.
@@ -398,27 +399,27 @@ impl FleetStore {
     /// Deletes the plan that has just left the retention window, and the shares that no later plan refers to. Errors
     /// are ignored, because leftover objects are never read.
     fn remove_old_plan(&self, newest: u64) {
-        let Some(old) = newest.checked_sub(PLANS_KEPT).filter(|old| *old > 0) else { return };
-        let plans = [old, old + 1].map(|number| self.read::<Plan>(&plan_name(number)));
-        let [Ok(Some(old)), Ok(Some(next))] = plans else { return };
+        let Some(expired_number) = newest.checked_sub(PLANS_KEPT).filter(|expired_number| *expired_number > 0) else { return };
+        let plans = [expired_number, expired_number + 1].map(|number| self.read::<Plan>(&plan_name(number)));
+        let [Ok(Some(expired_plan)), Ok(Some(oldest_kept_plan))] = plans else { return };
 
-        let names = |plan: &Plan| -> BTreeSet<String> {
+        let share_names = |plan: &Plan| -> BTreeSet<String> {
             let workers = plan.workers.iter();
             workers.filter_map(|worker| Some(share_name(&worker.name, worker.share.as_ref()?))).collect()
         };
-        let kept = names(&next);
-        let directory = format!("{SHARES}/{:020}", old.number);
+        let kept_names = share_names(&oldest_kept_plan);
+        let directory = format!("{SHARES}/{:020}", expired_plan.number);
         // The directory also has the shares of planners that lost the race for this plan number.
         let listed = self.backend().list(&directory, "").unwrap_or_default();
-        let all = listed
+        let candidates = listed
             .iter()
             .filter(|name| host::OwnNames(&["*-%.json"]).has_file(name))
             .map(|name| format!("{directory}/{name}"))
-            .chain(names(&old));
-        let unreferenced = all.filter(|name| !kept.contains(name));
+            .chain(share_names(&expired_plan));
+        let unreferenced = candidates.filter(|name| !kept_names.contains(name));
 
         if unreferenced.map(|name| self.backend().remove(&name)).all(|removed| removed.is_ok()) {
-            drop(self.backend().remove(&plan_name(old.number)));
+            drop(self.backend().remove(&plan_name(expired_plan.number)));
         }
     }
 }
@@ -429,29 +430,29 @@ impl FleetStore {
 /// # Errors
 /// The first error, in the order of the items.
 pub fn map_concurrently<T: Sync, R: Send>(
-    all: &[T],
+    items: &[T],
     request: impl Fn(&T) -> Result<R, Error> + Sync,
 ) -> Result<Vec<R>, Error> {
-    let part = all.len().div_ceil(REQUESTS_MAX).max(1);
+    let batch_len = items.len().div_ceil(REQUESTS_MAX).max(1);
     let request = &request;
     thread::scope(|scope| {
-        let parts: Vec<_> = all
-            .chunks(part)
-            .map(|part| scope.spawn(move || part.iter().map(request).collect::<Result<Vec<R>, Error>>()))
+        let threads: Vec<_> = items
+            .chunks(batch_len)
+            .map(|batch| scope.spawn(move || batch.iter().map(request).collect::<Result<Vec<R>, Error>>()))
             .collect();
 
-        let mut responses = Vec::with_capacity(all.len());
-        for part in parts {
-            responses.extend(part.join().unwrap_or_else(|panic| resume_unwind(panic))?);
+        let mut responses = Vec::with_capacity(items.len());
+        for handle in threads {
+            responses.extend(handle.join().unwrap_or_else(|panic| resume_unwind(panic))?);
         }
         Ok(responses)
     })
 }
 
-/// Returns the age of an object by the store's clock. The newest modification time in `listed` serves as the current
-/// time. The caller's `now` is used only if that time is older than `NEWEST_AGE_MAX`.
-fn age(listed: &[Dated], written: Option<SystemTime>, now: SystemTime) -> Duration {
-    let newest = listed.iter().filter_map(|(_, written)| *written).max();
+/// Returns the age of an object that was last modified at `written`, by the store's clock. The newest modification
+/// time in `listing` serves as the current time. If that is older than `NEWEST_AGE_MAX`, the caller's `now` does.
+fn age(listing: &[Dated], written: Option<SystemTime>, now: SystemTime) -> Duration {
+    let newest = listing.iter().filter_map(|(_, written)| *written).max();
     let Some((newest, written)) = newest.zip(written) else { return Duration::ZERO };
     let is_old = now.duration_since(newest).is_ok_and(|age| age > NEWEST_AGE_MAX);
     if is_old { now } else { newest }.duration_since(written).unwrap_or_default()
@@ -480,8 +481,8 @@ fn number_of(name: &str) -> Option<u64> {
 
 fn share_name(worker: &str, share: &ShareId) -> String {
     // A plan is untrusted input, so only the hexadecimal digits of the digest become part of the object name.
-    let short: String = share.digest.chars().filter(char::is_ascii_hexdigit).take(16).collect();
-    format!("{SHARES}/{:020}/{worker}-{short}.json", share.plan)
+    let digest_prefix: String = share.digest.chars().filter(char::is_ascii_hexdigit).take(16).collect();
+    format!("{SHARES}/{:020}/{worker}-{digest_prefix}.json", share.plan)
 }
 
 fn digest(bytes: &[u8]) -> String {

@@ -1,4 +1,9 @@
-//! The placement algorithm, which decides which worker should have which chunk.
+//! The placement algorithm, which decides which worker of a fleet should have which chunk. The planner runs it on the
+//! workers' heartbeats, and publishes the result.
+//!
+//! A *replica* (or *copy*) is one chunk on one worker. It is *pending* until the worker has downloaded it, and then
+//! *present* (`held` in the code). Independently of that, it is *staying*, or *leaving*: to be dropped once other
+//! workers have the chunk. To *release* a replica is to mark it as leaving, or to cancel it if it is pending.
 //!
 //! The algorithm is deterministic: it uses no clock, disk or random numbers. It also converges: once the workers have
 //! carried out a placement, the next placement changes nothing.
@@ -61,8 +66,8 @@ pub enum Availability {
     Available,
     /// The worker keeps its replicas, but cannot download more. Its pending replicas are reassigned.
     Full,
-    /// The worker keeps its replicas, but gets no new ones. They do not count when deciding whether a leaving replica
-    /// can be dropped.
+    /// The worker keeps its replicas, but gets no new ones. It may be down, so its replicas do not count when
+    /// deciding whether a leaving replica can be dropped.
     Silent,
     /// The worker is being drained, so all its replicas move to other workers.
     Leaving,
@@ -119,8 +124,8 @@ pub fn place(fleet: Fleet<'_>, replicas: Replicas) -> Placement {
         copies_sharing: 0,
     };
 
-    let missing = placer.reconcile();
-    placer.repair(missing);
+    let under_replicated = placer.reconcile();
+    placer.repair(under_replicated);
     placer.spread_across_racks();
     placer.balance();
     placer.finish()
@@ -143,7 +148,7 @@ struct Placer<'a> {
 
 /// An under-replicated chunk. The order puts the chunk with the fewest present replicas first.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Missing {
+struct UnderReplicated {
     /// The number of replicas that are present on reachable workers.
     held: u32,
     chunk: u32,
@@ -156,51 +161,53 @@ impl Placer<'_> {
         self.fleet.chunks.get(chunk).map_or(0, |chunk| chunk.bytes)
     }
 
-    /// Releases surplus replicas and those on unavailable workers, and keeps leaving replicas that are needed again.
-    /// Returns the chunks that are still under-replicated, the most urgent first.
-    fn reconcile(&mut self) -> Vec<Missing> {
-        let mut missing = Vec::new();
-        for (number, (chunk, is_replicated)) in
+    /// Releases surplus replicas and those on unavailable workers, and lets leaving replicas stay if they are needed
+    /// again. Returns the chunks that are still under-replicated, the most urgent first.
+    fn reconcile(&mut self) -> Vec<UnderReplicated> {
+        let mut under_replicated = Vec::new();
+        for (chunk_index, (chunk, is_replicated)) in
             (0_u32..).zip(self.fleet.chunks.iter().zip(&mut self.is_replicated))
         {
-            let replicas = self.replicas.of_mut(number as usize);
+            let replicas = self.replicas.of_mut(chunk_index as usize);
             self.loads.release_unavailable(replicas, chunk.bytes);
-            let mut staying = count(replicas.iter().filter(|replica| is_staying(**replica)));
-            while staying > chunk.copies && self.loads.release_one(replicas, chunk.bytes) {
-                staying -= 1;
+            let mut staying_count = count(replicas.iter().filter(|replica| is_staying(**replica)));
+            while staying_count > chunk.copies && self.loads.release_one(replicas, chunk.bytes) {
+                staying_count -= 1;
             }
-            while staying < chunk.copies && self.loads.keep_one(replicas, chunk.bytes) {
-                staying += 1;
+            while staying_count < chunk.copies && self.loads.keep_one(replicas, chunk.bytes) {
+                staying_count += 1;
             }
 
             let held = count(replicas.iter().filter(|replica| self.loads.is_reliable(**replica)));
             let pending =
                 count(replicas.iter().filter(|replica| is_staying(**replica) && !replica.is_held()));
+            // A move in progress is a pair of a pending replica and a present one that is leaving.
             let moves = pending.min(count(replicas.iter().filter(|replica| self.loads.is_moving(**replica))));
             self.moving_bytes =
                 self.moving_bytes.saturating_add(chunk.bytes.saturating_mul(u64::from(moves)));
             self.copies_sharing += u64::from(self.loads.count_rack_conflicts(replicas, chunk.copies));
             *is_replicated = held >= chunk.copies;
-            if staying < chunk.copies {
-                missing.push(Missing { held, chunk: number, count: chunk.copies - staying });
+            if staying_count < chunk.copies {
+                under_replicated.push(UnderReplicated { held, chunk: chunk_index, count: chunk.copies - staying_count });
             }
         }
-        missing.sort_unstable();
-        missing
+        under_replicated.sort_unstable();
+        under_replicated
     }
 
     /// Assigns the missing replicas to workers, and records those for which no worker has the capacity.
-    fn repair(&mut self, missing: Vec<Missing>) {
-        for Missing { chunk, count, .. } in missing {
+    fn repair(&mut self, under_replicated: Vec<UnderReplicated>) {
+        for UnderReplicated { chunk, count, .. } in under_replicated {
             let bytes = self.bytes_of(chunk as usize);
             let mut existing = self.replicas.of(chunk as usize).to_vec();
-            for number in 0..count {
+            for assigned_count in 0..count {
+                // Each replica of each chunk samples different candidate workers.
                 let salt = mix(u64::from(chunk) << 8 | existing.len() as u64);
                 let Some(worker) = self.loads.choose(salt, bytes, &existing) else {
                     if self.loads.keep_pending(self.replicas.of_mut(chunk as usize), bytes) {
                         continue;
                     }
-                    self.shortfalls.push(Shortfall { chunk, copies: count - number });
+                    self.shortfalls.push(Shortfall { chunk, copies: count - assigned_count });
                     break;
                 };
                 let replica = Replica::planned(worker);
@@ -216,8 +223,8 @@ impl Placer<'_> {
         let bytes = self.bytes_of(chunk);
         let replica = Replica::planned(worker);
         self.loads.add(replica, bytes);
-        if let Some(old) = self.replicas.of_mut(chunk).get_mut(index) {
-            self.loads.release(old, bytes);
+        if let Some(old_replica) = self.replicas.of_mut(chunk).get_mut(index) {
+            self.loads.release(old_replica, bytes);
         }
         if let Some(is_replicated) = self.is_replicated.get_mut(chunk) {
             *is_replicated = false;
@@ -230,8 +237,8 @@ impl Placer<'_> {
     fn finish(mut self) -> Placement {
         for chunk in 0..self.is_replicated.len() {
             let successor = u32::try_from(chunk).ok().and_then(|chunk| self.fleet.successors.get(&chunk));
-            let is_safe = self.is_replicated.get(successor.map_or(chunk, |successor| *successor as usize));
-            if is_safe == Some(&true) {
+            let can_drop = self.is_replicated.get(successor.map_or(chunk, |successor| *successor as usize));
+            if can_drop == Some(&true) {
                 let replicas = self.replicas.of_mut(chunk).iter_mut();
                 replicas.filter(|replica| replica.is_leaving()).for_each(|replica| *replica = Replica::NONE);
             }

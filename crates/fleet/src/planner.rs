@@ -1,4 +1,8 @@
-//! `Planner`: reads the manifests, the heartbeats and the last plan, and publishes a new plan if the placement changes.
+//! `Planner`: decides which worker of a fleet has which chunks. In each *round*, it reads the manifests, the workers'
+//! heartbeats and the last *plan* (the published placement), and publishes a new plan if the placement changes.
+//!
+//! A worker without recent heartbeats is first *silent*, and later *lost*, which reassigns its chunks. If too many
+//! workers are silent, placement is *frozen*: no chunk moves. A *copy* is one replica of a chunk on one worker.
 //!
 //! Several planners may run at once. A conditional put decides which of them writes each plan number, and the others
 //! continue from that plan.
@@ -50,8 +54,8 @@ pub struct Planner {
     is_dry_run: bool,
     /// The time between two rounds. `None` for a one-off run, which publishes no planner status.
     poll_interval: Option<Duration>,
-    /// The time of each recent round and the manifest count of each store then, oldest first. Chunks that the first
-    /// entry covers are no longer new, so their missing copies are overdue.
+    /// For each recent round, its time and the manifest count of each store, oldest first. The chunks that existed at
+    /// the oldest of these rounds should be downloaded by now, so their missing copies are overdue.
     manifest_history: VecDeque<(Duration, Vec<u64>)>,
 }
 
@@ -158,13 +162,13 @@ impl Planner {
             previous_state,
         );
 
-        let is_first = self.last.plan.number == 0;
+        let is_first_plan = self.last.plan.number == 0;
         let mut round = Round {
-            plan: (!is_first).then(|| self.last.plan.clone()),
+            plan: (!is_first_plan).then(|| self.last.plan.clone()),
             is_frozen: liveness.is_frozen,
             ..Round::default()
         };
-        if is_first && (liveness.is_frozen || statuses.is_empty()) {
+        if is_first_plan && (liveness.is_frozen || statuses.is_empty()) {
             return Ok(round);
         }
 
@@ -239,12 +243,12 @@ impl Planner {
             self.rules.clone_from(&self.initial_rules);
             return Ok(());
         }
-        let mut stored = self.fleet_store.replication_rules()?;
-        if stored.is_none() && !self.initial_rules.is_empty() {
+        let mut stored_rules = self.fleet_store.replication_rules()?;
+        if stored_rules.is_none() && !self.initial_rules.is_empty() {
             self.fleet_store.init_replication_rules(&self.initial_rules)?;
-            stored = self.fleet_store.replication_rules()?;
+            stored_rules = self.fleet_store.replication_rules()?;
         }
-        self.rules = stored.unwrap_or_default();
+        self.rules = stored_rules.unwrap_or_default();
         Ok(())
     }
 
@@ -273,8 +277,8 @@ impl Planner {
         let dataset = chain.last().map(|manifest| &manifest.dataset);
         let rules = self.rules.iter();
         let rules = rules.filter(|rule| rule.dataset.is_none() || rule.dataset.as_ref() == dataset);
-        let before = self.last.plan.stores.iter().find(|store| store.url == chain.store().url());
-        let previous_ranges = before.map_or_else(|| vec![ReplicaRange::all(1)], |store| store.copies.clone());
+        let previous_store = self.last.plan.stores.iter().find(|store| store.url == chain.store().url());
+        let previous_ranges = previous_store.map_or_else(|| vec![ReplicaRange::all(1)], |store| store.copies.clone());
         PlannedStore {
             url: chain.store().url().to_owned(),
             manifests: chain.next_sequence() - 1,
@@ -295,15 +299,15 @@ impl Planner {
         shares: &[Arc<Share>],
         copies_short: u64,
     ) -> Result<Option<Plan>, Error> {
-        let last = &self.last.plan;
-        let number = last.number + 1;
+        let last_plan = &self.last.plan;
+        let number = last_plan.number + 1;
         let mut workers = Vec::new();
         let mut changes = PlanChanges { version: 1, ..PlanChanges::default() };
 
         for ((WorkerStatus { heartbeat, .. }, &state), share) in statuses.iter().zip(states).zip(shares) {
             let name = heartbeat.name.clone();
             let address = heartbeat.address.clone();
-            let unchanged = self.last.find_worker(&name).filter(|(_, old)| *old == share);
+            let unchanged = self.last.find_worker(&name).filter(|(_, last_share)| *last_share == share);
             let share = match unchanged {
                 Some((worker, _)) => worker.share.clone(),
                 None if share.is_empty() => None,
@@ -317,7 +321,7 @@ impl Planner {
             workers.push(PlannedWorker { name, state, address, share, is_paused });
         }
 
-        if last.stores == stores && last.workers == workers && last.copies_short == copies_short {
+        if last_plan.stores == stores && last_plan.workers == workers && last_plan.copies_short == copies_short {
             return Ok(None);
         }
         changes.chunks = self.new_chunks(&stores);
@@ -329,21 +333,21 @@ impl Planner {
     /// Returns the chunks that the last plan did not cover. A store with more than `NEW_CHUNKS_MAX` of them is
     /// omitted, because reading a checkpoint of its manifests is cheaper.
     fn new_chunks(&self, stores: &[PlannedStore]) -> BTreeMap<String, NewChunks> {
-        let last = self.last.plan.stores.iter();
-        let placed: HashMap<&str, u64> = last.map(|store| (&*store.url, store.manifests)).collect();
-        let new = stores.iter().filter_map(|store| {
-            let after = placed.get(&*store.url).copied().unwrap_or_default();
+        let last_stores = self.last.plan.stores.iter();
+        let last_planned_numbers: HashMap<&str, u64> = last_stores.map(|store| (&*store.url, store.manifests)).collect();
+        let chunks_by_store = stores.iter().filter_map(|store| {
+            let after = last_planned_numbers.get(&*store.url).copied().unwrap_or_default();
             let chain = self.stores.iter().find(|chain| chain.store().url() == store.url)?;
             let numbers = after..store.manifests;
             // The path is empty for a manifest that starts an epoch, or that the chain no longer has.
-            let path = |before: u64| {
-                chain.numbered(before + 1).map(|manifest| manifest.path.clone()).unwrap_or_default()
+            let path = |previous_number: u64| {
+                chain.numbered(previous_number + 1).map(|manifest| manifest.path.clone()).unwrap_or_default()
             };
             (1..=NEW_CHUNKS_MAX)
                 .contains(&numbers.end.saturating_sub(after))
                 .then(|| (store.url.clone(), NewChunks { after, paths: numbers.map(path).collect() }))
         });
-        new.collect()
+        chunks_by_store.collect()
     }
 
     /// Sets `round.copies_missing`, and publishes the planner status if this planner runs periodically.
@@ -363,15 +367,15 @@ impl Planner {
                 .collect()
         };
         let is_alive = |state| !matches!(state, WorkerState::Silent | WorkerState::Lost);
-        let present = heartbeats_where(&|_, state| is_alive(state));
+        let alive_workers = heartbeats_where(&|_, state| is_alive(state));
         // The copies of a paused worker are expected to be unreachable, so they are never overdue.
-        let expected =
+        let alive_or_paused_workers =
             heartbeats_where(&|heartbeat, state| is_alive(state) || self.paused.contains(&heartbeat.name));
-        round.copies_missing = plan.copies_short + copies_missing(&plan.stores, shares, &present);
+        round.copies_missing = plan.copies_short + copies_missing(&plan.stores, shares, &alive_workers);
 
         let Some(interval) = self.poll_interval.filter(|_| !self.is_dry_run) else { return Ok(()) };
-        let mut old = plan.stores.clone();
-        for (planned, manifests) in old.iter_mut().zip(due_counts) {
+        let mut stores_with_due_chunks = plan.stores.clone();
+        for (planned, manifests) in stores_with_due_chunks.iter_mut().zip(due_counts) {
             planned.manifests = planned.manifests.min(manifests);
         }
 
@@ -390,7 +394,7 @@ impl Planner {
             workers_silent: count(WorkerState::Silent),
             workers_lost: count(WorkerState::Lost),
             copies_missing: round.copies_missing,
-            copies_overdue: plan.copies_short + copies_missing(&old, shares, &expected),
+            copies_overdue: plan.copies_short + copies_missing(&stores_with_due_chunks, shares, &alive_or_paused_workers),
             copies_sharing: self.copies_sharing,
             stalled: self.stalled.iter().cloned().collect(),
         })
@@ -405,7 +409,7 @@ impl Planner {
         while self
             .manifest_history
             .get(1)
-            .is_some_and(|(at, _)| now.saturating_sub(*at) >= self.timeouts.lost)
+            .is_some_and(|(round_time, _)| now.saturating_sub(*round_time) >= self.timeouts.lost)
         {
             self.manifest_history.pop_front();
         }
@@ -420,12 +424,14 @@ impl LastPlan {
     }
 }
 
-/// Returns how many assigned copies the `present` workers lack. A copy that is being moved counts as present while
-/// its old worker has it.
+/// Returns how many assigned copies are missing, according to the heartbeats in `present`. A copy that is being moved
+/// is not missing while its old worker has it.
 pub fn copies_missing(stores: &[PlannedStore], shares: &[Arc<Share>], present: &[&Heartbeat]) -> u64 {
     let mut missing = 0;
     for (store_index, planned) in stores.iter().enumerate() {
-        // Sweep over the manifest numbers. Each step is a number, and the change there in assigned minus held copies.
+        // Sweep over the manifest numbers. Each step is a manifest number, and by how much the deficit (assigned
+        // minus downloaded copies) changes there. A run of numbers adds its copies at its start, and removes them at
+        // its end.
         let assigned = shares.iter().filter_map(|share| share.keeps.get(store_index)).zip(repeat(1_i64));
         let held = present.iter().filter_map(|heartbeat| heartbeat.holds.get(&planned.url)).zip(repeat(-1));
         let end = planned.manifests + 1;
@@ -438,9 +444,9 @@ pub fn copies_missing(stores: &[PlannedStore], shares: &[Arc<Share>], present: &
         steps.sort_unstable();
 
         let mut deficit = 0_i64;
-        for ((from, step), (before, _)) in steps.iter().zip(steps.iter().skip(1)) {
+        for ((range_start, step), (range_end, _)) in steps.iter().zip(steps.iter().skip(1)) {
             deficit += step;
-            missing += u64::try_from(deficit).unwrap_or(0) * (before - from);
+            missing += u64::try_from(deficit).unwrap_or(0) * (range_end - range_start);
         }
     }
     missing

@@ -1,5 +1,5 @@
-//! `Ranges`: a set of manifest numbers, serialized as a string such as `1-5,9`. A share of several thousand chunks
-//! then takes only a few kilobytes.
+//! `Ranges`: a set of manifest numbers, serialized as a string such as `1-5,9`. A fleet's heartbeats and plans list
+//! chunks in this way, so that several thousand chunks take only a few kilobytes.
 
 use std::fmt;
 use std::str::FromStr;
@@ -23,8 +23,8 @@ impl Ranges {
 
     /// Returns whether the set contains the number.
     pub fn contains(&self, number: u64) -> bool {
-        let next = self.0.partition_point(|(first, _)| *first <= number);
-        next.checked_sub(1).and_then(|at| self.0.get(at)).is_some_and(|(_, last)| number <= *last)
+        let next_run = self.0.partition_point(|(first, _)| *first <= number);
+        next_run.checked_sub(1).and_then(|run| self.0.get(run)).is_some_and(|(_, last)| number <= *last)
     }
 
     /// Returns the numbers in order.

@@ -1,4 +1,8 @@
-//! `Action`: the work that `State` gives to the task loop. Pure.
+//! `Action`: the work that the catalogue's `State` gives to the task loop. `State` only decides, and the loop starts
+//! a task for each action, which does the I/O and reports back under the id `task`.
+//!
+//! A *hidden* chunk was published, but readers no longer find it, because it is deleted, corrupt or unavailable. An
+//! *intent* is the journal record of such a change. `dir` is a position in the list of data directories.
 
 use std::sync::Arc;
 
@@ -16,13 +20,13 @@ pub(crate) enum Action {
     Download(DownloadOrder),
     /// Move the directory of a hidden, unpinned chunk to the trash and delete it, or move it to quarantine.
     Remove(Removal),
-    /// Delete staged parts that are no longer wanted.
+    /// Delete the staged parts (the partial download) of a chunk.
     Discard { task: u64, id: ChunkId, dir: u16 },
     /// Write intents to the journal and fsync it, in this order.
     WriteIntents(Vec<Intent>),
-    /// Write or remove the file of a lease.
+    /// Write or remove the file of a lease, which keeps chunks on disk until it expires.
     Lease(LeaseWork),
-    /// Check whether unavailable chunks are back.
+    /// Check whether the files of unavailable chunks are back.
     Recheck(Vec<HiddenCopy>),
 }
 
@@ -33,6 +37,7 @@ pub(crate) struct DownloadOrder {
     pub(crate) wanted: WantedChunk,
     /// The data directory that the chunk goes to.
     pub(crate) dir: u16,
+    /// The number of consecutive failed attempts before this one.
     pub(crate) attempts: u32,
     /// Cancels the download. Hashing of files that are already on disk stops at the next segment.
     pub(crate) cancel: CancelToken,

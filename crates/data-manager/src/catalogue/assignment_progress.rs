@@ -1,5 +1,7 @@
-//! `AssignmentProgress`: the current assignment, with the chunks that are still missing and those that are
-//! still to be dropped. Pure.
+//! `AssignmentProgress`: tracks the current *assignment*, a call that replaces the whole set of wanted chunks.
+//!
+//! The assignment is *applied* once all its chunks are ready. The chunks outside it are *dropped* (deleted), which
+//! may be delayed until a grace period after that, so that readers can switch to other workers. Does no I/O.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -11,10 +13,13 @@ use crate::data_chunk::ChunkId;
 #[derive(Debug, Default)]
 pub(crate) struct AssignmentProgress {
     id: String,
+    /// The chunks of the assignment.
     pub(super) members: HashSet<ChunkId>,
+    /// The members that are not ready yet.
     pub(super) missing: HashSet<ChunkId>,
+    /// When the chunks outside the assignment are dropped.
     pub(super) dropping: Dropping,
-    /// Visible chunks that are not in the set and will be dropped.
+    /// The chunks outside the assignment that are still to be dropped.
     pub(super) draining: Vec<ChunkId>,
     applied_at: Option<Duration>,
 }
@@ -24,8 +29,8 @@ impl AssignmentProgress {
         AssignmentProgress { id, members, dropping, ..AssignmentProgress::default() }
     }
 
-    /// Records that a ready chunk was lost. If it is in the set, the assignment counts as applied again only
-    /// after the chunk is back.
+    /// Records that a ready chunk became corrupt or unavailable. If it is a member, the assignment counts as applied
+    /// again only after the chunk is back.
     pub(crate) fn lost(&mut self, id: &ChunkId) {
         if self.members.contains(id) {
             self.missing.insert(*id);
@@ -33,7 +38,7 @@ impl AssignmentProgress {
         }
     }
 
-    /// Removes a chunk from the set, because a later call deleted it.
+    /// Removes a chunk from the assignment, because a later call deleted it.
     pub(crate) fn forget(&mut self, id: &ChunkId) {
         self.members.remove(id);
         self.missing.remove(id);
@@ -61,15 +66,15 @@ impl AssignmentProgress {
 
     /// Returns the chunks to drop now. Each is returned once.
     pub(crate) fn due_drops(&mut self, now: Duration) -> Vec<ChunkId> {
-        let is_due = self.next_time().is_some_and(|at| at <= now);
+        let is_due = self.next_time().is_some_and(|drop_at| drop_at <= now);
         if is_due { std::mem::take(&mut self.draining) } else { Vec::new() }
     }
 
     /// Returns the time when chunks are to be dropped.
     pub(crate) fn next_time(&self) -> Option<Duration> {
         match self.dropping {
-            Dropping::AfterApplied(drain) if !self.draining.is_empty() => {
-                self.applied_at.map(|at| at.saturating_add(drain))
+            Dropping::AfterApplied(grace_period) if !self.draining.is_empty() => {
+                self.applied_at.map(|applied_at| applied_at.saturating_add(grace_period))
             }
             _ => None,
         }

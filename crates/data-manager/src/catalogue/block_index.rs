@@ -1,6 +1,8 @@
-//! `BlockIndex`: the visible chunks of one dataset by block, in a copy-on-write B+ tree. A clone takes constant time,
-//! and a change does not affect other clones. Leaves store the chunks. Inner nodes store the highest end block of each
-//! child, as in an interval tree.
+//! `BlockIndex`: finds the visible chunks of one dataset by block. Readers use a clone without a lock, so it is a
+//! copy-on-write B+ tree: a clone takes constant time, and a change does not affect other clones.
+//!
+//! Leaves store the chunks. A chunk's key is its first block and its *sequence*, a number in the order of
+//! publication. Inner nodes store the highest end block of each child, as in an interval tree.
 
 mod change;
 mod load;
@@ -40,9 +42,9 @@ impl BlockIndex {
     /// Adds a chunk. The caller ensures that no other chunk in the index has its sequence.
     pub(crate) fn insert(&mut self, ready_chunk: Arc<ReadyChunk>) {
         let root = self.root.get_or_insert_with(|| Arc::new(Node::Leaf { longest: 0, chunks: Slots::new() }));
-        if let Some(right) = insert(root, ready_chunk) {
-            let both = [DetachedNode::of(Arc::clone(root)), right];
-            *root = Arc::new(Node::over(both.into_iter()));
+        if let Some(split_off) = insert(root, ready_chunk) {
+            let children = [DetachedNode::of(Arc::clone(root)), split_off];
+            *root = Arc::new(Node::over(children.into_iter()));
         }
     }
 
@@ -59,9 +61,9 @@ impl BlockIndex {
         }
         // An inner node with a single child is not needed.
         while let Some(Node::Inner { children, .. }) = self.root.as_deref()
-            && let [only] = children.as_slice()
+            && let [only_child] = children.as_slice()
         {
-            self.root = Some(Arc::clone(&only.item));
+            self.root = Some(Arc::clone(&only_child.item));
         }
         Some(removed)
     }

@@ -1,4 +1,5 @@
-//! `ById`: a memory-efficient hash map of the ready chunks by id. Pure.
+//! `ById`: finds the catalogue's ready (downloaded and visible) chunks by id. There may be a million of them, so this
+//! hash map is built to use little memory.
 
 use std::hash::{BuildHasher, RandomState};
 use std::mem;
@@ -38,6 +39,7 @@ impl ById {
     /// empty.
     pub(crate) fn reserve(&mut self, count: usize) {
         self.main = HashTable::with_capacity(count);
+        // If more than an eighth of the table would stay empty, halve it, and leave the rest to `overflow`.
         if self.main.capacity() / 8 * 7 > count {
             self.main = HashTable::with_capacity(self.main.capacity() / 2);
         }
@@ -47,7 +49,7 @@ impl ById {
     /// Adds a chunk. Its id must not be in the tables yet.
     pub(crate) fn insert(&mut self, ready_chunk: Arc<ReadyChunk>) {
         let seed = self.seed;
-        let hashed = hash(seed, &ready_chunk.id);
+        let id_hash = hash(seed, &ready_chunk.id);
         let rehash = |ready_chunk: &Arc<ReadyChunk>| hash(seed, &ready_chunk.id);
         let is_full = |table: &HashTable<_>| table.len() == table.capacity();
         if is_full(&self.main) && is_full(&self.overflow) && self.overflow.capacity() >= self.main.capacity()
@@ -59,23 +61,23 @@ impl ById {
             }
         }
         let table = if is_full(&self.main) { &mut self.overflow } else { &mut self.main };
-        table.insert_unique(hashed, ready_chunk, rehash);
+        table.insert_unique(id_hash, ready_chunk, rehash);
     }
 
     pub(crate) fn remove(&mut self, id: &ChunkId) -> Option<Arc<ReadyChunk>> {
-        let hashed = hash(self.seed, id);
+        let id_hash = hash(self.seed, id);
         let has_id = |ready_chunk: &Arc<ReadyChunk>| ready_chunk.id == *id;
-        let entry = match self.main.find_entry(hashed, has_id) {
+        let entry = match self.main.find_entry(id_hash, has_id) {
             Ok(entry) => entry,
-            Err(_) => self.overflow.find_entry(hashed, has_id).ok()?,
+            Err(_) => self.overflow.find_entry(id_hash, has_id).ok()?,
         };
         Some(entry.remove().0)
     }
 
     pub(crate) fn get(&self, id: &ChunkId) -> Option<&Arc<ReadyChunk>> {
-        let hashed = hash(self.seed, id);
+        let id_hash = hash(self.seed, id);
         let has_id = |ready_chunk: &Arc<ReadyChunk>| ready_chunk.id == *id;
-        self.main.find(hashed, has_id).or_else(|| self.overflow.find(hashed, has_id))
+        self.main.find(id_hash, has_id).or_else(|| self.overflow.find(id_hash, has_id))
     }
 
     /// Returns all chunks, in no particular order.

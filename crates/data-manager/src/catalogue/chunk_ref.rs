@@ -1,5 +1,9 @@
-//! `ReadyChunk` and `ChunkRef`: a published chunk in memory, and a pin on it. Both are small, because there
-//! may be a million chunks.
+//! `ReadyChunk` is a published chunk in the catalogue's memory. `ChunkRef` is a reader's pin on it: a clone of its
+//! `Arc`, which keeps the files on disk.
+//!
+//! There may be a million chunks, so they share the common parts of their paths in a `Location`. Most chunks are in
+//! the *native* directory layout. A *foreign* chunk was written by another program, such as SQD, in that program's
+//! layout.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -15,7 +19,7 @@ use crate::on_disk::layout;
 use crate::on_disk::record::Record;
 use crate::sync::atomic::{AtomicU32, Ordering};
 
-/// References to a visible chunk that are not pins: one in the catalogue, and one in the current index.
+/// The number of references to a visible chunk that are not pins: one in the map by id, and one in the block index.
 const OWNERS: usize = 2;
 
 /// A pinned chunk: its files stay available and unchanged until the last clone is dropped.
@@ -106,8 +110,11 @@ pub(crate) struct ReadyChunk {
     /// When the chunk was last pinned after having no pins, in seconds of the monotonic clock.
     pinned_at_s: AtomicU32,
     bytes: U48,
+    /// The chunk's number in the order of publication.
     sequence: U48,
+    /// The block after the chunk's last one.
     pub(crate) end: u64,
+    /// The chunk's first block.
     pub(crate) first: u64,
     location: Arc<Location>,
     pub(crate) id: ChunkId,
@@ -200,8 +207,8 @@ impl Drop for ReadyChunk {
     }
 }
 
-/// The longest hash of a chunk in SQD's layout that is stored apart from the rest of its path. Most have 8
-/// bytes.
+/// In SQD's layout, a chunk's directory name ends in a hash, usually of 8 bytes. With a longer hash than this, the
+/// chunk's full path is stored.
 const HASH_BYTES_MAX: usize = 12;
 
 /// The parts of a chunk's path that cannot be derived from its block range and id. Most chunks share one value.
@@ -256,35 +263,35 @@ impl Locations {
         Locations { roots, wakeup, ..Locations::default() }
     }
 
-    /// Returns a chunk in memory, not yet visible. Returns `None` if the record's data directory does not
-    /// exist.
+    /// Creates the `ReadyChunk` for a record, without making it visible. Returns `None` if the record's data
+    /// directory does not exist.
     pub(crate) fn ready_chunk(&mut self, record: &Record) -> Option<Arc<ReadyChunk>> {
         self.of(record).map(|location| ReadyChunk::new(record, location))
     }
 
     /// Returns the location of a chunk. Returns `None` if the record's data directory does not exist.
     pub(crate) fn of(&mut self, record: &Record) -> Option<Arc<Location>> {
-        let parts = record.foreign_path.as_deref().and_then(|path| {
+        let folder_and_hash = record.foreign_path.as_deref().and_then(|path| {
             let (folder, hash) = layout::split_foreign_path(path, &record.block_range)?;
             Some((folder, ArrayString::from(hash).ok()?))
         });
-        let hash = parts.map(|(_, hash)| hash).unwrap_or_default();
+        let hash = folder_and_hash.map(|(_, hash)| hash).unwrap_or_default();
 
-        let is_next_to = |last: &&Arc<Location>| {
+        let can_share_location = |last: &&Arc<Location>| {
             let SharedLocation { dataset_id, dir, names, foreign, .. } = &*last.shared;
-            let is_beside = match foreign {
+            let has_same_parent = match foreign {
                 None => record.foreign_path.is_none(),
-                Some(ForeignPath::Parent(folder)) => parts.is_some_and(|(other, _)| *other == **folder),
+                Some(ForeignPath::Parent(folder)) => folder_and_hash.is_some_and(|(record_folder, _)| *record_folder == **folder),
                 Some(ForeignPath::Full(path)) => record.foreign_path.as_ref() == Some(path),
             };
-            is_beside && (dataset_id, *dir, names) == (&record.dataset_id, record.dir, &record.names)
+            has_same_parent && (dataset_id, *dir, names) == (&record.dataset_id, record.dir, &record.names)
         };
 
-        let location = match self.last.as_ref().filter(is_next_to) {
+        let location = match self.last.as_ref().filter(can_share_location) {
             Some(last) if last.hash == hash => return Some(Arc::clone(last)),
             Some(last) => Arc::new(Location { shared: Arc::clone(&last.shared), hash }),
             None => {
-                let foreign = record.foreign_path.as_ref().map(|path| match parts {
+                let foreign = record.foreign_path.as_ref().map(|path| match folder_and_hash {
                     Some((folder, _)) => ForeignPath::Parent(folder.into()),
                     None => ForeignPath::Full(Arc::clone(path)),
                 });
@@ -346,8 +353,8 @@ impl U48 {
 
     fn get(self) -> u64 {
         let mut bytes = [0; 8];
-        for (byte, ours) in bytes.iter_mut().zip(self.0) {
-            *byte = ours;
+        for (byte, stored_byte) in bytes.iter_mut().zip(self.0) {
+            *byte = stored_byte;
         }
         u64::from_le_bytes(bytes)
     }

@@ -1,11 +1,13 @@
-//! Detects conflicts: a request that reuses the id of a known chunk for different content. Pure.
+//! Detects conflicts: a download request that reuses the id of a known chunk for different content. Chunks are
+//! immutable, so the catalogue rejects such a request. A *descriptor* is the request's list of files, each with a URL
+//! and optionally a size and digests.
 
 use crate::catalogue::entry::{Content, WantedChunk};
 use crate::data_chunk::{ChunkId, hex_id};
 use crate::error::{Error, ErrorKind, Result};
 use crate::file_spec::CheckedChunk;
 
-/// Checks that everything except the URLs is the same, because an id stands for immutable content.
+/// Fails unless dataset, block range and file names are the same.
 pub(super) fn same_content(id: &ChunkId, existing: &Content, requested: &Content) -> Result<()> {
     if existing == requested {
         return Ok(());
@@ -13,13 +15,12 @@ pub(super) fn same_content(id: &ChunkId, existing: &Content, requested: &Content
     Err(conflict(id, &format!("already exists as {existing}, but was requested as {requested}: {NEW_ID}")))
 }
 
-/// Checks that the size of the requested chunk is that of the chunk on disk. Only possible if the descriptor
-/// has the size of every file.
-pub(super) fn same_bytes(id: &ChunkId, existing: u64, requested: &WantedChunk) -> Result<()> {
+/// Fails if the requested chunk has another size than the one on disk. Passes if the descriptor lacks a file's size.
+pub(super) fn same_bytes(id: &ChunkId, existing_bytes: u64, requested: &WantedChunk) -> Result<()> {
     match requested.bytes() {
-        Some(bytes) if bytes != existing => Err(conflict(
+        Some(bytes) if bytes != existing_bytes => Err(conflict(
             id,
-            &format!("already exists with {existing} bytes, but was requested with {bytes}: {NEW_ID}"),
+            &format!("already exists with {existing_bytes} bytes, but was requested with {bytes}: {NEW_ID}"),
         )),
         _ => Ok(()),
     }
@@ -37,12 +38,12 @@ pub(super) fn same_files(id: &ChunkId, existing: &CheckedChunk, requested: &Chec
     fn differ<T: PartialEq>(existing: Option<T>, requested: Option<T>) -> bool {
         existing.zip(requested).is_some_and(|(existing, requested)| existing != requested)
     }
-    let other = existing.files.iter().zip(&requested.files).find(|(existing, requested)| {
+    let first_mismatch = existing.files.iter().zip(&requested.files).find(|(existing, requested)| {
         differ(existing.size, requested.size)
             || differ(existing.sha256, requested.sha256)
             || (existing.algorithm() == requested.algorithm() && differ(existing.sum, requested.sum))
     });
-    let Some((file, _)) = other else { return Ok(()) };
+    let Some((file, _)) = first_mismatch else { return Ok(()) };
     let what = format!(
         "was requested earlier with a different size or digest for {}: chunks are immutable; if the \
          earlier request was wrong, delete the chunk first",

@@ -1,4 +1,8 @@
-//! `Disks`: disk space accounting for each data directory, and the choice of a directory for the next chunk. Pure.
+//! `Disks`: the catalogue's disk space accounting, which chooses the data directory for each download. Does no I/O.
+//!
+//! A download *reserves* its bytes here before it starts, and later *allocates* them on the disk. Its files are
+//! *staged* until they are published. A directory is *paused* while it lacks space, and *poisoned* after a failed
+//! fsync, until a restart. `dir` is a position in the list of data directories, and `task` identifies a download.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -32,6 +36,7 @@ struct Reservation {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct DirSpace {
     path: PathBuf,
+    /// The quota: the configured limit on the bytes of chunks.
     bytes_max: Option<u64>,
     /// Bytes of published chunks.
     ready_bytes: u64,
@@ -71,13 +76,13 @@ impl DirSpace {
 
     /// Returns the bytes that a new download may use.
     fn available(&self) -> u64 {
-        let on_disk = self.free_bytes.saturating_sub(self.reserved_bytes);
-        let in_quota = self.bytes_max.map_or(u64::MAX, |max| {
+        let unreserved_bytes = self.free_bytes.saturating_sub(self.reserved_bytes);
+        let quota_left = self.bytes_max.map_or(u64::MAX, |max| {
             max.saturating_sub(self.ready_bytes)
                 .saturating_sub(self.staged_bytes)
                 .saturating_sub(self.quota_reserved_bytes)
         });
-        u64::min(on_disk.saturating_sub(self.kept_free_bytes), in_quota)
+        u64::min(unreserved_bytes.saturating_sub(self.kept_free_bytes), quota_left)
     }
 
     /// Returns whether a new download may write this many bytes.
@@ -104,9 +109,9 @@ impl Disks {
     /// only a part of the disk is kept free.
     pub(crate) fn set_free_bytes_min(&mut self, bytes: u64) {
         for space in &mut self.spaces {
-            let most =
+            let kept_free_max =
                 if bytes == FREE_BYTES_MIN { space.total_bytes / SMALL_DISK_DIVISOR } else { u64::MAX };
-            space.kept_free_bytes = bytes.min(most);
+            space.kept_free_bytes = bytes.min(kept_free_max);
         }
     }
 
@@ -124,12 +129,14 @@ impl Disks {
         }
     }
 
-    /// Returns a count of the allocated bytes, to be read before the free space is measured.
+    /// Returns the running total of allocated bytes. Read it before measuring the free space, and pass it to
+    /// [`Disks::corrected_free`].
     pub(crate) fn allocated_total(&self, dir: u16) -> u64 {
         self.spaces.get(usize::from(dir)).map_or(0, |space| space.allocated_total)
     }
 
-    /// Subtracts from a measurement the allocations that it may have missed, because they raced with it.
+    /// Returns the measured `free_bytes` minus the bytes allocated since `allocated_before` was read, which the
+    /// measurement may have missed.
     pub(crate) fn corrected_free(&self, dir: u16, free_bytes: u64, allocated_before: u64) -> u64 {
         subtract_if_known(free_bytes, self.allocated_total(dir).wrapping_sub(allocated_before))
     }
@@ -252,9 +259,9 @@ impl Disks {
         let Some(Reservation { dir, bytes: reserved, .. }) = self.reserved.get(&task).copied() else {
             return Ok(());
         };
-        let more = bytes.saturating_sub(reserved);
-        if more > 0 {
-            self.ensure_available(dir, more, effects)?;
+        let extra_bytes = bytes.saturating_sub(reserved);
+        if extra_bytes > 0 {
+            self.ensure_available(dir, extra_bytes, effects)?;
             self.release(task);
             self.reserve(dir, task, bytes);
         }
@@ -294,6 +301,7 @@ impl Disks {
         }
     }
 
+    /// Ends a download's reservation.
     pub(crate) fn release(&mut self, task: u64) {
         if let Some(reservation) = self.reserved.remove(&task)
             && let Some(space) = self.spaces.get_mut(usize::from(reservation.dir))
@@ -306,16 +314,16 @@ impl Disks {
     }
 
     /// Adds and subtracts bytes of published chunks.
-    pub(crate) fn adjust(&mut self, dir: u16, more: u64, less: u64) {
+    pub(crate) fn adjust(&mut self, dir: u16, added_bytes: u64, removed_bytes: u64) {
         if let Some(space) = self.space(dir) {
-            space.ready_bytes = space.ready_bytes.saturating_add(more).saturating_sub(less);
+            space.ready_bytes = space.ready_bytes.saturating_add(added_bytes).saturating_sub(removed_bytes);
         }
     }
 
-    /// Changes the staged bytes of a chunk from `before` to `after`.
-    pub(crate) fn adjust_staged(&mut self, dir: u16, before: u64, after: u64) {
+    /// Changes the staged bytes of a chunk from `old_bytes` to `new_bytes`.
+    pub(crate) fn adjust_staged(&mut self, dir: u16, old_bytes: u64, new_bytes: u64) {
         if let Some(space) = self.space(dir) {
-            space.staged_bytes = space.staged_bytes.saturating_add(after).saturating_sub(before);
+            space.staged_bytes = space.staged_bytes.saturating_add(new_bytes).saturating_sub(old_bytes);
         }
     }
 }

@@ -1,4 +1,5 @@
-//! `Effects`: the side effects of a state change, which are deferred until the lock is released. Pure.
+//! `Effects`: the side effects of a change to the catalogue's `State`. The state changes under a lock and notifies
+//! nobody itself, so it collects events and wakeups here. `DataCatalogue::change` carries them out after unlocking.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,8 +16,8 @@ pub(crate) struct Effects {
     pub(crate) events: Vec<Event>,
     /// Downloads to stop.
     pub(crate) cancels: Vec<CancelToken>,
-    /// The catalogue's own references to chunks that were hidden. They are dropped without the lock, because the drop
-    /// of the last reference wakes the task loop.
+    /// The catalogue's own references to chunks that readers no longer find. They are dropped without the lock,
+    /// because the drop of the last reference wakes the task loop.
     pub(crate) released: Vec<Arc<ReadyChunk>>,
     /// Whether the task loop has new work.
     pub(crate) wakes: bool,

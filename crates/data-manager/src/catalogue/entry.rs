@@ -1,4 +1,9 @@
-//! `Entry`: the desired and the actual state of a chunk that is not ready. Pure.
+//! `Entry`: the catalogue's desired and actual state of a chunk that is not ready for readers, because it is being
+//! downloaded or removed.
+//!
+//! A chunk is *wanted* from its request until its deletion. The request's *descriptor* lists its files and their
+//! URLs. *Staged parts* are a partial download. A *hidden copy* is a published directory that readers no longer find,
+//! and an *intent* is the journal record that hides it.
 
 use std::fmt;
 use std::sync::{Arc, Weak};
@@ -28,13 +33,13 @@ impl WantedChunk {
     }
 
     /// Adds the sizes and digests that an earlier descriptor of the chunk has and this one lacks.
-    pub(crate) fn with_checks_of(mut self, before: &CheckedChunk) -> WantedChunk {
-        if before.has_more_checks_than(&self.chunk) {
+    pub(crate) fn with_checks_of(mut self, earlier_chunk: &CheckedChunk) -> WantedChunk {
+        if earlier_chunk.has_more_checks_than(&self.chunk) {
             let files = &mut Arc::make_mut(&mut self.chunk).files;
-            for (file, before) in files.iter_mut().zip(&before.files) {
-                file.size = file.size.or(before.size);
-                file.sha256 = file.sha256.or(before.sha256);
-                file.sum = file.sum.max(before.sum);
+            for (file, earlier_file) in files.iter_mut().zip(&earlier_chunk.files) {
+                file.size = file.size.or(earlier_file.size);
+                file.sha256 = file.sha256.or(earlier_file.sha256);
+                file.sum = file.sum.max(earlier_file.sum);
             }
         }
         self
@@ -61,7 +66,7 @@ pub(crate) struct Entry {
     pub(crate) not_before: Duration,
     /// The chunk's staged parts, if there are any.
     pub(crate) staged: Option<StagedParts>,
-    /// The published copy, if there is one. It is removed, comes back, or is replaced by a download.
+    /// The hidden copy, if there is one. It ends up removed, visible again, or replaced by a download.
     pub(crate) copy: Option<HiddenCopy>,
     /// The size for which the last attempt lacked disk space. Used if the descriptor has no size.
     pub(crate) needed_bytes: Option<u64>,
@@ -121,12 +126,12 @@ pub(crate) enum ActualState {
     /// Nothing is here, or only staged parts. A wanted chunk waits in the queue.
     #[default]
     Nothing,
-    /// A download is running.
+    /// A download is running. It is idle while it waits for its source.
     Staging { task: u64, cancel: CancelToken, progress: Arc<StagingProgress>, is_idle: bool },
     /// `Entry::copy` is to be deleted or, if it is corrupt, moved to quarantine. This begins when the last pin is
     /// dropped and the intent is on disk.
     Retired { why: HideReason, is_recorded: bool },
-    /// `Entry::copy` was missing or corrupt, and will be checked again.
+    /// Unavailable: `Entry::copy` was missing, unreadable or corrupt, and will be checked again.
     Away,
     /// Files are being removed. If `why` is set, they are those of `Entry::copy`, which is hidden for that reason.
     /// Otherwise they are staged parts.

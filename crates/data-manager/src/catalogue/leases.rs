@@ -1,4 +1,8 @@
-//! `Leases`: which chunks are leased, until when, and which lease files are still to be written. Pure.
+//! `Leases`: which chunks are leased, until when, and which lease files are still to be written. Does no I/O.
+//!
+//! A *lease* is a named claim that *holds* chunks: their files stay on disk even if the chunks are deleted. Unlike a
+//! pin, it survives a restart, because it has a file in each data directory with one of its chunks. It *ends* when it
+//! expires, its owner releases it, or somebody *breaks* (revokes) it.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::{Arc, OnceLock};
@@ -55,21 +59,27 @@ pub(crate) struct LoadedLease {
 /// All leases.
 #[derive(Debug, Default)]
 pub(crate) struct Leases {
+    /// All leases, by name.
     pub(super) known: BTreeMap<Arc<str>, LeaseEntry>,
     /// The names of the leases that hold each chunk. Unreadable leases are not included.
     by_chunk: HashMap<ChunkId, Vec<Arc<str>>>,
     /// The data directories with unreadable leases. Nothing is removed from them.
     blocked_dirs: HashSet<u16>,
+    /// The writes and removals of files that the task loop has not started yet.
     work: VecDeque<LeaseWork>,
+    /// The timestamp of the newest lease, as Unix time in milliseconds.
     last_taken_ms: u64,
 }
 
 #[derive(Debug)]
 pub(super) struct LeaseEntry {
     pub(super) record: LeaseRecord,
+    /// The data directories that have a file of the lease.
     pub(super) dirs: Vec<u16>,
+    /// When the lease expires, on the monotonic clock.
     pub(super) ends_at: Duration,
     phase: Phase,
+    /// Why the lease file is unreadable, if it is.
     pub(super) damage: Option<String>,
 }
 
@@ -81,6 +91,7 @@ enum Phase {
         pending: Pending,
         is_new: bool,
     },
+    /// The lease file is being removed.
     Ending(Pending),
     /// Removing the lease file failed, and is retried at this time.
     EndRetry(Duration),
@@ -91,7 +102,7 @@ enum Phase {
 #[derive(Debug)]
 struct Pending {
     /// The number of data directories that have not reported yet.
-    open: usize,
+    pending_dirs: usize,
     failure: Option<(ErrorKind, String)>,
     outcome: Outcome,
 }
@@ -107,24 +118,24 @@ impl Leases {
                 self.blocked_dirs.insert(dir);
             }
             let ends_at = if damage.is_some() { Duration::MAX } else { record.left(wall_ms) };
-            let held = match self.known.remove(&record.name) {
+            let entry = match self.known.remove(&record.name) {
                 None => LeaseEntry { record, dirs: vec![dir], ends_at, phase: Phase::Active, damage },
                 // If a crash interrupted a change, the directories may disagree. The later expiry and the union of the
                 // chunks apply.
-                Some(mut known) => {
-                    self.unindex_chunks(&known.record);
-                    let both = known.record.chunks.iter().chain(record.chunks.iter());
-                    known.record.chunks = sorted(both.copied()).into();
-                    known.record.expires_ms = known.record.expires_ms.max(record.expires_ms);
-                    known.ends_at = known.ends_at.max(ends_at);
-                    known.dirs.push(dir);
-                    known.damage = known.damage.or(damage);
-                    known
+                Some(mut merged) => {
+                    self.unindex_chunks(&merged.record);
+                    let all_chunks = merged.record.chunks.iter().chain(record.chunks.iter());
+                    merged.record.chunks = sorted(all_chunks.copied()).into();
+                    merged.record.expires_ms = merged.record.expires_ms.max(record.expires_ms);
+                    merged.ends_at = merged.ends_at.max(ends_at);
+                    merged.dirs.push(dir);
+                    merged.damage = merged.damage.or(damage);
+                    merged
                 }
             };
 
-            self.index_chunks(&held.record);
-            self.known.insert(Arc::clone(&held.record.name), held);
+            self.index_chunks(&entry.record);
+            self.known.insert(Arc::clone(&entry.record.name), entry);
         }
     }
 
@@ -150,7 +161,7 @@ impl Leases {
         chunks: Vec<ChunkId>,
         dirs: Vec<u16>,
         lifetime: Duration,
-        at: Moment,
+        moment: Moment,
     ) -> Result<LeaseChange> {
         if self.known.contains_key(name) {
             let message =
@@ -160,30 +171,30 @@ impl Leases {
         self.ensure_within_limits(chunks.len())?;
 
         // Two leases with the same name never get the same timestamp, even if the clock stands still.
-        self.last_taken_ms = at.wall_ms.max(self.last_taken_ms.saturating_add(1));
+        self.last_taken_ms = moment.wall_ms.max(self.last_taken_ms.saturating_add(1));
         let record = LeaseRecord {
             name: name.into(),
             owner: owner.to_string(),
             taken_ms: self.last_taken_ms,
-            expires_ms: at.wall_ms.saturating_add(milliseconds(lifetime)),
+            expires_ms: moment.wall_ms.saturating_add(milliseconds(lifetime)),
             lifetime_ms: milliseconds(lifetime),
             chunks: chunks.into(),
         };
 
         self.index_chunks(&record);
-        let ends_at = at.now.saturating_add(lifetime);
-        let held = LeaseEntry { record, dirs, ends_at, phase: Phase::Active, damage: None };
-        self.known.insert(name.into(), held);
+        let ends_at = moment.now.saturating_add(lifetime);
+        let entry = LeaseEntry { record, dirs, ends_at, phase: Phase::Active, damage: None };
+        self.known.insert(name.into(), entry);
         self.write(name, true)
     }
 
     /// Sets the remaining lifetime of a lease.
-    pub(crate) fn renew(&mut self, lease: &Lease, lifetime: Duration, at: Moment) -> Result<LeaseChange> {
-        let held = self.active_entry(lease)?;
-        held.record.expires_ms = at.wall_ms.saturating_add(milliseconds(lifetime));
-        held.record.lifetime_ms = milliseconds(lifetime);
+    pub(crate) fn renew(&mut self, lease: &Lease, lifetime: Duration, moment: Moment) -> Result<LeaseChange> {
+        let entry = self.active_entry(lease)?;
+        entry.record.expires_ms = moment.wall_ms.saturating_add(milliseconds(lifetime));
+        entry.record.lifetime_ms = milliseconds(lifetime);
         // Until the file is written, the old expiry may still be in force, so the later of the two applies.
-        held.ends_at = at.now.saturating_add(lifetime).max(held.ends_at);
+        entry.ends_at = moment.now.saturating_add(lifetime).max(entry.ends_at);
         self.write(&lease.name, false)
     }
 
@@ -195,7 +206,7 @@ impl Leases {
 
     /// Revokes a lease, regardless of its owner.
     pub(crate) fn break_by_name(&mut self, name: &str) -> Result<LeaseChange> {
-        match self.known.get(name).map(|held| &held.phase) {
+        match self.known.get(name).map(|entry| &entry.phase) {
             None | Some(Phase::Ending(_)) => Err(missing(name)),
             Some(Phase::Writing { .. }) => Err(busy(name)),
             Some(Phase::Active | Phase::EndRetry(_)) => self.end(name),
@@ -206,9 +217,9 @@ impl Leases {
 
     /// Returns the next file to write or remove, for a call or for a lease that has expired.
     pub(crate) fn next_work(&mut self, now: Duration) -> Option<LeaseWork> {
-        let is_over = |held: &LeaseEntry| held.due_at().is_some_and(|at| at <= now);
-        let over = self.known.iter().filter(|(_, held)| is_over(held));
-        for name in over.map(|(name, _)| Arc::clone(name)).collect::<Vec<_>>() {
+        let is_due = |entry: &LeaseEntry| entry.due_at().is_some_and(|due_at| due_at <= now);
+        let due_leases = self.known.iter().filter(|(_, entry)| is_due(entry));
+        for name in due_leases.map(|(name, _)| Arc::clone(name)).collect::<Vec<_>>() {
             // No caller waits for the outcome of an expiry.
             drop(self.end(&name));
         }
@@ -230,13 +241,13 @@ impl Leases {
         result: std::result::Result<(), (ErrorKind, String)>,
         now: Duration,
     ) -> Option<Arc<str>> {
-        let held = self.known.get_mut(&work.name)?;
-        let (Phase::Writing { pending, .. } | Phase::Ending(pending)) = &mut held.phase else { return None };
-        pending.open -= 1;
+        let entry = self.known.get_mut(&work.name)?;
+        let (Phase::Writing { pending, .. } | Phase::Ending(pending)) = &mut entry.phase else { return None };
+        pending.pending_dirs -= 1;
         if let Err(failure) = result {
             pending.failure = Some(failure);
         }
-        if pending.open > 0 {
+        if pending.pending_dirs > 0 {
             return None;
         }
 
@@ -247,12 +258,12 @@ impl Leases {
         let has_failed = outcome.is_err();
         // This fails only if the data manager was closed meanwhile, and the caller knows that.
         drop(pending.outcome.set(outcome));
-        match (&held.phase, has_failed) {
+        match (&entry.phase, has_failed) {
             // The caller gets an error, so the lease must not exist. Files that were written are removed.
             (Phase::Writing { is_new: true, .. }, true) => drop(self.end(&work.name)),
             // After a failed renewal, the file may have the old or the new expiry. The lease lasts until the later one.
-            (Phase::Writing { .. }, _) => held.phase = Phase::Active,
-            (_, true) => held.phase = Phase::EndRetry(now.saturating_add(END_RETRY)),
+            (Phase::Writing { .. }, _) => entry.phase = Phase::Active,
+            (_, true) => entry.phase = Phase::EndRetry(now.saturating_add(END_RETRY)),
             (_, false) => return self.forget(&work.name),
         }
         None
@@ -261,15 +272,15 @@ impl Leases {
     /// Fails all pending changes, because the data manager is closed. A new lease must not exist after an error, so its
     /// files are removed again.
     pub(crate) fn close(&mut self) {
-        for held in self.known.values() {
-            if let Phase::Writing { pending, .. } | Phase::Ending(pending) = &held.phase {
+        for entry in self.known.values() {
+            if let Phase::Writing { pending, .. } | Phase::Ending(pending) = &entry.phase {
                 let closed = (ErrorKind::Closed, "the data manager was closed".to_string());
                 drop(pending.outcome.set(Err(closed)));
             }
-            if let Phase::Writing { is_new: true, .. } = held.phase {
+            if let Phase::Writing { is_new: true, .. } = entry.phase {
                 let removal =
-                    |dir: &u16| LeaseWork { name: Arc::clone(&held.record.name), dir: *dir, bytes: None };
-                self.work.extend(held.dirs.iter().map(removal));
+                    |dir: &u16| LeaseWork { name: Arc::clone(&entry.record.name), dir: *dir, bytes: None };
+                self.work.extend(entry.dirs.iter().map(removal));
             }
         }
     }
@@ -284,34 +295,34 @@ impl Leases {
     /// Returns the entry of exactly this lease, or an error if it has ended or is being changed.
     fn active_entry(&mut self, lease: &Lease) -> Result<&mut LeaseEntry> {
         let name = &lease.name;
-        let held = self.known.get_mut(name.as_str()).filter(|held| held.damage.is_none());
-        let held = held.filter(|held| held.record.lease().taken == lease.taken);
-        let held = held.ok_or_else(|| missing(name))?;
-        match held.phase {
-            Phase::Active => Ok(held),
+        let entry = self.known.get_mut(name.as_str()).filter(|entry| entry.damage.is_none());
+        let entry = entry.filter(|entry| entry.record.lease().taken == lease.taken);
+        let entry = entry.ok_or_else(|| missing(name))?;
+        match entry.phase {
+            Phase::Active => Ok(entry),
             Phase::Writing { .. } => Err(busy(name)),
             Phase::Ending(_) | Phase::EndRetry(_) => Err(missing(name)),
         }
     }
 
-    fn ensure_within_limits(&self, more: usize) -> Result<()> {
-        let refused = |what: String| Err(Error::new(ErrorKind::Invalid, what));
-        if !(1..=LEASE_CHUNKS_MAX).contains(&more) {
-            return refused(format!("a lease must have 1 to {LEASE_CHUNKS_MAX} chunks, not {more}"));
+    fn ensure_within_limits(&self, new_chunk_count: usize) -> Result<()> {
+        let reject = |what: String| Err(Error::new(ErrorKind::Invalid, what));
+        if !(1..=LEASE_CHUNKS_MAX).contains(&new_chunk_count) {
+            return reject(format!("a lease must have 1 to {LEASE_CHUNKS_MAX} chunks, not {new_chunk_count}"));
         }
         if self.known.len() >= LEASES_MAX {
-            return refused(format!("the limit of {LEASES_MAX} leases is reached"));
+            return reject(format!("the limit of {LEASES_MAX} leases is reached"));
         }
-        let chunk_count: usize = self.known.values().map(|held| held.record.chunks.len()).sum();
-        if chunk_count + more > LEASED_CHUNKS_MAX {
-            return refused(format!("all leases together may have at most {LEASED_CHUNKS_MAX} chunks"));
+        let chunk_count: usize = self.known.values().map(|entry| entry.record.chunks.len()).sum();
+        if chunk_count + new_chunk_count > LEASED_CHUNKS_MAX {
+            return reject(format!("all leases together may have at most {LEASED_CHUNKS_MAX} chunks"));
         }
         Ok(())
     }
 
     /// Begins to write the file of a lease, for the first time if `is_new`.
     fn write(&mut self, name: &str, is_new: bool) -> Result<LeaseChange> {
-        let bytes = self.known.get(name).map(|held| lease_document::encode(&held.record).into());
+        let bytes = self.known.get(name).map(|entry| lease_document::encode(&entry.record).into());
         self.begin(name, bytes.as_ref(), |pending| Phase::Writing { pending, is_new })
     }
 
@@ -320,29 +331,31 @@ impl Leases {
         self.begin(name, None, Phase::Ending)
     }
 
+    /// Queues a write of `bytes`, or a removal if it is `None`, in each of the lease's data directories, and enters
+    /// `phase`.
     fn begin(
         &mut self,
         name: &str,
         bytes: Option<&Arc<[u8]>>,
         phase: impl FnOnce(Pending) -> Phase,
     ) -> Result<LeaseChange> {
-        let held = self.known.get_mut(name).ok_or_else(|| missing(name))?;
-        for dir in &held.dirs {
-            let name = Arc::clone(&held.record.name);
+        let entry = self.known.get_mut(name).ok_or_else(|| missing(name))?;
+        for dir in &entry.dirs {
+            let name = Arc::clone(&entry.record.name);
             self.work.push_back(LeaseWork { name, dir: *dir, bytes: bytes.cloned() });
         }
         let outcome = Outcome::default();
-        let open = held.dirs.len();
-        held.phase = phase(Pending { open, failure: None, outcome: Arc::clone(&outcome) });
-        Ok(LeaseChange { lease: held.record.lease(), outcome })
+        let pending_dirs = entry.dirs.len();
+        entry.phase = phase(Pending { pending_dirs, failure: None, outcome: Arc::clone(&outcome) });
+        Ok(LeaseChange { lease: entry.record.lease(), outcome })
     }
 
     fn forget(&mut self, name: &str) -> Option<Arc<str>> {
-        let (name, held) = self.known.remove_entry(name)?;
-        self.unindex_chunks(&held.record);
-        if held.damage.is_some() {
-            let damaged = self.known.values().filter(|held| held.damage.is_some());
-            self.blocked_dirs = damaged.flat_map(|held| &held.dirs).copied().collect();
+        let (name, entry) = self.known.remove_entry(name)?;
+        self.unindex_chunks(&entry.record);
+        if entry.damage.is_some() {
+            let damaged = self.known.values().filter(|entry| entry.damage.is_some());
+            self.blocked_dirs = damaged.flat_map(|entry| &entry.dirs).copied().collect();
         }
         Some(name)
     }
@@ -369,8 +382,8 @@ impl LeaseEntry {
     /// Returns when the lease expires, or when the removal of its file is retried.
     fn due_at(&self) -> Option<Duration> {
         match self.phase {
-            Phase::Active => Some(self.ends_at).filter(|at| *at < Duration::MAX),
-            Phase::EndRetry(at) => Some(at),
+            Phase::Active => Some(self.ends_at).filter(|time| *time < Duration::MAX),
+            Phase::EndRetry(time) => Some(time),
             Phase::Writing { .. } | Phase::Ending(_) => None,
         }
     }

@@ -1,4 +1,9 @@
-//! The part of `State` that decides which action the task loop starts next, and when its next timer is due. Pure.
+//! The part of the catalogue's `State` that decides which action the task loop starts next, and when its next timer
+//! is due. Does no I/O.
+//!
+//! An *intent* is a journal record that hides a chunk from readers, or shows it again. A *retired* chunk is hidden,
+//! and is removed once no pin or *lease* (a durable pin that expires) holds it. *Staged parts* are a partial
+//! download, and *leftovers* are those of an earlier run. An *idle* download waits for its source.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,14 +65,14 @@ impl State {
                 .entries
                 .get(&record.id)
                 .and_then(Entry::hidden)
-                .map(|(old, why)| (old.sequence, Some(why))),
+                .map(|(hidden_record, why)| (hidden_record.sequence, Some(why))),
         };
         current == Some((record.sequence, *hidden))
     }
 
     /// Requeues the intents whose write failed, and whose retry is due by `now`.
     fn retry_intents(&mut self, now: Duration) {
-        while self.intents_later.front().is_some_and(|(at, _)| *at <= now)
+        while self.intents_later.front().is_some_and(|(retry_at, _)| *retry_at <= now)
             && let Some((_, intents)) = self.intents_later.pop_front()
         {
             // A newer intent for the same chunk may have been written in the meantime. An older one must not
@@ -108,7 +113,7 @@ impl State {
 
     fn next_removal(&mut self, now: Duration) -> Option<Action> {
         self.drop_old_leftovers(now);
-        while self.removals_later.first().is_some_and(|(at, _)| *at <= now)
+        while self.removals_later.first().is_some_and(|(retry_at, _)| *retry_at <= now)
             && let Some((_, id)) = self.removals_later.pop_first()
         {
             self.removals.push_back(id);
@@ -153,20 +158,20 @@ impl State {
         self.retire_unused_damaged();
         let entries = &self.entries;
         let leases = &self.leases;
-        let is_free = |id: &ChunkId| match entries.get(id) {
+        let is_removable = |id: &ChunkId| match entries.get(id) {
             Some(Entry { actual: ActualState::Retired { is_recorded, .. }, copy: Some(copy), .. }) => {
                 *is_recorded && !is_held(leases, copy)
             }
             _ => false,
         };
-        let free = sorted(self.retired.iter().filter(|id| is_free(id)).copied());
-        for id in free {
+        let removable_ids = sorted(self.retired.iter().filter(|id| is_removable(id)).copied());
+        for id in removable_ids {
             self.retired.remove(&id);
             self.removals.push_back(id);
         }
     }
 
-    /// Returns whether the next download must wait until a running one ends or starts to wait for its source.
+    /// Returns whether all download slots are taken. An idle download frees its slot, up to a limit on the total.
     fn is_full(&self) -> bool {
         self.staging >= self.idle + self.chunks_in_flight_max
             || self.staging >= self.chunks_in_flight_max.saturating_mul(WITH_IDLE_FACTOR_MAX)
@@ -198,10 +203,10 @@ impl State {
             let staged_dir = entry.staged.map(|staged| staged.dir);
             let done_bytes = entry.staged.map_or(0, |staged| staged.done_bytes);
             let taken_bytes = entry.staged.map_or(0, |staged| staged.taken_bytes);
-            let more_bytes = bytes.saturating_sub(taken_bytes);
+            let extra_bytes = bytes.saturating_sub(taken_bytes);
             let must_move_from = |dir: u16| match required_dir {
                 Some(required_dir) => required_dir != dir,
-                None => self.disks.is_better_elsewhere(dir, more_bytes, bytes),
+                None => self.disks.is_better_elsewhere(dir, extra_bytes, bytes),
             };
             if let Some(dir) = staged_dir
                 && must_move_from(dir)
@@ -213,7 +218,7 @@ impl State {
                 return Some(Action::Discard { task, id, dir });
             }
 
-            let dir = match self.disks.choose(required_dir.or(staged_dir), more_bytes, effects) {
+            let dir = match self.disks.choose(required_dir.or(staged_dir), extra_bytes, effects) {
                 Ok(dir) => dir,
                 Err(reason) => {
                     let error = DownloadError::new(DownloadErrorKind::NoRoom, reason);
@@ -235,7 +240,7 @@ impl State {
             };
 
             self.staging += 1;
-            self.disks.reserve(dir, task, more_bytes);
+            self.disks.reserve(dir, task, extra_bytes);
             effects.events.push(Event::Started(id));
             let attempts = entry.attempts;
             return Some(Action::Download(DownloadOrder { task, wanted, dir, attempts, cancel, progress }));
@@ -248,19 +253,21 @@ impl State {
     /// If many downloads are idle, the chunks at the front of the queue may all come from one source that hangs. To
     /// avoid head-of-line blocking, every second chunk is then taken from the back of the queue.
     fn next_in_queue(&mut self, now: Duration) -> Option<ChunkId> {
-        let is_mostly_idle = self.idle > self.chunks_in_flight_max / 4 && self.last_task.is_multiple_of(2);
-        if is_mostly_idle { self.queue.pop_last(now) } else { self.queue.pop(now) }
+        // Each download gets the next task id, so the id's parity alternates between the two ends.
+        let takes_from_back = self.idle > self.chunks_in_flight_max / 4 && self.last_task.is_multiple_of(2);
+        if takes_from_back { self.queue.pop_last(now) } else { self.queue.pop(now) }
     }
 
     /// Returns when the next timer is due, after which `next_action` may have more work.
     pub(crate) fn next_time(&self, now: Duration) -> Option<Duration> {
+        // Times count from startup, which is when the leftovers were found, so their age limit is also their deadline.
         let leftovers = (!self.leftovers.is_empty() && now < LEFTOVER_AGE).then_some(LEFTOVER_AGE);
         let drops = self.assignment.as_ref().and_then(AssignmentProgress::next_time);
         // If no download can start, the task loop waits for a task's report. A time in the past would make it spin.
         let downloads = if self.is_full() { None } else { self.queue.next_time() };
         let can_remove = self.removing < REMOVING_MAX;
-        let removals = self.removals_later.first().filter(|_| can_remove).map(|&(at, _)| at);
-        let intents = self.intents_later.front().map(|(at, _)| *at);
+        let removals = self.removals_later.first().filter(|_| can_remove).map(|&(retry_at, _)| retry_at);
+        let intents = self.intents_later.front().map(|(retry_at, _)| *retry_at);
         let leases = self.leases.next_time();
         let rechecks = self.next_recheck_time();
         [downloads, leftovers, drops, removals, intents, leases, rechecks].into_iter().flatten().min()

@@ -1,4 +1,5 @@
-//! `StagingProgress`: the byte counters of one download, which are read without a lock while it runs.
+//! `StagingProgress`: the byte counters of one running download. The download updates them, and status reports read
+//! them. They are atomic, so that receiving data never takes the catalogue's lock.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

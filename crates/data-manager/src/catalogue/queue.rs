@@ -1,4 +1,5 @@
-//! `Queue`: the priority queue of downloads, including those that wait for a retry. Pure.
+//! `Queue`: decides which of the requested chunks the data manager downloads next. It is a priority queue, which also
+//! keeps failed downloads until their backoff ends. Times count from the data manager's start.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,6 +19,7 @@ pub(crate) const UNKNOWN_BYTES: u64 = 64 << 20;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct QueueKey {
     priority_reversed: i32,
+    /// A virtual deadline: the arrival time plus the size, converted to a duration.
     due_ms: u64,
     id: ChunkId,
 }
@@ -37,8 +39,10 @@ impl QueueKey {
 /// The waiting chunks: those that may start now, and those in backoff.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
+    /// The chunks that may start now.
     due: BTreeSet<QueueKey>,
-    later: BTreeSet<(Duration, QueueKey)>,
+    /// The other chunks, each with the end of its backoff.
+    in_backoff: BTreeSet<(Duration, QueueKey)>,
 }
 
 impl Queue {
@@ -47,14 +51,14 @@ impl Queue {
         if not_before <= now {
             self.due.insert(queue_key);
         } else {
-            self.later.insert((not_before, queue_key));
+            self.in_backoff.insert((not_before, queue_key));
         }
     }
 
     /// Removes a chunk. `not_before` must have the value that the chunk was added with.
     pub(crate) fn remove(&mut self, queue_key: QueueKey, not_before: Duration) {
         if !self.due.remove(&queue_key) {
-            self.later.remove(&(not_before, queue_key));
+            self.in_backoff.remove(&(not_before, queue_key));
         }
     }
 
@@ -67,15 +71,15 @@ impl Queue {
     /// Removes and returns the last of the chunks with the highest priority.
     pub(crate) fn pop_last(&mut self, now: Duration) -> Option<ChunkId> {
         self.promote_due(now);
-        let end = QueueKey { due_ms: u64::MAX, id: [u8::MAX; 32], ..*self.due.first()? };
-        let queue_key = *self.due.range(..=end).next_back()?;
+        let highest_key = QueueKey { due_ms: u64::MAX, id: [u8::MAX; 32], ..*self.due.first()? };
+        let queue_key = *self.due.range(..=highest_key).next_back()?;
         self.due.remove(&queue_key);
         Some(queue_key.id)
     }
 
     fn promote_due(&mut self, now: Duration) {
-        while self.next_time().is_some_and(|at| at <= now)
-            && let Some((_, queue_key)) = self.later.pop_first()
+        while self.next_time().is_some_and(|backoff_end| backoff_end <= now)
+            && let Some((_, queue_key)) = self.in_backoff.pop_first()
         {
             self.due.insert(queue_key);
         }
@@ -83,12 +87,12 @@ impl Queue {
 
     /// Returns when the earliest backoff ends.
     pub(crate) fn next_time(&self) -> Option<Duration> {
-        self.later.first().map(|&(at, _)| at)
+        self.in_backoff.first().map(|&(backoff_end, _)| backoff_end)
     }
 
     /// Returns the number of waiting chunks.
     pub(crate) fn len(&self) -> usize {
-        self.due.len() + self.later.len()
+        self.due.len() + self.in_backoff.len()
     }
 }
 

@@ -1,4 +1,5 @@
-//! `ReadyChunks`: the chunks that are ready, by id and by block. Pure.
+//! `ReadyChunks`: the catalogue's set of *ready* chunks, which are downloaded and visible to readers. It indexes them
+//! by id and by block. Readers get clones of the index by block as their snapshots.
 
 use std::mem;
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use crate::data_chunk::ChunkId;
 pub(crate) struct ReadyChunks {
     pub(crate) by_id: ById,
     by_block: Snapshot,
+    /// The parts of their paths that the chunks share.
     pub(crate) locations: Locations,
     /// Whether the chunks have changed since the last snapshot.
     is_changed: bool,
@@ -24,7 +26,7 @@ impl ReadyChunks {
     }
 
     /// Adds the chunks that were found at startup. This is fastest if they are sorted by dataset, first block and
-    /// sequence.
+    /// order of publication.
     pub(crate) fn load(&mut self, chunks: Vec<Arc<ReadyChunk>>) {
         self.by_id.reserve(chunks.len());
         for ready_chunk in &chunks {

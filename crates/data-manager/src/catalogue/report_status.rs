@@ -1,4 +1,7 @@
-//! The part of `State` that reports the status of chunks. Pure.
+//! The part of the catalogue's `State` that answers status queries. It converts the internal state to the public types.
+//!
+//! A *ready* chunk is visible to readers, and every other chunk has an `Entry`. A *hidden* chunk was published, but
+//! is `Retired` (to be removed) or `Away` (its files are missing or corrupt). *Staged parts* are a partial download.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,16 +19,16 @@ use crate::on_disk::record::{HideReason, Record};
 use crate::status::{ChunkProgress, ChunkState, ChunkStatus, DataDirStatus, PinStatus, Totals};
 
 impl State {
-    /// Returns the status of the chunks that are not ready and match `which`, without their leases.
+    /// Returns the status of the chunks that are not ready and match `is_selected`, without their leases.
     pub(crate) fn unready_statuses(
         &self,
         now: Duration,
         clock: &Clock,
-        which: &impl Fn(&DatasetId, &BlockRange) -> bool,
+        is_selected: &impl Fn(&DatasetId, &BlockRange) -> bool,
     ) -> Vec<ChunkStatus> {
         let unready = self.entries.iter().filter_map(|(id, entry)| {
             let content = entry.content.as_ref()?;
-            which(&content.dataset_id, &content.block_range)
+            is_selected(&content.dataset_id, &content.block_range)
                 .then(|| entry_status(id, entry, now, clock))
                 .flatten()
         });
@@ -154,7 +157,8 @@ fn entry_status(id: &ChunkId, entry: &Entry, now: Duration, clock: &Clock) -> Op
 
     let pins = copy.map_or(0, |copy| copy.pinned.strong_count());
     let pinned_for = copy.and_then(|copy| copy.pinned.upgrade()).map(|pinned| pinned.pinned_for_s(clock));
-    let waits = entry.is_waiting() && entry.not_before != Duration::MAX;
+    // `Duration::MAX` means that the chunk is retried only on request.
+    let has_next_attempt = entry.is_waiting() && entry.not_before != Duration::MAX;
     Some(ChunkStatus {
         id: *id,
         dataset_id: content.dataset_id,
@@ -165,7 +169,7 @@ fn entry_status(id: &ChunkId, entry: &Entry, now: Duration, clock: &Clock) -> Op
         attempts: entry.attempts,
         last_error: entry.error.as_ref().map(ToString::to_string),
         last_failure: entry.error.as_ref().map(|error| error.kind.failure()),
-        next_try_in: waits.then(|| entry.not_before.saturating_sub(now)),
+        next_try_in: has_next_attempt.then(|| entry.not_before.saturating_sub(now)),
         source: wanted.and_then(|wanted| wanted.chunk.files.first()).map(|file| redacted(&file.url)),
         bytes_done: staged_bytes,
         bytes_total: total_bytes,

@@ -1,4 +1,9 @@
-//! The part of `State` that handles the results of tasks: downloads, journal writes, removals and inspections. Pure.
+//! The part of the catalogue's `State` that handles the results of tasks: downloads, journal writes, removals and
+//! inspections of unknown directories. Does no I/O.
+//!
+//! *Staged parts* are a partial download. An entry's `copy` is a published directory that is *hidden* from readers,
+//! because it is `Retired` (to be removed) or `Away` (missing or corrupt). An *intent* is the journal record that
+//! hides a chunk, or shows it again.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -72,10 +77,10 @@ impl State {
         effects: &mut Effects,
     ) -> Result<(), String> {
         let Some(entry) = self.entries.get_mut(&id) else { return Ok(()) };
-        let taken = entry.staged.map_or(0, |staged| staged.taken_bytes);
-        let grown = self.disks.grow(task, bytes.saturating_sub(taken), effects);
-        entry.needed_bytes = grown.is_err().then_some(bytes);
-        grown
+        let taken_bytes = entry.staged.map_or(0, |staged| staged.taken_bytes);
+        let result = self.disks.grow(task, bytes.saturating_sub(taken_bytes), effects);
+        entry.needed_bytes = result.is_err().then_some(bytes);
+        result
     }
 
     /// Records a failed or cancelled download. `staged_bytes` is the size of the parts that it left, or `None` if it
@@ -93,15 +98,15 @@ impl State {
         let Some(entry) = entry_of(&mut self.entries, id, task) else { return };
         entry.actual = ActualState::Nothing;
 
-        if let Some(before) = entry.staged {
+        if let Some(earlier_parts) = entry.staged {
             entry.staged = staged_bytes.map(|done_bytes| {
                 // If the download resumed earlier parts, its files keep the space that they had. If fewer bytes are
                 // done than before, it restarted from zero.
-                let kept = if done_bytes >= before.done_bytes { before.taken_bytes } else { 0 };
-                StagedParts { done_bytes, taken_bytes: done_bytes.max(kept), ..before }
+                let kept_bytes = if done_bytes >= earlier_parts.done_bytes { earlier_parts.taken_bytes } else { 0 };
+                StagedParts { done_bytes, taken_bytes: done_bytes.max(kept_bytes), ..earlier_parts }
             });
-            let after = entry.staged.map_or(0, |staged| staged.taken_bytes);
-            self.disks.adjust_staged(before.dir, before.taken_bytes, after);
+            let taken_bytes_now = entry.staged.map_or(0, |staged| staged.taken_bytes);
+            self.disks.adjust_staged(earlier_parts.dir, earlier_parts.taken_bytes, taken_bytes_now);
         }
         self.failed(id, error, random, effects);
     }
@@ -146,6 +151,7 @@ impl State {
         }
     }
 
+    /// Frees the disk reservation and the download slot of a download that has ended.
     fn leave_staging(&mut self, id: ChunkId, task: u64) {
         self.disks.release(task);
         if let Some(Entry { actual: ActualState::Staging { is_idle, .. }, .. }) =
@@ -215,8 +221,8 @@ impl State {
         self.removing -= 1;
         let Some(entry) = entry_of(&mut self.entries, id, task) else { return };
         self.counters.removed += 1;
-        let ended = std::mem::take(&mut entry.actual);
-        let was_published = matches!(ended, ActualState::Removing { why: Some(_), .. });
+        let previous_state = std::mem::take(&mut entry.actual);
+        let was_published = matches!(previous_state, ActualState::Removing { why: Some(_), .. });
         // Parts that are staged to replace a published chunk are still there.
         if !was_published && let Some(staged) = entry.staged.take() {
             self.disks.adjust_staged(staged.dir, staged.taken_bytes, 0);
@@ -273,6 +279,7 @@ impl State {
             return None;
         }
         let task = self.next_task();
+        // No files are removed. The state only keeps other tasks from starting for this id.
         let mut entry = Entry::new(ActualState::Removing { task, why: None }, now);
         entry.staged = self.leftovers.remove(&id);
         self.entries.insert(id, entry);
@@ -285,7 +292,7 @@ impl State {
         &mut self,
         id: ChunkId,
         task: u64,
-        found: Option<Record>,
+        complete_chunk: Option<Record>,
         effects: &mut Effects,
     ) {
         let Some(entry) = entry_of(&mut self.entries, id, task) else { return };
@@ -295,7 +302,7 @@ impl State {
         let content = entry.content.as_ref();
         let matches_request =
             |record: &Record| content.is_none_or(|requested| *requested == Content::of_record(record));
-        if let Some(record) = found.filter(matches_request) {
+        if let Some(record) = complete_chunk.filter(matches_request) {
             if let Some(staged) = self.entries.remove(&id).and_then(|entry| entry.staged) {
                 self.leftovers.insert(id, staged);
             }

@@ -1,5 +1,6 @@
-//! `Snapshot`: an immutable view of all visible chunks, by dataset and block. Readers load the current snapshot without
-//! a lock, and writers replace it with a new one.
+//! `Snapshot`: an immutable view of all visible chunks, by dataset and block. Readers load the current snapshot
+//! without a lock, and the catalogue replaces it after each change. A chunk's *sequence* is its number in the order
+//! of publication, which decides between chunks that begin at the same block.
 
 use std::iter;
 use std::ops::Range;
@@ -43,6 +44,7 @@ struct Key(u64, u64, u64, u64);
 
 impl Key {
     fn of(id: &DatasetId) -> Key {
+        // An id has 32 bytes, so the pattern always matches.
         let [a, b, c, d] = id.as_chunks::<8>().0 else { return Key(0, 0, 0, 0) };
         Key(u64::from_le_bytes(*a), u64::from_le_bytes(*b), u64::from_le_bytes(*c), u64::from_le_bytes(*d))
     }
@@ -62,14 +64,14 @@ impl Snapshot {
     pub(crate) fn from_sorted(chunks: impl IntoIterator<Item = Arc<ReadyChunk>>) -> Snapshot {
         let mut snapshot = Snapshot::default();
         let mut chunks = chunks.into_iter().peekable();
-        while let Some(next) = chunks.peek() {
-            let key = Key::of(next.dataset_id());
-            let run = iter::from_fn(|| chunks.next_if(|next| Key::of(next.dataset_id()) == key));
+        while let Some(next_chunk) = chunks.peek() {
+            let key = Key::of(next_chunk.dataset_id());
+            let dataset_chunks = iter::from_fn(|| chunks.next_if(|next_chunk| Key::of(next_chunk.dataset_id()) == key));
             match snapshot.datasets.entry(key) {
                 Entry::Vacant(index) => {
-                    index.insert(BlockIndex::from_sorted(run));
+                    index.insert(BlockIndex::from_sorted(dataset_chunks));
                 }
-                Entry::Occupied(mut index) => run.for_each(|ready_chunk| index.get_mut().insert(ready_chunk)),
+                Entry::Occupied(mut index) => dataset_chunks.for_each(|ready_chunk| index.get_mut().insert(ready_chunk)),
             }
         }
         snapshot
@@ -111,16 +113,16 @@ impl Snapshot {
     /// Returns the chunks in a range, pinned, and the gaps between them.
     pub(crate) fn find_range(&self, dataset_id: &DatasetId, range: Range<u64>, clock: &Clock) -> RangeView {
         let mut view = RangeView::default();
-        let mut held_until = range.start;
+        let mut covered_end = range.start;
         for ready_chunk in self.overlapping(dataset_id, range.clone()) {
-            if ready_chunk.first > held_until {
-                view.gaps.push(held_until..ready_chunk.first);
+            if ready_chunk.first > covered_end {
+                view.gaps.push(covered_end..ready_chunk.first);
             }
-            held_until = held_until.max(ready_chunk.end);
+            covered_end = covered_end.max(ready_chunk.end);
             view.chunks.push(ChunkRef::pin(ready_chunk, clock));
         }
-        if held_until < range.end {
-            view.gaps.push(held_until..range.end);
+        if covered_end < range.end {
+            view.gaps.push(covered_end..range.end);
         }
         view
     }

@@ -1,4 +1,5 @@
-//! `StartupContents`: what startup found in the data directories. The catalogue is initialized from it.
+//! `StartupContents`: what the data manager found in its data directories when it was opened. The catalogue is
+//! initialized from it. A chunk's *sequence* is its number in the order of publication.
 
 use std::sync::Arc;
 
@@ -11,17 +12,17 @@ use crate::on_disk::record::{HideReason, Record};
 /// The contents of the data directories at startup.
 #[derive(Debug, Default)]
 pub(crate) struct StartupContents {
-    /// Ready chunks. They load fastest if most are sorted by dataset, first block and sequence.
+    /// Chunks that readers may use. They load fastest if most are sorted by dataset, first block and sequence.
     pub(crate) ready: Vec<Arc<ReadyChunk>>,
-    /// Chunks that must not be visible.
+    /// Published chunks that readers must not find, because they are deleted, corrupt or unavailable.
     pub(crate) hidden: Vec<(Record, HideReason)>,
-    /// Hidden chunks that are to be removed, but could not be checked. They may be gone already.
+    /// Hidden chunks that are to be removed, and whose directories could not be accessed. They may be gone already.
     pub(crate) unverified: Vec<ChunkId>,
     /// Chunks that are in the index but not on disk.
     pub(crate) absent: Vec<Record>,
-    /// Staged parts of chunks.
+    /// Partial downloads.
     pub(crate) staged: Vec<(ChunkId, StagedParts)>,
-    /// The leases in each data directory.
+    /// The leases (durable pins that expire) in each data directory.
     pub(crate) leases: Vec<LoadedLease>,
 }
 

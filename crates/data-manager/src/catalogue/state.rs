@@ -1,7 +1,17 @@
 //! `State`: the desired and the actual state of every chunk. Pure: no I/O, no clock, no lock.
 //!
-//! API calls and task results change the state, and collect their side effects in `Effects`. The task loop polls it for
-//! the next `Action`, which moves the actual state towards the desired one.
+//! API calls and task results change the state, and collect their side effects in `Effects`. The task loop polls it
+//! for the next `Action`, which moves the actual state towards the desired one.
+//!
+//! | Term | Meaning |
+//! |---|---|
+//! | wanted | requested, and not deleted since |
+//! | ready | downloaded, and visible to readers |
+//! | hidden | published, but not visible: *retired* (to be removed), or *away* (unavailable, and rechecked) |
+//! | intent | a journal record that hides a chunk, or makes it visible again |
+//! | staged parts | a partial download |
+//! | lease | a durable pin that expires |
+//! | assignment | a set of chunks that replaces all wanted chunks at once |
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::{Arc, Weak};
@@ -49,10 +59,10 @@ pub(crate) struct State {
     pub(super) removals_later: BTreeSet<(Duration, ChunkId)>,
     /// The unavailable chunks: those whose `Entry::copy` awaits a recheck, or a download that replaces it.
     pub(super) away: BTreeSet<ChunkId>,
-    /// When the next recheck of the unavailable chunks is due. `is_rechecking` is true during a recheck, and
-    /// `is_recheck_due` if another one must follow immediately.
+    /// When the next recheck of the unavailable chunks is due.
     pub(super) next_recheck: Duration,
     pub(super) is_rechecking: bool,
+    /// Whether another recheck must follow the running one immediately.
     pub(super) is_recheck_due: bool,
     /// The number of data directories whose startup scan is complete.
     pub(crate) scanned_dirs: usize,
@@ -69,7 +79,9 @@ pub(crate) struct State {
     /// The number of running removals.
     pub(super) removing: usize,
     pub(crate) chunks_in_flight_max: usize,
+    /// The id of the newest task.
     pub(super) last_task: u64,
+    /// The number of the newest chunk in the order of publication.
     pub(super) last_sequence: u64,
     /// Counters since startup.
     pub(crate) counters: Totals,
@@ -95,10 +107,10 @@ impl State {
     /// Adds a chunk that was to be deleted, or moved to quarantine, when the last run ended.
     pub(crate) fn found_retired(&mut self, record: Record, why: HideReason) {
         let id = record.id;
-        // It is not known whether the chunk was corrupt when it was deleted. If a lease keeps it, it is read before it
-        // becomes visible again.
-        let is_doubtful = why == HideReason::Unwanted && self.leases.is_held(&id, record.dir);
-        let copy = HiddenCopy { record, pinned: Weak::new(), defect: is_doubtful.then_some(Defect::Damaged) };
+        // The index does not say whether the chunk was corrupt when it was deleted. If a lease keeps it, it counts as
+        // corrupt, so that its files are verified before it becomes visible again.
+        let may_be_corrupt = why == HideReason::Unwanted && self.leases.is_held(&id, record.dir);
+        let copy = HiddenCopy { record, pinned: Weak::new(), defect: may_be_corrupt.then_some(Defect::Damaged) };
         let actual = ActualState::Retired { why, is_recorded: true };
         self.entries.insert(id, Entry::of(copy, actual, Duration::ZERO));
         self.removals.push_back(id);
@@ -138,12 +150,12 @@ impl State {
         if self.disks.writable().next().is_some() {
             return None;
         }
-        let failed = self.disks.statuses().into_iter().next()?;
+        let failed_dir = self.disks.statuses().into_iter().next()?;
         let message = format!(
             "cannot download chunks, because the data directory {} accepts no more writes: {}; close the \
              data manager and reopen it",
-            failed.path.display(),
-            failed.paused.unwrap_or_default()
+            failed_dir.path.display(),
+            failed_dir.paused.unwrap_or_default()
         );
         Some(Error::new(ErrorKind::Io, message))
     }
@@ -166,11 +178,11 @@ impl State {
         }
 
         let Some(entry) = self.entries.get(&id) else { return Ok(()) };
-        if let Some(known) = &entry.content {
-            same_content(&id, known, &content)?;
+        if let Some(known_content) = &entry.content {
+            same_content(&id, known_content, &content)?;
         }
-        if let Some(before) = &entry.wanted {
-            same_files(&id, &before.chunk, &requested.chunk)?;
+        if let Some(earlier_request) = &entry.wanted {
+            same_files(&id, &earlier_request.chunk, &requested.chunk)?;
         }
         match (&entry.actual, &entry.copy) {
             (ActualState::Retired { why: HideReason::Unwanted, .. }, Some(copy)) => {
@@ -193,13 +205,13 @@ impl State {
         });
         entry.content.get_or_insert_with(|| Content::of(&wanted.chunk));
 
-        let before = entry.wanted.as_ref().map(|before| Arc::clone(&before.chunk));
+        let earlier_request = entry.wanted.as_ref().map(|earlier_request| Arc::clone(&earlier_request.chunk));
         // Sizes and digests from an earlier request still apply if this one lacks them.
-        let wanted = match &before {
-            Some(before) => wanted.with_checks_of(before),
+        let wanted = match &earlier_request {
+            Some(earlier_request) => wanted.with_checks_of(earlier_request),
             None => wanted,
         };
-        let is_refreshed = before.as_ref().is_some_and(|before| before.files != wanted.chunk.files);
+        let is_refreshed = earlier_request.as_ref().is_some_and(|earlier_request| earlier_request.files != wanted.chunk.files);
 
         let was_waiting = entry.is_waiting();
         if was_waiting {
@@ -214,7 +226,7 @@ impl State {
             && is_refreshed
         {
             entry.is_refreshed = true;
-            if before.is_some_and(|before| wanted.chunk.has_more_checks_than(&before)) {
+            if earlier_request.is_some_and(|earlier_request| wanted.chunk.has_more_checks_than(&earlier_request)) {
                 // The running download would not check the new sizes and digests.
                 effects.cancels.push(cancel.clone());
             }
@@ -403,35 +415,35 @@ impl State {
             return Err(error);
         }
 
-        wanted.sort_unstable_by_key(|each| each.chunk.id);
+        wanted.sort_unstable_by_key(|request| request.chunk.id);
         // Conflicts are found before anything changes, so that the assignment applies completely or not at
         // all.
-        for each in &wanted {
-            self.check(each)?;
+        for request in &wanted {
+            self.check(request)?;
         }
 
         self.assignment = None;
         let is_unassigned = |id: &ChunkId| !assignment.members.contains(id);
-        let ready = self.ready_chunks.by_id.iter().map(|ready_chunk| ready_chunk.id);
-        let unassigned = sorted(ready.chain(self.leftovers.keys().copied()).filter(is_unassigned));
-        let wanted_before = self.entries.iter().filter(|(_, entry)| entry.wanted.is_some());
-        let unwanted = sorted(wanted_before.map(|(id, _)| *id).filter(is_unassigned));
+        let ready_ids = self.ready_chunks.by_id.iter().map(|ready_chunk| ready_chunk.id);
+        let unassigned_on_disk = sorted(ready_ids.chain(self.leftovers.keys().copied()).filter(is_unassigned));
+        let wanted_entries = self.entries.iter().filter(|(_, entry)| entry.wanted.is_some());
+        let unassigned_requests = sorted(wanted_entries.map(|(id, _)| *id).filter(is_unassigned));
 
-        for each in wanted {
-            self.add_wanted(each, effects);
+        for request in wanted {
+            self.add_wanted(request, effects);
         }
-        for id in unwanted {
+        for id in unassigned_requests {
             self.unwant(id, effects);
         }
 
         let is_missing = |id: &&ChunkId| self.ready_chunks.get(id).is_none();
         assignment.missing = assignment.members.iter().filter(is_missing).copied().collect();
         if assignment.dropping == Dropping::Now {
-            for id in unassigned {
+            for id in unassigned_on_disk {
                 self.unwant(id, effects);
             }
         } else {
-            assignment.draining = unassigned;
+            assignment.draining = unassigned_on_disk;
         }
 
         self.assignment = Some(assignment);
@@ -455,8 +467,8 @@ impl State {
         if let Some(id) = assignment.newly_applied(effects.now) {
             effects.events.push(Event::Applied(id));
         }
-        let due = assignment.due_drops(effects.now);
-        for id in due {
+        let due_ids = assignment.due_drops(effects.now);
+        for id in due_ids {
             self.unwant(id, effects);
         }
     }

@@ -1,5 +1,9 @@
-//! The part of `State` that handles unavailable chunks (`Away`): they were published, but were missing, unreadable or
-//! corrupt when last checked. They are rechecked periodically, and downloaded again if they are wanted. Pure.
+//! The part of the catalogue's `State` that handles *unavailable* chunks (`Away` in the code). They were published,
+//! but were missing, unreadable or corrupt (`Damaged`) when last checked, so they are hidden from readers. They are
+//! rechecked periodically, and downloaded again if they are wanted. Does no I/O.
+//!
+//! To *retire* a chunk is to remove it once it is no longer *held*: by a pin, or by a lease (a durable pin that
+//! expires). An *intent* is the journal record that hides a chunk.
 
 use std::sync::Weak;
 use std::time::Duration;
@@ -92,7 +96,7 @@ impl State {
 
     /// Starts a recheck of the unavailable chunks, if one is due.
     pub(super) fn next_recheck(&mut self, now: Duration) -> Option<Action> {
-        self.next_recheck_time().filter(|at| *at <= now)?;
+        self.next_recheck_time().filter(|due_at| *due_at <= now)?;
         self.is_rechecking = true;
         Some(Action::Recheck(self.copies_to_recheck().cloned().collect()))
     }
@@ -101,16 +105,16 @@ impl State {
     /// already been read.
     fn copies_to_recheck(&self) -> impl Iterator<Item = &HiddenCopy> {
         let entries = self.away.iter().filter_map(|id| self.entries.get(id));
-        let away = entries.filter(|entry| entry.may_come_back());
-        away.filter_map(|entry| {
+        let candidates = entries.filter(|entry| entry.may_come_back());
+        candidates.filter_map(|entry| {
             entry.copy.as_ref().filter(|copy| copy.defect != Some(Defect::Damaged) || !entry.is_waiting())
         })
     }
 
     /// Returns the ids of corrupt chunks that have not been replaced yet, and of unavailable chunks that are wanted.
     pub(crate) fn unrepaired_ids(&self) -> Vec<ChunkId> {
-        let is_fetched = |id: &&ChunkId| self.entries.get(*id).is_some_and(|entry| entry.wanted.is_some());
-        sorted(self.away.iter().filter(is_fetched).chain(&self.unrepaired).copied())
+        let is_wanted = |id: &&ChunkId| self.entries.get(*id).is_some_and(|entry| entry.wanted.is_some());
+        sorted(self.away.iter().filter(is_wanted).chain(&self.unrepaired).copied())
     }
 
     /// Returns the corrupt chunks that are due to be read again.
@@ -150,12 +154,12 @@ impl State {
     /// Schedules the quarantine of corrupt chunks that are queued for download and no longer pinned or leased. They
     /// need not stay in place until their source works again.
     pub(super) fn retire_unused_damaged(&mut self) {
-        let is_free = |id: &ChunkId| {
+        let is_unused_and_corrupt = |id: &ChunkId| {
             let entry = self.entries.get(id).filter(|entry| entry.is_waiting());
             let copy = entry.and_then(|entry| entry.copy.as_ref());
             copy.is_some_and(|copy| copy.defect == Some(Defect::Damaged) && !is_held(&self.leases, copy))
         };
-        for id in sorted(self.unrepaired.iter().filter(|id| is_free(id)).copied()) {
+        for id in sorted(self.unrepaired.iter().filter(|id| is_unused_and_corrupt(id)).copied()) {
             if let Some(entry) = self.entries.get(&id) {
                 self.queue.remove(entry.queue_key(id), entry.not_before);
                 self.retire_damaged(id);
@@ -205,17 +209,17 @@ impl State {
         self.make_visible(record, pinned, effects);
     }
 
-    /// Completes a recheck that started at `began`, and queues the downloads of wanted chunks that are still
+    /// Completes a recheck that started at `started_at`, and queues the downloads of wanted chunks that are still
     /// unavailable. Readers may still use the remaining files, because the new copy gets the same path.
     ///
     /// A chunk in another program's layout would get a different path, so its download waits until it is no longer in
     /// use.
-    pub(crate) fn recheck_done(&mut self, began: Duration, effects: &mut Effects) {
+    pub(crate) fn recheck_done(&mut self, started_at: Duration, effects: &mut Effects) {
         self.is_rechecking = false;
-        let took = effects.now.saturating_sub(began);
+        let duration = effects.now.saturating_sub(started_at);
         // A chunk was requested during this check, so the next one follows at once.
         let was_requested = std::mem::take(&mut self.is_recheck_due);
-        let pause = RECHECK_INTERVAL_MIN.max(took.saturating_mul(RECHECK_INTERVAL_FACTOR));
+        let pause = RECHECK_INTERVAL_MIN.max(duration.saturating_mul(RECHECK_INTERVAL_FACTOR));
         self.next_recheck = if was_requested { Duration::ZERO } else { effects.now.saturating_add(pause) };
         effects.wakes = true;
 

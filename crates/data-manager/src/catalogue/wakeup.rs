@@ -1,4 +1,4 @@
-//! `Wakeup`: tells the task loop that there may be work.
+//! `Wakeup`: tells the data manager's task loop, which starts downloads and removals, that there may be work.
 
 use tokio::sync::Notify;
 
@@ -8,7 +8,7 @@ use crate::sync::atomic::{AtomicBool, Ordering};
 #[derive(Debug, Default)]
 pub(crate) struct Wakeup {
     notified: Notify,
-    /// The last pin of a hidden chunk was dropped, so there may be chunks to remove.
+    /// Whether the last pin of a chunk that is no longer visible was dropped, so that there may be files to remove.
     is_unpinned: AtomicBool,
 }
 

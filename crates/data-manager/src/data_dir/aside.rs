@@ -1,4 +1,6 @@
-//! Renames foreign files that occupy a path reserved for the data manager. Nothing is deleted.
+//! Clears a path that the data manager reserves in a data directory, if something that it did not create is there:
+//! for instance, a file where it needs a directory. That file is renamed and never deleted, because it may be a
+//! user's.
 
 use std::io;
 use std::path::Path;
@@ -12,7 +14,7 @@ const ASIDE_MAX: u32 = 1_024;
 pub(crate) fn move_aside(disk: &Disk, path: &Path) -> io::Result<()> {
     let parent = path.parent().unwrap_or(Path::new(""));
     for number in 1..=ASIDE_MAX {
-        // The data manager uses no such name. It keeps the path's prefix, so a dot file stays a dot file.
+        // The data manager uses no such name itself. Only a suffix is added, so a dot file stays a dot file.
         let aside = path.with_added_extension(format!("aside-{number}"));
         match disk.rename(path, &aside) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}

@@ -1,4 +1,5 @@
-//! `DatasetNames`: the display names of datasets. Everything else uses only a dataset's id, the SHA-256 of its name.
+//! `DatasetNames`: remembers the names of datasets, so that reports can show them. The rest of the data manager uses
+//! only a dataset's id, the SHA-256 of its name, from which the name cannot be recovered.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -27,8 +28,8 @@ pub(crate) struct DatasetNames {
 }
 
 impl DatasetNames {
-    /// Reads the names in a data directory. An unreadable file counts as empty, and names are added again as they are
-    /// used.
+    /// Reads the names in a data directory. New names are written there only if `is_owned` is set. An unreadable file
+    /// counts as empty, and names are added again as they are used.
     pub(crate) fn read(disk: Option<&Disk>, is_owned: bool) -> DatasetNames {
         let text = disk.map(|disk| read_text(disk, Path::new(layout::NAMES), FILE_BYTES_MAX));
         let text = text.unwrap_or_default();
@@ -40,7 +41,7 @@ impl DatasetNames {
         lock(&self.names).get(id).cloned()
     }
 
-    /// Stores a name. Ids and invalid names are ignored.
+    /// Stores a name, unless it is invalid, or is really a hexadecimal id.
     pub(crate) fn register(&self, name: &str) {
         let id = dataset_id(name);
         let mut names = lock(&self.names);
@@ -62,12 +63,12 @@ fn append(disk: &Disk, name: &str) -> io::Result<()> {
         None => disk.create_file(path)?,
     };
     let end = file.len()?;
-    let mut last = *b"\n";
-    if let Some(at) = end.checked_sub(1) {
-        file.read_exact_at(&mut last, at)?;
+    let mut last_byte = *b"\n";
+    if let Some(last_offset) = end.checked_sub(1) {
+        file.read_exact_at(&mut last_byte, last_offset)?;
     }
-    let before = if last == *b"\n" { "" } else { "\n" };
-    file.write_all_at(format!("{before}{name}\n").as_bytes(), end)
+    let separator = if last_byte == *b"\n" { "" } else { "\n" };
+    file.write_all_at(format!("{separator}{name}\n").as_bytes(), end)
 }
 
 #[cfg(test)]

@@ -1,7 +1,9 @@
 //! `CatalogueFile`: the persistent index of one data directory, which spares startup a scan of all directories.
 //!
-//! The index is a snapshot and a write-ahead journal, tied together by a generation number. The journal *announces* a
-//! chunk before the rename that publishes it, so an announced chunk counts only if its directory exists.
+//! The index is a snapshot and a write-ahead journal. Both carry the same *generation* number, which increases with
+//! each new snapshot. The journal *announces* a chunk before the rename that publishes it, so an announced chunk
+//! counts only if its directory exists. Only the journal lists *hidden* chunks, which are deleted, corrupt or
+//! unavailable.
 
 mod fields;
 pub(crate) mod journal;
@@ -59,7 +61,7 @@ pub(crate) struct CatalogueFile {
     reserved_len: u64,
     /// After a snapshot failed for lack of disk space, the next attempt waits until the journal has more records than
     /// this.
-    rewrite_from: usize,
+    rewrite_after_records: usize,
 }
 
 /// The contents of the index at startup.
@@ -76,6 +78,7 @@ pub(crate) struct Contents {
     pub(crate) deleted: HashSet<ChunkId>,
     /// Why the index cannot be trusted, if so. The directories must then be scanned.
     pub(crate) rebuild_reason: Option<String>,
+    /// The length of the journal up to the end of its last valid record, in bytes.
     journal_valid_len: u64,
     /// Whether anything but zeros follows the last valid record.
     is_journal_torn: bool,
@@ -111,6 +114,7 @@ fn read_index_file(disk: &Disk, path: &Path) -> io::Result<Result<Option<Vec<u8>
     }
 }
 
+/// Returns whether something other than a regular file is at this path.
 fn is_no_file(disk: &Disk, path: &Path) -> bool {
     disk.stat(path).is_ok_and(|stat| stat.kind != Kind::File)
 }
@@ -165,9 +169,9 @@ fn read_snapshot(snapshot: &IndexSnapshot<'_>, dir: u16, locations: &mut Locatio
     contents.ready.reserve_exact(snapshot.count);
     snapshot.for_each(dir, |record| match record {
         Ok(record) => contents.ready.extend(locations.ready_chunk(record)),
-        Err(missing) => {
+        Err(corrupt_range) => {
             contents.rebuild_reason =
-                Some(format!("records {} to {} of the snapshot are corrupt", missing.start, missing.end));
+                Some(format!("records {} to {} of the snapshot are corrupt", corrupt_range.start, corrupt_range.end));
         }
     });
     contents
@@ -186,8 +190,8 @@ fn read_journal(journal: &[u8], dir: u16, contents: &mut Contents) {
     contents.journal_valid_len = u64::try_from(valid_len).unwrap_or_default();
     let tail = journal.get(valid_len..).unwrap_or_default();
     contents.is_journal_torn = tail.iter().any(|byte| *byte != 0);
-    let preamble = preamble_len(&entries);
-    let count = entries.len();
+    let preamble_records = preamble_len(&entries);
+    let entry_count = entries.len();
 
     let mut states: HashMap<ChunkId, JournalState> = HashMap::new();
     let mut records: Vec<Record> = Vec::new();
@@ -212,6 +216,7 @@ fn read_journal(journal: &[u8], dir: u16, contents: &mut Contents) {
         contents.deleted.extend(deleted.map(|(id, _)| *id));
     }
 
+    // The journal overrides the snapshot: a chunk that it mentions leaves `ready`, and its last record decides.
     let hidden = &mut contents.hidden;
     contents.ready.retain(|ready_chunk| {
         let state = states.get(&ready_chunk.id);
@@ -221,14 +226,15 @@ fn read_journal(journal: &[u8], dir: u16, contents: &mut Contents) {
         state.is_none()
     });
 
-    for (place, record) in records.into_iter().enumerate() {
-        match states.get(&record.id).filter(|state| state.announcement == Some(place)) {
+    for (position, record) in records.into_iter().enumerate() {
+        match states.get(&record.id).filter(|state| state.announcement == Some(position)) {
             Some(JournalState { hidden: None, .. }) => contents.announced.push(record),
             Some(JournalState { hidden: Some(why), .. }) => contents.hidden.push((record, *why)),
             None => {}
         }
     }
-    contents.journal_records = count - usize::min(preamble, contents.hidden.len() * 2);
+    // The two records per hidden chunk that begin a journal do not count, because a new journal needs them too.
+    contents.journal_records = entry_count - usize::min(preamble_records, contents.hidden.len() * 2);
 }
 
 impl Contents {
@@ -290,9 +296,9 @@ impl CatalogueFile {
         }
 
         let path = journal_path(generation);
-        for place in [&*path, Path::new(layout::SNAPSHOT)] {
-            if is_no_file(disk, place) {
-                aside::move_aside(disk, place)?;
+        for reserved_path in [&*path, Path::new(layout::SNAPSHOT)] {
+            if is_no_file(disk, reserved_path) {
+                aside::move_aside(disk, reserved_path)?;
             }
         }
 
@@ -302,7 +308,7 @@ impl CatalogueFile {
             ready.iter().try_for_each(|ready_chunk| writer.push(&ready_chunk.borrow().record()))
         };
         disk.publish_written(Path::new(layout::SNAPSHOT), |file| {
-            write_snapshot(generation, push_all, &mut |bytes, at| file.write_all_at(bytes, at))
+            write_snapshot(generation, push_all, &mut |bytes, offset| file.write_all_at(bytes, offset))
         })?;
 
         remove_other_journals(disk, generation)?;
@@ -335,7 +341,7 @@ impl CatalogueFile {
             journal_records,
             snapshot_records,
             reserved_len,
-            rewrite_from: 0,
+            rewrite_after_records: 0,
         };
         file.reserve();
         Ok(file)
@@ -344,10 +350,10 @@ impl CatalogueFile {
     /// Preallocates space for the next records, if the disk has any. The file then has zeros after the last record.
     fn reserve(&mut self) {
         if self.reserved_len.saturating_sub(self.journal_len) < JOURNAL_RESERVE_BYTES {
-            let wanted = self.journal_len.saturating_add(2 * JOURNAL_RESERVE_BYTES);
+            let new_len = self.journal_len.saturating_add(2 * JOURNAL_RESERVE_BYTES);
             // If this fails, the next records take whatever space there is.
-            if self.journal.preallocate(wanted).is_ok() {
-                self.reserved_len = wanted;
+            if self.journal.preallocate(new_len).is_ok() {
+                self.reserved_len = new_len;
             }
         }
     }
@@ -364,7 +370,7 @@ impl CatalogueFile {
         match Self::create(&self.disk, self.generation + 1, ready, hidden) {
             Ok(file) => *self = file,
             Err(error) if io_errors::is_full(&error) && self.is_current() => {
-                self.rewrite_from = self.journal_records.saturating_add(JOURNAL_RECORDS_MAX);
+                self.rewrite_after_records = self.journal_records.saturating_add(JOURNAL_RECORDS_MAX);
                 tracing::warn!(%error, "not enough disk space for a new catalog snapshot; the journal keeps growing");
             }
             Err(error) => return Err(error),
@@ -381,8 +387,8 @@ impl CatalogueFile {
 
     /// Returns whether the journal is long enough to be replaced by a new snapshot.
     pub(crate) fn is_long(&self) -> bool {
-        let long = usize::max(JOURNAL_RECORDS_MAX, self.snapshot_records / 4);
-        self.journal_records > long.max(self.rewrite_from)
+        let records_max = usize::max(JOURNAL_RECORDS_MAX, self.snapshot_records / 4);
+        self.journal_records > records_max.max(self.rewrite_after_records)
     }
 
     /// Appends records to the journal. They are durable only after the journal is synced.
@@ -420,9 +426,9 @@ fn highest_generation(disk: &Disk) -> io::Result<u64> {
 
 fn remove_other_journals(disk: &Disk, generation: u64) -> io::Result<()> {
     for entry in disk.list(Path::new(layout::CATALOGUE))? {
-        let is_other = generation_of(&entry.name).is_some_and(|other| other != generation);
+        let is_other_journal = generation_of(&entry.name).is_some_and(|other| other != generation);
         // Only regular files can be journals. Anything else is foreign, and stays.
-        if entry.kind == Kind::File && (is_other || host::is_unpublished(&entry.name)) {
+        if entry.kind == Kind::File && (is_other_journal || host::is_unpublished(&entry.name)) {
             disk.remove_file(&Path::new(layout::CATALOGUE).join(&entry.name))?;
         }
     }

@@ -1,4 +1,5 @@
-//! Reads, writes and removes lease files. A lease has a file in each data directory that contains one of its chunks.
+//! Reads, writes and removes lease files. A *lease* is a durable pin: it keeps chunks on disk, across restarts, until
+//! it expires or is released. It has a file in each data directory that contains one of its chunks.
 //!
 //! A corrupt file is reported and never ignored, because it is unknown which chunks the lease protects.
 
@@ -32,7 +33,7 @@ pub(crate) enum LeaseFileError {
     Sync(io::Error),
 }
 
-/// Reads all leases in a data directory, sorted by name. Once the limits of the whole data manager are reached, the
+/// Reads all leases in a data directory, sorted by name. Once they reach the limit on leases or on leased chunks, the
 /// remaining files are not read and count as corrupt.
 pub(crate) fn read_all(disk: &Disk, dir: u16) -> io::Result<Vec<LoadedLease>> {
     let mut names = Vec::new();
@@ -46,10 +47,10 @@ pub(crate) fn read_all(disk: &Disk, dir: u16) -> io::Result<Vec<LoadedLease>> {
     }
     names.sort_unstable();
 
-    let mut found = Vec::with_capacity(names.len());
+    let mut leases = Vec::with_capacity(names.len());
     let mut chunk_count = 0usize;
     for (position, name) in names.into_iter().enumerate() {
-        let read = if position >= LEASES_MAX || chunk_count >= LEASED_CHUNKS_MAX {
+        let decoded = if position >= LEASES_MAX || chunk_count >= LEASED_CHUNKS_MAX {
             Err("the data directory has more leases than the limit allows".to_string())
         } else {
             match read_uncached(disk, &path_of(&name), BYTES_MAX) {
@@ -59,7 +60,7 @@ pub(crate) fn read_all(disk: &Disk, dir: u16) -> io::Result<Vec<LoadedLease>> {
             }
         };
 
-        found.push(match read {
+        leases.push(match decoded {
             Ok(record) => {
                 chunk_count += record.chunks.len();
                 LoadedLease { record, dir, damage: None }
@@ -71,16 +72,16 @@ pub(crate) fn read_all(disk: &Disk, dir: u16) -> io::Result<Vec<LoadedLease>> {
             }
         });
     }
-    Ok(found)
+    Ok(leases)
 }
 
 /// Writes a lease's file durably. An existing file is replaced.
 pub(crate) fn write(disk: &Disk, name: &str, bytes: &[u8]) -> Result<(), LeaseFileError> {
-    let unpublished = Path::new(layout::LEASES).join(UNPUBLISHED);
-    let file = match disk.create_file(&unpublished) {
+    let temporary_path = Path::new(layout::LEASES).join(UNPUBLISHED);
+    let file = match disk.create_file(&temporary_path) {
         // A crash or a full disk has left this file.
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-            disk.remove_file(&unpublished).and_then(|()| disk.create_file(&unpublished))
+            disk.remove_file(&temporary_path).and_then(|()| disk.create_file(&temporary_path))
         }
         created => created,
     };
@@ -91,7 +92,7 @@ pub(crate) fn write(disk: &Disk, name: &str, bytes: &[u8]) -> Result<(), LeaseFi
     drop(file);
 
     // COMMIT POINT of a lease, once the directory is synced: every later startup knows the lease.
-    disk.replace(&unpublished, &path_of(name)).map_err(LeaseFileError::Refused)?;
+    disk.replace(&temporary_path, &path_of(name)).map_err(LeaseFileError::Refused)?;
     disk.sync_dir(Path::new(layout::LEASES)).map_err(LeaseFileError::Sync)
 }
 

@@ -1,5 +1,8 @@
-//! `_chunk.json`: the manifest of a published chunk, next to its files. Other programs may read it too. It ends
-//! in its own checksum, which is verified before anything else is read.
+//! `_chunk.json`: the manifest that the data manager writes into the directory of each published chunk. It lists the
+//! files with their sizes and digests, so that the chunk can be verified, and the index can be rebuilt from the
+//! directories.
+//!
+//! Other programs may read it too. It ends in its own checksum, which is verified before anything else is read.
 
 use std::io;
 use std::ops::RangeInclusive;
@@ -25,7 +28,7 @@ use crate::text::quoted;
 const FORMATS: RangeInclusive<u32> = 1..=2;
 /// Twice the length of a manifest with 64 files and the longest names and URLs.
 const BYTES_MAX: usize = 1 << 20;
-/// A longer URL is left out. The chunk's descriptor still has it.
+/// A longer URL is left out of the manifest.
 const URL_BYTES_MAX: usize = 4096;
 
 /// The contents of a published chunk.
@@ -59,6 +62,7 @@ impl ManifestFile {
     }
 }
 
+/// The JSON form of a [`Manifest`].
 #[derive(Serialize, Deserialize)]
 struct Document {
     format: u32,
@@ -91,7 +95,8 @@ impl Manifest {
         Manifest::decode(&bytes).map_err(io_errors::invalid)
     }
 
-    /// Returns the chunk's index record. The manifest does not store `dir` and `sequence`.
+    /// Returns the chunk's index record. The manifest stores neither `dir`, the position of the data directory, nor
+    /// `sequence`, the chunk's number in the order of publication.
     pub(crate) fn record(&self, dir: u16, sequence: u64) -> Record {
         let names: Vec<&str> = self.files.iter().map(|file| file.name.as_str()).collect();
         Record {
@@ -108,9 +113,9 @@ impl Manifest {
 
     /// Returns the manifest as pretty-printed JSON. The encoding is deterministic.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let is_first = self.files.iter().all(|file| file.sum.algorithm() == Algorithm::Blake3);
+        let fits_first_format = self.files.iter().all(|file| file.sum.algorithm() == Algorithm::Blake3);
         let document = Document {
-            format: if is_first { *FORMATS.start() } else { *FORMATS.end() },
+            format: if fits_first_format { *FORMATS.start() } else { *FORMATS.end() },
             id: hex_id(&self.id),
             dataset_id: hex_id(&self.dataset_id),
             first_block: self.block_range.start,
@@ -159,19 +164,19 @@ impl Manifest {
 
 impl DocumentFile {
     fn of(file: &ManifestFile) -> DocumentFile {
-        let shown = |algorithm| (file.sum.algorithm() == algorithm).then(|| file.sum.to_string());
+        let hex_sum_if = |algorithm| (file.sum.algorithm() == algorithm).then(|| file.sum.to_string());
         DocumentFile {
             name: file.name.clone(),
             size: file.size,
-            blake3: shown(Algorithm::Blake3),
-            xxh3: shown(Algorithm::Xxh3),
+            blake3: hex_sum_if(Algorithm::Blake3),
+            xxh3: hex_sum_if(Algorithm::Xxh3),
             sha256: file.sha256.as_ref().map(hex::encode),
             url: file.url.clone(),
         }
     }
 
     fn checked(self) -> Result<ManifestFile, String> {
-        let bad = |what: &str| format!("the {what} of {}", quoted(&self.name));
+        let describe_error = |what: &str| format!("the {what} of {}", quoted(&self.name));
         let sum = match (&self.blake3, &self.xxh3) {
             (Some(text), None) => {
                 parse_hex_digest(text).map(Checksum::Blake3).ok_or("blake3 is not 64 hex digits")
@@ -183,8 +188,8 @@ impl DocumentFile {
         };
         let sha256 =
             self.sha256.as_deref().map(|text| parse_hex_digest(text).ok_or("sha256 is not 64 hex digits"));
-        let sum = sum.map_err(bad)?;
-        let sha256 = sha256.transpose().map_err(bad)?;
+        let sum = sum.map_err(describe_error)?;
+        let sha256 = sha256.transpose().map_err(describe_error)?;
         Ok(ManifestFile { name: self.name, size: self.size, sum, sha256, url: self.url })
     }
 }

@@ -1,5 +1,9 @@
 //! `Publisher`: the only task that adds chunks to a data directory and writes its index. It handles queued changes in
 //! batches that share their fsyncs (group commit).
+//!
+//! To *publish* a chunk is to rename its downloaded (*staged*) directory into place. An *intent* is a journal record
+//! that hides a chunk from readers, or shows it again. A *lease* is a durable pin. After a failed fsync the directory
+//! is *poisoned*: it accepts no more writes until a restart.
 
 use std::collections::{BTreeSet, HashSet};
 use std::fmt::Display;
@@ -105,9 +109,9 @@ impl Publisher {
     }
 
     fn handle(&mut self, batch: Vec<Work>) {
-        let mut publish = Vec::new();
+        let mut publications = Vec::new();
         let mut intents = Vec::new();
-        let mut gone = Vec::new();
+        let mut removals = Vec::new();
         let mut leases = Vec::new();
         let mut compactions = Vec::new();
 
@@ -115,15 +119,15 @@ impl Publisher {
         if self.poison.is_none()
             && let Err(lost) = self.data_dir.ensure_owned()
         {
-            self.poisoned("looking for the data directory", &lost);
+            self.poison_dir("looking for the data directory", &lost);
         }
 
         for work in batch {
             match work {
-                Work::Publish { job, reply } => publish.push((job, reply)),
-                Work::WriteIntents(more) => intents.extend(more),
+                Work::Publish { job, reply } => publications.push((job, reply)),
+                Work::WriteIntents(new_intents) => intents.extend(new_intents),
                 Work::Lease(lease) => leases.push(lease),
-                Work::Gone { record, reply } => gone.push((record, reply)),
+                Work::Gone { record, reply } => removals.push((record, reply)),
                 Work::Compact(reply) => compactions.push(reply),
             }
         }
@@ -133,11 +137,11 @@ impl Publisher {
             let written = self.write_lease(lease);
             self.catalogue.change(|state, effects| state.lease_file_done(lease, written, effects));
         }
-        if !publish.is_empty() {
-            self.publish(publish);
+        if !publications.is_empty() {
+            self.publish(publications);
         }
-        if !gone.is_empty() {
-            self.record_removals(gone);
+        if !removals.is_empty() {
+            self.record_removals(removals);
         }
 
         if self.file.is_long() || (!compactions.is_empty() && self.file.journal_records > 0) {
@@ -149,7 +153,8 @@ impl Publisher {
         }
     }
 
-    fn poisoned(&mut self, what: &str, error: &dyn Display) -> String {
+    /// Stops all writes to the directory, because `what` has failed. Returns the reason as a message.
+    fn poison_dir(&mut self, what: &str, error: &dyn Display) -> String {
         let reason = format!("{what}: {error}");
         tracing::error!(data_dir = %self.data_dir.disk.root().display(), %reason, "no more writes until restart");
         self.catalogue.poison(self.data_dir.dir, &reason);
@@ -172,10 +177,10 @@ impl Publisher {
     /// After a failed fsync nothing is written. A caller that waits for a deletion gets an error from
     /// [`wait_gone`](crate::data_manager::DataManagerImpl::wait_gone), which checks for this.
     fn write_intents(&mut self, intents: &[Intent]) {
-        let is_mine = |intent: &&Intent| intent.record.dir == self.data_dir.dir;
-        let mine: Vec<Intent> = intents.iter().filter(is_mine).cloned().collect();
+        let is_in_this_dir = |intent: &&Intent| intent.record.dir == self.data_dir.dir;
+        let dir_intents: Vec<Intent> = intents.iter().filter(is_in_this_dir).cloned().collect();
 
-        for Intent { record, hidden } in &mine {
+        for Intent { record, hidden } in &dir_intents {
             match hidden {
                 Some(why) if needs_marker(record, *why) => self.markers.set(record.id, true),
                 Some(_) => {}
@@ -183,21 +188,21 @@ impl Publisher {
             }
         }
 
-        if mine.is_empty() || self.poison.is_some() {
+        if dir_intents.is_empty() || self.poison.is_some() {
             return;
         }
-        let written = mine.iter().try_for_each(|Intent { record, hidden }| match hidden {
+        let written = dir_intents.iter().try_for_each(|Intent { record, hidden }| match hidden {
             Some(why) => self.file.append([JournalEntry::Hiding(*why, record.id)]),
             None => self.file.append([JournalEntry::Publishing(record.clone())]),
         });
         match written.map(|()| self.file.journal.sync()) {
             // COMMIT POINT of a deletion: after a crash, the next startup completes it.
-            Ok(Ok(())) => self.catalogue.change(|state, effects| state.intents_written(&mine, effects)),
-            Ok(Err(error)) => drop(self.poisoned("syncing the catalog journal", &error)),
+            Ok(Ok(())) => self.catalogue.change(|state, effects| state.intents_written(&dir_intents, effects)),
+            Ok(Err(error)) => drop(self.poison_dir("syncing the catalog journal", &error)),
             // The journal has no space for a record. The chunks stay hidden, and the write is retried later.
             Err(error) => {
                 tracing::warn!(%error, "cannot record a deletion; it is postponed");
-                self.catalogue.change(|state, effects| state.intents_not_written(mine, effects.now));
+                self.catalogue.change(|state, effects| state.intents_not_written(dir_intents, effects.now));
             }
         }
     }
@@ -213,7 +218,7 @@ impl Publisher {
         match written {
             Ok(()) => Ok(()),
             Err(LeaseFileError::Sync(error)) => {
-                Err((ErrorKind::Io, self.poisoned("syncing a lease", &error)))
+                Err((ErrorKind::Io, self.poison_dir("syncing a lease", &error)))
             }
             Err(LeaseFileError::Refused(error)) => {
                 let error = Error::io("writing its file", error);
@@ -226,16 +231,16 @@ impl Publisher {
     ///
     /// The order matters. If a crash undid a move that is already recorded, the deleted chunk would reappear. If its
     /// files were already being deleted, a partial chunk would be left.
-    fn record_removals(&mut self, gone: Vec<(Record, oneshot::Sender<bool>)>) {
+    fn record_removals(&mut self, removals: Vec<(Record, oneshot::Sender<bool>)>) {
         if self.poison.is_none() {
             let disk = &self.data_dir.disk;
             let aside_dirs = [layout::TRASH, layout::QUARANTINE];
             if let Err(error) = aside_dirs.iter().try_for_each(|dir| disk.sync_dir(Path::new(dir))) {
-                self.poisoned("syncing the directory of removed chunks", &error);
+                self.poison_dir("syncing the directory of removed chunks", &error);
             }
         }
 
-        for (record, reply) in gone {
+        for (record, reply) in removals {
             let is_durable = self.poison.is_none();
             if is_durable {
                 self.markers.set(record.id, false);
@@ -250,6 +255,7 @@ impl Publisher {
         }
     }
 
+    /// Replaces the index by a new snapshot of the catalogue's chunks in this directory.
     fn rewrite(&mut self) {
         if self.poison.is_some() {
             return;
@@ -262,20 +268,20 @@ impl Publisher {
         let hidden = self.catalogue.read(|state| state.hidden(dir));
         if let Err(error) = self.file.rewrite(&ready, &hidden) {
             // The next startup finds out which snapshot is valid.
-            drop(self.poisoned("writing a new catalog snapshot", &error));
+            drop(self.poison_dir("writing a new catalog snapshot", &error));
         }
     }
 
     /// Publishes a batch of staged chunks: announces them in the journal, syncs files and journal, and commits them.
     fn publish(&mut self, batch: Vec<(Arc<Job>, Reply)>) {
-        let mut items = Vec::new();
+        let mut chunks = Vec::new();
         let mut parents = HashSet::new();
         for (job, reply) in batch {
-            let healthy = self.ensure_writable();
-            let healthy = healthy.map_err(|reason| DownloadError::new(DownloadErrorKind::Disk, reason));
+            let writable = self.ensure_writable();
+            let writable = writable.map_err(|reason| DownloadError::new(DownloadErrorKind::Disk, reason));
             let failed = |error| DownloadError::disk("preparing to publish", &error);
-            match healthy.and_then(|()| self.prepare(job, &mut parents).map_err(failed)) {
-                Ok(item) => items.push((item, reply)),
+            match writable.and_then(|()| self.prepare(job, &mut parents).map_err(failed)) {
+                Ok(chunk) => chunks.push((chunk, reply)),
                 Err(error) => drop(reply.send(Err(error))),
             }
         }
@@ -283,65 +289,66 @@ impl Publisher {
         // An announced chunk counts as soon as its directory exists. A replacement is therefore not announced, because
         // the old directory exists already. The index lists the old chunk as corrupt or unavailable until the new one
         // is in place, and a startup in between checks the files that it finds.
-        let announced = items.iter().filter(|(item, _)| !item.is_replacing);
-        let announced = announced.map(|(item, _)| JournalEntry::Publishing(item.record.clone()));
+        let announced = chunks.iter().filter(|(chunk, _)| !chunk.is_replacing);
+        let announced = announced.map(|(chunk, _)| JournalEntry::Publishing(chunk.record.clone()));
         if let Err(error) = self.file.append(announced) {
-            fail_all(items, &DownloadError::disk("writing the catalog journal", &error));
+            fail_all(chunks, &DownloadError::disk("writing the catalog journal", &error));
             return;
         }
 
         // The files are complete, so their part maps are no longer needed. Removing them any earlier would lose the
         // download if one of the steps above failed.
-        for (item, _) in &items {
-            item.job.staging.remove_part_map();
+        for (chunk, _) in &chunks {
+            chunk.job.staging.remove_part_map();
         }
 
-        let syncs: usize = items.iter().map(|(item, _)| item.job.files.len() + 6).sum();
-        let is_bulk = syncs > SINGLE_SYNCS_MAX;
-        let synced = self.sync(is_bulk, || self.sync_staged(&items));
+        // Besides its files, a chunk needs about six fsyncs: for its manifest, its directory and its parents.
+        let estimated_syncs: usize = chunks.iter().map(|(chunk, _)| chunk.job.files.len() + 6).sum();
+        let is_bulk = estimated_syncs > SINGLE_SYNCS_MAX;
+        let synced = self.sync(is_bulk, || self.sync_staged(&chunks));
         if let Err(error) = synced {
-            let reason = self.poisoned("syncing staged files", &error);
-            fail_all(items, &DownloadError::new(DownloadErrorKind::Disk, reason));
+            let reason = self.poison_dir("syncing staged files", &error);
+            fail_all(chunks, &DownloadError::new(DownloadErrorKind::Disk, reason));
             return;
         }
-        self.commit(items, is_bulk);
+        self.commit(chunks, is_bulk);
     }
 
     /// Renames the synced chunks to their final paths, and syncs the parent directories.
-    fn commit(&mut self, items: Vec<(PreparedChunk, Reply)>, is_bulk: bool) {
+    fn commit(&mut self, chunks: Vec<(PreparedChunk, Reply)>, is_bulk: bool) {
         let mut moved = Vec::new();
-        for (item, reply) in items {
+        for (chunk, reply) in chunks {
             // COMMIT POINT of a publication: a chunk that was not renamed does not exist, and its journal record is
             // void.
-            match self.rename(&item) {
-                Ok(()) => moved.push((item, reply)),
-                Err(error) => drop(reply.send(Err(not_moved(&item.target, &error)))),
+            match self.rename(&chunk) {
+                Ok(()) => moved.push((chunk, reply)),
+                Err(error) => drop(reply.send(Err(rename_error(&chunk.target, &error)))),
             }
         }
 
         let disk = &self.data_dir.disk;
         let synced = self.sync(is_bulk, || sync_parents(disk, &moved));
         if let Err(error) = synced {
-            let reason = self.poisoned("syncing the directory of a published chunk", &error);
+            let reason = self.poison_dir("syncing the directory of a published chunk", &error);
             fail_all(moved, &DownloadError::new(DownloadErrorKind::Disk, reason));
             return;
         }
 
-        for (item, reply) in moved {
+        for (chunk, reply) in moved {
             // This happens here, and not in the task that waits, so that every new snapshot of the index
             // includes the chunk.
-            self.markers.set(item.record.id, false);
-            self.catalogue.published(item.job.order.task, &item.record);
+            self.markers.set(chunk.record.id, false);
+            self.catalogue.published(chunk.job.order.task, &chunk.record);
             drop(reply.send(Ok(())));
         }
     }
 
-    fn rename(&self, item: &PreparedChunk) -> io::Result<()> {
-        let staged = &item.job.staging.path;
-        match self.data_dir.disk.rename(staged, &item.target) {
+    fn rename(&self, chunk: &PreparedChunk) -> io::Result<()> {
+        let staged = &chunk.job.staging.path;
+        match self.data_dir.disk.rename(staged, &chunk.target) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
                 // For instance, what is left of the chunk that this one replaces.
-                self.data_dir.replace(&item.record.id, staged, &item.target)
+                self.data_dir.replace(&chunk.record.id, staged, &chunk.target)
             }
             renamed => renamed,
         }
@@ -363,28 +370,30 @@ impl Publisher {
         let mut files = job.staging.files()?;
         files.push(file);
 
-        let replaced = self.catalogue.read(|state| state.replaced(&manifest.id, self.data_dir.dir));
-        let sequence = replaced.unwrap_or_else(|| self.catalogue.change(|state, _| state.next_sequence()));
+        let replaced_sequence = self.catalogue.read(|state| state.replaced(&manifest.id, self.data_dir.dir));
+        let sequence = replaced_sequence.unwrap_or_else(|| self.catalogue.change(|state, _| state.next_sequence()));
         let record = manifest.record(self.data_dir.dir, sequence);
         let target = record.path();
         create_parents(disk, &target, parents)?;
-        Ok(PreparedChunk { job, record, target, files, is_replacing: replaced.is_some() })
+        Ok(PreparedChunk { job, record, target, files, is_replacing: replaced_sequence.is_some() })
     }
 
+    /// Syncs the whole file system if `is_bulk` is set and that is possible. Otherwise calls `one_by_one`.
     fn sync(&self, is_bulk: bool, one_by_one: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         if is_bulk && self.data_dir.disk.try_sync_all()? { Ok(()) } else { one_by_one() }
     }
 
-    fn sync_staged(&self, items: &[(PreparedChunk, Reply)]) -> io::Result<()> {
+    fn sync_staged(&self, chunks: &[(PreparedChunk, Reply)]) -> io::Result<()> {
         let disk = &self.data_dir.disk;
         let mut parents = BTreeSet::new();
-        for (item, _) in items {
-            item.files.iter().try_for_each(File::sync)?;
-            disk.sync_dir(&item.job.staging.path)?;
-            parents.extend(item.target.ancestors().skip(2).map(Path::to_path_buf));
+        for (chunk, _) in chunks {
+            chunk.files.iter().try_for_each(File::sync)?;
+            disk.sync_dir(&chunk.job.staging.path)?;
+            // The direct parent is synced after the rename.
+            parents.extend(chunk.target.ancestors().skip(2).map(Path::to_path_buf));
         }
         parents.iter().try_for_each(|parent| disk.sync_dir(parent))?;
-        if items.is_empty() { Ok(()) } else { self.file.journal.sync() }
+        if chunks.is_empty() { Ok(()) } else { self.file.journal.sync() }
     }
 }
 
@@ -410,13 +419,13 @@ fn create_parents(disk: &Disk, target: &Path, created: &mut HashSet<PathBuf>) ->
 }
 
 fn sync_parents(disk: &Disk, moved: &[(PreparedChunk, Reply)]) -> io::Result<()> {
-    let parents: BTreeSet<&Path> = moved.iter().filter_map(|(item, _)| item.target.parent()).collect();
+    let parents: BTreeSet<&Path> = moved.iter().filter_map(|(chunk, _)| chunk.target.parent()).collect();
     parents.iter().try_for_each(|parent| disk.sync_dir(parent))?;
     if moved.is_empty() { Ok(()) } else { disk.sync_dir(Path::new(layout::STAGING)) }
 }
 
 /// Returns the error for a chunk that could not be renamed to its final path.
-fn not_moved(target: &Path, error: &io::Error) -> DownloadError {
+fn rename_error(target: &Path, error: &io::Error) -> DownloadError {
     if error.kind() != io::ErrorKind::CrossesDevices {
         return DownloadError::disk("renaming a chunk into place", error);
     }
@@ -428,8 +437,8 @@ fn not_moved(target: &Path, error: &io::Error) -> DownloadError {
     DownloadError::new(DownloadErrorKind::OtherMount, message)
 }
 
-fn fail_all(items: Vec<(PreparedChunk, Reply)>, error: &DownloadError) {
-    for (_, reply) in items {
+fn fail_all(chunks: Vec<(PreparedChunk, Reply)>, error: &DownloadError) {
+    for (_, reply) in chunks {
         // The caller may have been cancelled.
         drop(reply.send(Err(error.clone())));
     }
@@ -439,8 +448,8 @@ fn manifest_of(job: &Job) -> io::Result<Manifest> {
     let mut files = Vec::new();
     for file in &job.files {
         let spec = &file.spec;
-        let known = file.plan(|plan| plan.total.zip(plan.sum(spec.algorithm())));
-        let (size, sum) = known.ok_or_else(|| io_errors::invalid("a file is not complete"))?;
+        let size_and_sum = file.plan(|plan| plan.total.zip(plan.sum(spec.algorithm())));
+        let (size, sum) = size_and_sum.ok_or_else(|| io_errors::invalid("a file is not complete"))?;
         let url = ManifestFile::kept_url(&spec.url);
         files.push(ManifestFile { name: spec.name.clone(), size, sum, sha256: spec.sha256, url });
     }

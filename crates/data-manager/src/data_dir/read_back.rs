@@ -1,4 +1,6 @@
-//! Reads a published chunk back from the disk, and compares it with the checksums in its manifest.
+//! Verifies one published chunk: reads it back from the disk, and compares it with the sizes and digests in its
+//! manifest. A file is hashed in segments of 1 MiB. A *foreign* chunk, which another program wrote, has no manifest
+//! and no digests.
 
 use std::io;
 
@@ -32,20 +34,21 @@ pub(crate) async fn read_back(data_dir: &OpenDir, record: &Record) -> io::Result
     verify_chunk(data_dir, record, context, &mut VerifyReport::default()).await
 }
 
-/// Verifies a chunk against its manifest, to the depth that `context` specifies.
+/// Verifies a chunk against its manifest, to the depth that `context` specifies. Counts an intact chunk in `report`,
+/// and returns an error for any other.
 pub(super) async fn verify_chunk(
     data_dir: &OpenDir,
     record: &Record,
     context: VerifyContext<'_>,
-    found: &mut VerifyReport,
+    report: &mut VerifyReport,
 ) -> io::Result<()> {
     blocking(|| scan::check(&data_dir.disk, record))?;
     if record.foreign_path.is_some() {
-        found.without_digest += 1;
+        report.without_digest += 1;
         return Ok(());
     }
     if context.depth == Depth::Lengths {
-        found.sound += 1;
+        report.sound += 1;
         // Yields, so that closing the data manager can cancel the verification.
         tokio::task::yield_now().await;
         return Ok(());
@@ -54,14 +57,15 @@ pub(super) async fn verify_chunk(
     let manifest = blocking(|| Manifest::read(&data_dir.disk, &record.path()))?;
     let path = record.path();
     for file in &manifest.files {
-        let opened = blocking(|| data_dir.disk.open_file(&path.join(&file.name)))?;
+        let open_file = blocking(|| data_dir.disk.open_file(&path.join(&file.name)))?;
         let algorithm = file.sum.algorithm();
         let mut sums = Vec::new();
         for segment in 0..segment_count(file.size) {
             let bytes = segment_len(segment, file.size);
+            // Waits for the rate limit.
             context.rate.pass(bytes).await;
-            sums.push(blocking(|| hash(&opened, algorithm, segment, file.size))?);
-            found.bytes += bytes;
+            sums.push(blocking(|| hash(&open_file, algorithm, segment, file.size))?);
+            report.bytes += bytes;
             context.progress.send_modify(|progress| progress.bytes_done += bytes);
             tokio::task::yield_now().await;
         }
@@ -72,14 +76,14 @@ pub(super) async fn verify_chunk(
             return Err(io_errors::invalid(message));
         }
     }
-    found.sound += 1;
+    report.sound += 1;
     Ok(())
 }
 
 /// Hashes a segment, bypassing the page cache. The cache has what was written, which proves nothing about the disk.
 fn hash(file: &File, algorithm: Algorithm, segment: u64, file_len: u64) -> io::Result<Checksum> {
-    let wanted = usize::try_from(segment_len(segment, file_len)).unwrap_or_default();
-    let mut blocks = Blocks::new(wanted, segment * SEGMENT_BYTES);
+    let len = usize::try_from(segment_len(segment, file_len)).unwrap_or_default();
+    let mut blocks = Blocks::new(len, segment * SEGMENT_BYTES);
     file.read_blocks(&mut blocks)?;
     let mut hasher = SegmentHasher::new(algorithm, segment, file_len);
     hasher.update(blocks.bytes());

@@ -1,5 +1,6 @@
-//! Background checks of the data directories: the startup scan, which compares the catalogue with the directories, and
-//! the periodic recheck of unavailable chunks.
+//! Background checks of the data directories. Startup trusts the index, so the *startup scan* afterwards compares the
+//! catalogue with the directories. The periodic *recheck* looks at unavailable chunks (`Away`), which are hidden from
+//! readers because their files were missing, unreadable or corrupt.
 //!
 //! Only wrong contents or lengths prove that a chunk is corrupt. Other errors may be transient.
 
@@ -59,22 +60,23 @@ async fn find_missing(shared: &SharedContext, data_dir: &OpenDir) {
     // Checks chunks in block order, in which they are adjacent on most disks.
     let datasets = sorted(snapshot.datasets());
     let chunks = datasets.iter().flat_map(|dataset| snapshot.overlapping(dataset, 0..u64::MAX));
-    let here = chunks.filter(|ready_chunk| ready_chunk.dir() == data_dir.dir);
-    let ids: Vec<ChunkId> = here.map(|ready_chunk| ready_chunk.id).collect();
+    let chunks_in_dir = chunks.filter(|ready_chunk| ready_chunk.dir() == data_dir.dir);
+    let ids: Vec<ChunkId> = chunks_in_dir.map(|ready_chunk| ready_chunk.id).collect();
     drop(snapshot);
 
-    for step in ids.chunks(STEP_DIRECTORIES) {
+    for batch in ids.chunks(STEP_DIRECTORIES) {
         blocking(|| {
-            for id in step {
+            for id in batch {
                 let Some(pin) = shared.catalogue.get(id) else { continue };
                 let Err(error) = scan::check(&data_dir.disk, &pin.ready_chunk().record()) else { continue };
-                // The next verification will not see the hidden chunk, so its corruption is recorded for that report.
-                // This comes first, so that the chunk is always either visible or about to be reported.
+                // A later verification will not see the hidden chunk, so the damage is recorded for its report. That
+                // happens before the chunk is hidden, so that no verification misses it, and is undone if this call
+                // does not hide the chunk.
                 if io_errors::is_path_error(&error) {
                     data_dir.record_damage(*id, error.to_string());
                 }
                 if !report(shared, data_dir, pin.ready_chunk(), &error) {
-                    data_dir.take_damage(|noted| noted == id);
+                    data_dir.take_damage(|damaged_id| damaged_id == id);
                 }
             }
         });
@@ -83,32 +85,32 @@ async fn find_missing(shared: &SharedContext, data_dir: &OpenDir) {
 }
 
 /// Checks whether unavailable chunks are back.
-pub(crate) async fn recheck_away(shared: Arc<SharedContext>, targets: Vec<TargetDir>, away: Vec<HiddenCopy>) {
-    let began = shared.catalogue.now();
-    for step in away.chunks(STEP_DIRECTORIES) {
-        for away in step {
-            if let Some(target) = targets.get(usize::from(away.record.dir)) {
-                recheck(&shared, &target.data_dir, away).await;
+pub(crate) async fn recheck_away(shared: Arc<SharedContext>, targets: Vec<TargetDir>, copies: Vec<HiddenCopy>) {
+    let started_at = shared.catalogue.now();
+    for batch in copies.chunks(STEP_DIRECTORIES) {
+        for copy in batch {
+            if let Some(target) = targets.get(usize::from(copy.record.dir)) {
+                recheck(&shared, &target.data_dir, copy).await;
             }
         }
         tokio::task::yield_now().await;
     }
-    shared.catalogue.change(|state, effects| state.recheck_done(began, effects));
+    shared.catalogue.change(|state, effects| state.recheck_done(started_at, effects));
 }
 
 /// Checks whether a hidden chunk is complete and intact. A corrupt chunk is downloaded again if its source is known.
-pub(crate) async fn recheck(shared: &SharedContext, data_dir: &OpenDir, away: &HiddenCopy) {
-    let record = &away.record;
-    let seen = match away.defect {
+pub(crate) async fn recheck(shared: &SharedContext, data_dir: &OpenDir, copy: &HiddenCopy) {
+    let record = &copy.record;
+    let check_result = match copy.defect {
         Some(Defect::Unreadable | Defect::Damaged) => read_back(data_dir, record).await,
         Some(Defect::Missing) | None => blocking(|| scan::check(&data_dir.disk, record)),
     };
-    match seen {
+    match check_result {
         Ok(()) => {
             tracing::info!(chunk = hex_id(&record.id), "a missing chunk is available again");
             shared.catalogue.change(|state, effects| state.mark_available(record.clone(), effects));
         }
-        Err(error) if away.defect == Some(Defect::Damaged) && io_errors::is_path_error(&error) => {
+        Err(error) if copy.defect == Some(Defect::Damaged) && io_errors::is_path_error(&error) => {
             let redownload = descriptor_from_manifest(data_dir, record);
             shared.catalogue.change(|state, effects| state.still_damaged(record.id, redownload, effects));
         }
@@ -138,9 +140,8 @@ fn inspect_unknown(shared: &SharedContext, data_dir: &OpenDir, candidate: &Candi
         return Ok(());
     }
     match scan::inspect(&data_dir.disk, data_dir.dir, candidate) {
-        // The catalogue does not know this chunk, because the index was lost or somebody put the chunk here.
-        // Or the chunk was published or removed during this check. Therefore its id is reserved, and the
-        // directory is checked again while nothing can publish or remove it.
+        // Either the index was lost, somebody put the chunk here, or it was published or removed during this check.
+        // To rule out the last case, the id is reserved, and the directory is checked again.
         Inspection::Chunk(_) | Inspection::Damaged(_) => {
             let Some(task) =
                 shared.catalogue.change(|state, effects| state.begin_inspection(id, effects.now))
@@ -148,8 +149,8 @@ fn inspect_unknown(shared: &SharedContext, data_dir: &OpenDir, candidate: &Candi
                 return Ok(());
             };
             let inspected = inspect_reserved(data_dir, candidate);
-            let found = inspected.as_ref().ok().and_then(Option::clone);
-            shared.catalogue.change(|state, effects| state.end_inspection(id, task, found, effects));
+            let complete_chunk = inspected.as_ref().ok().and_then(Option::clone);
+            shared.catalogue.change(|state, effects| state.end_inspection(id, task, complete_chunk, effects));
             inspected.map(drop)
         }
         Inspection::Other => Ok(()),
@@ -168,7 +169,8 @@ fn inspect_reserved(data_dir: &OpenDir, candidate: &Candidate) -> io::Result<Opt
     }
 }
 
-/// Hides a chunk as corrupt or unavailable, if the error means that. Returns whether the chunk was ready until now.
+/// Handles the error of a chunk's check. Hides the chunk as corrupt or unavailable, unless the error is unrelated to
+/// its files. Returns whether this call hid the chunk.
 pub(crate) fn report(
     shared: &SharedContext,
     data_dir: &OpenDir,
@@ -192,10 +194,10 @@ pub(crate) fn report(
     } else {
         // If the lengths are right, only the contents could not be read.
         let has_all_files = scan::check(&data_dir.disk, &record).is_ok();
-        let fault = if has_all_files { Defect::Unreadable } else { Defect::Missing };
+        let defect = if has_all_files { Defect::Unreadable } else { Defect::Missing };
         let was_ready = shared
             .catalogue
-            .change(|state, effects| state.mark_unavailable(record.id, message, fault, redownload, effects));
+            .change(|state, effects| state.mark_unavailable(record.id, message, defect, redownload, effects));
         (was_ready, "a chunk is missing on disk, and is hidden until its files return")
     };
     if was_ready {
@@ -204,9 +206,9 @@ pub(crate) fn report(
     was_ready
 }
 
-/// Returns a descriptor of the chunk from its manifest, with the digests of what was published.
+/// Returns a request to download the chunk again, with the URLs and digests in its manifest.
 fn descriptor_from_manifest(data_dir: &OpenDir, record: &Record) -> Option<WantedChunk> {
-    // A foreign chunk has no manifest. A file with that name may contain anything.
+    // A chunk that another program wrote has no manifest. A file with that name may contain anything.
     if record.foreign_path.is_some() {
         return None;
     }

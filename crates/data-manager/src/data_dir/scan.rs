@@ -1,4 +1,8 @@
-//! Finds the chunks in a data directory, in the native layout and in the layouts of other programs.
+//! Finds the chunks in a data directory by walking it, and checks that their files are complete. This rebuilds a lost
+//! index, and discovers chunks that somebody has copied in.
+//!
+//! A chunk in the data manager's own (*native*) layout has a manifest. A *foreign* chunk, which another program such
+//! as SQD wrote in its own layout, has none.
 
 use std::path::{Path, PathBuf};
 use std::{io, vec};
@@ -21,7 +25,7 @@ const DEPTH_MAX: usize = 4;
 pub(crate) struct Walk {
     disk: Disk,
     /// The stack of directories from the root to the current one, each with its unvisited entries.
-    open: Vec<(PathBuf, vec::IntoIter<Entry>)>,
+    stack: Vec<(PathBuf, vec::IntoIter<Entry>)>,
 }
 
 /// A directory with the path of a chunk.
@@ -37,7 +41,7 @@ pub(crate) struct Candidate {
 /// The result of a check of a directory.
 #[derive(Debug)]
 pub(crate) enum Inspection {
-    /// A complete chunk. Its sequence number is not known yet and is 0.
+    /// A complete chunk. Its `sequence` (the order of publication) is 0, and is set by the caller.
     Chunk(Record),
     /// A corrupt chunk, with the reason.
     Damaged(String),
@@ -48,7 +52,7 @@ pub(crate) enum Inspection {
 impl Walk {
     pub(crate) fn begin(disk: &Disk) -> io::Result<Walk> {
         let root = (PathBuf::new(), disk.list(Path::new(""))?.into_iter());
-        Ok(Walk { disk: disk.clone(), open: vec![root] })
+        Ok(Walk { disk: disk.clone(), stack: vec![root] })
     }
 }
 
@@ -57,17 +61,17 @@ impl Iterator for Walk {
 
     fn next(&mut self) -> Option<Candidate> {
         loop {
-            let depth = self.open.len();
-            let (parent, entries) = self.open.last_mut()?;
+            let depth = self.stack.len();
+            let (parent, entries) = self.stack.last_mut()?;
             let Some(entry) = entries.next() else {
-                self.open.pop();
+                self.stack.pop();
                 continue;
             };
 
             // A new file system has a directory `lost+found`, which only root may read.
-            let is_other =
+            let is_skipped =
                 entry.name.as_encoded_bytes().starts_with(b".") || (depth == 1 && entry.name == "lost+found");
-            if entry.kind != Kind::Dir || is_other {
+            if entry.kind != Kind::Dir || is_skipped {
                 continue;
             }
 
@@ -79,7 +83,7 @@ impl Iterator for Walk {
                 continue;
             }
             match self.disk.list(&path) {
-                Ok(entries) => self.open.push((path, entries.into_iter())),
+                Ok(entries) => self.stack.push((path, entries.into_iter())),
                 // The directory has disappeared in the meantime, or may not be read. The data manager can do nothing
                 // about either.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -170,10 +174,10 @@ fn ensure_regular_file(kind: Kind, name: &str) -> io::Result<()> {
 /// the chunk was found. The length of each file is not known.
 fn check_foreign(disk: &Disk, path: &Path, record: &Record) -> io::Result<()> {
     let mut bytes = 0u64;
-    let found = disk.measure(path)?;
+    let files = disk.measure(path)?;
     for name in record.names.split('/') {
-        let there = found.iter().find(|(other, _)| other == name);
-        let (_, stat) = there
+        let file = files.iter().find(|(file_name, _)| file_name == name);
+        let (_, stat) = file
             .ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, format!("the file {name} is missing")))?;
         ensure_regular_file(stat.kind, name)?;
         bytes = bytes.saturating_add(stat.len);
@@ -185,10 +189,10 @@ fn check_foreign(disk: &Disk, path: &Path, record: &Record) -> io::Result<()> {
 }
 
 fn inspect_foreign(disk: &Disk, dir: u16, candidate: &Candidate, chunk: &ForeignChunk) -> Option<Record> {
-    let found = disk.measure(&candidate.path).ok()?;
+    let files = disk.measure(&candidate.path).ok()?;
     let mut names = Vec::new();
     let mut bytes = 0u64;
-    for (name, stat) in &found {
+    for (name, stat) in &files {
         names.push(name.to_str().filter(|_| stat.kind == Kind::File)?);
         bytes = bytes.checked_add(stat.len)?;
     }

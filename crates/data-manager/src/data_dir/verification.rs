@@ -1,5 +1,5 @@
-//! Verification: compares ready chunks with what was published. Corrupt and missing chunks are reported to the
-//! catalogue, which hides them and downloads them again.
+//! Runs a verification that a caller has requested: compares ready chunks with the sizes and digests in their
+//! manifests. Corrupt and missing chunks are reported to the catalogue, which hides them and downloads them again.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -14,28 +14,30 @@ use crate::io_errors;
 use crate::sorted::sorted;
 use crate::verify::{Depth, Reporter, Verify, VerifyReport};
 
+/// Verifies the chunks of `request`, or all ready chunks if it names none. Sends progress and result to `reporter`.
 pub(crate) async fn verify(
     shared: Arc<SharedContext>,
     data_dirs: Vec<Arc<OpenDir>>,
-    what: Verify,
+    request: Verify,
     reporter: Reporter,
 ) {
-    let is_all = what.chunks.is_empty();
-    let ids = if is_all {
+    let checks_all_chunks = request.chunks.is_empty();
+    let ids = if checks_all_chunks {
         sorted(shared.catalogue.visible.load().iter().map(|ready_chunk| ready_chunk.id))
     } else {
-        what.chunks
+        request.chunks
     };
 
-    let rate = Bandwidth::new(what.bytes_per_second_max);
-    let context = VerifyContext { depth: what.depth, rate: &rate, progress: &reporter.progress };
-    let mut found = VerifyReport::default();
+    let rate = Bandwidth::new(request.bytes_per_second_max);
+    let context = VerifyContext { depth: request.depth, rate: &rate, progress: &reporter.progress };
+    let mut report = VerifyReport::default();
     let progress = &reporter.progress;
 
-    // Nothing is read of a chunk that has no digests or does not exist.
+    // The bytes that will be read of a chunk. A missing chunk counts 0, and so does one that another program wrote,
+    // because it has no digests.
     let bytes_of = |id: &ChunkId| {
         let pin = shared.catalogue.get(id).filter(|pin| pin.ready_chunk().record().foreign_path.is_none());
-        pin.filter(|_| what.depth == Depth::Digests).map_or(0, |pin| pin.bytes())
+        pin.filter(|_| request.depth == Depth::Digests).map_or(0, |pin| pin.bytes())
     };
     let requested: HashSet<ChunkId> = ids.iter().copied().collect();
     let sizes: Vec<(ChunkId, u64)> = ids.into_iter().map(|id| (id, bytes_of(&id))).collect();
@@ -44,42 +46,43 @@ pub(crate) async fn verify(
         progress.bytes_total = sizes.iter().map(|(_, bytes)| *bytes).fold(0, u64::saturating_add);
     });
 
-    let mut ended = 0u64;
+    let mut finished_bytes = 0u64;
     for (id, bytes) in sizes {
         if let Some(pin) = shared.catalogue.get(&id)
             && let Some(data_dir) = data_dirs.get(usize::from(pin.ready_chunk().dir()))
-            && let Err(error) = verify_chunk(data_dir, &pin.ready_chunk().record(), context, &mut found).await
+            && let Err(error) = verify_chunk(data_dir, &pin.ready_chunk().record(), context, &mut report).await
         {
             recheck::report(&shared, data_dir, pin.ready_chunk(), &error);
             // This is also reported if the startup scan has found the corruption first.
             if io_errors::is_path_error(&error) {
-                found.damaged.push((id, error.to_string()));
+                report.damaged.push((id, error.to_string()));
             }
         }
-        ended = ended.saturating_add(bytes);
+        finished_bytes = finished_bytes.saturating_add(bytes);
         // A corrupt or missing chunk was not read to its end, so its full size is counted here.
         progress.send_modify(|progress| {
             progress.chunks_done += 1;
-            progress.bytes_done = ended;
+            progress.bytes_done = finished_bytes;
         });
     }
 
     // Chunks that were corrupt when the last run ended may not have been checked yet.
-    for away in shared.catalogue.read(State::corrupt_to_recheck) {
-        if let Some(data_dir) = data_dirs.get(usize::from(away.record.dir)) {
-            recheck::recheck(&shared, data_dir, &away).await;
+    for copy in shared.catalogue.read(State::corrupt_to_recheck) {
+        if let Some(data_dir) = data_dirs.get(usize::from(copy.record.dir)) {
+            recheck::recheck(&shared, data_dir, &copy).await;
         }
     }
 
-    let noted =
-        data_dirs.iter().flat_map(|data_dir| data_dir.take_damage(|id| is_all || requested.contains(id)));
+    // Add the damage that earlier checks found, and list each chunk only once.
+    let recorded_damage =
+        data_dirs.iter().flat_map(|data_dir| data_dir.take_damage(|id| checks_all_chunks || requested.contains(id)));
     let unrepaired = shared
         .catalogue
         .read(State::unrepaired_ids)
         .into_iter()
-        .filter(|id| is_all || requested.contains(id));
+        .filter(|id| checks_all_chunks || requested.contains(id));
     let unrepaired = unrepaired.map(|id| (id, "found corrupt earlier, and not yet repaired".to_string()));
-    let mut listed: HashSet<ChunkId> = found.damaged.iter().map(|(id, _)| *id).collect();
-    found.damaged.extend(noted.chain(unrepaired).filter(|(id, _)| listed.insert(*id)));
-    reporter.finish(found);
+    let mut reported_ids: HashSet<ChunkId> = report.damaged.iter().map(|(id, _)| *id).collect();
+    report.damaged.extend(recorded_damage.chain(unrepaired).filter(|(id, _)| reported_ids.insert(*id)));
+    reporter.finish(report);
 }

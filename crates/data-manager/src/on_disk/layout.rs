@@ -1,5 +1,7 @@
-//! The directory layout: the paths of chunks, staged chunks and internal files in a data directory. Also parses the
-//! paths of *foreign* chunks, which other programs wrote in their own layouts.
+//! The directory layout: the paths of published chunks, partial downloads and internal files in a data directory.
+//!
+//! Also parses the paths of *foreign* chunks, which other programs wrote. Two such layouts are known: SQD's
+//! ([`parse_sqd_path`]), and the *seed* layout, with `block_range=` directories ([`parse_seed_path`]).
 
 use std::path::{Path, PathBuf};
 
@@ -11,11 +13,11 @@ use crate::text::parse_digits;
 
 /// Chunks that are being downloaded, one directory each. Glob patterns for published chunks do not match these.
 pub(crate) const STAGING: &str = ".staging";
-/// Hidden chunks whose files are about to be deleted.
+/// Deleted chunks whose files are about to be removed.
 pub(crate) const TRASH: &str = ".trash";
 /// Corrupt chunks, kept for inspection.
 pub(crate) const QUARANTINE: &str = ".quarantine";
-/// Leases, one file each.
+/// Leases (durable pins that expire), one file each.
 pub(crate) const LEASES: &str = ".leases";
 /// An empty marker file for each chunk that is still on disk but must not be read, named by the chunk's id.
 pub(crate) const HIDDEN: &str = ".hidden";
@@ -78,8 +80,8 @@ pub(crate) fn chunk_path(dataset_id: &DatasetId, range: &BlockRange, id: &ChunkI
 pub(crate) fn parse_chunk_path(path: &Path) -> Option<ChunkKey> {
     let mut parts = path.to_str()?.split('/');
     let dataset_id = parse_id(parts.next()?.strip_prefix("dataset_id=")?)?;
-    let first = number_exactly(parts.next()?.strip_prefix("first_block=")?)?;
-    let last = number_exactly(parts.next()?.strip_prefix("last_block=")?)?;
+    let first = unpadded_number(parts.next()?.strip_prefix("first_block=")?)?;
+    let last = unpadded_number(parts.next()?.strip_prefix("last_block=")?)?;
     let id = parse_id(parts.next()?.strip_prefix("chunk=")?)?;
     if parts.next().is_some() {
         return None;
@@ -101,7 +103,7 @@ pub(crate) fn aside_path(parent: &str, id: &ChunkId, number: u64) -> PathBuf {
 /// Parses the last part of an [`aside_path`].
 pub(crate) fn parse_set_aside_name(name: &str) -> Option<(ChunkId, u64)> {
     let (id, number) = name.split_once('-')?;
-    Some((parse_id(id)?, number_exactly(number)?))
+    Some((parse_id(id)?, unpadded_number(number)?))
 }
 
 /// Parses `dataset_id=<hex>/block_range=<first>_<last>`. The last block is part of the chunk.
@@ -118,11 +120,12 @@ pub(crate) fn parse_seed_path(path: &Path) -> Option<ForeignChunk> {
 
 fn seed_blocks(name: &str) -> Option<BlockRange> {
     let (first, last) = name.strip_prefix("block_range=")?.split_once('_')?;
-    half_open(number_exactly(first)?, number_exactly(last)?)
+    half_open(unpadded_number(first)?, unpadded_number(last)?)
 }
 
-/// Parses SQD's layout, `<base64url of the dataset's name>/<top>/<first>-<last>-<hash>`. The numbers have at least ten
-/// digits, the last block is inclusive, and the hash is a short string.
+/// Parses SQD's layout, `<base64url of the dataset's name>/<top>/<first>-<last>-<hash>`. `top` is a folder that
+/// groups chunks, named by a block at or before their first ones. The numbers have at least ten digits, the last
+/// block is inclusive, and the hash is a short string.
 pub(crate) fn parse_sqd_path(path: &Path) -> Option<ForeignChunk> {
     let (dataset, label) = path.to_str()?.split_once('/')?;
     let name = String::from_utf8(URL_SAFE_NO_PAD.decode(dataset).ok()?).ok()?;
@@ -131,8 +134,8 @@ pub(crate) fn parse_sqd_path(path: &Path) -> Option<ForeignChunk> {
     }
     let (top, chunk) = label.split_once('/')?;
     let (range, _) = sqd_blocks_and_hash(chunk)?;
-    let is_below_top = padded_number(top)? <= range.start;
-    is_below_top.then(|| ForeignChunk {
+    let fits_top_folder = padded_number(top)? <= range.start;
+    fits_top_folder.then(|| ForeignChunk {
         dataset: ForeignDataset::Name(name),
         range,
         label: label.to_string(),
@@ -147,8 +150,8 @@ fn sqd_blocks_and_hash(name: &str) -> Option<(BlockRange, &str)> {
     ((1..=64).contains(&hash.len()) && hash.bytes().all(is_word)).then_some((range, hash))
 }
 
-/// Returns the path of a chunk in another program's layout. `folder` is the directory above the chunk's, and
-/// `hash` is the end of a name in SQD's layout.
+/// Returns the path of a foreign chunk in the parent directory `folder`. `hash` is the end of its name in SQD's
+/// layout, and is empty in the seed layout.
 pub(crate) fn foreign_path(folder: &str, range: &BlockRange, hash: &str) -> String {
     let first = range.start;
     let last = range.end.saturating_sub(1);
@@ -161,8 +164,8 @@ pub(crate) fn foreign_path(folder: &str, range: &BlockRange, hash: &str) -> Stri
 /// Splits a path into its folder and its hash. This is the inverse of [`foreign_path`].
 pub(crate) fn split_foreign_path<'a>(path: &'a str, range: &BlockRange) -> Option<(&'a str, &'a str)> {
     let (folder, name) = path.rsplit_once('/')?;
-    let (found, hash) = seed_blocks(name).map(|found| (found, "")).or_else(|| sqd_blocks_and_hash(name))?;
-    (found == *range).then_some((folder, hash))
+    let (parsed_range, hash) = seed_blocks(name).map(|parsed_range| (parsed_range, "")).or_else(|| sqd_blocks_and_hash(name))?;
+    (parsed_range == *range).then_some((folder, hash))
 }
 
 /// Converts an inclusive range to a half-open one. Returns `None` if it is empty, or if `last` is `u64::MAX`.
@@ -180,7 +183,8 @@ pub(crate) fn parse_id(text: &str) -> Option<[u8; 32]> {
     parse_hex_id(text)
 }
 
-fn number_exactly(text: &str) -> Option<u64> {
+/// Parses a number without leading zeros.
+fn unpadded_number(text: &str) -> Option<u64> {
     let is_padded = text.len() > 1 && text.starts_with('0');
     if is_padded { None } else { parse_digits(text) }
 }

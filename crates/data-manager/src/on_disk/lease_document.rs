@@ -1,4 +1,5 @@
-//! The format of a lease file: a JSON document that ends in its checksum.
+//! The format of a lease file: a JSON document that ends in its checksum. A *lease* is a named, durable pin. It keeps
+//! the listed chunks on disk, across restarts, until it expires or its owner releases it.
 
 use serde::{Deserialize, Serialize};
 
@@ -33,7 +34,7 @@ pub(crate) fn encode(record: &LeaseRecord) -> Vec<u8> {
     })
 }
 
-/// Parses a lease's file. The error says what is wrong with it.
+/// Parses the file of the lease `name`. The error says what is wrong with the file.
 pub(crate) fn decode(name: &str, bytes: &[u8]) -> Result<LeaseRecord, String> {
     check_sum(bytes)?;
     let document: Document =

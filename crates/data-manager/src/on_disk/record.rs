@@ -1,4 +1,5 @@
-//! `Record`: the index entry of a published chunk, and `HideReason`: why a chunk is not visible.
+//! `Record`: what a data directory's index stores about a published chunk. The catalogue uses the same type in
+//! memory. `HideReason` says why a chunk in the index is hidden from readers.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,5 +1,9 @@
-//! Rebalancing: moves replicas out of racks that they share, and from workers above the mean load to workers below it.
-//! It moves no more replicas than necessary.
+//! The last steps of the placement algorithm, after missing replicas are assigned. They move replicas out of racks
+//! that have several of one chunk, and from workers above the mean load to workers below it.
+//!
+//! A worker's load counts only its *staying* replicas, and not the *leaving* ones, which are dropped once other
+//! workers have the chunk. Each worker gets a *quota* of bytes to give or take, so that no more replicas move than
+//! necessary.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -28,13 +32,14 @@ type Group = Vec<u32>;
 /// How many more bytes a worker should give away or receive.
 #[derive(Clone, Copy, Default)]
 struct Quota {
-    gives: u64,
-    takes: u64,
+    bytes_to_give: u64,
+    bytes_to_take: u64,
     /// The worker's group, as an index into `Quotas::receivers`.
     group: usize,
 }
 
 struct Quotas {
+    /// The quota of each worker, by its index.
     workers: Vec<Quota>,
     /// For each group, the workers that should receive replicas.
     receivers: Vec<Group>,
@@ -70,18 +75,18 @@ impl Placer<'_> {
             let Some(index) = self.loads.find_rack_conflict(replicas).filter(|_| is_settled) else {
                 continue;
             };
-            let others = with_leaving(replicas, index);
-            let is_apart = |worker| self.loads.can_take(worker, bytes, &others, false);
-            if let Some(to) = self.loads.choose_where(mix(chunk as u64), is_apart) {
-                self.move_to(chunk, index, to);
+            let replicas_during_move = with_leaving(replicas, index);
+            let can_take_in_new_rack = |worker| self.loads.can_take(worker, bytes, &replicas_during_move, false);
+            if let Some(receiver) = self.loads.choose_where(mix(chunk as u64), can_take_in_new_rack) {
+                self.move_to(chunk, index, receiver);
             }
         }
     }
 
     /// Balances the load across all workers, and then within each rack that is still unbalanced.
     pub(super) fn balance(&mut self) {
-        let all = (0..).zip(self.loads.workers).map(|(worker, _)| worker).collect();
-        self.balance_groups(&[all]);
+        let all_workers = (0..).zip(self.loads.workers).map(|(worker, _)| worker).collect();
+        self.balance_groups(&[all_workers]);
         // If each rack needs a replica of each chunk, workers can only be balanced within their rack.
         self.balance_groups(&self.unbalanced_racks());
     }
@@ -92,8 +97,8 @@ impl Placer<'_> {
         for (worker, spec) in (0..).zip(self.loads.workers) {
             racks.entry(spec.rack).or_default().push(worker);
         }
-        let all: Group = racks.values().flatten().copied().collect();
-        let Some(mean) = self.mean(&all) else { return Vec::new() };
+        let all_workers: Group = racks.values().flatten().copied().collect();
+        let Some(mean) = self.mean(&all_workers) else { return Vec::new() };
         let is_unbalanced =
             |worker: &u32| self.load_of(*worker).is_some_and(|load| is_unbalanced(load, mean));
         racks.into_values().filter(|rack| rack.len() > 1 && rack.iter().any(is_unbalanced)).collect()
@@ -105,24 +110,24 @@ impl Placer<'_> {
         for sweep in 0..SWEEPS {
             // Each worker's probability of giving a replica away, where 2^64 means 1.
             let pairs = quotas.workers.iter().zip(&self.loads.staying);
-            let fractions: Vec<u64> =
-                pairs.map(|(quota, staying)| to_fraction(quota.gives, *staying)).collect();
-            if fractions.iter().all(|fraction| *fraction == 0) {
+            let give_probabilities: Vec<u64> =
+                pairs.map(|(quota, staying)| to_fraction(quota.bytes_to_give, *staying)).collect();
+            if give_probabilities.iter().all(|probability| *probability == 0) {
                 return;
             }
             for chunk in 0..self.is_replicated.len() {
-                self.move_one(chunk, &fractions, sweep, &mut quotas);
+                self.move_one(chunk, &give_probabilities, sweep, &mut quotas);
             }
         }
     }
 
     /// Moves one replica of a chunk, if the hash selects one. Skips a chunk that is under-replicated or already moving.
-    fn move_one(&mut self, chunk: usize, fractions: &[u64], sweep: u64, quotas: &mut Quotas) {
+    fn move_one(&mut self, chunk: usize, give_probabilities: &[u64], sweep: u64, quotas: &mut Quotas) {
         let replicas = self.replicas.of(chunk);
         let salt = mix((chunk as u64) << 4 | sweep);
         let is_chosen = |replica: &Replica| {
-            let fraction = fractions.get(replica.worker()).copied().unwrap_or_default();
-            fraction > 0 && is_staying(*replica) && mix(salt ^ replica.worker() as u64) < fraction
+            let probability = give_probabilities.get(replica.worker()).copied().unwrap_or_default();
+            probability > 0 && is_staying(*replica) && mix(salt ^ replica.worker() as u64) < probability
         };
         let Some(index) = replicas.iter().position(is_chosen) else { return };
         if self.is_replicated.get(chunk) != Some(&true) || replicas.iter().any(|replica| replica.is_leaving())
@@ -131,33 +136,34 @@ impl Placer<'_> {
         }
 
         let bytes = self.bytes_of(chunk);
-        let Some(from) = replicas.get(index).map(|replica| replica.worker()) else { return };
-        let Some(quota) = quotas.workers.get(from).filter(|quota| quota.gives >= bytes / 2) else { return };
+        let Some(giver) = replicas.get(index).map(|replica| replica.worker()) else { return };
+        let Some(quota) = quotas.workers.get(giver).filter(|quota| quota.bytes_to_give >= bytes / 2) else { return };
 
         // The old replica is marked as leaving, so that the new one may be in the same rack.
-        let others = with_leaving(replicas, index);
+        let replicas_during_move = with_leaving(replicas, index);
         let Some(receivers) = quotas.receivers.get(quota.group) else { return };
-        let count = receivers.len() as u64;
+        let receiver_count = receivers.len() as u64;
         let candidates = (1..=CANDIDATES).filter_map(|number| {
+            // Multiplying and shifting maps the hash to an index below `receiver_count`.
             let hash = u128::from(mix(salt ^ number << 40));
-            receivers.get(usize::try_from((hash * u128::from(count)) >> 64).ok()?).copied()
+            receivers.get(usize::try_from((hash * u128::from(receiver_count)) >> 64).ok()?).copied()
         });
         let eligible = candidates.filter(|candidate| {
             let worker = *candidate as usize;
-            quotas.workers.get(worker).is_some_and(|quota| quota.takes >= bytes / 2)
-                && self.loads.compare_with(worker, bytes, from) == Ordering::Less
-                && self.loads.keeps_rack_spread(&others, from, *candidate)
-                && self.loads.can_take(worker, bytes, &others, true)
+            quotas.workers.get(worker).is_some_and(|quota| quota.bytes_to_take >= bytes / 2)
+                && self.loads.compare_with(worker, bytes, giver) == Ordering::Less
+                && self.loads.keeps_rack_spread(&replicas_during_move, giver, *candidate)
+                && self.loads.can_take(worker, bytes, &replicas_during_move, true)
         });
-        let found = eligible.min_by(|one, other| self.loads.compare(*one as usize, *other as usize));
-        let Some(to) = found else { return };
+        let least_loaded = eligible.min_by(|one, other| self.loads.compare(*one as usize, *other as usize));
+        let Some(receiver) = least_loaded else { return };
 
-        self.move_to(chunk, index, to);
-        if let Some(quota) = quotas.workers.get_mut(from) {
-            quota.gives = quota.gives.saturating_sub(bytes);
+        self.move_to(chunk, index, receiver);
+        if let Some(quota) = quotas.workers.get_mut(giver) {
+            quota.bytes_to_give = quota.bytes_to_give.saturating_sub(bytes);
         }
-        if let Some(quota) = quotas.workers.get_mut(to as usize) {
-            quota.takes = quota.takes.saturating_sub(bytes);
+        if let Some(quota) = quotas.workers.get_mut(receiver as usize) {
+            quota.bytes_to_take = quota.bytes_to_take.saturating_sub(bytes);
         }
     }
 
@@ -171,9 +177,9 @@ impl Placer<'_> {
 
     /// Returns the mean fill level of a group, weighted by capacity.
     fn mean(&self, group: &Group) -> Option<Level> {
-        let present = || group.iter().filter_map(|worker| self.load_of(*worker));
-        let capacity: u128 = present().map(|load| u128::from(load.capacity)).sum();
-        let staying: u128 = present().map(|load| u128::from(load.staying)).sum();
+        let loads = || group.iter().filter_map(|worker| self.load_of(*worker));
+        let capacity: u128 = loads().map(|load| u128::from(load.capacity)).sum();
+        let staying: u128 = loads().map(|load| u128::from(load.staying)).sum();
         u64::try_from((staying << LEVEL_BITS).checked_div(capacity)?).ok()
     }
 
@@ -187,28 +193,28 @@ impl Placer<'_> {
             let Some(mean) = self.mean(group) else { continue };
             let workers: Vec<(u32, Load)> =
                 group.iter().filter_map(|worker| Some((*worker, self.load_of(*worker)?))).collect();
-            let over = |level: Level| workers.iter().map(|(_, load)| excess(*load, level)).sum::<u64>();
-            let under = |level: Level| workers.iter().map(|(_, load)| deficit(*load, level)).sum::<u64>();
+            let bytes_above = |level: Level| workers.iter().map(|(_, load)| excess(*load, level)).sum::<u64>();
+            let bytes_below = |level: Level| workers.iter().map(|(_, load)| deficit(*load, level)).sum::<u64>();
             if budget == 0 || !workers.iter().any(|(_, load)| is_unbalanced(*load, mean)) {
                 continue;
             }
 
-            let amount =
-                over(scale(mean, 1000 + TARGET_PER_MILLE)).max(under(scale(mean, 1000 - TARGET_PER_MILLE)));
-            let amount = amount.min(budget);
-            budget -= amount;
+            let bytes_to_move =
+                bytes_above(scale(mean, 1000 + TARGET_PER_MILLE)).max(bytes_below(scale(mean, 1000 - TARGET_PER_MILLE)));
+            let bytes_to_move = bytes_to_move.min(budget);
+            budget -= bytes_to_move;
 
-            // Water-filling: the fullest workers drop to the common level `from`, and the emptiest rise to `to`.
-            let from = lowest_level_where(|level| over(level) <= amount);
-            let to = lowest_level_where(|level| under(level) >= amount);
+            // Water-filling: the fullest workers drop to a common upper level, and the emptiest rise to a lower level.
+            let upper_level = lowest_level_where(|level| bytes_above(level) <= bytes_to_move);
+            let lower_level = lowest_level_where(|level| bytes_below(level) >= bytes_to_move);
             let mut receivers = Group::new();
             for (worker, load) in workers {
                 let quota = Quota {
-                    gives: excess(load, from),
-                    takes: deficit(load, to),
+                    bytes_to_give: excess(load, upper_level),
+                    bytes_to_take: deficit(load, lower_level),
                     group: quotas.receivers.len(),
                 };
-                if quota.takes > 0 {
+                if quota.bytes_to_take > 0 {
                     receivers.push(worker);
                 }
                 if let Some(slot) = quotas.workers.get_mut(worker as usize) {
@@ -223,11 +229,11 @@ impl Placer<'_> {
 
 /// Returns a copy of a chunk's replicas in which the one at `index` is marked as leaving.
 fn with_leaving(replicas: &[Replica], index: usize) -> Vec<Replica> {
-    let mut others = replicas.to_vec();
-    if let Some(replica) = others.get_mut(index) {
+    let mut marked_replicas = replicas.to_vec();
+    if let Some(replica) = marked_replicas.get_mut(index) {
         *replica = replica.leaving();
     }
-    others
+    marked_replicas
 }
 
 /// Returns whether a worker's load is outside the tolerance around the mean level.
@@ -242,18 +248,18 @@ fn scale(level: Level, per_mille: u64) -> Level {
 }
 
 /// Returns the bytes that fill `capacity` to `level`.
-fn at_level(capacity: u64, level: Level) -> u64 {
+fn bytes_at_level(capacity: u64, level: Level) -> u64 {
     u64::try_from((u128::from(capacity) * u128::from(level)) >> LEVEL_BITS).unwrap_or(u64::MAX)
 }
 
 /// Returns how many bytes a worker has above a level.
 fn excess(load: Load, level: Level) -> u64 {
-    load.staying.saturating_sub(at_level(load.capacity, level))
+    load.staying.saturating_sub(bytes_at_level(load.capacity, level))
 }
 
 /// Returns how many bytes a worker needs to reach a level.
 fn deficit(load: Load, level: Level) -> u64 {
-    at_level(load.capacity, level).saturating_sub(load.staying)
+    bytes_at_level(load.capacity, level).saturating_sub(load.staying)
 }
 
 /// Returns the lowest level at which a monotonic condition holds, by binary search.
@@ -268,7 +274,7 @@ fn lowest_level_where(is_reached: impl Fn(Level) -> bool) -> Level {
 }
 
 /// Returns `part / all` as a fixed-point fraction, where 2^64 means 1.
-fn to_fraction(part: u64, all: u64) -> u64 {
-    let fraction = (u128::from(part) << 64).checked_div(u128::from(all)).unwrap_or_default();
+fn to_fraction(part: u64, total: u64) -> u64 {
+    let fraction = (u128::from(part) << 64).checked_div(u128::from(total)).unwrap_or_default();
     u64::try_from(fraction).unwrap_or(u64::MAX)
 }

@@ -1,4 +1,5 @@
-//! `Replicas`: which worker has which chunk. A fleet may have ten million replicas, so each takes only four bytes.
+//! `Replicas`: which worker has which chunk. This is both the input and the result of the placement algorithm. A
+//! fleet may have ten million replicas, so each takes only four bytes.
 
 /// A copy of a chunk on a worker: the worker's index in the low 30 bits, and the flags `HELD` and `LEAVING`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +29,7 @@ impl Replica {
         Replica(self.0 | LEAVING)
     }
 
+    /// Returns the same replica, no longer marked as leaving.
     pub(crate) fn staying(self) -> Replica {
         Replica(self.0 & !LEAVING)
     }
@@ -67,6 +69,7 @@ impl Replicas {
             }
         });
 
+        // A prefix sum turns the counts into offsets.
         let mut sum = 0;
         for start in &mut starts {
             sum += *start;
@@ -74,9 +77,9 @@ impl Replicas {
         }
 
         let mut all = vec![Replica::NONE; sum as usize];
-        let mut next = starts.clone();
+        let mut next_free_slots = starts.clone();
         produce(&mut |chunk, replica| {
-            if let Some(index) = next.get_mut(chunk)
+            if let Some(index) = next_free_slots.get_mut(chunk)
                 && let Some(slot) = all.get_mut(*index as usize)
             {
                 *slot = replica;
@@ -112,8 +115,8 @@ impl Replicas {
     pub(crate) fn with(&self, added: &[(u32, Replica)]) -> Replicas {
         Replicas::gather(self.chunks(), |emit| {
             for chunk in 0..self.chunks() {
-                let old = self.of(chunk).iter().filter(|replica| **replica != Replica::NONE);
-                old.for_each(|replica| emit(chunk, *replica));
+                let existing_replicas = self.of(chunk).iter().filter(|replica| **replica != Replica::NONE);
+                existing_replicas.for_each(|replica| emit(chunk, *replica));
             }
             for (chunk, replica) in added {
                 emit(*chunk as usize, *replica);

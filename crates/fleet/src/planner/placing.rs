@@ -1,4 +1,5 @@
-//! Converts the last plan and the heartbeats into the input of the placement algorithm, and its result into shares.
+//! Connects the planner with the placement algorithm, which knows nothing of stores and heartbeats. Converts the last
+//! plan and the heartbeats into the algorithm's input, and its result into each worker's share.
 //!
 //! The algorithm identifies a worker by its index in the heartbeats, and a chunk by its index in the concatenated
 //! manifests of all stores.
@@ -17,9 +18,9 @@ use crate::ranges::Ranges;
 impl Planner {
     /// Returns each store's manifest chain, with the chunk index of its first manifest.
     fn chains(&self) -> impl Iterator<Item = (usize, &ManifestChain)> {
-        self.stores.iter().scan(0, |next, chain| {
-            let start = *next;
-            *next += chain.manifests().len();
+        self.stores.iter().scan(0, |next_start, chain| {
+            let start = *next_start;
+            *next_start += chain.manifests().len();
             Some((start, chain))
         })
     }
@@ -36,7 +37,7 @@ impl Planner {
             .map(|(WorkerStatus { heartbeat, .. }, state)| {
                 // A worker without a rack is its own failure domain.
                 let rack = (heartbeat.rack.is_none().then_some(&heartbeat.name), &heartbeat.rack);
-                let next = u32::try_from(racks.len()).unwrap_or(u32::MAX);
+                let unused_rack_number = u32::try_from(racks.len()).unwrap_or(u32::MAX);
                 let availability = match state {
                     WorkerState::Here if self.paused.contains(&heartbeat.name) => Availability::Silent,
                     WorkerState::Here
@@ -51,7 +52,7 @@ impl Planner {
                 };
                 WorkerSpec {
                     capacity: heartbeat.capacity,
-                    rack: *racks.entry(rack).or_insert(next),
+                    rack: *racks.entry(rack).or_insert(unused_rack_number),
                     availability,
                 }
             })
@@ -91,20 +92,20 @@ impl Planner {
         let mut chunks = Vec::new();
         let mut successors = BTreeMap::new();
         for (start, chain) in self.chains() {
-            let planned = self.planned_store(chain);
+            let planned_store = self.planned_store(chain);
             let index_of = |manifest: &Manifest| start + count_before(chain, manifest.sequence);
             let live = chain.live();
-            let is_live: BTreeSet<u64> = live.iter().map(|manifest| manifest.sequence).collect();
+            let live_numbers: BTreeSet<u64> = live.iter().map(|manifest| manifest.sequence).collect();
 
             for manifest in chain.manifests() {
-                let mut copies = planned.copies_of(manifest.first_block, manifest.last_block);
-                if !is_live.contains(&manifest.sequence) {
+                let mut copies = planned_store.copies_of(manifest.first_block, manifest.last_block);
+                if !live_numbers.contains(&manifest.sequence) {
                     copies = 0;
-                    let next = live.partition_point(|live| live.last_block < manifest.first_block);
+                    let candidate_index = live.partition_point(|live| live.last_block < manifest.first_block);
                     // An expired chunk has no successor.
-                    if let Some(next) = live.get(next).filter(|next| next.first_block <= manifest.last_block)
+                    if let Some(overlapping) = live.get(candidate_index).filter(|overlapping| overlapping.first_block <= manifest.last_block)
                     {
-                        let [replaced, successor] = [manifest, next]
+                        let [replaced, successor] = [manifest, overlapping]
                             .map(|manifest| u32::try_from(index_of(manifest)).unwrap_or(u32::MAX));
                         successors.insert(replaced, successor);
                     }
@@ -117,18 +118,19 @@ impl Planner {
 
     /// Emits every replica that a worker has, or was assigned by the last plan, with its chunk index.
     fn emit_replicas(&self, worker: u32, heartbeat: &Heartbeat, emit: &mut dyn FnMut(usize, Replica)) {
-        let last = self.last.find_worker(&heartbeat.name);
-        let is_new_or_returning = last.is_none_or(|(worker, _)| worker.state == WorkerState::Lost);
+        let last_entry = self.last.find_worker(&heartbeat.name);
+        let is_new_or_returning = last_entry.is_none_or(|(worker, _)| worker.state == WorkerState::Lost);
         for (start, chain) in self.chains() {
             let url = chain.store().url();
-            let planned = last.and_then(|(_, share)| {
+            let planned = last_entry.and_then(|(_, share)| {
                 let store_index = self.last.plan.stores.iter().position(|planned| planned.url == url)?;
                 Some((share.keeps.get(store_index)?, share.hands_over.get(store_index)?))
             });
             let holds = heartbeat.holds.get(url);
             let failing = heartbeat.failing.get(url);
 
-            // Between two adjacent bounds, all manifests are in the same sets, so they are classified together.
+            // The sets are stored as runs of manifest numbers. Between two adjacent run bounds, all manifests belong
+            // to the same sets, so they are classified together.
             let lists = planned
                 .into_iter()
                 .flat_map(|(keeps, hands_over)| [keeps, hands_over])
@@ -139,24 +141,23 @@ impl Planner {
             bounds.dedup();
 
             let ends = bounds.iter().skip(1);
-            for (from, before) in bounds.iter().zip(ends) {
-                let is_kept = planned.is_some_and(|(keeps, _)| keeps.contains(*from));
-                let is_leaving = planned.is_some_and(|(_, hands_over)| hands_over.contains(*from));
-                let is_held = holds.is_some_and(|holds| holds.contains(*from));
-                // A worker gives up the chunks that it has outside its share. A new or returning worker keeps all its
-                // chunks instead.
-                let is_failing = !is_held && failing.is_some_and(|failing| failing.contains(*from));
+            for (range_start, range_end) in bounds.iter().zip(ends) {
+                let is_kept = planned.is_some_and(|(keeps, _)| keeps.contains(*range_start));
+                let is_leaving = planned.is_some_and(|(_, hands_over)| hands_over.contains(*range_start));
+                let is_held = holds.is_some_and(|holds| holds.contains(*range_start));
+                let is_failing = !is_held && failing.is_some_and(|failing| failing.contains(*range_start));
                 let replica = match (is_kept, is_leaving) {
                     // Reassign the chunk, because another worker may be able to download it.
                     (true, _) if is_failing => Replica::planned(worker).leaving(),
                     (true, _) => Replica::planned(worker),
                     (_, true) => Replica::planned(worker).leaving(),
+                    // The chunk is outside the share. A new or returning worker keeps it, and any other gives it up.
                     _ if is_held && is_new_or_returning => Replica::planned(worker),
                     _ if is_held => Replica::planned(worker).leaving(),
                     _ => continue,
                 };
                 let replica = if is_held { replica.held() } else { replica };
-                for index in count_before(chain, *from)..count_before(chain, *before) {
+                for index in count_before(chain, *range_start)..count_before(chain, *range_end) {
                     emit(start + index, replica);
                 }
             }
@@ -174,17 +175,17 @@ impl Planner {
         };
 
         for (store_index, (start, chain)) in self.chains().enumerate() {
-            for (number, manifest) in chain.manifests().iter().enumerate() {
-                let all = replicas.of(start + number);
-                let is_new = !all.iter().any(|replica| replica.is_held() || replica.is_leaving());
-                let first = all.iter().position(can_serve).filter(|_| is_new && all.len() > 1);
-                for (at, replica) in all.iter().enumerate() {
+            for (manifest_index, manifest) in chain.manifests().iter().enumerate() {
+                let chunk_replicas = replicas.of(start + manifest_index);
+                let is_new = !chunk_replicas.iter().any(|replica| replica.is_held() || replica.is_leaving());
+                let first_downloader = chunk_replicas.iter().position(can_serve).filter(|_| is_new && chunk_replicas.len() > 1);
+                for (position, replica) in chunk_replicas.iter().enumerate() {
                     let Some(share) = shares.get_mut(replica.worker()) else { continue };
                     let lists = if replica.is_leaving() { &mut share.hands_over } else { &mut share.keeps };
                     if let Some(list) = lists.get_mut(store_index) {
                         list.push(manifest.sequence);
                     }
-                    if first.is_some_and(|first| first != at) {
+                    if first_downloader.is_some_and(|first_downloader| first_downloader != position) {
                         share.deferred.resize(self.stores.len(), Ranges::default());
                         if let Some(list) = share.deferred.get_mut(store_index) {
                             list.push(manifest.sequence);
@@ -199,9 +200,9 @@ impl Planner {
 
 /// Returns how many of a chain's manifests have a number below `number`. In a store with epochs, the numbers have gaps.
 fn count_before(chain: &ManifestChain, number: u64) -> usize {
-    let all = chain.manifests();
+    let manifests = chain.manifests();
     if chain.epoch() == 0 {
-        return usize::try_from(number.saturating_sub(1)).unwrap_or(usize::MAX).min(all.len());
+        return usize::try_from(number.saturating_sub(1)).unwrap_or(usize::MAX).min(manifests.len());
     }
-    all.partition_point(|manifest| manifest.sequence < number)
+    manifests.partition_point(|manifest| manifest.sequence < number)
 }

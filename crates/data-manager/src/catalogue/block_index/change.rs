@@ -1,4 +1,8 @@
-//! Inserts and removes single chunks in the tree of a block index.
+//! Inserts and removes single chunks in a block index, the copy-on-write B+ tree that finds a dataset's chunks by
+//! block. `Arc::make_mut` copies each node on the path that a reader's snapshot still shares.
+//!
+//! A chunk's key is its `first` block and its `sequence` (the order of publication). A *slot* is an entry of a node.
+//! An inner node also has `bounds` for each child, and a leaf has the length of its `longest` chunk.
 
 use std::sync::Arc;
 
@@ -23,34 +27,36 @@ pub(super) fn insert(node: &mut Arc<Node>, ready_chunk: Arc<ReadyChunk>) -> Opti
             let first = ready_chunk.first;
             let sequence = ready_chunk.sequence();
             let length = ready_chunk.end.saturating_sub(first);
-            let at = insertion_point(chunks, first, sequence);
+            let index = insertion_point(chunks, first, sequence);
             let slot = Slot { first, item: ready_chunk };
             *longest = length.max(*longest);
             if !chunks.is_full() {
-                chunks.insert(at, slot);
+                chunks.insert(index, slot);
                 return None;
             }
 
-            let right = split(chunks, at, slot);
+            let right = split(chunks, index, slot);
             *longest = longest_of(chunks);
             Some(DetachedNode::of(Arc::new(Node::Leaf { longest: longest_of(&right), chunks: right })))
         }
         Node::Inner { children, bounds } => {
             let detached = insert_below(children, bounds, ready_chunk)?;
-            let at = child_at(children, bounds, detached.slot.first, detached.bounds.sequence) + 1;
+            let index = child_at(children, bounds, detached.slot.first, detached.bounds.sequence) + 1;
             if !children.is_full() {
-                children.insert(at, detached.slot);
-                bounds.insert(at, detached.bounds);
+                children.insert(index, detached.slot);
+                bounds.insert(index, detached.bounds);
                 return None;
             }
 
-            let children = split(children, at, detached.slot);
-            let bounds = Box::new(split(bounds, at, detached.bounds));
+            let children = split(children, index, detached.slot);
+            let bounds = Box::new(split(bounds, index, detached.bounds));
             Some(DetachedNode::of(Arc::new(Node::Inner { children, bounds })))
         }
     }
 }
 
+/// Inserts a chunk into the child that covers its key, and updates that child's bounds. If the child was split,
+/// returns its right part.
 fn insert_below(
     children: &mut Slots<Node>,
     bounds: &mut ArrayVec<Bounds, SLOTS_MAX>,
@@ -59,8 +65,8 @@ fn insert_below(
     let first = ready_chunk.first;
     let sequence = ready_chunk.sequence();
     let end = ready_chunk.end;
-    let at = child_at(children, bounds, first, sequence);
-    let (slot, bounds) = children.get_mut(at).zip(bounds.get_mut(at))?;
+    let index = child_at(children, bounds, first, sequence);
+    let (slot, bounds) = children.get_mut(index).zip(bounds.get_mut(index))?;
     if (first, sequence) < (slot.first, bounds.sequence) {
         slot.first = first;
         bounds.sequence = sequence;
@@ -79,33 +85,34 @@ pub(super) fn remove(node: &mut Arc<Node>, first: u64, sequence: u64) -> Option<
             Some(removed.item)
         }
         Node::Inner { children, bounds } => {
-            let at = child_at(children, bounds, first, sequence);
-            let (slot, its_bounds) = children.get_mut(at).zip(bounds.get_mut(at))?;
+            let index = child_at(children, bounds, first, sequence);
+            let (slot, child_bounds) = children.get_mut(index).zip(bounds.get_mut(index))?;
             let removed = remove(&mut slot.item, first, sequence)?;
-            its_bounds.end = slot.item.end();
+            child_bounds.end = slot.item.end();
 
-            let count = slot.item.len();
-            if count == 0 {
-                children.remove(at);
-                bounds.remove(at);
-            } else if count < SLOTS_SPARSE && !merge(children, bounds, at) {
-                merge(children, bounds, at.wrapping_sub(1));
+            let child_len = slot.item.len();
+            if child_len == 0 {
+                children.remove(index);
+                bounds.remove(index);
+            } else if child_len < SLOTS_SPARSE && !merge(children, bounds, index) {
+                // Try the left sibling instead. For the first child, the index wraps, and `merge` finds no such node.
+                merge(children, bounds, index.wrapping_sub(1));
             }
             Some(removed)
         }
     }
 }
 
-/// Merges the child at `at` with the next one, if both exist and fit into one node. Returns whether it did.
-fn merge(children: &mut Slots<Node>, bounds: &mut ArrayVec<Bounds, SLOTS_MAX>, at: usize) -> bool {
-    let after = at.wrapping_add(1);
-    let (Some(left), Some(right)) = (children.get(at), children.get(after)) else { return false };
+/// Merges the child at `index` with the next one, if both exist and fit into one node. Returns whether it did.
+fn merge(children: &mut Slots<Node>, bounds: &mut ArrayVec<Bounds, SLOTS_MAX>, index: usize) -> bool {
+    let right_index = index.wrapping_add(1);
+    let (Some(left), Some(right)) = (children.get(index), children.get(right_index)) else { return false };
     if left.item.len() + right.item.len() > SLOTS_MERGED_MAX {
         return false;
     }
-    let right = children.remove(after);
-    let right_bounds = bounds.remove(after);
-    if let Some((left, left_bounds)) = children.get_mut(at).zip(bounds.get_mut(at)) {
+    let right = children.remove(right_index);
+    let right_bounds = bounds.remove(right_index);
+    if let Some((left, left_bounds)) = children.get_mut(index).zip(bounds.get_mut(index)) {
         left_bounds.end = left_bounds.end.max(right_bounds.end);
         absorb(Arc::make_mut(&mut left.item), Arc::unwrap_or_clone(right.item));
     }
@@ -129,21 +136,22 @@ fn absorb(left: &mut Node, right: Node) {
     }
 }
 
-/// Inserts an item at `at` into a full array and returns the right part.
+/// Inserts an item at `index` into a full array and returns the right part.
 ///
-/// Repeated insertions at either end leave full arrays. This happens when a dataset grows, or is filled in
-/// backwards.
-fn split<T>(full: &mut ArrayVec<T, SLOTS_MAX>, at: usize, item: T) -> ArrayVec<T, SLOTS_MAX> {
-    let cut = if at == 0 || at == SLOTS_MAX { at } else { SLOTS_MAX / 2 };
-    let mut right: ArrayVec<T, SLOTS_MAX> = full.drain(cut..).collect();
-    if at > cut || right.is_empty() {
-        right.insert(at - cut, item);
+/// An insertion at either end splits there instead of in the middle, so that the arrays stay full when a dataset
+/// grows, or is filled in backwards.
+fn split<T>(full: &mut ArrayVec<T, SLOTS_MAX>, index: usize, item: T) -> ArrayVec<T, SLOTS_MAX> {
+    let split_index = if index == 0 || index == SLOTS_MAX { index } else { SLOTS_MAX / 2 };
+    let mut right: ArrayVec<T, SLOTS_MAX> = full.drain(split_index..).collect();
+    if index > split_index || right.is_empty() {
+        right.insert(index - split_index, item);
     } else {
-        full.insert(at, item);
+        full.insert(index, item);
     }
     right
 }
 
+/// Returns the length of the longest chunk, in blocks.
 pub(super) fn longest_of(chunks: &[Slot<ReadyChunk>]) -> u64 {
     chunks.iter().map(|slot| slot.item.end.saturating_sub(slot.first)).max().unwrap_or(0)
 }

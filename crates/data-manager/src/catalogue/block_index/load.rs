@@ -1,4 +1,5 @@
-//! Bulk-loads the tree of a block index from sorted chunks, bottom-up.
+//! Bulk-loads a block index, the B+ tree that finds a dataset's chunks by block. At startup, building it bottom-up
+//! from sorted chunks is much faster than inserting each.
 
 use std::mem;
 use std::sync::Arc;
@@ -7,31 +8,32 @@ use crate::catalogue::block_index::change::longest_of;
 use crate::catalogue::block_index::node::{DetachedNode, Node, Slot, Slots};
 use crate::catalogue::chunk_ref::ReadyChunk;
 
-/// Returns the tree of all chunks that are in order, and the chunks that are not. The caller inserts those
-/// one by one.
+/// Returns the root of a tree with the chunks that arrive in key order (first block, then order of publication). Also
+/// returns the other chunks, which the caller inserts one by one.
 pub(super) fn load(
-    ready: impl IntoIterator<Item = Arc<ReadyChunk>>,
+    ready_chunks: impl IntoIterator<Item = Arc<ReadyChunk>>,
 ) -> (Option<Arc<Node>>, Vec<Arc<ReadyChunk>>) {
     let mut level = Vec::new();
     let mut out_of_order = Vec::new();
-    let mut chunks = Slots::new();
-    let mut last = (0, 0);
-    for ready_chunk in ready {
+    let mut leaf_slots = Slots::new();
+    let mut previous_key = (0, 0);
+    for ready_chunk in ready_chunks {
         let key = (ready_chunk.first, ready_chunk.sequence());
-        if key < last {
+        if key < previous_key {
             out_of_order.push(ready_chunk);
             continue;
         }
-        last = key;
-        if chunks.is_full() {
-            level.push(leaf_of(mem::take(&mut chunks)));
+        previous_key = key;
+        if leaf_slots.is_full() {
+            level.push(leaf_of(mem::take(&mut leaf_slots)));
         }
-        chunks.push(Slot { first: ready_chunk.first, item: ready_chunk });
+        leaf_slots.push(Slot { first: ready_chunk.first, item: ready_chunk });
     }
-    if !chunks.is_empty() {
-        level.push(leaf_of(chunks));
+    if !leaf_slots.is_empty() {
+        level.push(leaf_of(leaf_slots));
     }
 
+    // Each pass builds the parents of one level. `Node::over` takes as many nodes as fit into one parent.
     while level.len() > 1 {
         let mut nodes = level.into_iter().peekable();
         level = Vec::new();

@@ -1,4 +1,7 @@
-//! `Node`: a subtree of the block index, and the search in it.
+//! `Node`: a subtree of the block index, the B+ tree that finds a dataset's chunks by block, and the search in it.
+//!
+//! A chunk's *key* is its first block and its `sequence`, a number in the order of publication. Chunks may overlap. A
+//! *slot* is an entry of a node: a chunk in a leaf, or a child in an inner node.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -45,8 +48,8 @@ pub(super) struct Slot<T> {
 /// The key bounds of a child, which the parent stores so that a search can skip the child.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Bounds {
-    /// With the slot's `first`, the separator key: no key in the child is smaller, and every key in the previous child
-    /// is.
+    /// Together with the slot's `first`, this is the separator key. All keys in this child are at least the
+    /// separator, and all keys in the previous child are smaller.
     pub(super) sequence: u64,
     /// The greatest end of all chunks in the child.
     pub(super) end: u64,
@@ -80,21 +83,21 @@ impl Node {
     pub(super) fn find(&self, block: u64) -> Option<&Arc<ReadyChunk>> {
         // Fast path: descend without backtracking. If ranges do not overlap, the chunk cannot be anywhere else.
         let mut node = self;
-        // The block range of the root is unknown.
+        // The blocks that `node` probably covers, as a hint for the search. Those of the root are unknown.
         let mut span = 0..0;
         loop {
             match node {
                 Node::Leaf { longest, chunks } => {
-                    let found = find_among(*longest, chunks, count_near(chunks, block, &span), block);
-                    return if found.is_some() { found } else { self.find_anywhere(block) };
+                    let chunk = find_among(*longest, chunks, count_near(chunks, block, &span), block);
+                    return if chunk.is_some() { chunk } else { self.find_anywhere(block) };
                 }
                 Node::Inner { children, bounds } => {
-                    let count = count_near(children, block, &span);
-                    let at = count.wrapping_sub(1);
-                    let Some(child) = children.get(at) else { return self.find_anywhere(block) };
-                    let end = match children.get(count) {
-                        Some(next) => next.first,
-                        None => bounds.get(at).map_or(0, |bounds| bounds.end),
+                    let started_count = count_near(children, block, &span);
+                    let child_index = started_count.wrapping_sub(1);
+                    let Some(child) = children.get(child_index) else { return self.find_anywhere(block) };
+                    let end = match children.get(started_count) {
+                        Some(next_child) => next_child.first,
+                        None => bounds.get(child_index).map_or(0, |bounds| bounds.end),
                     };
                     span = child.first..end;
                     node = &child.item;
@@ -108,14 +111,14 @@ impl Node {
         match self {
             Node::Leaf { longest, chunks } => find_among(*longest, chunks, count_until(chunks, block), block),
             Node::Inner { children, bounds } => {
-                let count = count_until(children, block);
+                let started_count = count_until(children, block);
                 // Only the last of these children can have chunks that begin after the block. In every other
                 // child, a chunk that ends after the block contains it, so the search succeeds there.
                 // Therefore it follows at most two paths, however ranges overlap.
                 children
                     .iter()
                     .zip(bounds.iter())
-                    .take(count)
+                    .take(started_count)
                     .rev()
                     .filter(|(_, bounds)| bounds.end > block)
                     .find_map(|(child, _)| child.item.find_anywhere(block))
@@ -174,13 +177,13 @@ impl DetachedNode {
 /// slot in each group of four, which share a cache line, and then at the four slots of one group.
 #[inline]
 pub(super) fn count_until<T>(slots: &[Slot<T>], block: u64) -> usize {
-    let (fours, rest) = slots.as_chunks::<4>();
-    let whole = count(fours, |[_, _, _, last]| last.first <= block);
-    let left = match fours.get(whole) {
-        Some(four) => count(four, |slot| slot.first <= block),
+    let (groups, rest) = slots.as_chunks::<4>();
+    let whole_groups = count(groups, |[_, _, _, last]| last.first <= block);
+    let count_in_last_group = match groups.get(whole_groups) {
+        Some(group) => count(group, |slot| slot.first <= block),
         None => count(rest, |slot| slot.first <= block),
     };
-    whole * 4 + left
+    whole_groups * 4 + count_in_last_group
 }
 
 /// Like `filter` and `count`, without an overflow check at each step.
@@ -195,25 +198,26 @@ fn count<T>(items: &[T], test: impl Fn(&T) -> bool) -> usize {
 /// of a million chunks do not fit into any cache.
 #[inline]
 fn count_near<T>(slots: &[Slot<T>], block: u64, span: &Range<u64>) -> usize {
-    guess(slots, block, span).unwrap_or_else(|| count_until(slots, block))
+    interpolation_search(slots, block, span).unwrap_or_else(|| count_until(slots, block))
 }
 
+/// Returns the number of slots that begin at or before the block, or `None` if the estimated position is not close.
 #[inline]
-fn guess<T>(slots: &[Slot<T>], block: u64, span: &Range<u64>) -> Option<usize> {
+fn interpolation_search<T>(slots: &[Slot<T>], block: u64, span: &Range<u64>) -> Option<usize> {
     let width = span.end.checked_sub(span.start)?;
     // Most nodes are full, so the CPU predicts this branch, and loads the slot before the real length is known.
-    let step = match slots.len() {
+    let blocks_per_slot = match slots.len() {
         SLOTS_MAX => width >> SLOTS_MAX.ilog2(),
         count => width / u64::try_from(count).ok()?.max(1),
     };
-    let mut at = usize::try_from(block.checked_sub(span.start)? / step.max(1)).ok()?;
+    let mut index = usize::try_from(block.checked_sub(span.start)? / blocks_per_slot.max(1)).ok()?;
     for _ in 0..STEPS_MAX {
-        if slots.get(at)?.first > block {
-            at = at.checked_sub(1)?;
-        } else if slots.get(at + 1).is_some_and(|next| next.first <= block) {
-            at += 1;
+        if slots.get(index)?.first > block {
+            index = index.checked_sub(1)?;
+        } else if slots.get(index + 1).is_some_and(|next| next.first <= block) {
+            index += 1;
         } else {
-            return Some(at + 1);
+            return Some(index + 1);
         }
     }
     None
@@ -224,25 +228,25 @@ fn guess<T>(slots: &[Slot<T>], block: u64, span: &Range<u64>) -> Option<usize> {
 fn find_among(
     longest: u64,
     chunks: &[Slot<ReadyChunk>],
-    count: usize,
+    started_count: usize,
     block: u64,
 ) -> Option<&Arc<ReadyChunk>> {
-    let (last, before) = chunks.get(..count)?.split_last()?;
+    let (last, earlier_slots) = chunks.get(..started_count)?.split_last()?;
     if block < last.item.end {
         return Some(&last.item);
     }
     // The search ends where even the longest chunk would not reach the block.
-    let near = before.iter().rev().take_while(|slot| block - slot.first < longest);
-    near.map(|slot| &slot.item).find(|ready_chunk| block < ready_chunk.end)
+    let within_reach = earlier_slots.iter().rev().take_while(|slot| block - slot.first < longest);
+    within_reach.map(|slot| &slot.item).find(|ready_chunk| block < ready_chunk.end)
 }
 
 /// Returns the position of the child that has this key, or would have it.
 pub(super) fn child_at(children: &[Slot<Node>], bounds: &[Bounds], first: u64, sequence: u64) -> usize {
-    let after = children
+    let children_up_to_key = children
         .iter()
         .zip(bounds)
         .filter(|(child, bounds)| (child.first, bounds.sequence) <= (first, sequence));
-    after.count().saturating_sub(1)
+    children_up_to_key.count().saturating_sub(1)
 }
 
 /// Returns the position of the chunk with this key, or where it would be inserted.
@@ -253,7 +257,7 @@ pub(super) fn insertion_point(chunks: &[Slot<ReadyChunk>], first: u64, sequence:
 }
 
 pub(super) fn position(chunks: &[Slot<ReadyChunk>], first: u64, sequence: u64) -> Option<usize> {
-    let at = insertion_point(chunks, first, sequence);
-    let slot = chunks.get(at)?;
-    (slot.first == first && slot.item.sequence() == sequence).then_some(at)
+    let index = insertion_point(chunks, first, sequence);
+    let slot = chunks.get(index)?;
+    (slot.first == first && slot.item.sequence() == sequence).then_some(index)
 }

@@ -1,4 +1,5 @@
-//! `Overlapping`: an iterator over the chunks of a block index that overlap a range.
+//! `Overlapping`: a range scan of a block index, the B+ tree of a dataset's chunks. It yields the chunks that overlap
+//! a block range, and skips each subtree whose chunks all end before the range or begin after it.
 
 use std::ops::Range;
 use std::slice;
@@ -34,16 +35,17 @@ impl<'a> Iterator for Overlapping<'a> {
             }
             match self.stack.pop()? {
                 Node::Leaf { longest, chunks } => {
-                    // This avoids reading chunks that begin too early to reach the range.
-                    let from = chunks.partition_point(|slot| slot.first.saturating_add(*longest) <= start);
-                    let until = chunks.partition_point(|slot| slot.first < end);
-                    self.leaf = chunks.get(from..until).unwrap_or_default().iter();
+                    // `longest` is the length of the leaf's longest chunk, so earlier chunks cannot reach the range.
+                    let first_candidate = chunks.partition_point(|slot| slot.first.saturating_add(*longest) <= start);
+                    let candidates_end = chunks.partition_point(|slot| slot.first < end);
+                    self.leaf = chunks.get(first_candidate..candidates_end).unwrap_or_default().iter();
                 }
                 Node::Inner { children, bounds } => {
-                    let count = children.partition_point(|child| child.first < end);
-                    let both = children.iter().zip(bounds.iter()).take(count);
-                    let reaching = both.filter(|(_, bounds)| bounds.end > start);
-                    self.stack.extend(reaching.map(|(child, _)| &*child.item).rev());
+                    let candidates_end = children.partition_point(|child| child.first < end);
+                    let candidates = children.iter().zip(bounds.iter()).take(candidates_end);
+                    let overlapping_children = candidates.filter(|(_, bounds)| bounds.end > start);
+                    // Reversed, so that the leftmost child is popped first.
+                    self.stack.extend(overlapping_children.map(|(child, _)| &*child.item).rev());
                 }
             }
         }

@@ -1,4 +1,7 @@
-//! Encodes and decodes the fields that the index's snapshot and journal have in common. Pure.
+//! Encodes and decodes the fields that the two files of a data directory's index, snapshot and journal, have in common.
+//!
+//! A *name set* is a chunk's file names, joined by `/`. A *foreign* chunk, which another program wrote in its own
+//! directory layout, also has its path there.
 
 use crate::data_chunk::BlockRange;
 use crate::file_name::check_file_names;
@@ -8,15 +11,15 @@ use crate::on_disk::record::Record;
 pub(crate) const TEXT_BYTES_MAX: usize = 16 << 10;
 pub(super) const PATH_BYTES_MAX: usize = 4096;
 
-/// The file names of a chunk, and its path if it has one. Chunks with the same names share one set.
+/// The file names of a chunk, and its path if it is foreign. Chunks with the same names and no path share one set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct NameSet<'a> {
     pub(crate) names: &'a str,
     pub(crate) foreign_path: Option<&'a str>,
 }
 
-/// Parses the result of [`joined_text`]. Names and path become parts of paths on disk, so the same rules
-/// apply as for a descriptor.
+/// Parses the result of [`joined_text`]. Returns `None` if the names or the path are unsafe to use on disk. The names
+/// must pass the same checks as in a download request.
 ///
 /// Names equal to `valid_names` skip validation, because a million chunks may have the same names.
 pub(crate) fn read_text<'a>(text: &'a [u8], valid_names: Option<&str>) -> Option<NameSet<'a>> {
@@ -28,16 +31,17 @@ pub(crate) fn read_text<'a>(text: &'a [u8], valid_names: Option<&str>) -> Option
         None => (text, None),
         Some((names, path)) => (names, Some(path)),
     };
-    let are_valid = valid_names == Some(names)
+    let are_names_valid = valid_names == Some(names)
         || (check_file_names(names.split('/')).is_ok() && names.split('/').is_sorted());
-    (are_valid && foreign_path.is_none_or(is_below)).then_some(NameSet { names, foreign_path })
+    (are_names_valid && foreign_path.is_none_or(is_safe_relative_path)).then_some(NameSet { names, foreign_path })
 }
 
-fn is_below(path: &str) -> bool {
+fn is_safe_relative_path(path: &str) -> bool {
     let is_name = |part: &str| !part.is_empty() && part != "." && part != "..";
     path.len() <= PATH_BYTES_MAX && !path.contains('\0') && path.split('/').all(is_name)
 }
 
+/// Returns the range of `blocks` blocks from `first`, or `None` if it is empty or overflows.
 pub(crate) fn block_range(first: u64, blocks: u64) -> Option<BlockRange> {
     let end = first.checked_add(blocks)?;
     (first < end).then_some(first..end)

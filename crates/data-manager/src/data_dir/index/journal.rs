@@ -1,4 +1,7 @@
-//! The format of the index's journal: the changes since the snapshot, as a sequence of checksummed records.
+//! The format of the journal in a data directory's index: the changes since the index's snapshot, as a sequence of
+//! checksummed records. A journal belongs to the snapshot with the same *generation* number.
+//!
+//! A record has a length (4 bytes), a kind (1 byte), a payload, and a checksum (4 bytes).
 //!
 //! A record only says which directory to check. The directory is the source of truth.
 
@@ -28,7 +31,8 @@ const HIDING: [(HideReason, u8); 3] =
 pub(crate) enum JournalEntry {
     /// Announces a chunk, before the rename that publishes it. The record is void if the directory does not exist.
     Publishing(Record),
-    /// Written when the chunk is hidden, before its directory is moved. After a crash, startup completes the move.
+    /// Written when the chunk is hidden from readers, before its directory is moved to the trash or to quarantine.
+    /// After a crash, startup completes the move. An unavailable chunk (`Away`) is not moved.
     Hiding(HideReason, ChunkId),
     /// Written after the chunk's directory was moved away.
     Gone(ChunkId),
@@ -43,6 +47,7 @@ pub(crate) fn journal_header(generation: u64) -> Vec<u8> {
 
 /// Returns one record for the journal of this generation.
 pub(crate) fn journal_record(generation: u64, entry: &JournalEntry) -> Vec<u8> {
+    // The first four bytes become the length.
     let mut record = vec![0; 4];
     match entry {
         JournalEntry::Publishing(chunk) => {
@@ -56,7 +61,7 @@ pub(crate) fn journal_record(generation: u64, entry: &JournalEntry) -> Vec<u8> {
             record.extend_from_slice(joined_text(chunk).as_bytes());
         }
         JournalEntry::Hiding(why, id) => {
-            record.extend(HIDING.iter().filter(|(each, _)| each == why).map(|(_, kind)| kind));
+            record.extend(HIDING.iter().filter(|(reason, _)| reason == why).map(|(_, kind)| kind));
             record.extend_from_slice(id);
         }
         JournalEntry::Gone(id) => {
@@ -97,29 +102,30 @@ pub(crate) fn decode_journal(file: &[u8], generation: u64) -> (Vec<JournalEntry>
     (entries, valid_len)
 }
 
-/// Returns the maximum number of records that can belong to the journal's preamble. A new journal starts with a
-/// `Publishing` and a `Hiding` record for each hidden chunk.
+/// Returns how many leading records look like the journal's *preamble*: the pairs of a `Publishing` and a `Hiding`
+/// record with which a new journal lists the hidden chunks. Later pairs look the same, so this is an upper bound.
 pub(crate) fn preamble_len(entries: &[JournalEntry]) -> usize {
     let is_pair = |pair: &&[JournalEntry]| matches!(pair, [JournalEntry::Publishing(entry), JournalEntry::Hiding(_, id)] if entry.id == *id);
     entries.chunks(2).take_while(is_pair).count() * 2
 }
 
+/// Decodes the record at the start of `bytes`, and returns it with its total length.
 fn read_record(bytes: &[u8], generation: u64) -> Option<(JournalEntry, usize)> {
     let len = usize::try_from(Fields(bytes).u32()?).ok()?;
     if len > RECORD_BYTES_MAX {
         return None;
     }
-    let (summed, rest) = bytes.split_at_checked(len + 4)?;
-    if rest.first_chunk() != Some(&journal_sum(generation, summed)) {
+    let (checksummed, rest) = bytes.split_at_checked(len + 4)?;
+    if rest.first_chunk() != Some(&journal_sum(generation, checksummed)) {
         return None;
     }
 
-    let (kind, payload) = summed.get(4..)?.split_first()?;
+    let (kind, payload) = checksummed.get(4..)?.split_first()?;
     let entry = match *kind {
         PUBLISHING => JournalEntry::Publishing(read_publishing(payload)?),
         GONE => JournalEntry::Gone(payload.try_into().ok()?),
         kind => {
-            let (why, _) = HIDING.iter().find(|(_, known)| *known == kind)?;
+            let (why, _) = HIDING.iter().find(|(_, code)| *code == kind)?;
             JournalEntry::Hiding(*why, payload.try_into().ok()?)
         }
     };

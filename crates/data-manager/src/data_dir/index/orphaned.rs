@@ -1,4 +1,8 @@
-//! Finds the deletions in journals whose snapshot is lost. Pure.
+//! Recovers deletions when the snapshot of a data directory's index is lost. A scan of the directories rebuilds the
+//! rest, but would bring back deleted chunks whose files still exist. Only the index's journals know of those.
+//!
+//! Each snapshot has a journal with the same *generation* number. A new journal starts with a *preamble*, which lists
+//! the chunks that are hidden from readers at that time.
 
 use std::collections::HashSet;
 
@@ -12,21 +16,21 @@ use crate::on_disk::record::{HideReason, Record};
 /// has only its preamble. The previous journal then stayed in use, and has the newer records.
 pub(crate) fn deletions(mut journals: Vec<(u64, Vec<u8>)>) -> HashSet<ChunkId> {
     journals.sort_unstable_by_key(|(generation, _)| *generation);
-    let Some((generation, highest)) = journals.pop() else { return HashSet::new() };
-    let (entries, _) = decode_journal(&highest, generation);
+    let Some((generation, newest_journal)) = journals.pop() else { return HashSet::new() };
+    let (entries, _) = decode_journal(&newest_journal, generation);
     let mut deleted = HashSet::new();
-    follow_deletions(&entries, &mut deleted);
+    replay_deletions(&entries, &mut deleted);
     // The highest journal has nothing but its preamble.
     if preamble_len(&entries) == entries.len()
-        && let Some((generation, before)) = journals.pop()
+        && let Some((generation, previous_journal)) = journals.pop()
     {
-        follow_deletions(&decode_journal(&before, generation).0, &mut deleted);
+        replay_deletions(&decode_journal(&previous_journal, generation).0, &mut deleted);
     }
     deleted
 }
 
 /// Replays journal records into the set of deleted chunks.
-fn follow_deletions(entries: &[JournalEntry], deleted: &mut HashSet<ChunkId>) {
+fn replay_deletions(entries: &[JournalEntry], deleted: &mut HashSet<ChunkId>) {
     for entry in entries {
         match entry {
             JournalEntry::Hiding(HideReason::Unwanted, id) => deleted.insert(*id),

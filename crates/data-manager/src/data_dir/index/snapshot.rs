@@ -1,5 +1,10 @@
-//! The format of the index's snapshot: all published chunks in one compact file. It has a header, tables (datasets,
-//! name sets and page checksums), and pages of fixed-width records.
+//! The format of the snapshot in a data directory's index: all visible chunks in one compact file, which startup
+//! reads instead of scanning the directories. It has a header, tables (datasets, name sets and page checksums), and
+//! pages of fixed-width records.
+//!
+//! A *name set* is a chunk's file names. For a *foreign* chunk, which another program wrote in its own layout, it
+//! also has the path. A chunk's *sequence* is its number in the order of publication. The *generation* numbers the
+//! snapshots.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -34,23 +39,23 @@ pub(crate) fn write_snapshot(
     push_all: impl Fn(&mut SnapshotWriter<'_>) -> io::Result<()>,
     write: Write<'_>,
 ) -> io::Result<()> {
-    let mut measured = SnapshotWriter::default();
-    push_all(&mut measured)?;
-    measured.write_names()?;
-    measured.write_page()?;
-    let names_len = measured.names_at;
-    let names_at = to_u64(HEADER_BYTES + measured.datasets.len() * DATASET_BYTES);
-    let sums_at = names_at + names_len;
-    let records_at = (sums_at + to_u64(measured.page_sums.len())).next_multiple_of(to_u64(RECORD_BYTES));
+    let mut first_pass = SnapshotWriter::default();
+    push_all(&mut first_pass)?;
+    first_pass.write_names()?;
+    first_pass.write_page()?;
+    let names_len = first_pass.names_offset;
+    let names_offset = to_u64(HEADER_BYTES + first_pass.datasets.len() * DATASET_BYTES);
+    let sums_offset = names_offset + names_len;
+    let records_offset = (sums_offset + to_u64(first_pass.page_sums.len())).next_multiple_of(to_u64(RECORD_BYTES));
 
     let mut writer =
-        SnapshotWriter { write: Some(write), names_at, page_at: records_at, ..SnapshotWriter::default() };
+        SnapshotWriter { write: Some(write), names_offset, page_offset: records_offset, ..SnapshotWriter::default() };
     push_all(&mut writer)?;
     writer.write_names()?;
     writer.write_page()?;
 
     let mut sums = writer.page_sums;
-    sums.resize(usize::try_from(records_at - sums_at).unwrap_or_default(), 0);
+    sums.resize(usize::try_from(records_offset - sums_offset).unwrap_or_default(), 0);
     let mut datasets = Vec::new();
     for (dataset_id, records) in &writer.datasets {
         datasets.extend_from_slice(dataset_id);
@@ -61,46 +66,47 @@ pub(crate) fn write_snapshot(
     tables_sum.combine(&writer.names_sum);
     tables_sum.update(&sums);
 
-    let mut file = Vec::with_capacity(HEADER_BYTES + datasets.len());
-    file.extend_from_slice(&SNAPSHOT_MAGIC);
-    file.extend_from_slice(&generation.to_le_bytes());
-    file.extend_from_slice(&writer.datasets.iter().map(|(_, records)| records).sum::<u64>().to_le_bytes());
-    file.extend_from_slice(&to_u32(writer.datasets.len()).to_le_bytes());
-    file.extend_from_slice(&writer.name_set_count.to_le_bytes());
-    file.extend_from_slice(&names_len.to_le_bytes());
-    file.extend_from_slice(&tables_sum.finalize().to_le_bytes());
-    file.resize(HEADER_BYTES - 4, 0);
-    file.extend_from_slice(&crc32fast::hash(&file).to_le_bytes());
-    file.extend_from_slice(&datasets);
-    put(&mut writer.write, &sums, sums_at)?;
-    put(&mut writer.write, &file, 0)
+    let mut header_and_datasets = Vec::with_capacity(HEADER_BYTES + datasets.len());
+    header_and_datasets.extend_from_slice(&SNAPSHOT_MAGIC);
+    header_and_datasets.extend_from_slice(&generation.to_le_bytes());
+    header_and_datasets.extend_from_slice(&writer.datasets.iter().map(|(_, records)| records).sum::<u64>().to_le_bytes());
+    header_and_datasets.extend_from_slice(&to_u32(writer.datasets.len()).to_le_bytes());
+    header_and_datasets.extend_from_slice(&writer.name_set_count.to_le_bytes());
+    header_and_datasets.extend_from_slice(&names_len.to_le_bytes());
+    header_and_datasets.extend_from_slice(&tables_sum.finalize().to_le_bytes());
+    header_and_datasets.resize(HEADER_BYTES - 4, 0);
+    header_and_datasets.extend_from_slice(&crc32fast::hash(&header_and_datasets).to_le_bytes());
+    header_and_datasets.extend_from_slice(&datasets);
+    put(&mut writer.write, &sums, sums_offset)?;
+    put(&mut writer.write, &header_and_datasets, 0)
 }
 
-fn put(write: &mut Option<Write<'_>>, bytes: &[u8], at: u64) -> io::Result<()> {
+fn put(write: &mut Option<Write<'_>>, bytes: &[u8], offset: u64) -> io::Result<()> {
     if let Some(write) = write {
-        write(bytes, at)?;
+        write(bytes, offset)?;
     }
     Ok(())
 }
 
-/// See [`write_snapshot`].
+/// Encodes the chunks in one pass of [`write_snapshot`], and writes the name sets and the pages as they fill.
 #[derive(Default)]
 pub(crate) struct SnapshotWriter<'a> {
     /// `None` while the tables are only measured.
     write: Option<Write<'a>>,
+    /// Each dataset so far, with its number of records.
     datasets: Vec<(DatasetId, u64)>,
     /// The name sets that several chunks may share, with their numbers. A set with a path belongs to a single chunk,
     /// and is not included.
     name_sets: HashMap<Arc<str>, u32>,
     name_set_count: u32,
-    /// The buffered name sets, each prefixed by its length, to be written at offset `names_at`. `names_sum` is the
+    /// The buffered name sets, each prefixed by its length, to be written at offset `names_offset`. `names_sum` is the
     /// checksum of those already written.
     names: Vec<u8>,
-    names_at: u64,
+    names_offset: u64,
     names_sum: crc32fast::Hasher,
-    /// The records of the current page, which begins at `page_at`.
+    /// The records of the current page, which begins at `page_offset`.
     page: Vec<u8>,
-    page_at: u64,
+    page_offset: u64,
     page_sums: Vec<u8>,
 }
 
@@ -119,8 +125,8 @@ impl SnapshotWriter<'_> {
         self.page.extend_from_slice(&record.block_range.start.to_le_bytes());
         self.page.extend_from_slice(&blocks.to_le_bytes());
         for number in [record.bytes, record.sequence] {
-            let [six @ .., _, _] = number.min(SIX_BYTES_MAX).to_le_bytes();
-            self.page.extend_from_slice(&six);
+            let [low_bytes @ .., _, _] = number.min(SIX_BYTES_MAX).to_le_bytes();
+            self.page.extend_from_slice(&low_bytes);
         }
         self.page.extend_from_slice(&name_set.to_le_bytes());
 
@@ -130,6 +136,7 @@ impl SnapshotWriter<'_> {
         if self.page.len() == PAGE_RECORDS * RECORD_BYTES { self.write_page() } else { Ok(()) }
     }
 
+    /// Returns the number of the record's name set, and adds the set to the table if it is new.
     fn name_set(&mut self, record: &Record) -> u32 {
         let is_shared = record.foreign_path.is_none();
         if let Some(number) = self.name_sets.get(&record.names).filter(|_| is_shared) {
@@ -147,9 +154,9 @@ impl SnapshotWriter<'_> {
     }
 
     fn write_names(&mut self) -> io::Result<()> {
-        put(&mut self.write, &self.names, self.names_at)?;
+        put(&mut self.write, &self.names, self.names_offset)?;
         self.names_sum.update(&self.names);
-        self.names_at += to_u64(self.names.len());
+        self.names_offset += to_u64(self.names.len());
         self.names.clear();
         Ok(())
     }
@@ -158,9 +165,9 @@ impl SnapshotWriter<'_> {
         if self.page.is_empty() {
             return Ok(());
         }
-        put(&mut self.write, &self.page, self.page_at)?;
+        put(&mut self.write, &self.page, self.page_offset)?;
         self.page_sums.extend_from_slice(&crc32fast::hash(&self.page).to_le_bytes());
-        self.page_at += to_u64(self.page.len());
+        self.page_offset += to_u64(self.page.len());
         self.page.clear();
         Ok(())
     }
@@ -173,7 +180,7 @@ pub(crate) struct IndexSnapshot<'a> {
     pub(crate) generation: u64,
     /// The number of records, including corrupt ones.
     pub(crate) count: usize,
-    /// The number of records of each dataset, in order. None is 0, and their sum is `count`.
+    /// The number of records of each dataset, in order. Each number is positive, and their sum is `count`.
     datasets: Vec<(DatasetId, usize)>,
     name_sets: Vec<NameSet<'a>>,
     page_sums: &'a [[u8; 4]],
@@ -185,12 +192,12 @@ impl<'a> IndexSnapshot<'a> {
     /// reported by [`IndexSnapshot::for_each`].
     pub(crate) fn decode(file: &'a [u8]) -> Result<IndexSnapshot<'a>, String> {
         let (header, rest) = file.split_first_chunk::<HEADER_BYTES>().ok_or("its header is truncated")?;
-        let (summed, sum) = header.split_last_chunk::<4>().ok_or("it has no header")?;
-        let mut fields = Fields(summed);
+        let (checksummed, sum) = header.split_last_chunk::<4>().ok_or("it has no header")?;
+        let mut fields = Fields(checksummed);
         if fields.take() != Some(SNAPSHOT_MAGIC) {
             return Err("it is not a catalog snapshot of format 1".to_string());
         }
-        if crc32fast::hash(summed).to_le_bytes() != *sum {
+        if crc32fast::hash(checksummed).to_le_bytes() != *sum {
             return Err("its header is corrupt".to_string());
         }
 
@@ -214,30 +221,32 @@ impl<'a> IndexSnapshot<'a> {
     ///
     /// `dir` is the position of the data directory, which the file does not store.
     pub(crate) fn for_each(&self, dir: u16, mut visit: impl FnMut(Result<&Record, Range<usize>>)) {
+        // Yields the dataset id of each record in turn.
         let mut datasets = self.datasets.iter().flat_map(|(id, records)| iter::repeat_n(*id, *records));
-        let mut last = None;
-        for first in (0..self.count).step_by(PAGE_RECORDS) {
-            let Some(page) = self.page(first) else {
-                let end = self.count.min(first + PAGE_RECORDS);
-                datasets.nth(end - first - 1);
-                last = None;
-                visit(Err(first..end));
+        let mut previous = None;
+        for page_start in (0..self.count).step_by(PAGE_RECORDS) {
+            let Some(page) = self.page(page_start) else {
+                let end = self.count.min(page_start + PAGE_RECORDS);
+                // Skips the dataset ids of the corrupt page.
+                datasets.nth(end - page_start - 1);
+                previous = None;
+                visit(Err(page_start..end));
                 continue;
             };
-            for ((number, bytes), dataset_id) in (first..).zip(page).zip(&mut datasets) {
-                last = self.record(bytes, dataset_id, dir, last.as_ref());
-                visit(last.as_ref().ok_or(number..number + 1));
+            for ((number, bytes), dataset_id) in (page_start..).zip(page).zip(&mut datasets) {
+                previous = self.record(bytes, dataset_id, dir, previous.as_ref());
+                visit(previous.as_ref().ok_or(number..number + 1));
             }
         }
     }
 
-    /// Decodes a record. Returns `None` if it is corrupt, or does not sort after `last`.
+    /// Decodes a record. Returns `None` if it is corrupt, or does not sort after `previous`.
     fn record(
         &self,
         bytes: &[u8; RECORD_BYTES],
         dataset_id: DatasetId,
         dir: u16,
-        last: Option<&Record>,
+        previous: Option<&Record>,
     ) -> Option<Record> {
         let mut fields = Fields(bytes);
         let id = fields.take()?;
@@ -246,12 +255,12 @@ impl<'a> IndexSnapshot<'a> {
         let sequence = fields.six_bytes()?;
         let NameSet { names, foreign_path } = *self.name_sets.get(usize::try_from(fields.u32()?).ok()?)?;
         let order = (dataset_id, block_range.start, sequence);
-        if last.is_some_and(|last| (last.dataset_id, last.block_range.start, last.sequence) >= order) {
+        if previous.is_some_and(|previous| (previous.dataset_id, previous.block_range.start, previous.sequence) >= order) {
             return None;
         }
         // There may be a million records with the same names.
-        let names = match last {
-            Some(last) if *last.names == *names => Arc::clone(&last.names),
+        let names = match previous {
+            Some(previous) if *previous.names == *names => Arc::clone(&previous.names),
             _ => names.into(),
         };
         let foreign_path = foreign_path.map(Into::into);
@@ -259,10 +268,10 @@ impl<'a> IndexSnapshot<'a> {
     }
 
     /// Returns the records of a page, or `None` if the page is corrupt or cut off.
-    fn page(&self, first: usize) -> Option<&'a [[u8; RECORD_BYTES]]> {
-        let sum = self.page_sums.get(first / PAGE_RECORDS)?;
-        let end = self.count.min(first + PAGE_RECORDS);
-        let page = self.body.get(first * RECORD_BYTES..end * RECORD_BYTES)?;
+    fn page(&self, page_start: usize) -> Option<&'a [[u8; RECORD_BYTES]]> {
+        let sum = self.page_sums.get(page_start / PAGE_RECORDS)?;
+        let end = self.count.min(page_start + PAGE_RECORDS);
+        let page = self.body.get(page_start * RECORD_BYTES..end * RECORD_BYTES)?;
         (crc32fast::hash(page).to_le_bytes() == *sum).then_some(page.as_chunks().0)
     }
 }
@@ -309,11 +318,11 @@ impl Header {
         let datasets = read_datasets(datasets)?;
         let records = datasets.iter().try_fold(0usize, |sum, (_, records)| sum.checked_add(*records))?;
         let name_sets = read_name_sets(names)?;
-        let is_fitting = records == self.count && name_sets.len() == self.name_sets;
+        let matches_header = records == self.count && name_sets.len() == self.name_sets;
         let generation = self.generation;
         let count = self.count;
         let page_sums = sums.as_chunks().0;
-        is_fitting.then_some(IndexSnapshot { generation, count, datasets, name_sets, page_sums, body })
+        matches_header.then_some(IndexSnapshot { generation, count, datasets, name_sets, page_sums, body })
     }
 }
 
@@ -337,10 +346,10 @@ fn read_name_sets(table: &[u8]) -> Option<Vec<NameSet<'_>>> {
     let mut rest = Fields(table);
     while !rest.0.is_empty() {
         let len = usize::try_from(rest.u32()?).ok()?;
-        let (text, after) = rest.0.split_at_checked(len)?;
+        let (text, remaining_bytes) = rest.0.split_at_checked(len)?;
         let valid_names = name_sets.last().map(|last| last.names);
         name_sets.push(read_text(text, valid_names)?);
-        rest = Fields(after);
+        rest = Fields(remaining_bytes);
     }
     Some(name_sets)
 }
