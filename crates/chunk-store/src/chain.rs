@@ -2,11 +2,14 @@
 //! the next sequence number and the digest of its predecessor. A conditional put of the next number is the commit
 //! point.
 //!
-//! In a store with epochs, old manifests are deleted, so a stalled writer can create a deleted number again.
-//! Therefore a
-//! manifest is only valid if the next epoch's object does not exist after the manifest was read or written. If it
-//! exists,
-//! the chain restarts from the newest epoch.
+//! An *epoch* starts with a *marker* (also called a mark), which is a manifest without a chunk. The epoch's *object*
+//! is a snapshot of the chain at that marker, and the *hint* is a small object with a recent epoch's number. A store
+//! without epochs has *checkpoints* instead, which are copies of many consecutive manifests. Both save a new reader
+//! from reading every manifest. The *head* is the last sealed chunk.
+//!
+//! In a store with epochs, old manifests are deleted, so a stalled writer can create a deleted number again. So after
+//! it has read or written a manifest, the chain checks for the next epoch's object. If that exists, the manifest may
+//! be invalid, and the chain restarts from the newest epoch.
 
 use std::sync::Arc;
 
@@ -24,12 +27,12 @@ use crate::place::Created;
 use crate::store::Store;
 use crate::summary::Summary;
 
-/// The manifests are listed only once in this many refreshes, plus one for every sixteen manifests, so that listing
-/// costs
-/// no more than reading them did. In between, the next manifest is requested by name.
+/// The number of refreshes from one listing of the manifests to the next. It grows by one for every sixteen
+/// manifests, so that listing costs no more than reading them did. In between, the next manifest is requested by
+/// name.
 const LISTING_INTERVAL: usize = 64;
 
-/// The most checkpoint positions that one publish catches up on. A store that an earlier version sealed lacks many.
+/// The most checkpoints of the smallest size that one publish writes. A store from an earlier release lacks many.
 const CHECKPOINTS_PER_PUBLISH_MAX: usize = 1024;
 
 /// How often one call restarts because another epoch has started.
@@ -53,8 +56,7 @@ pub struct ManifestChain {
     /// The epoch whose object the state was loaded from, or 0.
     base_epoch: u64,
     /// The number of refreshes since the last listing. It is `None` until a listing has shown no gap after the last
-    /// manifest,
-    /// so a gap is reported for as long as it exists, and no manifest is written into it.
+    /// manifest. So a gap is reported for as long as it exists, and no manifest is written into it.
     refreshes_since_listing: Option<usize>,
     /// How many manifests, from the first one on, are in checkpoints.
     checkpointed: u64,
@@ -86,16 +88,15 @@ impl ManifestChain {
     }
 
     /// Reads the new manifests, and returns all after this sequence number, in order. Pass 0 to get all. In a store
-    /// with
-    /// epochs, some may have been added and deleted meanwhile: compare what you have with [`ManifestChain::live`].
+    /// with epochs, some may have been added and deleted meanwhile: compare what you have with [`ManifestChain::live`].
     ///
     /// # Errors
     /// [`Error::Damaged`] when a manifest is missing or damaged, or does not follow the one before;
     /// [`Error::Store`].
     pub fn next_after(&mut self, sequence: u64) -> Result<Vec<Manifest>, Error> {
         self.refresh()?;
-        let known = self.manifests().partition_point(|chunk| chunk.sequence <= sequence);
-        Ok(self.manifests().get(known..).unwrap_or_default().to_vec())
+        let first_new_index = self.manifests().partition_point(|chunk| chunk.sequence <= sequence);
+        Ok(self.manifests().get(first_new_index..).unwrap_or_default().to_vec())
     }
 
     /// Reads the new manifests.
@@ -104,12 +105,14 @@ impl ManifestChain {
     /// Those of [`ManifestChain::next_after`]. Manifests that were read before the error stay in the chain.
     pub fn refresh(&mut self) -> Result<(), Error> {
         match self.read_new() {
-            // `accept-loss` starts an epoch beyond the damage, which may only be reachable through the hint.
+            // An operator's `accept-loss` starts an epoch beyond the damage, which may only be reachable through the
+            // hint.
             Err(Error::Damaged { .. }) if self.load_hinted_epoch()? => self.read_new(),
             read => read,
         }
     }
 
+    /// Reads the new manifests by name. From time to time it also lists them, to detect a gap.
     fn read_new(&mut self) -> Result<(), Error> {
         // Requesting the next manifest by name costs a tenth of a listing, but only a listing finds gaps.
         if self.state.length == 0 {
@@ -125,23 +128,22 @@ impl ManifestChain {
             return Ok(());
         }
 
-        let after =
+        let last_known_name =
             if self.last().is_some() { format!("{:020}.json", self.state.length) } else { String::new() };
-        let names = self.store.place().list(MANIFESTS, &after)?;
+        let names = self.store.place().list(MANIFESTS, &last_known_name)?;
         // Some stores truncate a listing in a way that the client cannot detect.
         self.read_to_end()?;
-        let next = self.next_sequence();
-        if let Some(later) = names.iter().filter_map(|name| sequence_of(name)).find(|later| *later > next) {
-            let what = format!("it is missing, although {} exists", manifest_name(later));
-            return Err(Error::damaged(manifest_name(next), what));
+        let next_sequence = self.next_sequence();
+        if let Some(later_sequence) = names.iter().filter_map(|name| sequence_of(name)).find(|later_sequence| *later_sequence > next_sequence) {
+            let what = format!("it is missing, although {} exists", manifest_name(later_sequence));
+            return Err(Error::damaged(manifest_name(next_sequence), what));
         }
         self.refreshes_since_listing = Some(1);
         Ok(())
     }
 
     /// Copies the newer manifests from another chain of the same store, without a request. Returns false if only a
-    /// refresh
-    /// can tell whether the other chain continues this one.
+    /// refresh can tell whether the other chain continues this one.
     pub fn catch_up_with(&mut self, other: &ManifestChain) -> bool {
         if self.refreshes_since_listing.is_none() {
             return false;
@@ -151,7 +153,7 @@ impl ManifestChain {
         }
         // The state does not keep epoch markers, so it cannot prove that a marker follows this chain.
         let continues =
-            other.numbered(self.next_sequence()).is_some_and(|next| next.previous == self.state.digest);
+            other.numbered(self.next_sequence()).is_some_and(|next_manifest| next_manifest.previous == self.state.digest);
         if continues {
             self.state.clone_from(&other.state);
             self.base_epoch = other.base_epoch;
@@ -160,9 +162,8 @@ impl ManifestChain {
         continues
     }
 
-    /// Like [`ManifestChain::refresh`], but fails unless the last manifest is [intact](Self::is_intact). Readers do
-    /// not need
-    /// the marker of the newest epoch, but a writer cannot append after a missing one.
+    /// Like [`ManifestChain::refresh`], but fails unless the last manifest is [intact](Self::is_intact). Readers do not
+    /// need the marker of the newest epoch, but a writer cannot append after a missing one.
     pub fn refresh_whole(&mut self) -> Result<(), Error> {
         self.refresh()?;
         let name = manifest_name(self.state.length);
@@ -170,8 +171,7 @@ impl ManifestChain {
     }
 
     /// Returns false if the last manifest that was read is now missing or different, because it was deleted or the
-    /// store was
-    /// restored. This may read new manifests.
+    /// store was restored. This may read new manifests.
     ///
     /// # Errors
     /// Those of [`ManifestChain::refresh`].
@@ -189,8 +189,7 @@ impl ManifestChain {
     }
 
     /// Prepares a manifest to be the next one: sets its sequence number, the previous digest, and the epoch in its
-    /// directory
-    /// name. Write its files after this call, and again if the directory has changed.
+    /// directory name. Write its files after this call, and again if the directory has changed.
     pub fn link(&self, manifest: &mut Manifest) {
         manifest.sequence = self.next_sequence();
         manifest.previous.clone_from(&self.state.digest);
@@ -206,16 +205,14 @@ impl ManifestChain {
     /// whichever is stored.
     ///
     /// A published manifest cannot be withdrawn, and an invalid one makes the store unreadable. So it is validated
-    /// before it
-    /// is written, by the same rules that every reader applies:
+    /// before it is written, by the same rules that every reader applies:
     ///
     /// 1. It is internally consistent, and decodes to itself.
     /// 2. It has the next sequence number, the digest of the last manifest, and the same dataset and version.
     /// 3. A sealed chunk begins with the record after the last sealed one, and with a later block.
     /// 4. A compaction replaces consecutive live chunks, and has exactly their records and blocks.
-    /// 5. The previous manifest is still in the store, and the last listing has shown no later one. No reader gets
-    ///    past a
-    ///    gap, and a manifest that took the number of a lost one would cut off all that follow.
+    /// 5. The previous manifest is still in the store, and the last listing has shown no later one. No reader gets past
+    ///    a gap, and a manifest that took the number of a lost one would cut off all that follow.
     /// 6. Its directory belongs to the current epoch. A directory of an earlier epoch may be deleted at any time.
     ///
     /// The write succeeds only if no manifest was added since, so the rules still hold when it does.
@@ -239,8 +236,7 @@ impl ManifestChain {
     }
 
     /// Starts the next epoch, and drops the live chunks with these ids from the dataset. Returns false if another
-    /// manifest
-    /// took the sequence number first. Releases without epochs reject the store from its first epoch on.
+    /// manifest took the sequence number first. Releases without epochs reject the store from its first epoch on.
     ///
     /// # Errors
     /// Those of [`ManifestChain::publish`].
@@ -270,6 +266,8 @@ impl ManifestChain {
         }
     }
 
+    /// Publishes a marker, and returns false if another manifest took its number. The current epoch's object is
+    /// written before the marker, and the new epoch's object after it.
     fn publish_marker(&mut self, marker: EpochMarker, clock: &Clock) -> Result<bool, Error> {
         self.finish_epoch(clock)?;
         let is_ours = self.publish_entry(&Entry::Marker(marker))?;
@@ -277,8 +275,7 @@ impl ManifestChain {
     }
 
     /// Writes the object of the current epoch unless it is known to exist, because the process that published the
-    /// marker may
-    /// have crashed before writing it. This may read new manifests.
+    /// marker may have crashed before writing it. This may read new manifests.
     ///
     /// # Errors
     /// Those of [`ManifestChain::refresh`].
@@ -286,15 +283,16 @@ impl ManifestChain {
         if self.epoch() <= self.base_epoch {
             return Ok(());
         }
-        let Some(start) = self.state.epoch_start() else { return Ok(()) };
-        let number = start.number;
-        start.write(&self.store, clock)?;
+        let Some(snapshot) = self.state.epoch_start() else { return Ok(()) };
+        let number = snapshot.number;
+        snapshot.write(&self.store, clock)?;
         self.read_to_end()?;
         let what =
             format!("create epoch {number}: the write conflicted with another writer, which wrote nothing");
         if self.base_epoch < number { Err(Error::Store { what, is_transient: true }) } else { Ok(()) }
     }
 
+    /// Validates and writes a manifest or a marker. Returns true if the store now has this entry under its number.
     fn publish_entry(&mut self, entry: &Entry) -> Result<bool, Error> {
         let sequence = entry.sequence();
         let bytes = entry.encode();
@@ -315,34 +313,34 @@ impl ManifestChain {
             }
         }
 
-        let is_free = sequence == self.next_sequence();
-        if is_free {
-            self.put(&name, bytes)?;
+        let is_number_free = sequence == self.next_sequence();
+        if is_number_free {
+            self.put_next_manifest(&name, bytes)?;
         }
 
         let is_ours = match entry {
             Entry::Chunk(manifest, _) => self.numbered(sequence) == Some(manifest),
             Entry::Marker(_) => self.state.start.as_ref().is_some_and(|start| start.digest == digest),
         };
-        if is_free && is_ours && self.epoch() == 0 {
+        if is_number_free && is_ours && self.epoch() == 0 {
             self.write_checkpoints();
         }
         Ok(is_ours)
     }
 
     /// Tries to write the next manifest, and reads whichever is stored.
-    fn put(&mut self, name: &str, bytes: Vec<u8>) -> Result<(), Error> {
-        let known = self.state.length;
-        let put = self.store.place().put_new(name, bytes.into());
+    fn put_next_manifest(&mut self, name: &str, bytes: Vec<u8>) -> Result<(), Error> {
+        let length_before_put = self.state.length;
+        let put_result = self.store.place().put_new(name, bytes.into());
         // The response may have been lost, or another writer may have won, so only the stored manifest shows the
         // outcome.
-        match put {
+        match put_result {
             _ if self.epoch() == 0 => self.read_next().map(drop),
             Ok(Created::Now) => self.read_back(name),
             _ => self.read_to_end(),
         }?;
-        match put {
-            _ if self.state.length > known => Ok(()),
+        match put_result {
+            _ if self.state.length > length_before_put => Ok(()),
             Err(error) => Err(error),
             Ok(Created::Now) => Err(Error::damaged(name, "it is missing after a successful write")),
             // A store may reject both of two concurrent writers.
@@ -368,10 +366,10 @@ impl ManifestChain {
             return self.read_to_end();
         }
         self.read_checkpoints()?;
-        let copies = self.state.length;
+        let length_from_checkpoints = self.state.length;
         match self.read_to_end() {
             // A corrupt copy in a checkpoint can still be a valid manifest. Then the error only shows at the next one.
-            Err(Error::Damaged { .. }) if self.state.length == copies && !self.is_intact()? => {
+            Err(Error::Damaged { .. }) if self.state.length == length_from_checkpoints && !self.is_intact()? => {
                 self.drop_last_checkpointed()?;
                 self.read_to_end()
             }
@@ -388,25 +386,25 @@ impl ManifestChain {
         copies.into_iter().try_for_each(|copy| self.apply(&copy.encode()))
     }
 
-    /// Restarts from the newest epoch, if that is later than the one the state was loaded from. Returns whether it did.
+    /// Restarts from the newest epoch, if that is later than `base_epoch`. Returns whether it did.
     fn load_newer_epoch(&mut self) -> Result<bool, Error> {
-        // A backup may have markers whose epoch objects were written after it had copied `epochs/`.
+        // A backup may lack the objects of some epochs whose markers it has, if they were written after it had copied
+        // `epochs/`. So the object of the last marker's epoch is tried too.
         Ok(self.load_epoch_after(self.base_epoch)?
             || (self.epoch() > self.base_epoch + 1 && self.load_epoch_after(self.epoch() - 1)?))
     }
 
-    /// Restarts from the newest epoch, if the hint names a later one than the state was loaded from. Returns whether
-    /// it did.
+    /// Restarts from the newest epoch, if the hint names a later one than `base_epoch`. Returns whether it did.
     fn load_hinted_epoch(&mut self) -> Result<bool, Error> {
         match Epoch::hint(&self.store)? {
-            Some(recent) if recent > self.base_epoch => self.load_epoch_after(recent - 1),
+            Some(hinted_epoch) if hinted_epoch > self.base_epoch => self.load_epoch_after(hinted_epoch - 1),
             _ => Ok(false),
         }
     }
 
-    /// Restarts from the newest epoch, if that is later than `known`. Returns whether it did.
-    fn load_epoch_after(&mut self, known: u64) -> Result<bool, Error> {
-        let Some(epoch) = Epoch::newest(&self.store, known)? else { return Ok(false) };
+    /// Restarts from the newest epoch, if that is later than `known_epoch`. Returns whether it did.
+    fn load_epoch_after(&mut self, known_epoch: u64) -> Result<bool, Error> {
+        let Some(epoch) = Epoch::newest(&self.store, known_epoch)? else { return Ok(false) };
         self.base_epoch = epoch.number;
         self.state = ChainState::at(epoch);
         Ok(true)
@@ -423,13 +421,13 @@ impl ManifestChain {
         }
 
         for _ in 0..EPOCH_RESTARTS_MAX {
-            let mut read = Vec::new();
+            let mut unconfirmed_entries = Vec::new();
             for name in (self.next_sequence()..).map(manifest_name) {
                 let Some(bytes) = self.store.place().get(&name, MANIFEST_BYTES_MAX)? else { break };
-                read.push(bytes);
+                unconfirmed_entries.push(bytes);
             }
             if !self.load_newer_epoch()? {
-                return read.iter().try_for_each(|bytes| self.apply(bytes));
+                return unconfirmed_entries.iter().try_for_each(|bytes| self.apply(bytes));
             }
         }
         let what = "reading the manifests: new epochs kept starting during the read".to_owned();
@@ -439,48 +437,47 @@ impl ManifestChain {
     /// Reads the manifests that are in checkpoints. Each is validated as if it were read from its own object.
     fn read_checkpoints(&mut self) -> Result<(), Error> {
         loop {
-            let mut found = None;
+            let mut largest_checkpoint = None;
             for size in CHECKPOINT_SIZES.into_iter().filter(|size| self.checkpointed.is_multiple_of(*size)) {
-                match (Checkpoint { size, end: self.checkpointed + size }).read(&self.store)? {
-                    Some(bytes) => found = Some(bytes),
+                match (Checkpoint { size, last_sequence: self.checkpointed + size }).read(&self.store)? {
+                    Some(bytes) => largest_checkpoint = Some(bytes),
                     None => break,
                 }
             }
-            let Some(found) = found else { return Ok(()) };
+            let Some(largest_checkpoint) = largest_checkpoint else { return Ok(()) };
 
-            for line in found.split_inclusive(|byte| *byte == b'\n') {
+            for line in largest_checkpoint.split_inclusive(|byte| *byte == b'\n') {
                 if self.apply(line).is_err() {
                     // If the original manifest is invalid too, reading its own object reports the error.
                     return Ok(());
                 }
             }
 
-            let read = self.state.length;
-            if read == self.checkpointed || !read.is_multiple_of(CHECKPOINT_SIZE_MIN) {
+            let read_count = self.state.length;
+            if read_count == self.checkpointed || !read_count.is_multiple_of(CHECKPOINT_SIZE_MIN) {
                 return Ok(());
             }
-            self.checkpointed = read;
+            self.checkpointed = read_count;
         }
     }
 
-    /// Writes the checkpoints that are due. They are only an optimization, so a failed one is left to a later
-    /// publish. No
-    /// checkpoints are written after the first epoch marker.
+    /// Writes the checkpoints that are due. They are only an optimization, so a failed one is left to a later publish.
+    /// No checkpoints are written after the first epoch marker.
     fn write_checkpoints(&mut self) {
-        let count = self.state.length;
-        for end in (self.checkpointed + CHECKPOINT_SIZE_MIN..=count)
-            .step_by(cast(CHECKPOINT_SIZE_MIN))
+        let chain_length = self.state.length;
+        for last_sequence in (self.checkpointed + CHECKPOINT_SIZE_MIN..=chain_length)
+            .step_by(to_usize(CHECKPOINT_SIZE_MIN))
             .take(CHECKPOINTS_PER_PUBLISH_MAX)
         {
             // The largest is written first, so that a small checkpoint implies the larger ones that end with it.
-            for size in CHECKPOINT_SIZES.into_iter().rev().filter(|size| end.is_multiple_of(*size)) {
-                let manifests = self.manifests().get(cast(end - size)..cast(end)).unwrap_or_default();
+            for size in CHECKPOINT_SIZES.into_iter().rev().filter(|size| last_sequence.is_multiple_of(*size)) {
+                let manifests = self.manifests().get(to_usize(last_sequence - size)..to_usize(last_sequence)).unwrap_or_default();
                 let bytes = manifests.iter().flat_map(Manifest::encode).collect();
-                if (Checkpoint { size, end }).write(&self.store, bytes).is_err() {
+                if (Checkpoint { size, last_sequence }).write(&self.store, bytes).is_err() {
                     return;
                 }
             }
-            self.checkpointed = end;
+            self.checkpointed = last_sequence;
         }
     }
 
@@ -501,8 +498,7 @@ impl ManifestChain {
     }
 
     /// Returns all manifests that were read, in order. In a store with epochs their numbers have gaps, because the
-    /// chain
-    /// forgets the chunks that were dead when an epoch started.
+    /// chain forgets the chunks that were dead when an epoch started.
     pub fn manifests(&self) -> &[Manifest] {
         &self.state.manifests
     }
@@ -523,8 +519,8 @@ impl ManifestChain {
     }
 
     /// Returns a sealed chunk by its index, counted from 0 and excluding compactions.
-    pub fn sealed(&self, number: usize) -> Option<&Manifest> {
-        self.state.manifests.get(*self.state.sealed.get(number)?)
+    pub fn sealed(&self, index: usize) -> Option<&Manifest> {
+        self.state.manifests.get(*self.state.sealed.get(index)?)
     }
 
     /// Returns the sequence number of the next manifest.
@@ -579,8 +575,8 @@ impl ManifestChain {
     }
 }
 
-/// The manifests are in memory, so `usize` can count them.
-fn cast(count: u64) -> usize {
+/// Converts a count of manifests. They are in memory, so it fits.
+fn to_usize(count: u64) -> usize {
     usize::try_from(count).unwrap_or(usize::MAX)
 }
 

@@ -1,5 +1,10 @@
-//! `ChainState`: the state machine of a manifest chain. It applies entries in order, validates each against the earlier
-//! ones, and tracks which chunks are live. Pure.
+//! `ChainState`: the in-memory state behind a [`ManifestChain`](crate::ManifestChain), which does the I/O. It applies
+//! *entries* in order, validates each against the earlier ones, and tracks which chunks are *live*, that is, make up
+//! the dataset now. Pure.
+//!
+//! An entry is a chunk's manifest, or a *marker* (also called a mark), which starts an epoch and may drop chunks. A
+//! chunk is either *sealed* from the log, or a compaction that replaces other chunks. The *head* is the last sealed
+//! one.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::Range;
@@ -14,7 +19,7 @@ use crate::summary::Summary;
 pub(crate) struct ChainState {
     /// The manifests of the loaded epoch and all later ones, ordered by sequence number.
     pub(crate) manifests: Vec<Manifest>,
-    /// The summaries, by chunk directory.
+    /// The row statistics of the chunks, by chunk directory.
     pub(crate) summaries: HashMap<String, Arc<Summary>>,
     /// The sequence number of the last entry.
     pub(crate) length: u64,
@@ -32,8 +37,11 @@ pub(crate) struct ChainState {
 #[derive(Clone, Debug)]
 pub(crate) struct EpochStart {
     pub(crate) epoch: u64,
+    /// The sequence number of the marker.
     pub(crate) mark: u64,
+    /// The sequence number of the store's first marker.
     pub(crate) first_mark: u64,
+    /// The digest of the marker.
     pub(crate) digest: String,
     head: usize,
     live: Vec<usize>,
@@ -43,7 +51,7 @@ impl ChainState {
     /// Returns the state at the start of an epoch.
     pub(crate) fn at(epoch: Epoch) -> ChainState {
         let Epoch { chunks, digest, first_mark, head, mark, number, .. } = epoch;
-        let order: Vec<u64> = chunks.iter().map(|(chunk, _)| chunk.sequence).collect();
+        let live_sequences: Vec<u64> = chunks.iter().map(|(chunk, _)| chunk.sequence).collect();
         let head_sequence = head.sequence;
         let mut manifests = vec![head];
         let mut summaries = HashMap::new();
@@ -54,11 +62,12 @@ impl ChainState {
             manifests.push(chunk);
         }
         manifests.sort_by_key(|chunk| chunk.sequence);
+        // The head may be among the live chunks too.
         manifests.dedup_by_key(|chunk| chunk.sequence);
 
-        let index = |sequence: u64| manifests.partition_point(|chunk| chunk.sequence < sequence);
-        let head = index(head_sequence);
-        let live: Vec<usize> = order.into_iter().map(index).collect();
+        let index_of = |sequence: u64| manifests.partition_point(|chunk| chunk.sequence < sequence);
+        let head = index_of(head_sequence);
+        let live: Vec<usize> = live_sequences.into_iter().map(index_of).collect();
         let start =
             EpochStart { epoch: number, mark, first_mark, digest: digest.clone(), head, live: live.clone() };
         ChainState {
@@ -99,14 +108,14 @@ impl ChainState {
 
     /// Appends an entry with this digest, or returns which rule it breaks.
     pub(crate) fn apply(&mut self, entry: Entry, digest: String) -> Result<(), String> {
-        let replaced = self.validate(&entry)?;
+        let replaced_range = self.validate(&entry)?;
         match entry {
             Entry::Chunk(manifest, summary) => {
                 let index = self.manifests.len();
                 if manifest.replaces.is_empty() {
                     self.sealed.push(index);
                 }
-                self.live.splice(replaced, [index]);
+                self.live.splice(replaced_range, [index]);
                 if let Some(summary) = summary {
                     self.summaries.insert(manifest.path.clone(), Arc::new(summary));
                 }
@@ -164,6 +173,7 @@ impl ChainState {
         }
     }
 
+    /// Returns the range of `live` that a chunk replaces, which is empty for a sealed chunk, or which rule it breaks.
     fn validate_chunk(&self, manifest: &Manifest) -> Result<Range<usize>, String> {
         if let Some(last) = self.manifests.last().filter(|last| last.version != manifest.version) {
             return Err(format!("it has version {}, but the others have {}", manifest.version, last.version));
@@ -177,12 +187,12 @@ impl ChainState {
                 .ok_or_else(|| "its contents differ from those of the chunks that it replaces".to_owned());
         }
 
-        let is_after = |head: &Manifest| {
+        let follows = |head: &Manifest| {
             manifest.first_transid == head.last_transid.saturating_add(1)
                 && manifest.first_block > head.last_block
         };
         match self.head() {
-            Some(head) if !is_after(head) => {
+            Some(head) if !follows(head) => {
                 Err(format!("it does not start after record {}", head.last_transid))
             }
             _ => Ok(self.live.len()..self.live.len()),
@@ -206,50 +216,51 @@ impl ChainState {
             return reverted
                 .ok_or_else(|| "it reverts a chunk that replaced no chunk in this epoch".to_owned());
         }
-        let mut drops: HashSet<&String> = marker.drops.iter().collect();
-        let stays =
-            |index: &usize| self.manifests.get(*index).is_some_and(|chunk| !drops.remove(&chunk.chunk));
-        let live = self.live.iter().copied().filter(stays).collect();
-        if drops.is_empty() { Ok(live) } else { Err("it drops a chunk that is not live".to_owned()) }
+        let mut unmatched_drops: HashSet<&String> = marker.drops.iter().collect();
+        let stays_live =
+            |index: &usize| self.manifests.get(*index).is_some_and(|chunk| !unmatched_drops.remove(&chunk.chunk));
+        let live = self.live.iter().copied().filter(stays_live).collect();
+        if unmatched_drops.is_empty() { Ok(live) } else { Err("it drops a chunk that is not live".to_owned()) }
     }
 
-    /// Reverts a live chunk: the chunks that it has replaced take its place. They must have been live in this epoch,
-    /// because
-    /// the files of all others may have been deleted.
+    /// Returns `live` with the chunk `id` swapped for the chunks that it has replaced. Returns `None` unless that
+    /// chunk is live, and has replaced others in this epoch: the files of chunks that were replaced earlier may have
+    /// been deleted.
     fn revert(&self, mut live: Vec<usize>, id: &str) -> Option<Vec<usize>> {
-        let at = live
+        let live_position = live
             .iter()
             .rposition(|index| self.manifests.get(*index).is_some_and(|chunk| chunk.chunk == id))?;
-        let (earlier, later) = self.manifests.split_at_checked(*live.get(at)?)?;
-        let epoch_marker = self.start.as_ref().map_or(0, |start| start.mark);
+        let (earlier_manifests, manifests_from_chunk) = self.manifests.split_at_checked(*live.get(live_position)?)?;
+        let marker_sequence = self.start.as_ref().map_or(0, |start| start.mark);
         let chunk =
-            later.first().filter(|chunk| chunk.sequence > epoch_marker && !chunk.replaces.is_empty())?;
-        let indices = chunk.replaces.iter().map(|old| earlier.iter().rposition(|chunk| chunk.chunk == *old));
-        let mut indices: Vec<usize> = indices.collect::<Option<_>>()?;
-        indices.sort_by_key(|index| earlier.get(*index).map(|chunk| chunk.first_transid));
-        live.splice(at..=at, indices);
+            manifests_from_chunk.first().filter(|chunk| chunk.sequence > marker_sequence && !chunk.replaces.is_empty())?;
+        let replaced_indices = chunk.replaces.iter().map(|replaced_id| earlier_manifests.iter().rposition(|chunk| chunk.chunk == *replaced_id));
+        let mut replaced_indices: Vec<usize> = replaced_indices.collect::<Option<_>>()?;
+        replaced_indices.sort_by_key(|index| earlier_manifests.get(*index).map(|chunk| chunk.first_transid));
+        live.splice(live_position..=live_position, replaced_indices);
         Some(live)
     }
 
     /// Returns true if a manifest links to the end of the chain, but compacts a chunk that was already replaced.
+    /// Earlier releases wrote such a manifest when two compactions raced.
     pub(crate) fn is_lost_compaction_race(&self, manifest: &Manifest) -> bool {
-        let replaced: BTreeSet<&String> = self.manifests.iter().flat_map(|known| &known.replaces).collect();
-        manifest.previous == self.digest && manifest.replaces.iter().any(|id| replaced.contains(id))
+        let replaced_ids: BTreeSet<&String> = self.manifests.iter().flat_map(|chunk| &chunk.replaces).collect();
+        manifest.previous == self.digest && manifest.replaces.iter().any(|id| replaced_ids.contains(id))
     }
 
     /// Returns the range of `live` that a compaction replaces. `None` unless it covers exactly the records
     /// of these chunks.
     pub(crate) fn compacted_range(&self, manifest: &Manifest) -> Option<Range<usize>> {
-        let chunk = |index: &usize| self.manifests.get(*index);
+        let chunk_at = |index: &usize| self.manifests.get(*index);
         let is_before =
-            |index: &usize| chunk(index).is_some_and(|chunk| chunk.first_block < manifest.first_block);
-        let begin = self.live.partition_point(is_before);
-        let indices = begin..begin.checked_add(manifest.replaces.len())?;
-        let replaced: Vec<&Manifest> = self.live.get(indices.clone())?.iter().filter_map(chunk).collect();
-        let named: BTreeSet<&String> = manifest.replaces.iter().collect();
+            |index: &usize| chunk_at(index).is_some_and(|chunk| chunk.first_block < manifest.first_block);
+        let start = self.live.partition_point(is_before);
+        let indices = start..start.checked_add(manifest.replaces.len())?;
+        let replaced: Vec<&Manifest> = self.live.get(indices.clone())?.iter().filter_map(chunk_at).collect();
+        let replaced_ids: BTreeSet<&String> = manifest.replaces.iter().collect();
         let first = replaced.first()?;
         let last = replaced.last()?;
-        let matches_exactly = replaced.iter().all(|chunk| named.contains(&chunk.chunk))
+        let matches_exactly = replaced.iter().all(|chunk| replaced_ids.contains(&chunk.chunk))
             && (first.first_block, first.first_transid) == (manifest.first_block, manifest.first_transid)
             && (last.last_block, last.last_transid) == (manifest.last_block, manifest.last_transid);
         matches_exactly.then_some(indices)

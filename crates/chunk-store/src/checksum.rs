@@ -1,7 +1,7 @@
 //! A checksum that is embedded as the first key of a stored JSON object. Pure.
 //!
-//! An object needs one if its corruption could delete, skip or duplicate rows, and no other object has its digest. That
-//! applies to epochs, and to the newest manifest.
+//! An object needs one if its corruption could delete, skip or duplicate rows, and no other object has its digest.
+//! That applies to epochs, to timeline notes, and to a manifest until the next one links to it.
 
 use std::borrow::Cow;
 
@@ -9,18 +9,18 @@ use crate::decode_error::DecodeError;
 use crate::error::Error;
 use crate::manifest::digest_of;
 
-const START: &[u8] = b"{\"checksum\":\"";
-const END: &[u8] = b"\",";
-const DIGITS: usize = 64;
+const KEY_START: &[u8] = b"{\"checksum\":\"";
+const KEY_END: &[u8] = b"\",";
+const CHECKSUM_DIGITS: usize = 64;
 
-/// Prepends a `checksum` key with the BLAKE3 of `object`.
+/// Returns the JSON `object` with a new first key, `checksum`, whose value is the BLAKE3 of the original bytes.
 pub fn add(object: &[u8]) -> Vec<u8> {
-    [START, digest_of(object).as_bytes(), END, object.get(1..).unwrap_or_default()].concat()
+    // `KEY_START` replaces the object's opening brace.
+    [KEY_START, digest_of(object).as_bytes(), KEY_END, object.get(1..).unwrap_or_default()].concat()
 }
 
-/// Verifies the checksum of an object, if it has one, and returns the object without it. If the name of the key
-/// itself is
-/// corrupt, the key stays in the object.
+/// Verifies the checksum of an object, and returns the object without it. An object that does not start with the
+/// `checksum` key is returned unchanged, also if that key's name is corrupt. `name` is for the error message.
 ///
 /// # Errors
 /// [`Error::Damaged`].
@@ -30,10 +30,10 @@ pub fn strip<'a>(name: &str, bytes: &'a [u8]) -> Result<Cow<'a, [u8]>, Error> {
 
 /// Like [`strip`], with a typed cause.
 pub(crate) fn try_strip(bytes: &[u8]) -> Result<Cow<'_, [u8]>, DecodeError> {
-    let Some(rest) = bytes.strip_prefix(START) else { return Ok(Cow::Borrowed(bytes)) };
-    let checked = rest.split_at_checked(DIGITS).and_then(|(digits, rest)| {
-        let object = [b"{", rest.strip_prefix(END)?].concat();
+    let Some(rest) = bytes.strip_prefix(KEY_START) else { return Ok(Cow::Borrowed(bytes)) };
+    let verified_object = rest.split_at_checked(CHECKSUM_DIGITS).and_then(|(digits, rest)| {
+        let object = [b"{", rest.strip_prefix(KEY_END)?].concat();
         (digest_of(&object).as_bytes() == digits).then_some(Cow::Owned(object))
     });
-    checked.ok_or_else(|| DecodeError::Corrupt("it does not match its checksum".to_owned()))
+    verified_object.ok_or_else(|| DecodeError::Corrupt("it does not match its checksum".to_owned()))
 }

@@ -1,7 +1,8 @@
 //! `DecodeError`: why a stored manifest or epoch cannot be decoded.
 //!
-//! The two causes must stay distinct, because a [`Salvage`](crate::Salvage) gives up corrupt objects, but never those
-//! of a later release. Callers outside this crate see both as [`Error::Damaged`].
+//! The two causes must stay distinct for a [`Salvage`](crate::Salvage), which recovers a damaged store. It skips
+//! corrupt objects, but must not skip valid ones that a later release wrote. Callers outside this crate see both
+//! causes as [`Error::Damaged`].
 
 use serde::Deserialize;
 

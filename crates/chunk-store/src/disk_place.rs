@@ -1,4 +1,5 @@
-//! `DiskPlace`: the backend for a local directory. Each object is written to a temporary name, synced, and renamed.
+//! `DiskPlace`: the storage backend ([`Place`]) for a store in a local directory. Each object is a file, which is
+//! written to a temporary name, synced, and renamed. `host` calls that *publishing* the file.
 
 use std::io;
 use std::ops::Range;
@@ -22,29 +23,28 @@ pub(crate) struct DiskPlace {
     /// The directory that is at the path now, for reads. It differs if a disk was mounted there after the store was
     /// opened.
     /// The lock is only held to check and clone it.
-    current: Mutex<Disk>,
+    disk_to_read: Mutex<Disk>,
 }
 
 impl DiskPlace {
     pub(crate) fn new(disk: Disk) -> DiskPlace {
-        DiskPlace { current: Mutex::new(disk.clone()), disk }
+        DiskPlace { disk_to_read: Mutex::new(disk.clone()), disk }
     }
 
-    /// Returns the directory to read from.
-    fn current(&self) -> Disk {
-        let mut current = locked(&self.current);
-        if matches!(current.is_in_place(), Ok(false))
-            && let Ok(newer) = Disk::open_existing(current.root())
+    /// Returns the directory to read from. If another directory has taken its path, that one is opened.
+    fn disk_to_read(&self) -> Disk {
+        let mut disk_to_read = locked(&self.disk_to_read);
+        if matches!(disk_to_read.is_in_place(), Ok(false))
+            && let Ok(replacement) = Disk::open_existing(disk_to_read.root())
         {
-            *current = newer;
+            *disk_to_read = replacement;
         }
-        current.clone()
+        disk_to_read.clone()
     }
 
-    /// Returns the directory to write to. Fails if another one has taken its path, because a write depends on what
-    /// was read
-    /// from the original.
-    fn writable(&self) -> io::Result<&Disk> {
+    /// Returns the directory to write to. Fails if another directory has taken its path, because the caller may have
+    /// based the write on what it read from the original.
+    fn disk_to_write(&self) -> io::Result<&Disk> {
         if matches!(self.disk.is_in_place(), Ok(false)) {
             let root = self.disk.root().display();
             let what = format!(
@@ -56,14 +56,15 @@ impl DiskPlace {
     }
 
     /// Creates an object's parent directory, and returns the disk to write to.
-    fn prepare(&self, object: &Path) -> io::Result<&Disk> {
-        self.writable()?.create_dir_all(object.parent().unwrap_or(Path::new("")))?;
+    fn create_parent_dir(&self, object: &Path) -> io::Result<&Disk> {
+        self.disk_to_write()?.create_dir_all(object.parent().unwrap_or(Path::new("")))?;
         Ok(&self.disk)
     }
 
-    /// Returns a file with its length.
+    /// Opens an object, and returns it with its length. Returns `None` if it is missing, and fails if it is longer
+    /// than `bytes_max`.
     fn open(&self, name: &str, bytes_max: u64) -> Result<Option<(File, u64)>, Error> {
-        let opened = if_exists(self.current().open_file(Path::new(name)));
+        let opened = if_exists(self.disk_to_read().open_file(Path::new(name)));
         let Some(file) = opened.map_err(|error| store_error(&error))? else { return Ok(None) };
         match file.len().map_err(|error| store_error(&error))? {
             len if len <= bytes_max => Ok(Some((file, len))),
@@ -71,9 +72,8 @@ impl DiskPlace {
         }
     }
 
-    /// Syncs the directory of an object that another writer has created. Its name may not be durable yet, and the
-    /// next write must
-    /// not depend on a name that a power failure can undo.
+    /// Syncs the directory of an object that another writer has created. Its name may not be durable yet, and the next
+    /// write must not depend on a name that a power failure can undo.
     fn sync_existing(&self, name: &str) -> Result<Created, Error> {
         let directory = Path::new(name).parent().unwrap_or(Path::new(""));
         self.disk.sync_dir(directory).map_err(|error| store_error(&error))?;
@@ -86,7 +86,7 @@ impl Place for DiskPlace {
         let path = Path::new(name);
         // Fleet workers overwrite files that are named after them, so a name that differs only in case must not match.
         self.disk.ensure_exact_name(path).map_err(|error| store_error(&error))?;
-        self.prepare(path)
+        self.create_parent_dir(path)
             .and_then(|disk| disk.publish_file(path, &bytes))
             .map_err(|error| store_error(&error))
     }
@@ -106,18 +106,18 @@ impl Place for DiskPlace {
             Ok(())
         };
         let path = Path::new(name);
-        self.prepare(path)
+        self.create_parent_dir(path)
             .and_then(|disk| disk.publish_written(path, write))
             .map_err(|error| store_error(&error))
     }
 
     fn put_new(&self, name: &str, bytes: Bytes) -> Result<Created, Error> {
         let path = Path::new(name);
-        // `publish_new` decides. The check before it only saves writing the file.
-        if self.writable().and_then(|disk| disk.stat(path)).is_ok() {
+        // This check only saves writing the file. The atomic check is in `publish_new`.
+        if self.disk_to_write().and_then(|disk| disk.stat(path)).is_ok() {
             return self.sync_existing(name);
         }
-        match self.prepare(path).and_then(|disk| disk.publish_new(path, &bytes)) {
+        match self.create_parent_dir(path).and_then(|disk| disk.publish_new(path, &bytes)) {
             Ok(()) => Ok(Created::Now),
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => self.sync_existing(name),
             Err(error) => Err(store_error(&error)),
@@ -125,13 +125,13 @@ impl Place for DiskPlace {
     }
 
     fn get(&self, name: &str, bytes_max: u64) -> Result<Option<Bytes>, Error> {
-        self.open(name, bytes_max)?.map(|(file, len)| read(&file, 0..len)).transpose()
+        self.open(name, bytes_max)?.map(|(file, len)| read_range(&file, 0..len)).transpose()
     }
 
     fn get_pieces(&self, name: &str, bytes_max: u64, take: &mut dyn FnMut(&[u8])) -> Result<bool, Error> {
         let Some((file, len)) = self.open(name, bytes_max)? else { return Ok(false) };
         for start in (0..len).step_by(PIECE_BYTES) {
-            take(&read(&file, start..len.min(start + PIECE_BYTES as u64))?);
+            take(&read_range(&file, start..len.min(start + PIECE_BYTES as u64))?);
         }
         Ok(true)
     }
@@ -139,13 +139,13 @@ impl Place for DiskPlace {
     fn get_part(&self, name: &str, part: Range<u64>) -> Result<Option<Bytes>, Error> {
         match self.open(name, u64::MAX)? {
             Some((_, len)) if len < part.end => Err(Error::damaged(name, "it is shorter than it was")),
-            opened => opened.map(|(file, _)| read(&file, part)).transpose(),
+            opened => opened.map(|(file, _)| read_range(&file, part)).transpose(),
         }
     }
 
     fn list(&self, directory: &str, after: &str) -> Result<Vec<String>, Error> {
         let entries =
-            if_exists(self.current().list(Path::new(directory))).map_err(|error| store_error(&error))?;
+            if_exists(self.disk_to_read().list(Path::new(directory))).map_err(|error| store_error(&error))?;
         let files = entries
             .unwrap_or_default()
             .into_iter()
@@ -155,16 +155,16 @@ impl Place for DiskPlace {
     }
 
     fn list_dated(&self, directory: &str) -> Result<Vec<Dated>, Error> {
-        let current = self.current();
+        let disk_to_read = self.disk_to_read();
         let dated = |name: String| {
-            let stat = current.stat(&Path::new(directory).join(&name));
+            let stat = disk_to_read.stat(&Path::new(directory).join(&name));
             (name, stat.ok().and_then(|stat| stat.modified))
         };
         Ok(self.list(directory, "")?.into_iter().map(dated).collect())
     }
 
     fn remove(&self, name: &str) -> Result<(), Error> {
-        let removed = self.writable().and_then(|disk| disk.remove_file(Path::new(name)));
+        let removed = self.disk_to_write().and_then(|disk| disk.remove_file(Path::new(name)));
         if_exists(removed).map(drop).map_err(|error| store_error(&error))
     }
 
@@ -181,7 +181,8 @@ impl Place for DiskPlace {
 
     fn remove_own(&self, directory: &str, names: OwnNames) -> Result<(), Error> {
         let directory = Path::new(directory);
-        let removed = self.writable().and_then(|disk| {
+        let removed = self.disk_to_write().and_then(|disk| {
+            // If foreign files keep the directory alive, the deletions inside it must be made durable.
             if !disk.remove_own(directory, names)? && !disk.try_sync_all()? {
                 disk.sync_tree(directory)?;
             }
@@ -192,7 +193,7 @@ impl Place for DiskPlace {
     }
 }
 
-fn read(file: &File, part: Range<u64>) -> Result<Bytes, Error> {
+fn read_range(file: &File, part: Range<u64>) -> Result<Bytes, Error> {
     let mut bytes = vec![0; usize::try_from(part.end.saturating_sub(part.start)).unwrap_or(usize::MAX)];
     file.read_exact_at(&mut bytes, part.start).map_err(|error| store_error(&error))?;
     Ok(bytes.into())

@@ -1,4 +1,7 @@
-//! `Entry`: one object in `manifests/`, which is either a chunk's manifest or an epoch marker. Pure.
+//! `Entry`: the encoding of one object in `manifests/`. Pure.
+//!
+//! An entry is either a chunk's manifest, optionally with a *summary* (its row statistics), or a *marker*, which
+//! starts an epoch. A marker is stored as a manifest without files, whose path names the epoch.
 
 use std::collections::BTreeMap;
 
@@ -8,8 +11,8 @@ use crate::error::Error;
 use crate::manifest::{Manifest, ensure_chunk_version, split_epoch};
 use crate::summary::Summary;
 
-/// The version of a marker. A marker has exactly the keys of version 1, so that earlier releases reject it by its
-/// version.
+/// The format version of a marker. A marker has exactly the keys of a version 1 manifest, so that earlier releases
+/// can parse it, and report an unknown version instead of corruption.
 const MARKER_VERSION: u32 = 3;
 /// The version of a marker that reverts chunks.
 const REVERT_MARKER_VERSION: u32 = 4;
@@ -34,6 +37,7 @@ pub(crate) struct EpochMarker {
     pub(crate) drops: Vec<String>,
     /// Whether the dropped chunks are reverted, so that the chunks which they replaced become live again.
     pub(crate) is_revert: bool,
+    /// The digest of the previous entry.
     pub(crate) previous: Option<String>,
     pub(crate) sequence: u64,
 }
@@ -72,6 +76,8 @@ impl Entry {
             Entry::Chunk(Box::new(manifest), summary)
         };
 
+        // Digests cover the stored bytes, so only the canonical encoding is accepted. A checksum may be missing, but
+        // is not allowed on an entry that should have none.
         if entry.encode_without_checksum() == bytes && (entry.has_checksum() || bytes.len() == stored.len()) {
             Ok(entry)
         } else {
@@ -85,8 +91,7 @@ impl Entry {
     }
 
     /// Only chunks after the first marker get a checksum, because earlier releases read up to that marker, and reject
-    /// unknown
-    /// keys. A marker needs none, because the chain validates each of its values.
+    /// unknown keys. A marker needs none, because the chain validates each of its values.
     fn has_checksum(&self) -> bool {
         matches!(self, Entry::Chunk(chunk, _) if split_epoch(&chunk.path).is_some_and(|(_, epoch)| epoch > 0))
     }
@@ -97,11 +102,11 @@ impl Entry {
             Entry::Chunk(manifest, None) => manifest.encode(),
             Entry::Chunk(manifest, Some(summary)) => {
                 let mut bytes = manifest.encode();
-                let end = format!("{VERSION_KEY}{}}}\n", manifest.version);
-                bytes.truncate(bytes.len() - end.len());
+                let version_suffix = format!("{VERSION_KEY}{}}}\n", manifest.version);
+                bytes.truncate(bytes.len() - version_suffix.len());
                 bytes.extend(SUMMARY_KEY.as_bytes());
                 serde_json::to_writer(&mut bytes, summary).expect("numbers, texts and lists become JSON");
-                bytes.extend(end.as_bytes());
+                bytes.extend(version_suffix.as_bytes());
                 bytes
             }
         }
@@ -158,19 +163,20 @@ fn is_marker_version(version: u32) -> bool {
 
 fn parse(bytes: &[u8]) -> serde_json::Result<(Manifest, Option<Summary>)> {
     match split_summary(bytes) {
-        Some((rest, summary)) => Ok((serde_json::from_str(&rest)?, Some(serde_json::from_str(summary)?))),
+        Some((manifest_json, summary)) => Ok((serde_json::from_str(&manifest_json)?, Some(serde_json::from_str(summary)?))),
         None => Ok((serde_json::from_slice(bytes)?, None)),
     }
 }
 
-/// Splits the summary off a manifest, if it has one. `Manifest` cannot get a field for it, because it is released.
+/// Returns a manifest's JSON without its summary, and the summary's JSON. Returns `None` if it has no summary.
+/// `Manifest` cannot get a field for the summary, because that would break its released API.
 fn split_summary(bytes: &[u8]) -> Option<(String, &str)> {
-    let (rest, version) = str::from_utf8(bytes).ok()?.rsplit_once(VERSION_KEY)?;
-    // Without a summary, the sequence number comes before the version.
-    if !rest.ends_with('}') {
+    let (before_version, version) = str::from_utf8(bytes).ok()?.rsplit_once(VERSION_KEY)?;
+    // A summary ends with a brace. Without a summary, the sequence number comes before the version.
+    if !before_version.ends_with('}') {
         return None;
     }
-    let (start, summary) = rest.rsplit_once(SUMMARY_KEY)?;
+    let (start, summary) = before_version.rsplit_once(SUMMARY_KEY)?;
     Some((format!("{start}{VERSION_KEY}{version}"), summary))
 }
 

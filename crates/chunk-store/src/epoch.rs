@@ -1,5 +1,6 @@
-//! `Epoch`: a snapshot of the manifest chain, taken at an epoch marker. Readers start from the newest snapshot, so the
-//! manifests before it and the chunks that it does not list can be deleted.
+//! `Epoch`: a snapshot of the manifest chain, taken at a *marker* (or mark), the manifest that starts an epoch. The
+//! snapshot is stored as the epoch's *object* in `epochs/`. Readers start from the newest one, so the manifests
+//! before it and the chunks that it does not list can be deleted.
 //!
 //! An epoch's object is written once, before the next epoch starts. Later it is emptied, but never deleted, because it
 //! acts as a fence: its existence tells a process in the previous epoch that the manifests which it has read or written
@@ -18,11 +19,12 @@ use crate::summary::Summary;
 
 pub(crate) const EPOCHS: &str = "epochs";
 
-/// The object with the number of a recent epoch. It saves requests, and may be outdated.
+/// The *hint*: an object with the number of a recent epoch. It saves requests, and may be outdated.
 pub(crate) const HINT: &str = "epochs/recent";
 const HINT_BYTES_MAX: u64 = 64;
 
-/// A second copy of a recent epoch, without column ranges. Only a salvage reads it.
+/// The *spare*: a second copy of a recent epoch, without the minimum and maximum values of columns. Only the recovery
+/// of a damaged store ([`Salvage`](crate::Salvage)) reads it.
 pub(crate) const SPARE: &str = "upkeep/epoch.json";
 
 /// Enough for several hundred thousand chunks.
@@ -74,21 +76,21 @@ impl Epoch {
         Ok(store.place().get(&epoch_name(number), BYTES_MAX)?.is_some_and(|bytes| bytes.is_empty()))
     }
 
-    /// Reads the newest epoch, if it is later than `known`.
-    pub(crate) fn newest(store: &Store, known: u64) -> Result<Option<Epoch>, Error> {
-        let get = |number: u64| store.place().get(&epoch_name(number), BYTES_MAX);
-        let Some(mut bytes) = get(known + 1)? else { return Ok(None) };
-        let mut number = known + 1;
+    /// Reads the newest epoch, if it is later than `known_epoch`.
+    pub(crate) fn newest(store: &Store, known_epoch: u64) -> Result<Option<Epoch>, Error> {
+        let read_object = |number: u64| store.place().get(&epoch_name(number), BYTES_MAX);
+        let Some(mut bytes) = read_object(known_epoch + 1)? else { return Ok(None) };
+        let mut number = known_epoch + 1;
+        // An emptied epoch means that there are later ones. The hint skips those in between.
         if bytes.is_empty()
-            && let Some(recent) = Epoch::hint(store)?.filter(|recent| *recent > number)
+            && let Some(hinted_epoch) = Epoch::hint(store)?.filter(|hinted_epoch| *hinted_epoch > number)
         {
-            number = recent - 1;
-
+            number = hinted_epoch - 1;
             bytes = Bytes::new();
         }
-        while let Some(newer) = get(number + 1)? {
+        while let Some(newer_bytes) = read_object(number + 1)? {
             number += 1;
-            bytes = newer;
+            bytes = newer_bytes;
         }
 
         if bytes.is_empty() {
@@ -111,6 +113,7 @@ impl Epoch {
             read => read?,
         };
         let number = bytes.and_then(|bytes| str::from_utf8(&bytes).ok()?.trim().parse().ok());
+        // The upper limit keeps arithmetic on a corrupt number from overflowing.
         Ok(number.filter(|number| (1..u64::MAX / 2).contains(number)))
     }
 
@@ -123,6 +126,7 @@ impl Epoch {
         self.write_hint(store)
     }
 
+    /// Sets the hint to this epoch, unless it already names this or a later one.
     pub(crate) fn write_hint(&self, store: &Store) -> Result<(), Error> {
         if Epoch::hint(store)? >= Some(self.number) {
             return Ok(());
@@ -130,10 +134,9 @@ impl Epoch {
         store.place().put(HINT, format!("{}\n", self.number).into())
     }
 
-    /// Writes the spare copy. Call it before manifests are deleted, so that the epoch's object is never the only
-    /// record of a
-    /// chunk. It omits the column ranges: they contain row values, and a stalled process could write them back after
-    /// an erasure.
+    /// Writes the spare copy. Call it before manifests are deleted, so that the epoch's object is never the only record
+    /// of a chunk. It omits the column ranges: they contain row values, and a stalled process could write them back
+    /// after an erasure.
     pub(crate) fn write_spare(&self, store: &Store) -> Result<(), Error> {
         let mut spare = self.clone();
         for (_, summary) in &mut spare.chunks {
@@ -189,23 +192,23 @@ impl Epoch {
 
     fn validate(&self, number: u64) -> Result<(), DecodeError> {
         // The versions come first, because a later version may have other rules.
-        let live = || self.chunks.iter().map(|(chunk, _)| chunk);
+        let live_chunks = || self.chunks.iter().map(|(chunk, _)| chunk);
         ensure_epoch_version(self.version)?;
-        live().chain([&self.head]).try_for_each(|chunk| ensure_chunk_version(chunk.version))?;
+        live_chunks().chain([&self.head]).try_for_each(|chunk| ensure_chunk_version(chunk.version))?;
 
         if self.number != number {
             return Err(DecodeError::Corrupt(format!("it identifies itself as epoch {}", self.number)));
         }
 
-        let is_before = |(one, next): (&Manifest, &Manifest)| {
-            one.last_transid < next.first_transid && one.last_block < next.first_block
+        let are_in_order = |(chunk, next_chunk): (&Manifest, &Manifest)| {
+            chunk.last_transid < next_chunk.first_transid && chunk.last_block < next_chunk.first_block
         };
-        let fits =
+        let is_within_snapshot =
             |chunk: &Manifest| chunk.sequence < self.mark && chunk.last_transid <= self.head.last_transid;
-        if !(live().zip(live().skip(1)).all(is_before) && live().chain([&self.head]).all(fits)) {
+        if !(live_chunks().zip(live_chunks().skip(1)).all(are_in_order) && live_chunks().chain([&self.head]).all(is_within_snapshot)) {
             return Err(DecodeError::Corrupt("its chunks are not consecutive".to_owned()));
         }
-        live().chain([&self.head]).try_for_each(Manifest::validate)
+        live_chunks().chain([&self.head]).try_for_each(Manifest::validate)
     }
 }
 

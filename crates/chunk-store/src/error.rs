@@ -1,5 +1,8 @@
 //! `Error`: the errors of sealing and of reading sealed chunks, with one variant for each way in which callers react.
-//! Both also read the log, so its errors are included.
+//! Sealers and readers also read the log, so its errors are included.
+//!
+//! The *plan* is the configuration that says how records become chunks. A *block* is the number that orders a
+//! dataset's records. A plan may also require each block to name the hash of its *parent*, as in a blockchain.
 
 use rtrans::TransId;
 

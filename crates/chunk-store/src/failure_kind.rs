@@ -1,4 +1,5 @@
-//! `FailureKind`: what a failed request proves about its object. Pure.
+//! `FailureKind`: what a failed request to a bucket proves about its object. The bucket backend uses it to decide
+//! whether to retry, and whether an object is really missing or already exists. Pure.
 //!
 //! The HTTP status alone proves little. A proxy without a backend responds 404 to everything, and S3 responds 409 to a
 //! conditional put whose outcome is undecided. `object_store` reports these as "not found" and "already exists", so the
@@ -28,8 +29,8 @@ pub(crate) enum FailureKind {
 
 impl FailureKind {
     pub(crate) fn of(error: &Error) -> FailureKind {
-        let reason = ClassifiedError::classify(error);
-        match (error, reason.status(), reason.code()) {
+        let classified = ClassifiedError::classify(error);
+        match (error, classified.status(), classified.code()) {
             // A client without HTTP has no status.
             (Error::NotFound { .. }, None, None)
             | (Error::NotFound { .. }, _, Some("NoSuchKey" | "BlobNotFound")) => FailureKind::Absent,
@@ -37,7 +38,7 @@ impl FailureKind {
                 FailureKind::BareNotFound
             }
             (_, _, Some("BlobAlreadyExists")) => FailureKind::Exists,
-            // Some stores accept one write per second to a name.
+            // Some stores accept one write per second to a name, and respond to a faster one with 429.
             (_, Some(409 | 429), _) => FailureKind::Conflict,
             (Error::AlreadyExists { .. } | Error::Precondition { .. }, ..) => FailureKind::Exists,
             _ if is_connection_lost(error) => FailureKind::ConnectionLost,
@@ -54,15 +55,15 @@ pub(crate) fn is_outage(error: &Error) -> bool {
 
 fn is_connection_lost(error: &Error) -> bool {
     let mut causes = std::iter::successors(error.source(), |cause| (*cause).source());
-    // A transparent error hides its own type, but not that of its cause.
-    let is_closed = |cause: &std::io::Error| {
+    // A wrapper with `#[error(transparent)]` can hide the `HttpError` from this chain, but not the I/O error below it.
+    let is_closed_connection = |cause: &std::io::Error| {
         use std::io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
         matches!(cause.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | UnexpectedEof)
     };
     causes.any(|cause| {
         let kind = cause.downcast_ref::<HttpError>().map(HttpError::kind);
         matches!(kind, Some(HttpErrorKind::Request | HttpErrorKind::Interrupted))
-            || cause.downcast_ref().is_some_and(is_closed)
+            || cause.downcast_ref().is_some_and(is_closed_connection)
     })
 }
 

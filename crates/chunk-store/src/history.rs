@@ -1,4 +1,5 @@
-//! `History`: which records of which logs are sealed in a store. Pure.
+//! `History`: which records of which logs are sealed in a store. It is stored in the timeline note of the last sealed
+//! chunk, so that a restored or rolled-back log can find its first unsealed record. Pure.
 //!
 //! A timeline is the records that one writer appends between two rollbacks, and records are sealed in order. So one
 //! high-water mark for each timeline says which of its records are sealed, in the original log and in every copy of it.
@@ -14,11 +15,10 @@ const TIMELINES_MAX: usize = 1024;
 /// The sealed records, by their timelines.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct History {
-    /// The history is complete from this timeline on: such a timeline has no sealed records unless it is in `sealed`.
-    /// Nothing
-    /// is known about a lower timeline that is not in `sealed`.
+    /// `sealed` is complete from this timeline on. If a timeline is missing from `sealed` and is at least this, it
+    /// has no sealed records. If it is lower, nothing is known about it.
     known_from: u64,
-    /// The last sealed record of each timeline, by its id in the log.
+    /// Maps each timeline to the log id of its last sealed record.
     sealed: BTreeMap<u64, u64>,
 }
 
@@ -32,7 +32,7 @@ impl Default for History {
 /// The timelines of one log, and its end.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timelines<'a> {
-    /// Where each timeline begins, oldest first.
+    /// The first record id and the number of each timeline, oldest first.
     pub(crate) starts: &'a [Place],
     /// The id of the next record.
     pub(crate) next: TransId,
@@ -59,43 +59,43 @@ impl Timelines<'_> {
 }
 
 impl History {
-    /// Returns the history that follows from the last sealed record alone, which is all that earlier versions stored.
-    /// No later
-    /// timeline can have a sealed record.
+    /// Returns the history that follows from the last sealed record alone, which is all that earlier releases stored.
+    /// No later timeline can have a sealed record.
     pub(crate) fn of_last(last: Place) -> History {
         History { known_from: last.timeline(), sealed: BTreeMap::from([(last.timeline(), last.id.get())]) }
     }
 
-    /// Returns this history after all records of a log were sealed. `is_only_log` says that the store has no
-    /// records of any other log.
+    /// Returns a copy of this history in which all records of `log` are sealed too. `is_only_log` says that the store
+    /// has no records of any other log.
     pub(crate) fn with(&self, log: Timelines<'_>, is_only_log: bool) -> History {
         let mut sealed = self.sealed.clone();
         for Span { timeline, last, .. } in log.spans() {
-            let known = sealed.entry(timeline).or_default();
-            *known = last.max(*known);
+            let last_sealed = sealed.entry(timeline).or_default();
+            *last_sealed = last.max(*last_sealed);
         }
 
-        let of_log = match log.spans().next() {
+        // The log remembers all of its timelines from this one on.
+        let log_known_from = match log.spans().next() {
             Some(Span { first: 1, .. }) => 1,
             // The first records are older than all timelines that the log remembers.
             Some(span) => span.timeline,
             None if log.next == TransId::FIRST => 1,
             None => u64::MAX,
         };
-        let mut known_from = if is_only_log { of_log } else { of_log.max(self.known_from) };
+        let mut known_from = if is_only_log { log_known_from } else { log_known_from.max(self.known_from) };
 
         while sealed.len() > TIMELINES_MAX {
-            let forgotten = sealed.pop_first().map_or(0, |(timeline, _)| timeline);
-            known_from = known_from.max(forgotten.saturating_add(1));
+            let forgotten_timeline = sealed.pop_first().map_or(0, |(timeline, _)| timeline);
+            known_from = known_from.max(forgotten_timeline.saturating_add(1));
         }
         History { known_from, sealed }
     }
 
-    /// Merges the history from another note of the same chunk.
+    /// Merges another history that was stored for the same chunk.
     pub(crate) fn merge(mut self, other: &History) -> History {
         for (timeline, last) in &other.sealed {
-            let known = self.sealed.entry(*timeline).or_default();
-            *known = (*last).max(*known);
+            let last_sealed = self.sealed.entry(*timeline).or_default();
+            *last_sealed = (*last).max(*last_sealed);
         }
         History { known_from: self.known_from.min(other.known_from), ..self }
     }
@@ -107,17 +107,17 @@ impl History {
 
     /// Returns the id in a log before which all records are known to be sealed.
     pub(crate) fn sealed_before(&self, log: Timelines<'_>) -> TransId {
-        let last = log.spans().filter_map(|span| Some(span.last.min(*self.sealed.get(&span.timeline)?)));
-        TransId::after(last.max().and_then(TransId::new))
+        let last_sealed_ids = log.spans().filter_map(|span| Some(span.last.min(*self.sealed.get(&span.timeline)?)));
+        TransId::after(last_sealed_ids.max().and_then(TransId::new))
     }
 
     /// Returns the first record of a log that is not sealed. `None` if this history cannot prove which one it
     /// is.
     pub(crate) fn first_unsealed(&self, log: Timelines<'_>) -> Option<TransId> {
-        let first = self.sealed_before(log);
+        let candidate = self.sealed_before(log);
         let is_known = |timeline: u64| timeline >= self.known_from || self.sealed.contains_key(&timeline);
-        let span = log.spans().find(|span| (span.first..=span.last).contains(&first.get()));
-        (first == log.next || span.is_some_and(|span| is_known(span.timeline))).then_some(first)
+        let span = log.spans().find(|span| (span.first..=span.last).contains(&candidate.get()));
+        (candidate == log.next || span.is_some_and(|span| is_known(span.timeline))).then_some(candidate)
     }
 }
 

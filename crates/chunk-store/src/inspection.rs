@@ -1,4 +1,7 @@
-//! Checks every manifest of a store, and repairs the one kind of damage that earlier versions of Loghold could cause.
+//! Checks and repairs a store's manifest chain, for an operator.
+//!
+//! [`inspect`] reads every manifest, and reports all problems, whereas a normal reader stops at the first. [`repair`]
+//! fixes the one kind of damage that earlier releases could cause: the manifest of a compaction that lost a race.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -52,9 +55,9 @@ impl Problems {
         self.found
     }
 
-    /// Keeps only the problems of the objects whose names `counts` accepts.
-    pub fn retain(&mut self, counts: impl Fn(&str) -> bool) {
-        self.found.retain(|problem| counts(&problem.name));
+    /// Keeps only the problems of the objects whose names `should_keep` accepts.
+    pub fn retain(&mut self, should_keep: impl Fn(&str) -> bool) {
+        self.found.retain(|problem| should_keep(&problem.name));
     }
 
     fn add(&mut self, name: String, what: String) {
@@ -83,48 +86,52 @@ pub fn inspect(store: &Store, problems: &mut Problems) -> Result<Inspection, Err
     let mut chain = ManifestChain::of(store);
     let refreshed = chain.refresh_whole();
     if matches!(&refreshed, Err(Error::Damaged { name, .. }) if name.starts_with(EPOCHS)) {
-        // Without the epoch, every manifest that maintenance has deleted would be reported as lost.
+        // An epoch's object is damaged. Without it, every manifest that garbage collection has deleted would be
+        // reported as lost. So the manifests are not checked, and the chunks come from what is still readable.
         problems.note(refreshed)?;
         let salvage = problems.note(Salvage::of(store))?.unwrap_or_default();
         let manifests = names.iter().filter_map(|name| sequence_of(name)).max().unwrap_or(0);
         return Ok(Inspection { chain, manifests, chunks: salvage.chunks().cloned().collect() });
     }
 
-    let first_bad = chain.next_sequence();
+    let first_unread = chain.next_sequence();
     // The manifests before the current epoch may have been deleted.
-    let first = chain.mark().max(1);
-    let listed = names.iter().filter_map(|name| sequence_of(name)).filter(|number| *number >= first);
-    let numbers: BTreeSet<u64> = listed.chain(first..first_bad).collect();
+    let first_required = chain.mark().max(1);
+    let listed_numbers = names.iter().filter_map(|name| sequence_of(name)).filter(|number| *number >= first_required);
+    let numbers: BTreeSet<u64> = listed_numbers.chain(first_required..first_unread).collect();
 
-    let mut later = Vec::new();
-    let mut before = first - 1;
+    let mut chunks_after_break = Vec::new();
+    let mut previous_number = first_required - 1;
     for number in numbers {
-        if number > before + 1 {
-            let more = number - before - 2;
+        if number > previous_number + 1 {
+            let more = number - previous_number - 2;
             let more = if more > 0 { format!(", and so are the {more} after it") } else { String::new() };
-            problems.add(manifest_name(before + 1), format!("it is missing{more}"));
+            problems.add(manifest_name(previous_number + 1), format!("it is missing{more}"));
         }
-        before = number;
+        previous_number = number;
 
         let name = manifest_name(number);
         let stored = store.place().get(&name, MANIFEST_BYTES_MAX);
         let stored = stored.and_then(|bytes| bytes.map(|bytes| Entry::decode(&name, &bytes)).transpose());
+        // The outer `Option` is `None` for a corrupt manifest, which `note` records. The inner one is `None` for a
+        // missing one.
         match (problems.note(stored)?, chain.numbered(number)) {
             (Some(None), _) => problems.add(name, "it is missing".to_owned()),
             (Some(Some(stored)), _) if stored.sequence() != number => {
                 problems.add(name, format!("it identifies itself as manifest {}", stored.sequence()));
             }
-            (Some(Some(Entry::Chunk(stored, _))), Some(known)) if *stored != *known => {
+            (Some(Some(Entry::Chunk(stored, _))), Some(in_chain)) if *stored != *in_chain => {
                 problems.add(
                     name,
                     "it differs from its copy in checkpoints/, so one of the two is corrupt".to_owned(),
                 );
             }
-            (Some(Some(Entry::Chunk(stored, _))), None) if number > first_bad => later.push(*stored),
+            (Some(Some(Entry::Chunk(stored, _))), None) if number > first_unread => chunks_after_break.push(*stored),
             _ => {}
         }
     }
 
+    // If the chain itself is intact, the files in `timelines/` may still show that its newest manifests are lost.
     if problems.note(refreshed)?.is_some() {
         problems.note(Origin::of(&mut chain).and_then(|origin| origin.ensure_complete()))?;
         if let Some(head) = chain.head() {
@@ -132,10 +139,10 @@ pub fn inspect(store: &Store, problems: &mut Problems) -> Result<Inspection, Err
         }
     }
 
-    let replaced: HashSet<&String> = later.iter().flat_map(|chunk| &chunk.replaces).collect();
-    let chunks = chain.live().into_iter().chain(&later).filter(|chunk| !replaced.contains(&chunk.chunk));
+    let replaced_ids: HashSet<&String> = chunks_after_break.iter().flat_map(|chunk| &chunk.replaces).collect();
+    let chunks = chain.live().into_iter().chain(&chunks_after_break).filter(|chunk| !replaced_ids.contains(&chunk.chunk));
     let chunks = chunks.cloned().collect();
-    Ok(Inspection { manifests: before.max(chain.next_sequence() - 1), chain, chunks })
+    Ok(Inspection { manifests: previous_number.max(chain.next_sequence() - 1), chain, chunks })
 }
 
 /// What to do about an unfinished repair of another process.
@@ -164,8 +171,8 @@ pub fn repair(store: &Store, unfinished: UnfinishedRepair) -> Result<Option<Stri
     let sequence = chain.next_sequence();
     let lost_race =
         store.manifest(sequence)?.filter(|manifest| chain.state.is_lost_compaction_race(manifest));
-    let after = store.place().list(MANIFESTS, &format!("{sequence:020}.json"))?;
-    let is_last = !after.iter().any(|name| sequence_of(name).is_some());
+    let later_names = store.place().list(MANIFESTS, &format!("{sequence:020}.json"))?;
+    let is_last = !later_names.iter().any(|name| sequence_of(name).is_some());
     let Some(manifest) = lost_race.filter(|_| is_last) else { return Err(damage) };
 
     let name = manifest_name(sequence);

@@ -1,4 +1,8 @@
-//! Identifies a log by comparing one of its records with a digest in the store.
+//! Checks that a log is the one that was sealed into a store, by comparing one of its records with a digest in the
+//! store. Each manifest has the digest of its chunk's last record.
+//!
+//! A record that cannot be compared counts as matching: one that was *trimmed* (deleted by log retention), or *given
+//! up* (corrupt, and an operator has accepted its loss).
 
 use std::ops::RangeInclusive;
 
@@ -16,8 +20,8 @@ pub fn record_digest(id: TransId, type_no: TypeNo, bytes: &[u8]) -> String {
     hex::encode(hasher.finalize().as_bytes())
 }
 
-/// Checks that a log contains the last record of a chunk under the same id, or has trimmed it. Another log may
-/// contain an equal record: only [`Origin`](crate::Origin) can tell the two apart.
+/// Checks that a log contains the last record of a chunk under the same id, or has trimmed it. This cannot detect
+/// another log that contains an equal record. [`Origin`](crate::Origin) can.
 ///
 /// # Errors
 /// [`Error::Halted`] with [`Halt::LogDiffers`] when it does not; [`Error::Log`].
@@ -30,10 +34,10 @@ pub fn compare_log(chunk: &Manifest, log: &Reader) -> Result<(), Error> {
     }
 }
 
-/// Returns true if this record of a log equals the last record of a chunk, or was trimmed.
-pub(crate) fn has_last_record(chunk: &Manifest, log: &Reader, in_log: TransId) -> Result<bool, Error> {
-    let in_store = TransId::new(chunk.last_transid).unwrap_or(TransId::FIRST);
-    has_digest(log, in_log, in_store, &chunk.last_record)
+/// Returns true if the log's record `id_in_log` equals the last record of a chunk, or cannot be compared.
+pub(crate) fn has_last_record(chunk: &Manifest, log: &Reader, id_in_log: TransId) -> Result<bool, Error> {
+    let id_in_store = TransId::new(chunk.last_transid).unwrap_or(TransId::FIRST);
+    has_digest(log, id_in_log, id_in_store, &chunk.last_record)
 }
 
 /// Returns true if this record of a log has the digest, or cannot be compared because it was trimmed or given up as
@@ -42,9 +46,11 @@ pub(crate) fn has_record(log: &Reader, id: TransId, digest: &str) -> Result<bool
     has_digest(log, id, id, digest)
 }
 
-fn has_digest(log: &Reader, in_log: TransId, in_digest: TransId, digest: &str) -> Result<bool, Error> {
-    match log.read(in_log) {
-        Ok(Some(record)) => Ok(record_digest(in_digest, record.type_no, &record.bytes) == digest),
+/// Returns true if the log's record `id_in_log` has the digest, or cannot be compared. The digest covers the id that
+/// the record has in the store, `id_in_digest`. The two ids can differ if the store was continued with another log.
+fn has_digest(log: &Reader, id_in_log: TransId, id_in_digest: TransId, digest: &str) -> Result<bool, Error> {
+    match log.read(id_in_log) {
+        Ok(Some(record)) => Ok(record_digest(id_in_digest, record.type_no, &record.bytes) == digest),
         Ok(None) => Ok(false),
         Err(rtrans::Error::Trimmed { .. }) => Ok(true),
         Err(rtrans::Error::Corrupt(_)) if is_given_up(log, in_log..=in_log) => Ok(true),

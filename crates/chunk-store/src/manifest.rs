@@ -1,5 +1,8 @@
-//! `Manifest`: what one chunk contains, and which manifest came before it. It is stored as canonical JSON, so
-//! that equal manifests have equal digests. `ChunkId`: the digest of a chunk's content.
+//! `Manifest`: what one chunk contains, and which manifest came before it. A store's manifests form a hash chain that
+//! lists its chunks. Each is stored as canonical JSON, so that equal manifests have equal digests.
+//!
+//! A chunk covers a range of log records, whose ids are called *transids*, and a range of *blocks*, the numbers that
+//! order the dataset. [`ChunkId`] is the digest of its content.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +14,7 @@ use crate::error::Error;
 
 /// The directory of manifests in a store.
 pub(crate) const MANIFESTS: &str = "manifests";
-/// The directory of chunks in Loghold's layout.
+/// The directory of the chunks in Loghold's layout. A plan can select another layout, which has no epochs.
 pub(crate) const CHUNKS: &str = "chunks";
 /// Large enough for a chunk with many small gaps, and small enough that a foreign object cannot exhaust memory.
 pub(crate) const MANIFEST_BYTES_MAX: u64 = 64 << 20;
@@ -34,18 +37,18 @@ pub struct Manifest {
     pub files: BTreeMap<String, FileEntry>,
     /// The first block.
     pub first_block: u64,
-    /// The first record of the log.
+    /// The id of the first record.
     pub first_transid: u64,
     /// Block numbers within the chunk that no record has: the first and the last of each gap.
     pub gaps: Vec<[u64; 2]>,
     /// The last block, which is part of the chunk.
     pub last_block: u64,
-    /// The hash of the last block, if blocks are linked.
+    /// The hash of the last block, if each block names its parent's hash, as in a blockchain.
     pub last_hash: Option<String>,
     /// The BLAKE3 of the last record: its id and type (little-endian) and its bytes. A sealer that continues
     /// here recognizes the log by it.
     pub last_record: String,
-    /// The last record of the log, which is part of the chunk.
+    /// The id of the last record, which is part of the chunk.
     pub last_transid: u64,
     /// The directory of the files, relative to the store's URL.
     pub path: String,
@@ -99,8 +102,8 @@ pub(crate) fn sequence_of(name: &str) -> Option<u64> {
     if is_sequence { digits.parse().ok() } else { None }
 }
 
-/// Splits the directory of a chunk, `chunks/FIRST-LAST-ID` or `chunks/FIRST-LAST-ID-eEPOCH`, into the part without
-/// the epoch and the epoch. `None` for any other name.
+/// Splits the directory of a chunk, `chunks/FIRST-LAST-ID` or `chunks/FIRST-LAST-ID-eEPOCH`, into the path without
+/// the suffix and the epoch, which is 0 if there is no suffix. Returns `None` for any other name.
 pub(crate) fn split_epoch(path: &str) -> Option<(&str, u64)> {
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let is_id = |text: &str| text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -150,8 +153,9 @@ impl Manifest {
         bytes
     }
 
-    /// Returns the BLAKE3 of the encoded manifest, which the next manifest names. In a store with epochs, only
-    /// [`ManifestChain::link`](crate::ManifestChain::link) knows that digest.
+    /// Returns the BLAKE3 of the encoded manifest, which the next manifest has in `previous`. In a store with epochs,
+    /// the stored bytes have additional keys and so another digest: use
+    /// [`ManifestChain::link`](crate::ManifestChain::link) there.
     pub fn digest(&self) -> String {
         digest_of(&self.encode())
     }
@@ -186,20 +190,20 @@ impl Manifest {
 
         let is_plain =
             |part: &str| !part.is_empty() && !part.starts_with('.') && !part.contains(['\\', '\0']);
-        let is_range = self.first_block <= self.last_block
+        let are_ranges_valid = self.first_block <= self.last_block
             && self.last_block < u64::MAX
             && (1..=self.last_transid).contains(&self.first_transid);
-        let mut free_from = self.first_block;
-        let are_gaps = self.gaps.iter().all(|[first, last]| {
-            let fits = free_from < *first && first <= last && *last < self.last_block;
-            free_from = last.saturating_add(1);
-            fits
+        let mut after_previous_gap = self.first_block;
+        let are_gaps_valid = self.gaps.iter().all(|[first, last]| {
+            let is_between_blocks = after_previous_gap < *first && first <= last && *last < self.last_block;
+            after_previous_gap = last.saturating_add(1);
+            is_between_blocks
         });
 
         let checks = [
             (self.sequence > 0, "its sequence number is 0"),
-            (is_range, "its block range or record range is invalid"),
-            (are_gaps, "its gaps do not lie between its blocks"),
+            (are_ranges_valid, "its block range or record range is invalid"),
+            (are_gaps_valid, "its gaps do not lie between its blocks"),
             ((1..=FILES_MAX).contains(&self.files.len()), "it has no files, or too many"),
             (
                 self.files.keys().all(|name| is_plain(name) && !name.contains('/')),
@@ -222,7 +226,7 @@ impl Manifest {
                 "every manifest except the first must have the digest of the previous one",
             ),
         ];
-        if let Some((_, what)) = checks.into_iter().find(|(is_right, _)| !is_right) {
+        if let Some((_, what)) = checks.into_iter().find(|(has_passed, _)| !has_passed) {
             return Err(DecodeError::Corrupt(what.to_owned()));
         }
 
@@ -255,17 +259,17 @@ impl ChunkId {
     /// of the chunk.
     pub fn of(dataset: &str, first_block: u64, last_block: u64, files: &BTreeMap<&str, [u8; 32]>) -> ChunkId {
         let mut hasher = blake3::Hasher::new();
-        let text = |hasher: &mut blake3::Hasher, text: &str| {
+        let hash_text = |hasher: &mut blake3::Hasher, text: &str| {
             hasher.update(&(text.len() as u64).to_le_bytes());
             hasher.update(text.as_bytes());
         };
-        text(&mut hasher, "loghold chunk 1");
-        text(&mut hasher, dataset);
+        hash_text(&mut hasher, "loghold chunk 1");
+        hash_text(&mut hasher, dataset);
         hasher.update(&first_block.to_le_bytes());
         hasher.update(&last_block.to_le_bytes());
         hasher.update(&(files.len() as u64).to_le_bytes());
         for (name, digest) in files {
-            text(&mut hasher, name);
+            hash_text(&mut hasher, name);
             hasher.update(digest);
         }
         ChunkId(*hasher.finalize().as_bytes())

@@ -1,7 +1,10 @@
-//! `Origin`: decides whether a log belongs to a store, and where it continues after the sealed records. It compares the
-//! log's timelines with the timeline notes of the store's last chunk. Sealers, readers and followers all use it, so
-//! that
-//! none of them combines a log and a store whose histories have diverged.
+//! `Origin`: decides whether a log belongs to a store, and where it continues after the sealed records. Sealers,
+//! readers and followers all use it, so that none of them combines a log and a store whose histories have diverged.
+//!
+//! It compares the log's timelines with the *notes* of the *head*, the store's last sealed chunk. A note is an object
+//! in `timelines/` that says which log may continue after a chunk, and at which record. The sealer writes one with
+//! each chunk. A *continuation* is a note that is added later, to let another log continue the store. There, a log
+//! without timelines is identified by a *witness*: the id and digest of one of its records.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +18,8 @@ use crate::manifest::{Manifest, manifest_name};
 use crate::store::Store;
 use crate::timeline_note::{TIMELINES, TimelineNote};
 
-/// How often the store is read again because a sealer has added a chunk in the meantime.
-const RACES_MAX: usize = 64;
+/// How often the store is read, if a sealer keeps adding chunks in the meantime.
+const ATTEMPTS_MAX: usize = 64;
 
 /// How many notes of other chunks are checked for evidence of a missing manifest.
 const OTHER_NOTES_MAX: usize = 64;
@@ -26,7 +29,7 @@ const OTHER_NOTES_MAX: usize = 64;
 pub struct Origin {
     /// Whether the notes were read. It is false in the default value.
     is_read: bool,
-    /// The id of the chunk that was the last one then.
+    /// The id of the head when the notes were read.
     head: Option<String>,
     /// The notes with their names.
     notes: Vec<(String, TimelineNote)>,
@@ -51,7 +54,7 @@ impl Origin {
     /// # Errors
     /// Those of [`ManifestChain::refresh`].
     pub fn of(chain: &mut ManifestChain) -> Result<Origin, Error> {
-        for _ in 0..RACES_MAX {
+        for _ in 0..ATTEMPTS_MAX {
             let store = chain.store();
             let head = chain.head();
             let names = store.place().list(TIMELINES, "")?;
@@ -69,6 +72,7 @@ impl Origin {
             if !names.is_empty() {
                 chain.refresh()?;
             }
+            // If the head has no notes, later chunks may have been sealed, and their manifests lost.
             if id_of(chain.head()) == origin.head && origin.notes.is_empty() {
                 origin.missing = missing_manifest(chain, &names)?;
                 if origin.missing.is_some() {
@@ -88,8 +92,7 @@ impl Origin {
     }
 
     /// Checks that the store has not lost its newest manifests, as far as the notes show. Call it before writing a
-    /// manifest,
-    /// which would otherwise take the number of a lost one.
+    /// manifest, which would otherwise take the number of a lost one.
     ///
     /// # Errors
     /// [`Error::Damaged`].
@@ -116,13 +119,14 @@ impl Origin {
     /// # Errors
     /// [`Error::Store`].
     pub fn forget_missing(&self, store: &Store) -> Result<(), Error> {
+        // The pattern matches the names of notes, so that foreign files stay.
         let mut notes = self.evidence_notes.iter().filter(|name| host::OwnNames(&["%-#*"]).has_file(name));
         notes.try_for_each(|name| store.place().remove(&format!("{TIMELINES}/{name}")))
     }
 
-    /// Finds where a log continues after the chain. If the two do not match, the store is read again, because a
-    /// sealer may have
-    /// sealed and trimmed records meanwhile. An empty store starts with the first record that the log still has.
+    /// Finds where a log continues after the chain. If the two do not match, the store is read again, because a sealer
+    /// may have sealed and trimmed records meanwhile. An empty store starts with the first record that the log still
+    /// has.
     ///
     /// # Errors
     /// [`Halt::LogDiffers`] when the log has records of another history; errors of the store and the log.
@@ -131,31 +135,33 @@ impl Origin {
             *self = Origin::of(chain)?;
         }
 
-        for race in 0..RACES_MAX {
+        for attempt in 0..ATTEMPTS_MAX {
             let next = log.next_id();
-            let joined = match chain.head() {
+            let comparison = match chain.head() {
                 Some(head) => self.compare(head, log),
                 None => Ok(log.first_id()),
             };
-            let is_in_doubt = match joined {
-                Ok(at) => at < log.first_id() || (self.head.is_none() && at > TransId::FIRST),
+            // A mismatch, or trimmed records that seem unsealed, may only mean that the chain or the notes are
+            // outdated.
+            let is_in_doubt = match comparison {
+                Ok(join_id) => join_id < log.first_id() || (self.head.is_none() && join_id > TransId::FIRST),
                 Err(Error::Halted(_)) => true,
                 Err(error) => return Err(error),
             };
 
-            let head = self.head.clone();
+            let compared_head = self.head.clone();
             if is_in_doubt {
                 chain.refresh()?;
             }
-            if id_of(chain.head()) != head || (is_in_doubt && head.is_some() && race == 0) {
+            if id_of(chain.head()) != compared_head || (is_in_doubt && compared_head.is_some() && attempt == 0) {
                 *self = Origin::of(chain)?;
                 continue;
             }
 
             let sealed_before = || self.history().sealed_before(Timelines { starts: &log.timelines(), next });
-            return match joined {
+            return match comparison {
                 Err(_) if sealed_before() == next => Ok(Join::Behind),
-                joined => joined.map(Join::At),
+                comparison => comparison.map(Join::At),
             };
         }
         Err(too_many_races())
@@ -170,23 +176,23 @@ impl Origin {
         let sealed = TransId::new(head.last_transid).unwrap_or(TransId::FIRST);
         // A sealer that lost a race leaves its note behind, and its chunk may end with an equal record. So the notes of
         // other chunks are only used if the head has none of its own.
-        let is_own = |note: &TimelineNote| note.chunk == head.chunk && !note.is_continuation;
-        let has_own = self.notes().any(is_own);
-        let mut found = None;
-        for note in self.notes().filter(|note| note.chunk == head.chunk || !has_own) {
-            if found < Some(note.next()) && matches_log(note, head, log)? {
-                found = Some(note.next());
+        let is_sealing_note_of_head = |note: &TimelineNote| note.chunk == head.chunk && !note.is_continuation;
+        let has_sealing_note = self.notes().any(is_sealing_note_of_head);
+        let mut join_id = None;
+        for note in self.notes().filter(|note| note.chunk == head.chunk || !has_sealing_note) {
+            if join_id < Some(note.next()) && matches_log(note, head, log)? {
+                join_id = Some(note.next());
             }
         }
-        if found.is_none() && self.notes().all(|note| note.is_continuation) {
-            found = has_last_record(head, log, sealed)?.then(|| sealed.next());
+        // No sealer has written a note, as in the first releases. Then only the last record identifies the log.
+        if join_id.is_none() && self.notes().all(|note| note.is_continuation) {
+            join_id = has_last_record(head, log, sealed)?.then(|| sealed.next());
         }
-        found.ok_or_else(|| Halt::LogDiffers { sealed, last: log.last() }.into())
+        join_id.ok_or_else(|| Halt::LogDiffers { sealed, last: log.last() }.into())
     }
 
     /// Writes the note that says which log the next chunk is sealed from, and returns that chunk's origin. `last` is
-    /// the id and
-    /// timeline of its last record in the log. Call it before the chunk's manifest is written.
+    /// the id and timeline of its last record in the log. Call it before the chunk's manifest is written.
     ///
     /// # Errors
     /// [`Error::Store`].
@@ -227,9 +233,8 @@ impl Origin {
         self.history().first_unsealed(Timelines { starts: &log.timelines(), next })
     }
 
-    /// Declares that a log continues the store with the record `next`, which gets the number after the last sealed
-    /// one. Writing
-    /// the note is the commit point. The note is only valid while `head` is the last chunk.
+    /// Declares that a log continues the store with the record `next`, which gets the number after the last sealed one.
+    /// Writing the note is the commit point. The note is only valid while `head` is the last chunk.
     ///
     /// # Errors
     /// [`Error::Plan`] for an empty log of format 1, which has nothing that identifies it; errors of the store and
@@ -247,9 +252,8 @@ impl Origin {
         TimelineNote { witness, ..note }.write(store, head).map(drop)
     }
 
-    /// Declares that a log which is behind the store will get the missing ids on a new `timeline`. They count as
-    /// sealed from now
-    /// on, and the log continues the store once it has all of them.
+    /// Declares that a log which is behind the store will get the missing ids on a new `timeline`. They count as sealed
+    /// from now on, and the log continues the store once it has all of them.
     ///
     /// # Errors
     /// [`Error::Store`].
@@ -296,28 +300,30 @@ impl Origin {
         self.notes.iter().map(|(_, note)| note)
     }
 
+    /// Merges the histories of the notes. As in [`Origin::compare`], notes of other chunks only count if the sealer
+    /// wrote none for the head.
     fn history(&self) -> History {
-        let is_own = |note: &TimelineNote| Some(&note.chunk) == self.head.as_ref();
-        let has_own = self.notes().any(|note| is_own(note) && !note.is_continuation);
-        let notes = self.notes().filter(|note| is_own(note) || !has_own);
-        notes.fold(History::default(), |all, note| all.merge(&note.history))
+        let is_of_head = |note: &TimelineNote| Some(&note.chunk) == self.head.as_ref();
+        let has_sealing_note = self.notes().any(|note| is_of_head(note) && !note.is_continuation);
+        let notes = self.notes().filter(|note| is_of_head(note) || !has_sealing_note);
+        notes.fold(History::default(), |merged, note| merged.merge(&note.history))
     }
 }
 
 /// Returns true if a log is the one that a note describes.
 fn matches_log(note: &TimelineNote, head: &Manifest, log: &Reader) -> Result<bool, Error> {
-    let last = note.next().previous();
-    let likeness = log.look(Place::new(last.unwrap_or(TransId::FIRST), note.timeline))?;
+    let last_sealed = note.next().previous();
+    let likeness = log.look(Place::new(last_sealed.unwrap_or(TransId::FIRST), note.timeline))?;
     let has_timeline = match likeness {
         Likeness::Same => true,
-        Likeness::Until(shared) => shared >= last,
+        Likeness::Until(last_shared) => last_shared >= last_sealed,
         Likeness::Other => false,
     };
 
-    match last {
+    match last_sealed {
         _ if !has_timeline => Ok(false),
-        // A program that does not keep timelines may have written to the log.
-        Some(last) if !note.is_continuation => has_last_record(head, log, last),
+        // A program that does not keep timelines may have written to the log, so the record is compared too.
+        Some(last_sealed) if !note.is_continuation => has_last_record(head, log, last_sealed),
         // A copy of the log may have the same timeline, but more or fewer of the sealed records.
         _ => {
             if let Some((id, digest)) = &note.witness
@@ -334,9 +340,9 @@ fn matches_log(note: &TimelineNote, head: &Manifest, log: &Reader) -> Result<boo
 
 /// Returns the id and digest of an intact record, which identifies a log without timelines.
 fn witness(log: &Reader, next: TransId) -> Result<Option<(u64, String)>, Error> {
-    let newest = log.last().map(|last| log.scan_rev(..=last.min(next)));
-    let intact = newest.into_iter().flatten().find(|read| !matches!(read, Err(rtrans::Error::Corrupt(_))));
-    match intact.transpose()? {
+    let newest_first = log.last().map(|last| log.scan_rev(..=last.min(next)));
+    let newest_intact = newest_first.into_iter().flatten().find(|read| !matches!(read, Err(rtrans::Error::Corrupt(_))));
+    match newest_intact.transpose()? {
         Some(record) => Ok(Some((record.id.get(), record_digest(record.id, record.type_no, &record.bytes)))),
         // The log's first record will start a timeline, and the history excludes the logs that were sealed before.
         None if log.parameters().format_version > 1 => Ok(None),
@@ -344,16 +350,17 @@ fn witness(log: &Reader, next: TransId) -> Result<Option<(u64, String)>, Error> 
     }
 }
 
-/// Returns the next sequence number, if a note proves that this manifest was written. Call it if the head has no note.
+/// Returns the chain's next sequence number, if one of the notes `names` proves that a manifest with this number was
+/// written, and so is lost. Call it if the head has no note.
 fn missing_manifest(chain: &mut ManifestChain, names: &[String]) -> Result<Option<u64>, Error> {
-    let next = chain.next_sequence();
+    let next_sequence = chain.next_sequence();
     for name in names.iter().take(OTHER_NOTES_MAX) {
-        let was_written =
-            |note: TimelineNote| note.sequence > next || (note.sequence == next && note.previous_has_note);
-        if TimelineNote::read_any(chain.store(), name)?.is_some_and(was_written) {
+        let proves_it_was_written =
+            |note: TimelineNote| note.sequence > next_sequence || (note.sequence == next_sequence && note.previous_has_note);
+        if TimelineNote::read_any(chain.store(), name)?.is_some_and(proves_it_was_written) {
             // The note may be newer than the chain.
             chain.refresh()?;
-            return Ok((chain.next_sequence() == next).then_some(next));
+            return Ok((chain.next_sequence() == next_sequence).then_some(next_sequence));
         }
     }
     Ok(None)

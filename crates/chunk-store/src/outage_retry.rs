@@ -1,5 +1,7 @@
 //! `OutageRetry`: lets the requests of a long job retry through a short outage of their bucket. Otherwise the job would
-//! restart after each outage, and might never finish. It also decides whether a denied request is worth a retry.
+//! restart after each outage, and might never finish. The job enables these retries by holding an [`Insisting`] guard.
+//!
+//! It also remembers which operations the credentials have permitted, which decides whether a denial is transient.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
@@ -42,13 +44,14 @@ impl OutageRetry {
         self.0.permitted.fetch_or(1 << operation as u8, Ordering::Relaxed);
     }
 
+    /// Treats all operations as having succeeded, so that every denial is transient.
     pub(crate) fn permit_all(&self) {
         self.0.permitted.store(u8::MAX, Ordering::Relaxed);
     }
 
-    /// Returns whether a denial of this operation is transient. Credentials that never worked are a configuration
-    /// error. Those
-    /// that did work have expired or were revoked, and their replacement will be loaded.
+    /// Returns whether this operation has succeeded before, in which case a denial is transient: the credentials have
+    /// expired or were revoked, and their replacement will be loaded. Credentials that never worked are a
+    /// configuration error.
     pub(crate) fn was_permitted(&self, operation: Operation) -> bool {
         self.0.permitted.load(Ordering::Relaxed) & (1 << operation as u8) != 0
     }
@@ -56,11 +59,11 @@ impl OutageRetry {
     /// Returns the retry policy of one request. Call it after each transient failure: it sleeps and returns true if a
     /// retry is due.
     pub(crate) fn request_policy(&self) -> impl FnMut() -> bool {
-        let mut since = None;
+        let mut first_failure_at = None;
         move || {
             let now = Clock::system().monotonic();
             let should_retry = self.0.guards.load(Ordering::Relaxed) > 0
-                && now.saturating_sub(*since.get_or_insert(now)) < WAIT_MAX;
+                && now.saturating_sub(*first_failure_at.get_or_insert(now)) < WAIT_MAX;
             if should_retry {
                 thread::park_timeout(PAUSE);
             }

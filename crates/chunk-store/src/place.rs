@@ -1,4 +1,7 @@
-//! `Place`: the trait of a store's storage backend.
+//! `Place`: the trait of a store's storage backend, such as a directory or a bucket. It is unrelated to a record's
+//! place (its id and timeline).
+//!
+//! [`Copies`] and [`ReadBack`] are optional hooks through which a store reads chunk files without its backend.
 
 use std::ops::Range;
 use std::time::SystemTime;
@@ -10,7 +13,7 @@ use host::OwnNames;
 use crate::error::Error;
 use crate::manifest::Manifest;
 
-/// A backend that is always empty and read-only.
+/// A backend that is always empty and read-only. It stands in for a directory that does not exist.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct EmptyPlace;
 
@@ -42,8 +45,7 @@ impl Place for EmptyPlace {
 /// Local copies of sealed files, such as those of a data manager.
 pub trait Copies: fmt::Debug + Send + Sync {
     /// Returns the content of a chunk's file, if a copy of at most `bytes_max` bytes exists. The caller verifies it
-    /// against
-    /// the manifest, and falls back to the store if it differs.
+    /// against the manifest, and falls back to the store if it differs.
     fn find(&self, chunk: &Manifest, file: &str, bytes_max: u64) -> Option<Bytes>;
 }
 
@@ -88,15 +90,14 @@ pub trait Place: fmt::Debug + Send + Sync {
     ) -> Result<(), Error> {
         let mut whole = Vec::new();
         for piece in pieces {
-            let unread = |error| Error::Store { what: format!("write {name}: {error}"), is_transient: true };
-            whole.extend_from_slice(&piece.map_err(unread)?);
+            let piece_error = |error| Error::Store { what: format!("write {name}: {error}"), is_transient: true };
+            whole.extend_from_slice(&piece.map_err(piece_error)?);
         }
         self.put(name, whole.into())
     }
 
     /// A conditional put: writes an object unless one of this name exists. Of several concurrent writers exactly one
-    /// succeeds,
-    /// and the others do not replace its object.
+    /// succeeds, and the others do not replace its object.
     ///
     /// # Errors
     /// [`Error::Store`].
@@ -122,8 +123,8 @@ pub trait Place: fmt::Debug + Send + Sync {
     /// [`Error::Store`]; [`Error::Damaged`] when the object ends before the part does.
     fn get_part(&self, name: &str, part: Range<u64>) -> Result<Option<Bytes>, Error> {
         let Some(whole) = self.get(name, u64::MAX)? else { return Ok(None) };
-        let part = usize::try_from(part.start).ok().zip(usize::try_from(part.end).ok());
-        match part.filter(|(start, end)| start <= end && *end <= whole.len()) {
+        let bounds = usize::try_from(part.start).ok().zip(usize::try_from(part.end).ok());
+        match bounds.filter(|(start, end)| start <= end && *end <= whole.len()) {
             Some((start, end)) => Ok(Some(whole.slice(start..end))),
             None => Err(Error::damaged(name, "it is shorter than it was")),
         }
@@ -179,18 +180,19 @@ pub trait Place: fmt::Debug + Send + Sync {
     fn remove_own(&self, directory: &str, names: OwnNames) -> Result<(), Error> {
         let join = |dir: &str, name: &str| format!("{dir}/{name}").trim_matches('/').to_owned();
         let directory = directory.trim_end_matches('/');
-        let mut pending = vec![String::new()];
-        while let Some(relative) = pending.pop() {
-            let dir = join(directory, &relative);
-            if names.has_tree(&relative) {
+        let mut pending_dirs = vec![String::new()];
+        while let Some(relative_dir) = pending_dirs.pop() {
+            let dir = join(directory, &relative_dir);
+            // A pattern may match a whole subtree, single files, or only something further down.
+            if names.has_tree(&relative_dir) {
                 self.remove_folder(&dir)?;
                 continue;
             }
-            for name in self.list(&dir, "")?.iter().filter(|name| names.has_file(&join(&relative, name))) {
+            for name in self.list(&dir, "")?.iter().filter(|name| names.has_file(&join(&relative_dir, name))) {
                 self.remove(&join(&dir, name))?;
             }
-            let folders = self.folders(&dir)?.into_iter().map(|name| join(&relative, &name));
-            pending.extend(folders.filter(|folder| names.has_dir(folder)));
+            let folders = self.folders(&dir)?.into_iter().map(|name| join(&relative_dir, &name));
+            pending_dirs.extend(folders.filter(|folder| names.has_dir(folder)));
         }
         Ok(())
     }

@@ -1,4 +1,9 @@
-//! `RemotePlace`: the backend for a bucket of S3 or a compatible service, Google Cloud Storage, or Azure Blob Storage.
+//! `RemotePlace`: the storage backend ([`Place`]) for a bucket of S3 or a compatible service, Google Cloud Storage,
+//! or Azure Blob Storage.
+//!
+//! It puts a blocking API on an `object_store` client, and adds retries and timeouts. Each request reports its
+//! `Progress`. One that makes none is *hedged*: a duplicate is sent beside it. So a write may be applied although its
+//! response is never seen, and a conditional put then reads the object to learn who won.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -30,14 +35,13 @@ use crate::timeouts::{DEFAULT_TIMEOUT, Outcome, Timeouts};
 const CLIENT_RETRIES_MAX: usize = 4;
 const CLIENT_RETRY_TIMEOUT: Duration = Duration::from_mins(1);
 /// How often a request is sent if its connection is lost. A server may have closed all idle connections, and each
-/// attempt
-/// discards only one of them.
+/// attempt discards only one of them.
 const SENDS_MAX: u32 = 20;
 /// How often a conditional put is retried after a conflict with a concurrent one. The pause doubles each time.
 const CONFLICTS_MAX: u32 = 5;
 const CONFLICT_PAUSE: Duration = Duration::from_millis(25);
-/// How often a folder is emptied before its objects count as undeletable.
-const SWEEPS_MAX: usize = 3;
+/// How often the deletion of a folder is repeated while a listing still shows objects in it.
+const DELETE_PASSES_MAX: usize = 3;
 /// An object up to this size is read in one piece. It is also the size of a range request that resumes a download.
 const PIECE_BYTES_MAX: u64 = 4 << 20;
 /// A listing stops at this many names. Loghold never writes so many into one directory.
@@ -82,7 +86,7 @@ impl RemotePlace {
             ));
         }
 
-        let access = BucketOptions {
+        let options = BucketOptions {
             read_timeout: None,
             endpoint: reach.endpoint.clone(),
             retry: RetryConfig {
@@ -92,7 +96,7 @@ impl RemotePlace {
             },
             connector: BucketConnector::from_pem_files(&reach.ca_files).map_err(|reason| invalid(&reason))?,
         };
-        let store = settings.open(url.scheme(), bucket, access);
+        let store = settings.open(url.scheme(), bucket, options);
         let place = RemotePlace::of(store.map_err(|error| invalid(&error.to_string()))?, url)?;
         let timeouts = Timeouts::new(reach.answer_max.unwrap_or(DEFAULT_TIMEOUT));
         Ok(RemotePlace { scheme: Some(url.scheme().to_owned()), timeouts, outage_retry, ..place })
@@ -114,19 +118,21 @@ impl RemotePlace {
         })
     }
 
+    /// Lists the objects directly in a directory whose names sort after `after`, in order.
     fn list_after(&self, directory: &str, after: &str) -> Result<Vec<Dated>, Error> {
         let directory = self.path(directory);
         let list = async |progress: Progress| {
             let mut names = Vec::new();
-            let mut found = if after.is_empty() {
+            let mut listing = if after.is_empty() {
                 self.store.list(Some(&directory))
             } else {
                 self.store.list_with_offset(Some(&directory), &directory.clone().join(after))
             };
-            while let Some(object) = found.try_next().await? {
+            while let Some(object) = listing.try_next().await? {
                 progress.advance();
                 let parts = object.location.prefix_match(&directory);
                 let mut parts = parts.into_iter().flatten();
+                // Objects in subdirectories have more than one path segment left.
                 if let (Some(name), None) = (parts.next(), parts.next()) {
                     names.push((name.as_ref().to_owned(), Some(object.last_modified.into())));
                 }
@@ -163,7 +169,7 @@ impl RemotePlace {
         request: impl Fn(Progress) -> F + Sync,
     ) -> object_store::Result<T> {
         let mut sends = 1;
-        let mut should_retry = self.backoff(operation);
+        let mut should_retry = self.retry_policy(operation);
         loop {
             match self.send(operation, timeouts, &request).result {
                 Err(error) if FailureKind::of(&error) == FailureKind::ConnectionLost && sends < SENDS_MAX => {
@@ -175,6 +181,8 @@ impl RemotePlace {
         }
     }
 
+    /// Sends a request with hedging and timeouts, but without retries. Remembers that the credentials permit the
+    /// operation, if the response shows it.
     fn send<T: Send, F: Future<Output = object_store::Result<T>> + Send>(
         &self,
         operation: Operation,
@@ -190,7 +198,7 @@ impl RemotePlace {
 
     /// Returns the retry policy of one request. Call it after each failure: it sleeps and returns true if a retry is
     /// due.
-    fn backoff(&self, operation: Operation) -> impl FnMut(&object_store::Error) -> bool {
+    fn retry_policy(&self, operation: Operation) -> impl FnMut(&object_store::Error) -> bool {
         let mut throttling = Throttling::new(operation, self.timeouts.silence);
         let mut retries_outage = self.outage_retry.request_policy();
         move |error: &object_store::Error| {
@@ -228,11 +236,11 @@ impl RemotePlace {
     fn read_pieces(
         &self,
         path: &Path,
-        found: GetResult,
+        response: GetResult,
         take: &mut dyn FnMut(&[u8]),
     ) -> object_store::Result<()> {
-        let ObjectMeta { size, e_tag, .. } = found.meta.clone();
-        let mut pieces = found.into_stream();
+        let ObjectMeta { size, e_tag, .. } = response.meta.clone();
+        let mut pieces = response.into_stream();
         let mut offset = 0;
         let delay = self.timeouts.hedge_delay;
         while let Ok(Ok(Some(piece))) =
@@ -275,14 +283,16 @@ impl RemotePlace {
         if is_absent { Ok(()) } else { Err(self.store_error(operation, verb, name, error)) }
     }
 
+    /// Returns whether a listing shows the object.
     fn is_listed(&self, name: &str) -> object_store::Result<bool> {
         let path = self.path(name);
         let (directory, file) = name.rsplit_once('/').unwrap_or(("", name));
-        let before = file.get(..file.floor_char_boundary(file.len().saturating_sub(1))).unwrap_or_default();
+        // A listing starts after its offset, so the name without its last character is used.
+        let listing_offset = file.get(..file.floor_char_boundary(file.len().saturating_sub(1))).unwrap_or_default();
         let directory = self.path(directory);
         self.request(Operation::List, async |progress: Progress| {
-            let mut found = self.store.list_with_offset(Some(&directory), &directory.clone().join(before));
-            while let Some(object) = found.try_next().await? {
+            let mut listing = self.store.list_with_offset(Some(&directory), &directory.clone().join(listing_offset));
+            while let Some(object) = listing.try_next().await? {
                 progress.advance();
                 if object.location >= path {
                     return Ok(object.location == path);
@@ -293,8 +303,7 @@ impl RemotePlace {
     }
 
     /// Compares the stored object with the bytes that were sent, to tell who won a conditional put. Returns `None` if
-    /// the object
-    /// does not exist.
+    /// the object does not exist.
     fn resolve_winner(&self, name: &str, sent: &Bytes) -> Result<Option<Created>, Error> {
         match self.get(name, sent.len() as u64) {
             Ok(stored) => {
@@ -306,12 +315,12 @@ impl RemotePlace {
     }
 
     /// Deletes the matching objects that one listing of a folder shows, and returns whether there were any.
-    fn sweep(&self, directory: &str, patterns: OwnNames) -> Result<bool, Error> {
+    fn delete_listed(&self, directory: &str, patterns: OwnNames) -> Result<bool, Error> {
         let path = self.path(directory);
         let list = async |progress: Progress| {
             let mut names = Vec::new();
-            let mut found = self.store.list(Some(&path));
-            while let Some(object) = found.try_next().await?.filter(|_| names.len() < NAMES_MAX) {
+            let mut listing = self.store.list(Some(&path));
+            while let Some(object) = listing.try_next().await?.filter(|_| names.len() < NAMES_MAX) {
                 progress.advance();
                 let relative = object.location.as_ref().strip_prefix(path.as_ref()).unwrap_or_default();
                 if patterns.has_file(relative.trim_start_matches('/')) {
@@ -392,7 +401,7 @@ impl Place for RemotePlace {
         let put = |progress: Progress| self.upload(&path, &bytes, PutMode::Create, progress);
         let mut uncertain_sends = 0;
         let mut conflicts = 0;
-        let mut should_retry = self.backoff(Operation::Write);
+        let mut should_retry = self.retry_policy(Operation::Write);
         // This call can only have created the object with a request whose response it did not see.
         let mut may_have_won = false;
 
@@ -418,8 +427,8 @@ impl Place for RemotePlace {
                 _ => return Err(self.store_error(Operation::Write, "create", name, &error)),
             }
 
-            if let Some(writer) = self.resolve_winner(name, &bytes)? {
-                return Ok(if may_have_won { writer } else { Created::Before });
+            if let Some(created) = self.resolve_winner(name, &bytes)? {
+                return Ok(if may_have_won { created } else { Created::Before });
             }
             if uncertain_sends == SENDS_MAX {
                 return Err(self.store_error(Operation::Write, "create", name, &error));
@@ -429,13 +438,14 @@ impl Place for RemotePlace {
 
     fn get(&self, name: &str, bytes_max: u64) -> Result<Option<Bytes>, Error> {
         let path = self.path(name);
+        // The inner `Err` has the length of an object that is too large, and whose body is not read.
         let read = async |progress: Progress| {
-            let found = self.store.get(&path).await?;
-            let len = found.meta.size;
+            let response = self.store.get(&path).await?;
+            let len = response.meta.size;
             if len > bytes_max {
                 return Ok(Err(len));
             }
-            read_body(found, progress).await.map(Ok)
+            read_body(response, progress).await.map(Ok)
         };
         match self.request(Operation::Read, read) {
             Ok(Ok(bytes)) => Ok(Some(bytes)),
@@ -450,11 +460,11 @@ impl Place for RemotePlace {
         }
         let path = self.path(name);
         match self.request(Operation::Read, |_| self.store.get(&path)) {
-            Ok(found) if found.meta.size > bytes_max => Err(Error::damaged(
+            Ok(response) if response.meta.size > bytes_max => Err(Error::damaged(
                 name,
-                format!("{} bytes exceed the limit of {bytes_max}", found.meta.size),
+                format!("{} bytes exceed the limit of {bytes_max}", response.meta.size),
             )),
-            Ok(found) => self.read_pieces(&path, found, take).map(|()| true).map_err(|error| Error::Store {
+            Ok(response) => self.read_pieces(&path, response, take).map(|()| true).map_err(|error| Error::Store {
                 what: format!("read {name}: {}", ClassifiedError::classify(&error)),
                 is_transient: true,
             }),
@@ -503,8 +513,8 @@ impl Place for RemotePlace {
     }
 
     fn remove_own(&self, directory: &str, names: OwnNames) -> Result<(), Error> {
-        for _ in 0..=SWEEPS_MAX {
-            if !self.sweep(directory, names)? {
+        for _ in 0..=DELETE_PASSES_MAX {
+            if !self.delete_listed(directory, names)? {
                 return Ok(());
             }
         }
@@ -514,13 +524,13 @@ impl Place for RemotePlace {
 }
 
 /// Collects the body of a response, and reports each piece as progress.
-async fn read_body(found: GetResult, progress: Progress) -> object_store::Result<Bytes> {
-    if !matches!(found.payload, GetResultPayload::Stream(_)) {
-        return found.bytes().await;
+async fn read_body(response: GetResult, progress: Progress) -> object_store::Result<Bytes> {
+    if !matches!(response.payload, GetResultPayload::Stream(_)) {
+        return response.bytes().await;
     }
     progress.advance();
-    let len = found.range.end.saturating_sub(found.range.start);
-    let pieces = found.into_stream().inspect(move |_| progress.advance()).boxed();
+    let len = response.range.end.saturating_sub(response.range.start);
+    let pieces = response.into_stream().inspect(move |_| progress.advance()).boxed();
     object_store::collect_bytes(pieces, Some(len)).await
 }
 

@@ -1,15 +1,17 @@
-//! The roles of a log's consumers: sealer, relay and follower. Each registers as a consumer before it reads, so that
-//! log
-//! retention never trims a record that it still needs.
+//! The roles of a log's consumers. A *sealer* turns records into chunks, a *relay* replicates them to other machines,
+//! and a *follower* passes them to a data manager.
+//!
+//! Each registers as a consumer before it reads, so that log retention never *trims* (deletes) a record that it still
+//! needs. The log stores which consumers are sealers and relays, so that other processes know what their positions
+//! mean.
 
 use std::thread;
 use std::time::Duration;
 
 use rtrans::{Consumer, ConsumerStatus, Error, Reader};
 
-/// The name of the sealer role, and the default consumer name of a sealer. Sealers of earlier versions had no role,
-/// and are
-/// only recognized by this name.
+/// The name of the sealer role, and the default consumer name of a sealer. Sealers of earlier versions had no role, and
+/// are only recognized by this name.
 const SEALER: &str = "sealer";
 const RELAY: &str = "relay";
 
@@ -20,11 +22,11 @@ const LOCK_TRIES: u32 = 100;
 /// What the position of a consumer means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// The records up to it are in a store.
+    /// The records up to the position are sealed in a store.
     Sealer,
-    /// The records up to it are replicated to other machines.
+    /// The records up to the position are replicated to other machines.
     Relay,
-    /// The records up to it are in a data manager.
+    /// The records up to the position are in a data manager.
     Follower,
 }
 
@@ -36,7 +38,8 @@ pub fn open_consumer(log: &Reader, name: &str, role: Role) -> Result<Consumer, E
     let mut tries = 1;
     let mut consumer = loop {
         match log.consumer(name) {
-            Err(Error::Locked { .. }) if tries < LOCK_TRIES && has_not_begun(log, name)? => {
+            // The lock of a consumer without a position may be held only briefly, by a process that registers it.
+            Err(Error::Locked { .. }) if tries < LOCK_TRIES && has_no_position(log, name)? => {
                 thread::park_timeout(LOCK_PAUSE);
                 tries += 1;
             }
@@ -45,6 +48,7 @@ pub fn open_consumer(log: &Reader, name: &str, role: Role) -> Result<Consumer, E
     };
     give_role(log, name, role)?;
     if consumer.is_new() {
+        // This stores the consumer without a position, which makes trims wait for it.
         consumer.reset(None)?;
     }
     Ok(consumer)
@@ -69,10 +73,10 @@ pub fn register(log: &Reader, name: &str, role: Role) -> Result<(), Error> {
 }
 
 /// Returns true if the consumer of this name is a sealer, so that the records up to its position are sealed.
-/// A consumer whose role cannot be read counts as one.
+/// If the roles cannot be read, every consumer counts as a sealer.
 pub fn is_sealer(log: &Reader, name: &str) -> bool {
     name == SEALER
-        || log.consumers_in_role(SEALER).map_or(true, |all| all.iter().any(|sealer| sealer.name == name))
+        || log.consumers_in_role(SEALER).map_or(true, |consumers| consumers.iter().any(|sealer| sealer.name == name))
 }
 
 /// Returns the relay that is furthest behind, if the log has one. Only the records up to its position survive
@@ -86,10 +90,10 @@ pub fn slowest_relay(log: &Reader) -> Result<Option<ConsumerStatus>, Error> {
 
 /// Returns true if the consumer of this name is a relay.
 pub fn is_relay(log: &Reader, name: &str) -> bool {
-    log.consumers_in_role(RELAY).is_ok_and(|all| all.iter().any(|relay| relay.name == name))
+    log.consumers_in_role(RELAY).is_ok_and(|consumers| consumers.iter().any(|relay| relay.name == name))
 }
 
-fn has_not_begun(log: &Reader, name: &str) -> Result<bool, Error> {
+fn has_no_position(log: &Reader, name: &str) -> Result<bool, Error> {
     Ok(log.consumer_status(name)?.is_none_or(|status| status.position.is_none()))
 }
 

@@ -1,5 +1,8 @@
-//! `Salvage`: recovery of a broken manifest chain. It collects the chunks from the manifests and epochs that are still
-//! readable, and can start a new epoch with them. That gives up the rest.
+//! `Salvage`: recovery of a broken manifest chain. It collects the chunks from the manifests and epochs that are
+//! still readable, and can start a new epoch with them. Chunks that it has not found then leave the dataset.
+//!
+//! An epoch starts with a *marker* (or mark), a manifest without a chunk, and has an object that lists the chunks at
+//! that point. The *spare* is a second copy of a recent epoch's object.
 
 use std::collections::BTreeMap;
 
@@ -26,6 +29,7 @@ pub struct Salvage {
     head: Option<Manifest>,
     /// The highest epoch number that any object mentions.
     epoch: u64,
+    /// The sequence number of the store's first marker, if it has one.
     first_mark: Option<u64>,
     /// The sequence number of the last entry, even if that is corrupt.
     last_sequence: u64,
@@ -47,9 +51,9 @@ impl Salvage {
         let newest = newest_intact_epoch(store, &epochs)?;
 
         let mut salvage = Salvage { epoch, ..Salvage::default() };
-        let start = spare_epoch(store)?.into_iter().chain(newest);
+        let snapshot = spare_epoch(store)?.into_iter().chain(newest);
         if let Some(Epoch { chunks, digest, first_mark, head, mark, number, .. }) =
-            start.max_by_key(|start| start.number)
+            snapshot.max_by_key(|snapshot| snapshot.number)
         {
             salvage.chunks = chunks.into_iter().map(|chunk| (chunk.0.first_transid, chunk)).collect();
             salvage.head = Some(head);
@@ -78,6 +82,7 @@ impl Salvage {
         Ok(salvage)
     }
 
+    /// Applies a manifest or marker without validating it against the earlier ones, some of which may be missing.
     fn apply(&mut self, entry: Entry) {
         match entry {
             Entry::Marker(EpochMarker { epoch, drops, sequence, .. }) => {
@@ -86,10 +91,10 @@ impl Salvage {
                 self.first_mark.get_or_insert(sequence);
             }
             Entry::Chunk(chunk, summary) => {
-                while let Some((first, (other, _))) = self.chunks.range(..=chunk.last_transid).next_back()
-                    && other.last_transid >= chunk.first_transid
+                while let Some((first_record, (overlapping, _))) = self.chunks.range(..=chunk.last_transid).next_back()
+                    && overlapping.last_transid >= chunk.first_transid
                 {
-                    self.chunks.remove(&first.clone());
+                    self.chunks.remove(&first_record.clone());
                 }
                 if self.head.as_ref().is_none_or(|head| head.last_transid < chunk.last_transid) {
                     self.head = Some(Manifest::clone(&chunk));
@@ -111,25 +116,25 @@ impl Salvage {
     /// # Errors
     /// [`Error::Store`].
     pub fn uncovered_directories(&self, store: &Store) -> Result<Vec<String>, Error> {
-        let ends: BTreeMap<u64, u64> =
+        let last_block_by_first: BTreeMap<u64, u64> =
             self.chunks().map(|chunk| (chunk.first_block, chunk.last_block)).collect();
-        let lacks_blocks = |name: &String| {
+        let has_uncovered_blocks = |name: &String| {
+            // A directory's name starts with its first and last block.
             let mut blocks = name.split('-').map_while(|number| number.parse::<u64>().ok());
-            let Some((mut next, last)) = blocks.next().zip(blocks.next()) else { return false };
-            while let Some((_, end)) =
-                ends.range(..=next).next_back().filter(|(_, end)| next <= last.min(**end))
+            let Some((mut first_uncovered, last)) = blocks.next().zip(blocks.next()) else { return false };
+            while let Some((_, chunk_last_block)) =
+                last_block_by_first.range(..=first_uncovered).next_back().filter(|(_, chunk_last_block)| first_uncovered <= last.min(**chunk_last_block))
             {
-                next = end + 1;
+                first_uncovered = chunk_last_block + 1;
             }
-            next <= last
+            first_uncovered <= last
         };
-        let names = store.place().folders(CHUNKS)?.into_iter().filter(lacks_blocks);
+        let names = store.place().folders(CHUNKS)?.into_iter().filter(has_uncovered_blocks);
         Ok(names.map(|name| format!("{CHUNKS}/{name}")).filter(|path| split_epoch(path).is_some()).collect())
     }
 
-    /// Starts an epoch with the salvaged chunks, which makes the store readable again. Returns false if another
-    /// writer took
-    /// the sequence number first.
+    /// Starts an epoch with the salvaged chunks, which makes the store readable again. Returns false if another writer
+    /// took the sequence number first.
     ///
     /// # Errors
     /// [`Error::Damaged`] if no chunk in Loghold's layout is left; [`Error::Store`].

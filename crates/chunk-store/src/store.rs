@@ -1,5 +1,8 @@
-//! `Store`: the objects of one dataset at a URL, and the checks that its backend enforces conditional writes and can
-//! delete objects.
+//! `Store`: the handle to the manifests and chunk files of one dataset, at a URL. It opens the storage backend
+//! ([`Place`]) for that URL, and reads chunk files with verification.
+//!
+//! It also has two *checks* of the backend: that it can delete objects, and that it enforces conditional writes, on
+//! which the commit of a chunk depends. That check runs *races*, in which many writers try to create the same object.
 
 use std::path::PathBuf;
 use std::sync::{Arc, RwLock};
@@ -31,14 +34,14 @@ const CLIENTS: usize = 4;
 const ENDPOINTS_MAX: usize = WRITERS / 2 - 1;
 /// How often the writers race. A store with a narrow race window fails only some of the races.
 const RACES: usize = 8;
-/// Large enough that the writes overlap.
+/// The size of the object that the writers race to create. It is large enough that the writes overlap.
 const PROBE_BYTES: usize = 192 << 10;
 
 /// The objects of one dataset. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub struct Store {
     url: Arc<str>,
-    /// The options for reopening the store by its URL. `None` if the caller supplied the backend.
+    /// The connection options, for reopening the store by its URL. `None` if the caller supplied the backend.
     reach: Option<Reach>,
     place: Arc<dyn Place>,
     copies: Option<Arc<dyn Copies>>,
@@ -164,8 +167,7 @@ impl Store {
     }
 
     /// Returns the same store with this timeout for an unresponsive bucket. A slow request is still awaited while the
-    /// bucket
-    /// responds to probes. A store that was not opened by its URL is returned unchanged.
+    /// bucket responds to probes. A store that was not opened by its URL is returned unchanged.
     ///
     /// # Errors
     /// Those of [`Store::open`].
@@ -176,18 +178,16 @@ impl Store {
         Store::open_with_retry(&self.url, &reach, self.outage_retry.clone())
     }
 
-    /// Makes requests retry through a short outage while the guard lives, also in the stores derived from this one.
-    /// It only
-    /// affects a bucket that was opened by its URL.
+    /// Makes requests retry through a short outage while the guard lives, also in the stores derived from this one. It
+    /// only affects a bucket that was opened by its URL.
     #[doc(alias = "retry")]
     pub fn insist(&self) -> Insisting {
         self.outage_retry.begin()
     }
 
-    /// Makes every rejection of the credentials a transient error, also in the stores derived from this one. By
-    /// default it is
-    /// only transient after that kind of request has succeeded once. This is for servers, which must survive expired
-    /// credentials.
+    /// Makes every rejection of the credentials a transient error, also in the stores derived from this one. By default
+    /// it is only transient after that kind of request has succeeded once. This is for servers, which must survive
+    /// expired credentials.
     #[must_use]
     pub fn retrying_denials(self) -> Store {
         self.outage_retry.permit_all();
@@ -206,8 +206,7 @@ impl Store {
     }
 
     /// Reads a single manifest; `None` if it does not exist. Its predecessors are not checked, and in a store with
-    /// epochs only
-    /// a chain can tell whether it is valid.
+    /// epochs only a chain can tell whether it is valid.
     ///
     /// # Errors
     /// [`Error::Damaged`]; [`Error::Store`].
@@ -234,21 +233,21 @@ impl Store {
         }
 
         // A lifecycle rule of the bucket may have deleted the oldest objects.
-        if let Some(recent) = Epoch::hint(self)?
-            && let Some(epoch) = Epoch::newest(self, recent - 1)?
+        if let Some(hinted_epoch) = Epoch::hint(self)?
+            && let Some(epoch) = Epoch::newest(self, hinted_epoch - 1)?
         {
             return Ok(Some(epoch.head.dataset));
         }
 
         // A damaged store must not look empty, because another store could then take its name.
-        let mut found = Ok(None);
+        let mut first_readable = Ok(None);
         for sequence in self.place().list(MANIFESTS, "")?.iter().filter_map(|name| sequence_of(name)) {
-            found = self.manifest(sequence);
-            if !matches!(found, Err(Error::Damaged { .. })) {
+            first_readable = self.manifest(sequence);
+            if !matches!(first_readable, Err(Error::Damaged { .. })) {
                 break;
             }
         }
-        Ok(found?.map(|manifest| manifest.dataset))
+        Ok(first_readable?.map(|manifest| manifest.dataset))
     }
 
     /// Reads a file of a chunk, and checks its length and digest.
@@ -277,9 +276,9 @@ impl Store {
             return chunks.iter().map(|chunk| self.read_file(chunk, file)).collect();
         }
         thread::scope(|scope| {
-            let start =
+            let spawn_read =
                 |chunk| thread::Builder::new().spawn_scoped(scope, move || self.read_file(chunk, file));
-            let threads: Vec<_> = chunks.iter().map(start).collect();
+            let threads: Vec<_> = chunks.iter().map(spawn_read).collect();
             let results = threads.into_iter().zip(chunks).map(|(thread, chunk)| match thread {
                 Ok(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
                 Err(_) => self.read_file(chunk, file),
@@ -341,8 +340,7 @@ impl Store {
     }
 
     /// Checks that the store enforces conditional writes: 16 writers race to create one object, eight times in a row,
-    /// and
-    /// only one may succeed each time.
+    /// and only one may succeed each time.
     ///
     /// # Errors
     /// [`Error::StoreRefused`] when a race had no winner or several, or when another writer's content is
@@ -366,8 +364,8 @@ impl Store {
         let mut clients: Vec<Store> = [self].into_iter().chain(others).cloned().collect();
         while clients.len() < CLIENTS {
             // If the store cannot be opened again, the writers share a client.
-            let again = self.reach.as_ref().and_then(|reach| Store::open_by(&self.url, reach).ok());
-            clients.push(again.unwrap_or_else(|| self.clone()));
+            let reopened = self.reach.as_ref().and_then(|reach| Store::open_by(&self.url, reach).ok());
+            clients.push(reopened.unwrap_or_else(|| self.clone()));
         }
 
         let stamp = unique_name();
@@ -411,15 +409,16 @@ impl Store {
 
     /// Runs one race, and returns the number of winners. The first `endpoints` clients each use a different endpoint.
     fn race(&self, name: &str, clients: &[Store], endpoints: usize) -> Result<usize, Error> {
-        // A lock and not a barrier, because the others would wait forever for a thread that could not be started.
-        let start = RwLock::new(());
+        // All writers start when this lock is released. With a barrier, they would wait forever for a thread that
+        // could not be spawned.
+        let start_lock = RwLock::new(());
         let outcomes = thread::scope(|scope| {
-            let start_gate = start.write();
+            let start_gate = start_lock.write();
             let mut writers = Vec::new();
             for (number, client) in (0..WRITERS).zip(clients.iter().cycle()) {
-                let start = &start;
+                let start_lock = &start_lock;
                 let write = move || {
-                    drop(start.read());
+                    drop(start_lock.read());
                     client.place.put_new(name, probe_content(number))
                 };
                 let spawned =
@@ -469,9 +468,9 @@ impl Store {
     }
 }
 
-/// Compares a file with its manifest entry. `found` is the file's length and digest, or `None` if it is missing.
-fn ensure_as_sealed(name: &str, entry: &FileEntry, found: Option<(u64, String)>) -> Result<(), Error> {
-    let (len, digest) = found.ok_or_else(|| Error::damaged(name, "it is missing"))?;
+/// Compares a file with its manifest entry. `length_and_digest` is `None` if the file is missing.
+fn ensure_as_sealed(name: &str, entry: &FileEntry, length_and_digest: Option<(u64, String)>) -> Result<(), Error> {
+    let (len, digest) = length_and_digest.ok_or_else(|| Error::damaged(name, "it is missing"))?;
     if (len, &digest) == (entry.bytes, &entry.blake3) {
         return Ok(());
     }
@@ -491,8 +490,8 @@ fn unique_name() -> String {
 
 /// Returns the content that one writer writes.
 fn probe_content(writer: usize) -> Bytes {
-    let mark = u8::try_from(writer).unwrap_or(u8::MAX);
-    vec![mark; PROBE_BYTES].into()
+    let fill_byte = u8::try_from(writer).unwrap_or(u8::MAX);
+    vec![fill_byte; PROBE_BYTES].into()
 }
 
 fn join_writer(
@@ -504,8 +503,7 @@ fn join_writer(
 }
 
 /// Returns the directory of a `file://` store if it does not exist, in which case [`Store::open`] would create it.
-/// Returns
-/// `None` if the directory cannot be checked, because opening the store reports why.
+/// Returns `None` if the directory cannot be checked, because opening the store reports why.
 pub fn missing_dir(store: &str) -> Option<PathBuf> {
     let url = Url::parse(store).ok().filter(|url| url.scheme() == "file")?;
     let path = url.to_file_path().ok()?;

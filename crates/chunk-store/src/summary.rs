@@ -4,15 +4,14 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The statistics of a chunk's rows. Only a store with epochs has summaries, because they contain row values, which
-/// must
-/// not be in a manifest that is never deleted.
+/// The statistics of a chunk's rows. They contain row values, which an erasure must be able to remove. So only a
+/// store with epochs has summaries, because only there are old manifests deleted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Summary {
     /// When the chunk's first and last record were appended, in Unix milliseconds.
     pub appended_ms: [u64; 2],
-    /// The ranges of the columns in each Parquet file.
+    /// The bounds of the columns in each Parquet file, by file name.
     pub ranges: BTreeMap<String, Vec<ColumnRange>>,
     /// The compaction level: none of the rows was compacted more often than this.
     pub tier: u8,

@@ -27,11 +27,11 @@ impl Throttling {
 
     /// Returns the pause before the next try, or `None` if the error is final.
     pub(crate) fn pause_after(&mut self, error: &ClassifiedError) -> Option<Duration> {
-        // A 503 can also mean an outage, which callers should learn of soon. So it is only retried once, which outlasts
-        // a rate limit per object, and only for writes and deletes, to which that limit applies.
+        // A 503 can mean a rate limit or an outage, and callers should learn of an outage soon. So it is retried only
+        // once, which is enough for a rate limit per object. Such a limit applies only to writes and deletes.
         let is_change = matches!(self.operation, Operation::Write | Operation::Delete);
-        let may_be_limit = error.status() == Some(503) && is_change && self.retries == 0;
-        if !(error.is_rate_limited() || may_be_limit) {
+        let may_be_rate_limit = error.status() == Some(503) && is_change && self.retries == 0;
+        if !(error.is_rate_limited() || may_be_rate_limit) {
             return None;
         }
         let pause = Duration::from_secs(*PAUSES.get(self.retries)?);

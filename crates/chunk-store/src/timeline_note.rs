@@ -1,8 +1,10 @@
 //! `TimelineNote`: an object in `timelines/` that says which log may continue after a chunk, and at which record.
 //!
-//! A timeline is the records that one writer appends between two rollbacks. It identifies a log where the content of
-//! the
-//! last record cannot, because two logs may end with equal records.
+//! A timeline is the records that one writer appends between two rollbacks. It identifies a log. The manifest's
+//! digest of the last record cannot do that, because two logs may end with equal records.
+//!
+//! The sealer writes a note before each manifest, and [`Origin`](crate::Origin) compares it with a log. A note's name
+//! is the digest of the chunk's last record, followed by the timeline.
 
 use bytes::Bytes;
 use rtrans::{Place, TransId};
@@ -20,7 +22,7 @@ pub(crate) const TIMELINES: &str = "timelines";
 /// Ample for the longest history.
 const BYTES_MAX: u64 = 1 << 20;
 
-/// The fields are sorted by name, because the JSON is.
+/// The content of a note. The fields are sorted by their JSON keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TimelineNote {
     /// The id of the chunk; empty if an earlier version wrote the note.
@@ -28,15 +30,17 @@ pub(crate) struct TimelineNote {
     /// Whether the previous chunk had a note. That note is only deleted after this chunk's manifest was written.
     #[serde(rename = "follows_note")]
     pub(crate) previous_has_note: bool,
+    /// Which records of which timelines are sealed.
     pub(crate) history: History,
     /// Whether the log was declared to continue the store, as by `loghold store continue`. Otherwise the chunk was
     /// sealed from it.
     pub(crate) is_continuation: bool,
-    /// The record of the log that follows the chunk.
+    /// The log id of the first record after the chunk.
     pub(crate) next: u64,
     /// The number of the chunk's manifest.
     pub(crate) sequence: u64,
-    /// A timeline that the log has, and on which it had all records before `next`. 0 identifies no log.
+    /// The timeline that identifies the log: on it, the log had all records before `next`. Every log has timeline 0,
+    /// so that one identifies nothing.
     pub(crate) timeline: u64,
     /// In a continuation with timeline 0: the id and the digest of a record that identifies the log instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -45,17 +49,16 @@ pub(crate) struct TimelineNote {
 
 impl TimelineNote {
     /// Reads a note of this chunk. If its content is empty or corrupt, the note is derived from its name. Returns
-    /// `None` if it
-    /// is missing, or its name has no timeline either.
+    /// `None` if the note is missing, or if neither its content nor its name is usable.
     pub(crate) fn read(store: &Store, name: &str, chunk: &Manifest) -> Result<Option<TimelineNote>, Error> {
-        let Some(bytes) = get(store, name)? else { return Ok(None) };
+        let Some(bytes) = read_bytes(store, name)? else { return Ok(None) };
         Ok(TimelineNote::decode(&bytes).or_else(|| TimelineNote::of_name(name, chunk)))
     }
 
     /// Reads the note of an unknown chunk. Returns `None` if it is missing, corrupt, or an empty note of an earlier
     /// version.
     pub(crate) fn read_any(store: &Store, name: &str) -> Result<Option<TimelineNote>, Error> {
-        Ok(get(store, name)?.and_then(|bytes| TimelineNote::decode(&bytes)))
+        Ok(read_bytes(store, name)?.and_then(|bytes| TimelineNote::decode(&bytes)))
     }
 
     /// Returns [`Error::Damaged`] if a note of this chunk fails its checksum. Readers ignore the content of such a
@@ -64,7 +67,7 @@ impl TimelineNote {
         for name in
             store.place().list(TIMELINES, "")?.iter().filter(|name| name.starts_with(&chunk.last_record))
         {
-            if get(store, name)?.is_some_and(|bytes| checksum::strip(TIMELINES, &bytes).is_err()) {
+            if read_bytes(store, name)?.is_some_and(|bytes| checksum::strip(TIMELINES, &bytes).is_err()) {
                 let what = "it does not match its checksum; no rows are lost, and the next chunk gets a new timeline \
                     file";
                 return Err(Error::damaged(format!("{TIMELINES}/{name}"), what));
@@ -111,6 +114,6 @@ impl TimelineNote {
     }
 }
 
-fn get(store: &Store, name: &str) -> Result<Option<Bytes>, Error> {
+fn read_bytes(store: &Store, name: &str) -> Result<Option<Bytes>, Error> {
     store.place().get(&format!("{TIMELINES}/{name}"), BYTES_MAX)
 }

@@ -2,7 +2,8 @@
 //!
 //! A request without progress may be stuck, or only slow: an upload can sit in socket buffers or a proxy, and a listing
 //! can take minutes for one page. So it is not cancelled. A duplicate is sent beside it (a hedged request), and the
-//! first response counts. The request fails only if the store does not respond to a probe either.
+//! first response counts. The request fails if the store does not respond to a *probe* (a cheap test request) either,
+//! or after ten minutes without progress.
 
 use std::future::pending;
 use std::time::Duration;
@@ -32,8 +33,8 @@ pub(crate) struct Timeouts {
     pub(crate) silence: Duration,
     /// How long a request may go without progress before it gets a duplicate.
     pub(crate) hedge_delay: Duration,
-    /// The probe is sent this long before `silence` ends.
-    probe: Duration,
+    /// How long a probe may take. It is sent this long before `silence` ends.
+    probe_timeout: Duration,
 }
 
 /// The outcome of a request.
@@ -46,7 +47,7 @@ pub(crate) struct Outcome<T> {
 impl Timeouts {
     pub(crate) fn new(silence: Duration) -> Timeouts {
         let hedge_delay = HEDGE_DELAY.min(silence / 2);
-        Timeouts { silence, hedge_delay, probe: hedge_delay }
+        Timeouts { silence, hedge_delay, probe_timeout: hedge_delay }
     }
 
     pub(crate) fn for_upload(self, bytes: usize) -> Timeouts {
@@ -80,7 +81,7 @@ impl Timeouts {
             biased;
             result = request(original.clone()) => result,
             result = self.hedge(send_duplicate, &original, &duplicate) => result,
-            () = self.expired(&probe, &original, &duplicate) => {
+            () = self.wait_for_expiry(&probe, &original, &duplicate) => {
                 let source = Box::new(UnreachableError("the request timed out".to_owned()));
                 Err(Error::Generic { store: "bucket", source })
             }
@@ -115,7 +116,7 @@ impl Timeouts {
     }
 
     /// Completes when the request has to fail. Any progress starts the wait again.
-    async fn expired<P>(self, probe: &impl Fn() -> P, original: &Progress, duplicate: &Progress)
+    async fn wait_for_expiry<P>(self, probe: &impl Fn() -> P, original: &Progress, duplicate: &Progress)
     where
         P: Future<Output = Result<()>>,
     {
@@ -124,22 +125,22 @@ impl Timeouts {
                 biased;
                 () = original.advanced() => {}
                 () = duplicate.advanced() => {}
-                _ = timeout(STALL_MAX.max(self.silence), self.store_silent(probe)) => return,
+                _ = timeout(STALL_MAX.max(self.silence), self.wait_for_unanswered_probe(probe)) => return,
             }
         }
     }
 
-    /// Completes when the store has not responded to a probe within `silence`.
-    async fn store_silent<P: Future<Output = Result<()>>>(self, probe: &impl Fn() -> P) {
+    /// Sends a probe near the end of each period of `silence`. Completes when one gets no response in time.
+    async fn wait_for_unanswered_probe<P: Future<Output = Result<()>>>(self, probe: &impl Fn() -> P) {
         loop {
-            sleep(self.silence.saturating_sub(self.probe)).await;
+            sleep(self.silence.saturating_sub(self.probe_timeout)).await;
             let response = async {
                 // Even "not found" and "access denied" show that the store works.
                 if probe().await.is_err_and(|error| ClassifiedError::classify(&error).is_transient()) {
                     pending::<()>().await;
                 }
             };
-            if timeout(self.probe, response).await.is_err() {
+            if timeout(self.probe_timeout, response).await.is_err() {
                 return;
             }
         }

@@ -1,4 +1,4 @@
-//! `BufferPool`: reusable buffers for reads from local files.
+//! `BufferPool`: reusable buffers for reads from local files, so that a cache hit need not allocate and zero memory.
 
 use std::sync::{Arc, Mutex};
 
@@ -6,12 +6,12 @@ use bytes::Bytes;
 use host::locked;
 
 /// How many free buffers are kept.
-const FREE_MAX: usize = 64;
+const FREE_BUFFERS_MAX: usize = 64;
 
 /// Cloning is cheap, and the clones share their buffers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BufferPool {
-    free: Arc<Mutex<Vec<Vec<u8>>>>,
+    free_buffers: Arc<Mutex<Vec<Vec<u8>>>>,
 }
 
 /// A buffer that returns to the pool when the last `Bytes` that refers to it is dropped.
@@ -29,7 +29,7 @@ impl BufferPool {
         len: usize,
         fill: impl FnOnce(&mut [u8]) -> Result<(), E>,
     ) -> Result<Bytes, E> {
-        let mut buffer = locked(&self.free).pop().unwrap_or_default();
+        let mut buffer = locked(&self.free_buffers).pop().unwrap_or_default();
         if buffer.len() < len {
             buffer.resize(len, 0);
         }
@@ -46,9 +46,9 @@ impl AsRef<[u8]> for PooledBuffer {
 
 impl Drop for PooledBuffer {
     fn drop(&mut self) {
-        let mut free = locked(&self.pool.free);
-        if free.len() < FREE_MAX {
-            free.push(std::mem::take(&mut self.buffer));
+        let mut free_buffers = locked(&self.pool.free_buffers);
+        if free_buffers.len() < FREE_BUFFERS_MAX {
+            free_buffers.push(std::mem::take(&mut self.buffer));
         }
     }
 }
@@ -69,8 +69,8 @@ mod tests {
         };
         let part = fill(7).slice(1..3);
         assert_eq!(fill(8), vec![8; 4]);
-        assert_eq!((part.as_ref(), locked(&buffers.free).len()), ([7, 7].as_slice(), 1));
+        assert_eq!((part.as_ref(), locked(&buffers.free_buffers).len()), ([7, 7].as_slice(), 1));
         drop(part);
-        assert_eq!(locked(&buffers.free).len(), 2);
+        assert_eq!(locked(&buffers.free_buffers).len(), 2);
     }
 }

@@ -1,4 +1,10 @@
-//! `Cache`: a directory of cached objects, with the accounting that keeps it within its disk space limits.
+//! `Cache`: the directory in which [`CachedStore`](crate::CachedStore)s keep downloaded bytes, and the accounting
+//! that keeps it within its disk space limits.
+//!
+//! The directory has one *entry* (a sparse file) for each cached version of an object. An entry is filled in *blocks*
+//! of 32 KiB, and a block is *hot* if several queries have read it recently. An evicted entry is *retired*: its
+//! current readers continue, but nothing more is written to it. The *journal* is the cache's own file of object
+//! metadata, and is unrelated to the replication journal.
 
 use std::collections::HashMap;
 use std::io;
@@ -39,9 +45,8 @@ const SCANNED_AT_OPEN: usize = 1_000;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct CacheOptions {
-    /// The maximum disk space of the cache's files. Even a tiny object takes 12 KiB. At the limit, new data evicts
-    /// the least
-    /// recently used.
+    /// The maximum disk space of the cache's files. Even a tiny object takes 12 KiB. At the limit, new data evicts the
+    /// least recently used.
     pub bytes_max: u64,
     /// How many bytes must stay free on the disk. Data that would need them is not cached.
     pub free_bytes_min: u64,
@@ -93,6 +98,7 @@ impl Drop for ScanThread {
     }
 }
 
+/// The state that the clones of a `Cache` share with the scan thread.
 #[derive(Debug)]
 pub(crate) struct Shared {
     disk: Disk,
@@ -132,6 +138,7 @@ struct RemovedEntry {
     disk_bytes: u64,
 }
 
+/// Builds the index record of an entry from its file.
 fn read_entry_info(entry: &Entry) -> io::Result<EntryInfo> {
     let object = entry.identity.object();
     let size = entry.identity.size;
@@ -143,8 +150,7 @@ fn read_entry_info(entry: &Entry) -> io::Result<EntryInfo> {
 
 impl Cache {
     /// Opens or creates a cache. Only one process at a time can have it open. If there are many existing entries, a
-    /// background
-    /// thread scans them.
+    /// background thread scans them.
     ///
     /// # Errors
     /// `WouldBlock` when another process has it open; errors of the disk.
@@ -179,16 +185,16 @@ impl Cache {
         let shared = Arc::new(shared);
 
         let should_stop = Arc::new(AtomicBool::new(false));
-        let others = names.split_off(names.len().min(SCANNED_AT_OPEN));
-        shared.scan(names, &should_stop, others.is_empty());
+        let remaining_names = names.split_off(names.len().min(SCANNED_AT_OPEN));
+        shared.scan(names, &should_stop, remaining_names.is_empty());
 
-        let thread = if others.is_empty() {
+        let thread = if remaining_names.is_empty() {
             None
         } else {
             let shared = Arc::clone(&shared);
             let should_stop = Arc::clone(&should_stop);
             let builder = std::thread::Builder::new().name("object-cache".to_owned());
-            Some(builder.spawn(move || shared.scan(others, &should_stop, true))?)
+            Some(builder.spawn(move || shared.scan(remaining_names, &should_stop, true))?)
         };
         Ok(Cache { _scan: Arc::new(ScanThread { should_stop, thread }), shared })
     }
@@ -196,6 +202,7 @@ impl Cache {
     /// Changes the size limit. Any excess is evicted at once, which blocks the thread.
     pub fn set_bytes_max(&self, bytes_max: u64) {
         self.shared.bytes_max.store(bytes_max, Ordering::Relaxed);
+        // No entry has the empty name, so none is exempt from eviction.
         self.shared.make_space(&mut self.shared.entries(), "", 0);
     }
 
@@ -269,21 +276,21 @@ impl Cache {
     pub(crate) fn entry(&self, identity: &Identity) -> Option<Arc<Entry>> {
         let name = identity.name();
         let mut entries = self.shared.entries();
-        let open = entries.by_name.get(&name).and_then(|info| info.entry.upgrade());
-        if let Some(entry) = open.filter(|entry| !entry.is_retired()) {
+        let open_entry = entries.by_name.get(&name).and_then(|info| info.entry.upgrade());
+        if let Some(entry) = open_entry.filter(|entry| !entry.is_retired()) {
             return Some(entry);
         }
 
-        let mut found = self.shared.open_or_create(&mut entries, identity, &name)?;
-        found.verified = entries.by_name.get(&name).map(|info| info.verified.clone()).unwrap_or_default();
-        let info = read_entry_info(&found).ok()?;
-        let entry = Arc::new(found);
+        let mut opened_entry = self.shared.open_or_create(&mut entries, identity, &name)?;
+        opened_entry.verified = entries.by_name.get(&name).map(|info| info.verified.clone()).unwrap_or_default();
+        let info = read_entry_info(&opened_entry).ok()?;
+        let entry = Arc::new(opened_entry);
         let blocks = entries.remove(&name).map(|old_info| old_info.blocks).unwrap_or_default();
         entries.insert(name, EntryInfo { entry: Arc::downgrade(&entry), blocks, ..info });
         Some(entry)
     }
 
-    /// Records a read of a range, for the order of eviction. Only opening an entry does not count as a use.
+    /// Records a read of a range, for the order of eviction. Merely opening an entry does not count as a use.
     pub(crate) fn record_use(&self, entry: &Entry, range: &Range<u64>) {
         let now_s = self.unix_s();
         let mut entries = self.shared.entries();
@@ -305,15 +312,14 @@ impl Cache {
     }
 
     /// Writes whole blocks to an entry, and evicts others to make space. Returns true if the blocks were cached. One
-    /// object
-    /// can take at most half of the cache.
-    pub(crate) fn write_blocks(&self, entry: &Entry, at: u64, bytes: &[u8]) -> bool {
+    /// object can take at most half of the cache.
+    pub(crate) fn write_blocks(&self, entry: &Entry, offset: u64, bytes: &[u8]) -> bool {
         let disk_bytes =
             disk_usage_of(entry.identity.size, bytes.len() as u64) - disk_usage_of(entry.identity.size, 0);
         let mut entries = self.shared.entries();
-        let half = self.shared.bytes_max.load(Ordering::Relaxed) / 2;
+        let object_bytes_max = self.shared.bytes_max.load(Ordering::Relaxed) / 2;
         let is_too_large =
-            entries.by_name.get(&entry.name).is_none_or(|info| info.bytes + bytes.len() as u64 > half);
+            entries.by_name.get(&entry.name).is_none_or(|info| info.bytes + bytes.len() as u64 > object_bytes_max);
         if entry.is_retired()
             || is_too_large
             || !self.shared.make_space(&mut entries, &entry.name, disk_bytes)
@@ -323,16 +329,16 @@ impl Cache {
         entries.reserved_bytes += disk_bytes;
         drop(entries);
 
-        let written = entry.write(at, bytes);
+        let written = entry.write(offset, bytes);
         let mut entries = self.shared.entries();
         entries.reserved_bytes -= disk_bytes;
-        let Ok(new) = written else {
+        let Ok(added_bytes) = written else {
             // The disk is full or failing. This reader continues without the entry, and the next reader retries.
             entry.retire();
             return false;
         };
         if let Some(info) = entries.remove(&entry.name) {
-            entries.insert(entry.name.clone(), EntryInfo { bytes: info.bytes + new, ..info });
+            entries.insert(entry.name.clone(), EntryInfo { bytes: info.bytes + added_bytes, ..info });
         }
         true
     }
@@ -354,13 +360,13 @@ impl Shared {
         if !self.make_space(entries, name, disk_usage_of(identity.size, 0)) {
             return None;
         }
-        let failed = |error: &io::Error| {
+        let clean_up_and_warn = |error: &io::Error| {
             let _may_not_exist = self.disk.remove_file(Path::new(name));
             if error.kind() != InvalidInput && !self.has_warned.swap(true, Ordering::Relaxed) {
                 tracing::warn!(%error, "the bucket cache cannot store objects, so every read goes to the bucket");
             }
         };
-        Entry::create(&self.disk, identity).inspect_err(failed).ok()
+        Entry::create(&self.disk, identity).inspect_err(clean_up_and_warn).ok()
     }
 
     /// Evicts other entries until `bytes` more fit for the entry `name`. Returns true if they fit.
@@ -371,20 +377,20 @@ impl Shared {
 
         let bytes_max = self.bytes_max.load(Ordering::Relaxed);
         let shortfall = |entries: &mut Entries| {
-            let taken = entries.disk_bytes + entries.removed_but_open_bytes();
-            let incoming = entries.reserved_bytes + bytes;
-            let over = (taken + incoming + journal_bytes_max(bytes_max)).saturating_sub(bytes_max);
-            over.max(self.disk_shortfall(incoming, MARGIN_BYTES))
+            let used_bytes = entries.disk_bytes + entries.removed_but_open_bytes();
+            let incoming_bytes = entries.reserved_bytes + bytes;
+            let bytes_over_limit = (used_bytes + incoming_bytes + journal_bytes_max(bytes_max)).saturating_sub(bytes_max);
+            bytes_over_limit.max(self.disk_shortfall(incoming_bytes, MARGIN_BYTES))
         };
-        let missing = shortfall(entries);
-        if missing == 0 {
+        let missing_bytes = shortfall(entries);
+        if missing_bytes == 0 {
             return true;
         }
 
         // Free an extra 5%, because selecting the victims has to examine all entries.
-        let others = entries.by_name.iter().filter(|(other, _)| *other != name);
+        let other_entries = entries.by_name.iter().filter(|(other_name, _)| *other_name != name);
         for (name, eviction) in
-            victims(others, missing + entries.disk_bytes / 20, entries.disk_bytes, unix_s(&self.clock))
+            victims(other_entries, missing_bytes + entries.disk_bytes / 20, entries.disk_bytes, unix_s(&self.clock))
         {
             if eviction == Eviction::Whole || self.evict_cold_blocks(entries, &name).is_err() {
                 // If the file cannot be removed, the next start finds it again.
@@ -395,26 +401,26 @@ impl Shared {
     }
 
     /// Replaces an entry's file with one that has only its hot blocks. Punching holes instead could change bytes that
-    /// a socket is still sending.
+    /// a socket is still sending from the memory-mapped file.
     fn evict_cold_blocks(&self, entries: &mut Entries, name: &str) -> io::Result<()> {
-        let old = Entry::open(&self.disk, name)?;
+        let old_entry = Entry::open(&self.disk, name)?;
         let old_info = entries.by_name.get_mut(name).ok_or(NotFound)?;
         let usage = old_info.usage;
         let blocks = std::mem::take(&mut old_info.blocks);
         self.remove(entries, name)?;
 
-        let new = Entry::create(&self.disk, &old.identity)?;
-        let mut hot: Vec<u64> = blocks.hot(unix_s(&self.clock)).collect();
-        hot.sort_unstable();
-        for at in hot.into_iter().map(|block| block * BLOCK_BYTES) {
-            let end = old.identity.size.min(at + BLOCK_BYTES);
-            if let Some(bytes) = old.read(File::read_exact_at, &self.buffers, at, end)? {
-                new.write(at, &bytes)?;
+        let new_entry = Entry::create(&self.disk, &old_entry.identity)?;
+        let mut hot_blocks: Vec<u64> = blocks.hot(unix_s(&self.clock)).collect();
+        hot_blocks.sort_unstable();
+        for start in hot_blocks.into_iter().map(|block| block * BLOCK_BYTES) {
+            let end = old_entry.identity.size.min(start + BLOCK_BYTES);
+            if let Some(bytes) = old_entry.read(File::read_exact_at, &self.buffers, start, end)? {
+                new_entry.write(start, &bytes)?;
             }
         }
 
-        new.record_use(usage)?;
-        entries.insert(name.to_owned(), EntryInfo { blocks, ..read_entry_info(&new)? });
+        new_entry.record_use(usage)?;
+        entries.insert(name.to_owned(), EntryInfo { blocks, ..read_entry_info(&new_entry)? });
         Ok(())
     }
 
@@ -443,6 +449,7 @@ impl Shared {
         self.make_space(&mut entries, "", 0);
     }
 
+    /// Deletes an entry's file and its index record. If it is open, its disk space stays accounted for until it closes.
     fn remove(&self, entries: &mut Entries, name: &str) -> io::Result<()> {
         if let Some(info) = entries.remove(name)
             && let Some(entry) = info.entry.upgrade()
@@ -454,13 +461,14 @@ impl Shared {
         self.disk.remove_file(Path::new(name))
     }
 
-    /// Returns how many bytes must be freed on the disk so that `bytes` and a margin fit.
+    /// Returns how many bytes must be freed on the disk so that `bytes` and `margin` fit without going below
+    /// `free_bytes_min`. Returns 0 if the free space cannot be determined.
     fn disk_shortfall(&self, bytes: u64, margin: u64) -> u64 {
         let Ok(space) = self.disk.space() else { return 0 };
-        let floor = self.options.free_bytes_min;
+        let free_bytes_min = self.options.free_bytes_min;
         // The default is too large for a small disk, where nothing would ever be cached.
-        let floor = if floor == FREE_BYTES_MIN { floor.min(space.total / SMALL_DISK_DIVISOR) } else { floor };
-        floor.saturating_add(bytes + margin.min(space.total / MARGIN_DIVISOR)).saturating_sub(space.free)
+        let free_bytes_min = if free_bytes_min == FREE_BYTES_MIN { free_bytes_min.min(space.total / SMALL_DISK_DIVISOR) } else { free_bytes_min };
+        free_bytes_min.saturating_add(bytes + margin.min(space.total / MARGIN_DIVISOR)).saturating_sub(space.free)
     }
 }
 
@@ -496,7 +504,7 @@ fn journal_bytes_max(bytes_max: u64) -> u64 {
 
 /// Returns the names of all entries. The lock, the journal and foreign files have other names.
 fn entry_names(disk: &Disk) -> io::Result<Vec<String>> {
-    let names = disk.list(Path::new(""))?.into_iter().filter_map(|found| found.name.into_string().ok());
+    let names = disk.list(Path::new(""))?.into_iter().filter_map(|file| file.name.into_string().ok());
     Ok(names
         .filter(|name| name.len() == NAME_LEN && name.bytes().all(|byte| byte.is_ascii_hexdigit()))
         .collect())

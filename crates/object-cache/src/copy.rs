@@ -1,4 +1,6 @@
-//! The local sources of a version's bytes: a cache entry, or a copy in a file that the cache does not manage.
+//! `VersionCopy`: where the bytes of one version of an object are on the local disk. That is either an *entry*, the
+//! cache's own file, or a [`LocalCopy`], a file that the application already has (such as a data manager's chunk) and
+//! offers through [`Copies`].
 
 use std::any::Any;
 use std::ops::Range;
@@ -32,25 +34,25 @@ pub struct LocalCopy {
     file: File,
     map: FileMap,
     /// The expected length and modification time, if the file may be overwritten in place.
-    stamp: Option<(u64, SystemTime)>,
+    expected_len_and_time: Option<(u64, SystemTime)>,
     _pin: Box<dyn Any + Send + Sync>,
 }
 
 impl LocalCopy {
     /// Creates a copy. The pin is dropped after the last reader. An open file needs no pin against its deletion.
     pub fn new(file: File, pin: impl Any + Send + Sync) -> LocalCopy {
-        LocalCopy { file, map: FileMap::default(), stamp: None, _pin: Box::new(pin) }
+        LocalCopy { file, map: FileMap::default(), expected_len_and_time: None, _pin: Box::new(pin) }
     }
 
     /// Creates a copy from a file that may be overwritten in place. The file is trusted while it has the size and
-    /// modification
-    /// time of `meta`. Both are checked after each read, so it is never sent zero-copy.
+    /// modification time of `meta`. Both are checked after each read, so it is never sent zero-copy.
     pub fn changeable(file: File, meta: &ObjectMeta) -> LocalCopy {
-        LocalCopy { stamp: Some((meta.size, meta.last_modified.into())), ..LocalCopy::new(file, ()) }
+        LocalCopy { expected_len_and_time: Some((meta.size, meta.last_modified.into())), ..LocalCopy::new(file, ()) }
     }
 
+    /// Returns true if a [`changeable`](LocalCopy::changeable) file no longer has the expected length and time.
     pub(crate) fn is_changed(&self) -> bool {
-        self.stamp.is_some_and(|stamp| self.file.written() != Some(stamp))
+        self.expected_len_and_time.is_some_and(|expected| self.file.written() != Some(expected))
     }
 }
 
@@ -64,6 +66,7 @@ pub(crate) enum VersionCopy {
 }
 
 impl VersionCopy {
+    /// Returns true if all bytes of the version are on the local disk.
     pub(crate) fn is_complete(&self) -> bool {
         match self {
             VersionCopy::Entry(entry) => entry.is_complete(),
@@ -72,6 +75,7 @@ impl VersionCopy {
         }
     }
 
+    /// Returns true if this is an entry that was evicted, or whose file has failed.
     pub(crate) fn is_retired(&self) -> bool {
         matches!(self, VersionCopy::Entry(entry) if entry.is_retired())
     }
@@ -84,32 +88,34 @@ impl VersionCopy {
         }
     }
 
-    /// Reads the local bytes from `at` on, up to `end` and at most [`PIECE_BYTES`]. Returns `None` on a miss.
+    /// Reads the local bytes from `start` on, up to `end` and at most [`PIECE_BYTES`]. Returns `None` on a miss.
     pub(crate) fn read(
         &self,
         read: ReadAt,
         buffers: &BufferPool,
-        at: u64,
+        start: u64,
         end: u64,
     ) -> io::Result<Option<Bytes>> {
         match self {
-            VersionCopy::Entry(entry) => entry.read(read, buffers, at, end),
+            VersionCopy::Entry(entry) => entry.read(read, buffers, start, end),
             VersionCopy::File(copy) => {
-                let len = usize::try_from((end - at).min(PIECE_BYTES)).unwrap_or_default();
-                let piece = buffers.fill(len, |buffer| read(&copy.file, buffer, at));
+                let len = usize::try_from((end - start).min(PIECE_BYTES)).unwrap_or_default();
+                let piece = buffers.fill(len, |buffer| read(&copy.file, buffer, start));
+                // Checked after the read, so that bytes from a concurrent overwrite are never returned.
                 if copy.is_changed() { Ok(None) } else { piece.map(Some) }
             }
             VersionCopy::Uncached => Ok(None),
         }
     }
 
-    /// Returns a prefix of the range memory-mapped, if a zero-copy send is possible. `size` is the size of the object.
+    /// Returns a prefix of the range as memory-mapped bytes, if they can be sent to a socket without copying. `size`
+    /// is the size of the object.
     pub(crate) fn mapped_bytes(&self, size: u64, range: Range<u64>) -> Option<Bytes> {
         match self {
             VersionCopy::Entry(entry) => {
                 Some(Bytes::from_owner(PinnedBytes(entry.mapped_bytes(range)?, Arc::clone(entry))))
             }
-            VersionCopy::File(copy) if copy.stamp.is_none() => copy.map.part(&copy.file, size, range).ok()?,
+            VersionCopy::File(copy) if copy.expected_len_and_time.is_none() => copy.map.part(&copy.file, size, range).ok()?,
             _ => None,
         }
     }

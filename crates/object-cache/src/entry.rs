@@ -1,5 +1,7 @@
-//! `Entry`: the cache file of one version of an object. It is a sparse file with a checksum for each block, as
-//! `docs/formats/objects.md` describes.
+//! `Entry`: the cache file of one version of an object. `docs/formats/objects.md` describes its format.
+//!
+//! It is a sparse file with a header, a checksum table, and the object's bytes. These are cached in *blocks* of 32
+//! KiB. Each block has a slot in the table, which says whether the block is present, and holds its checksum.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
@@ -69,13 +71,14 @@ impl Identity {
 pub(crate) struct Usage {
     /// The Unix time of the last use, in seconds.
     pub(crate) last_s: u64,
+    /// The number of uses. Reads within [`QUERY_GAP_S`] of the start of a use belong to that use.
     pub(crate) times: u64,
 }
 
 /// Returns the usage after another read, or `None` if the read belongs to the previous use.
-pub(crate) fn usage_after_read(before: Usage, now_s: u64) -> Option<Usage> {
-    let is_new_query = before.times == 0 || now_s.abs_diff(before.last_s) >= QUERY_GAP_S;
-    is_new_query.then(|| Usage { last_s: now_s, times: before.times.saturating_add(1) })
+pub(crate) fn usage_after_read(previous_usage: Usage, now_s: u64) -> Option<Usage> {
+    let is_new_query = previous_usage.times == 0 || now_s.abs_diff(previous_usage.last_s) >= QUERY_GAP_S;
+    is_new_query.then(|| Usage { last_s: now_s, times: previous_usage.times.saturating_add(1) })
 }
 
 /// A positioned read: [`File::read_exact_at`], or [`File::read_cached_at`] where blocking is not allowed.
@@ -92,11 +95,13 @@ pub(crate) struct Entry {
     is_retired: AtomicBool,
     /// How many bytes are present. It is 0 until [`Entry::count_cached_bytes`] has run.
     cached_bytes: AtomicU64,
+    /// The running downloads of this version.
     pub(crate) fetches: Arc<Fetches>,
     /// The owners that keep the entry open between requests.
     holders: Mutex<Vec<Weak<dyn Holder>>>,
     /// Serializes writes. Without it, concurrent writers spin in the kernel on the file's lock.
     write_lock: Mutex<()>,
+    /// The blocks that have passed their checksum, and can be sent from `map` without another check.
     pub(crate) verified: VerifiedBlocks,
     map: FileMap,
 }
@@ -113,14 +118,14 @@ pub(crate) struct FileMap(OnceLock<Option<Bytes>>);
 
 impl FileMap {
     /// Returns a non-empty range of a file of length `len`, or `None` if the file cannot be mapped. Fails with
-    /// `WouldBlock`
-    /// if the range's first or last byte is not in the page cache, because the send would then block on the disk.
+    /// `WouldBlock` if the range's first or last byte is not in the page cache, because the send would then block on
+    /// the disk.
     pub(crate) fn part(&self, file: &File, len: u64, range: Range<u64>) -> io::Result<Option<Bytes>> {
         let Some(map) = self.0.get_or_init(|| file.sendable(len).map(Bytes::from_owner)) else {
             return Ok(None);
         };
-        [range.start, range.end - 1].into_iter().try_for_each(|at| file.read_cached_at(&mut [0], at))?;
-        Ok(Some(map.slice(cast(range.start)..cast(range.end))))
+        [range.start, range.end - 1].into_iter().try_for_each(|offset| file.read_cached_at(&mut [0], offset))?;
+        Ok(Some(map.slice(to_usize(range.start)..to_usize(range.end))))
     }
 }
 
@@ -161,105 +166,103 @@ impl Entry {
 
     /// Opens a file, and reads its header. Returns `InvalidData` if it is not an entry, or is incomplete.
     pub(crate) fn open(disk: &Disk, name: &str) -> io::Result<Entry> {
-        let no_entry = || io::Error::new(io::ErrorKind::InvalidData, "not a cache entry");
+        let not_an_entry = || io::Error::new(io::ErrorKind::InvalidData, "not a cache entry");
         let file = disk.edit_file(Path::new(name))?;
-        let mut header = vec![0; cast(HEADER_BYTES)];
+        let mut header = vec![0; to_usize(HEADER_BYTES)];
         file.read_exact_at(&mut header, 0)?;
-        let entry = Entry::new(file, serde_json::from_slice(header_json(&header).ok_or_else(no_entry)?)?);
+        let entry = Entry::new(file, serde_json::from_slice(header_json(&header).ok_or_else(not_an_entry)?)?);
         let len = entry.data_offset().saturating_add(entry.identity.size);
-        if entry.name == name && entry.file.len()? == len { Ok(entry) } else { Err(no_entry()) }
+        if entry.name == name && entry.file.len()? == len { Ok(entry) } else { Err(not_an_entry()) }
     }
 
-    /// Reads and verifies the contiguous cached bytes from `at` on, up to `end` and at most [`PIECE_BYTES`]. Returns
-    /// `None`
-    /// if the first block is missing or corrupt. A corrupt block is marked as missing.
+    /// Reads and verifies the contiguous cached bytes from `start` on, up to `end` and at most [`PIECE_BYTES`]. Returns
+    /// `None` if the first block is missing or corrupt. A corrupt block is marked as missing.
     pub(crate) fn read(
         &self,
         read: ReadAt,
         buffers: &BufferPool,
-        at: u64,
+        start: u64,
         end: u64,
     ) -> io::Result<Option<Bytes>> {
-        let first = at / BLOCK_BYTES;
-        let from = first * BLOCK_BYTES;
-        let end = end.min(from + PIECE_BYTES);
-        let checksums = self.checksums(read, first..end.div_ceil(BLOCK_BYTES))?;
-        let blocks = checksums.iter().take_while(|checksum| **checksum & PRESENT_BIT != 0).count() as u64;
-        let to = (from + blocks * BLOCK_BYTES).min(self.identity.size);
-        if to <= at {
+        let first_block = start / BLOCK_BYTES;
+        let read_start = first_block * BLOCK_BYTES;
+        let end = end.min(read_start + PIECE_BYTES);
+        let checksums = self.checksums(read, first_block..end.div_ceil(BLOCK_BYTES))?;
+        let present_blocks = checksums.iter().take_while(|checksum| **checksum & PRESENT_BIT != 0).count() as u64;
+        let read_end = (read_start + present_blocks * BLOCK_BYTES).min(self.identity.size);
+        if read_end <= start {
             return Ok(None);
         }
 
         let bytes =
-            buffers.fill(cast(to - from), |buffer| read(&self.file, buffer, self.data_offset() + from))?;
+            buffers.fill(to_usize(read_end - read_start), |buffer| read(&self.file, buffer, self.data_offset() + read_start))?;
         let mut valid_bytes = 0;
-        for (index, (block, checksum)) in bytes.chunks(cast(BLOCK_BYTES)).zip(&checksums).enumerate() {
+        for (index, (block, checksum)) in bytes.chunks(to_usize(BLOCK_BYTES)).zip(&checksums).enumerate() {
             if u64::from(crc32fast::hash(block)) | PRESENT_BIT != *checksum {
                 self.verified.clear();
-                self.write_checksums(first + index as u64, &[0])?;
+                self.write_checksums(first_block + index as u64, &[0])?;
                 break;
             }
             valid_bytes += block.len();
         }
-        self.verified.add(cast(first)..cast(first) + valid_bytes.div_ceil(cast(BLOCK_BYTES)));
+        self.verified.add(to_usize(first_block)..to_usize(first_block) + valid_bytes.div_ceil(to_usize(BLOCK_BYTES)));
 
-        let begin = cast(at - from);
-        let stop = valid_bytes.min(cast(end - from));
-        Ok((begin < stop).then(|| bytes.slice(begin..stop)))
+        let slice_start = to_usize(start - read_start);
+        let slice_end = valid_bytes.min(to_usize(end - read_start));
+        Ok((slice_start < slice_end).then(|| bytes.slice(slice_start..slice_end)))
     }
 
-    /// Returns the already verified prefix of a range, memory-mapped for a zero-copy send. Returns `None` if the
-    /// caller has
-    /// to read the bytes instead.
+    /// Returns the already verified prefix of a range, memory-mapped for a zero-copy send. Returns `None` if the caller
+    /// has to read the bytes instead.
     pub(crate) fn mapped_bytes(&self, range: Range<u64>) -> Option<Bytes> {
-        let blocks = cast(range.start / BLOCK_BYTES)..cast(range.end.div_ceil(BLOCK_BYTES));
+        let blocks = to_usize(range.start / BLOCK_BYTES)..to_usize(range.end.div_ceil(BLOCK_BYTES));
         let end = range.end.min(self.verified.prefix_end(&self.file, blocks) as u64 * BLOCK_BYTES);
         let data_offset = self.data_offset();
         if end <= range.start {
             return None;
         }
-        let in_file = data_offset + range.start..data_offset + end;
-        let part = self.map.part(&self.file, data_offset + self.identity.size, in_file);
+        let file_range = data_offset + range.start..data_offset + end;
+        let part = self.map.part(&self.file, data_offset + self.identity.size, file_range);
         // Bytes that come from the disk again may differ from those that were verified. Because of read-ahead, that
         // also applies to other blocks.
         part.inspect_err(|_| self.verified.clear()).ok()?
     }
 
-    /// Returns the end of the gap that starts with the block at `at`: the next present block, or else `end` rounded
-    /// up to
-    /// a block boundary.
-    pub(crate) fn gap_end(&self, at: u64, end: u64) -> io::Result<u64> {
-        let first = at / BLOCK_BYTES;
-        let checksums = self.checksums(File::read_exact_at, first..end.div_ceil(BLOCK_BYTES))?;
-        let blocks =
+    /// Returns the offset at which the missing blocks from `start` on end: at the next present block, or else at
+    /// `end` rounded up to a block boundary. The block at `start` always counts as missing.
+    pub(crate) fn gap_end(&self, start: u64, end: u64) -> io::Result<u64> {
+        let first_block = start / BLOCK_BYTES;
+        let checksums = self.checksums(File::read_exact_at, first_block..end.div_ceil(BLOCK_BYTES))?;
+        let missing_blocks =
             checksums.iter().skip(1).take_while(|checksum| **checksum & PRESENT_BIT == 0).count() as u64 + 1;
-        Ok(((first + blocks) * BLOCK_BYTES).min(self.identity.size))
+        Ok(((first_block + missing_blocks) * BLOCK_BYTES).min(self.identity.size))
     }
 
-    /// Writes whole blocks at the block boundary `at`. Returns how many of the bytes were not cached before.
-    pub(crate) fn write(&self, at: u64, bytes: &[u8]) -> io::Result<u64> {
-        debug_assert!(at.is_multiple_of(BLOCK_BYTES), "a block starts at {at}");
-        let first = at / BLOCK_BYTES;
-        let blocks: Vec<&[u8]> = bytes.chunks(cast(BLOCK_BYTES)).collect();
+    /// Writes whole blocks at the block boundary `start`. Returns how many of the bytes were not cached before.
+    pub(crate) fn write(&self, start: u64, bytes: &[u8]) -> io::Result<u64> {
+        debug_assert!(start.is_multiple_of(BLOCK_BYTES), "a block starts at {start}");
+        let first_block = start / BLOCK_BYTES;
+        let blocks: Vec<&[u8]> = bytes.chunks(to_usize(BLOCK_BYTES)).collect();
         let checksums: Vec<u64> =
             blocks.iter().map(|block| u64::from(crc32fast::hash(block)) | PRESENT_BIT).collect();
 
         let _write_guard = locked(&self.write_lock);
-        let stored = self.checksums(File::read_exact_at, first..first + blocks.len() as u64)?;
-        let new = blocks.iter().zip(&stored).filter(|(_, checksum)| **checksum & PRESENT_BIT == 0);
-        let new_bytes = new.map(|(block, _)| block.len() as u64).sum();
-        self.file.write_all_at(bytes, self.data_offset() + at)?;
-        self.write_checksums(first, &checksums)?;
+        let stored_checksums = self.checksums(File::read_exact_at, first_block..first_block + blocks.len() as u64)?;
+        let new_blocks = blocks.iter().zip(&stored_checksums).filter(|(_, checksum)| **checksum & PRESENT_BIT == 0);
+        let new_bytes = new_blocks.map(|(block, _)| block.len() as u64).sum();
+        self.file.write_all_at(bytes, self.data_offset() + start)?;
+        self.write_checksums(first_block, &checksums)?;
         self.cached_bytes.fetch_add(new_bytes, Ordering::Relaxed);
         Ok(new_bytes)
     }
 
-    /// Counts the bytes that are present.
+    /// Counts the bytes that are present, and stores the count for [`Entry::is_complete`]. A short last block may
+    /// count as a full one.
     pub(crate) fn count_cached_bytes(&self) -> io::Result<u64> {
         let blocks = self.identity.size.div_ceil(BLOCK_BYTES);
         let mut present_blocks = 0;
-        for first in (0..blocks).step_by(8192) {
-            let checksums = self.checksums(File::read_exact_at, first..blocks.min(first + 8192))?;
+        for first_block in (0..blocks).step_by(8192) {
+            let checksums = self.checksums(File::read_exact_at, first_block..blocks.min(first_block + 8192))?;
             present_blocks +=
                 checksums.iter().filter(|checksum| **checksum & PRESENT_BIT != 0).count() as u64;
         }
@@ -278,13 +281,15 @@ impl Entry {
         holders.push(Arc::downgrade(holder) as Weak<dyn Holder>);
     }
 
+    /// Reads the usage that is stored in the header.
     pub(crate) fn last_use(&self) -> io::Result<Usage> {
         let mut bytes = [0; 16];
         self.file.read_exact_at(&mut bytes, USAGE_OFFSET)?;
-        let [last_s, times] = [0, 8].map(|at| u64_at(&bytes, at));
+        let [last_s, times] = [0, 8].map(|offset| u64_at(&bytes, offset));
         Ok(Usage { last_s, times })
     }
 
+    /// Stores the usage in the header, so that the order of eviction survives a restart.
     pub(crate) fn record_use(&self, usage: Usage) -> io::Result<()> {
         let bytes = [usage.last_s.to_le_bytes(), usage.times.to_le_bytes()].concat();
         self.verified.write_header(&self.file, &bytes, USAGE_OFFSET)
@@ -306,15 +311,16 @@ impl Entry {
         HEADER_BYTES + table_bytes(self.identity.size)
     }
 
+    /// Reads the checksum table's slots for these blocks.
     fn checksums(&self, read: ReadAt, blocks: Range<u64>) -> io::Result<Vec<u64>> {
-        let mut bytes = vec![0; cast((blocks.end - blocks.start) * CHECKSUM_SLOT_BYTES)];
+        let mut bytes = vec![0; to_usize((blocks.end - blocks.start) * CHECKSUM_SLOT_BYTES)];
         read(&self.file, &mut bytes, HEADER_BYTES + blocks.start * CHECKSUM_SLOT_BYTES)?;
-        Ok((0..bytes.len()).step_by(8).map(|at| u64_at(&bytes, at)).collect())
+        Ok((0..bytes.len()).step_by(8).map(|offset| u64_at(&bytes, offset)).collect())
     }
 
-    fn write_checksums(&self, first: u64, checksums: &[u64]) -> io::Result<()> {
+    fn write_checksums(&self, first_block: u64, checksums: &[u64]) -> io::Result<()> {
         let bytes: Vec<u8> = checksums.iter().flat_map(|checksum| checksum.to_le_bytes()).collect();
-        self.file.write_all_at(&bytes, HEADER_BYTES + first * CHECKSUM_SLOT_BYTES)
+        self.file.write_all_at(&bytes, HEADER_BYTES + first_block * CHECKSUM_SLOT_BYTES)
     }
 }
 
@@ -323,13 +329,13 @@ pub(crate) fn table_bytes(size: u64) -> u64 {
     (size.div_ceil(BLOCK_BYTES) * CHECKSUM_SLOT_BYTES).next_multiple_of(HEADER_BYTES)
 }
 
-fn u64_at(bytes: &[u8], at: usize) -> u64 {
-    let bytes = bytes.get(at..at + 8).and_then(|bytes| bytes.try_into().ok());
+fn u64_at(bytes: &[u8], offset: usize) -> u64 {
+    let bytes = bytes.get(offset..offset + 8).and_then(|bytes| bytes.try_into().ok());
     u64::from_le_bytes(bytes.unwrap_or_default())
 }
 
 /// Converts a length that is known to fit into memory.
-fn cast(bytes: u64) -> usize {
+fn to_usize(bytes: u64) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
@@ -361,7 +367,7 @@ mod tests {
         let size = 5 * BLOCK_BYTES + 77;
         let bytes = content(size);
         let entry = Entry::create(&disk, &identity(size)).unwrap();
-        let part = |range: Range<u64>| &bytes[cast(range.start)..cast(range.end)];
+        let part = |range: Range<u64>| &bytes[to_usize(range.start)..to_usize(range.end)];
         assert_eq!(entry.write(BLOCK_BYTES, part(BLOCK_BYTES..3 * BLOCK_BYTES)).unwrap(), 2 * BLOCK_BYTES);
         assert_eq!(entry.write(5 * BLOCK_BYTES, part(5 * BLOCK_BYTES..size)).unwrap(), 77);
         assert_eq!(entry.write(5 * BLOCK_BYTES, part(5 * BLOCK_BYTES..size)).unwrap(), 0);
@@ -411,10 +417,10 @@ mod tests {
             entry.write(0, &bytes).unwrap();
             sim.crash();
             let Ok(entry) = Entry::open(&sim.disk(), &identity(size).name()) else { continue };
-            for at in (0..size).step_by(cast(BLOCK_BYTES)) {
+            for at in (0..size).step_by(to_usize(BLOCK_BYTES)) {
                 if let Some(read) = entry.read(File::read_exact_at, &BufferPool::default(), at, size).unwrap()
                 {
-                    assert_eq!(read, &bytes[cast(at)..][..read.len()], "seed {seed}, at {at}");
+                    assert_eq!(read, &bytes[to_usize(at)..][..read.len()], "seed {seed}, at {at}");
                 }
             }
         }

@@ -1,4 +1,7 @@
-//! The eviction policy, a scan-resistant LRU, and the disk space that entries use.
+//! The eviction policy, a scan-resistant LRU, and the estimate of the disk space that an entry uses.
+//!
+//! An *entry* is the cache file of one version of an object, and is filled in *blocks* of 32 KiB. A block is *hot* if
+//! several queries have read it recently, and *cold* otherwise. When the cache is full, it calls [`victims`].
 
 use std::collections::HashMap;
 use std::sync::Weak;
@@ -14,10 +17,11 @@ pub(crate) const PAGE_BYTES: u64 = 4096;
 /// The overhead of a file: its inode and its directory entry.
 const FILE_OVERHEAD_BYTES: u64 = 256 + 128;
 
-/// Returns the maximum disk space of an entry that has `cached` bytes of an object of this size.
-pub(crate) fn disk_usage_of(size: u64, cached: u64) -> u64 {
-    let table = table_bytes(size).min(cached.div_ceil(BLOCK_BYTES) * PAGE_BYTES);
-    FILE_OVERHEAD_BYTES + HEADER_BYTES + table + cached.next_multiple_of(PAGE_BYTES)
+/// Returns the maximum disk space of an entry that has `cached_bytes` of an object of this size.
+pub(crate) fn disk_usage_of(size: u64, cached_bytes: u64) -> u64 {
+    // The file is sparse, so each cached block allocates at most one page of the checksum table.
+    let checksum_table_bytes = table_bytes(size).min(cached_bytes.div_ceil(BLOCK_BYTES) * PAGE_BYTES);
+    FILE_OVERHEAD_BYTES + HEADER_BYTES + checksum_table_bytes + cached_bytes.next_multiple_of(PAGE_BYTES)
 }
 
 /// What the cache's index knows about an entry, whether it is open or not.
@@ -30,6 +34,7 @@ pub(crate) struct EntryInfo {
     pub(crate) size: u64,
     /// How many of the object's bytes are cached.
     pub(crate) bytes: u64,
+    /// The open file, while anyone holds it.
     pub(crate) entry: Weak<Entry>,
     pub(crate) verified: VerifiedBlocks,
     pub(crate) blocks: HotBlocks,
@@ -40,7 +45,8 @@ impl EntryInfo {
         disk_usage_of(self.size, self.bytes)
     }
 
-    /// Returns true while a response uses the entry. Otherwise at most its `Version` holds a reference.
+    /// Returns true while a response uses the entry. One reference does not count, because a `Version` keeps its
+    /// entry open between requests.
     fn is_being_sent(&self) -> bool {
         self.entry.strong_count() > 1
     }
@@ -54,53 +60,60 @@ pub(crate) enum Eviction {
     ColdBlocks,
 }
 
-/// Selects the entries to evict so that `bytes` become free. `used_bytes` is the disk space of all entries.
+/// Selects the entries to evict so that `bytes_to_free` become free. `used_bytes` is the disk space of all entries.
 ///
-/// Superseded versions go first: those after which another version of the object was read. Then follow the entries
-/// that only one query has read, and then all others. Each group goes in LRU order. The most recently used hot blocks
-/// always stay, up to three quarters of the cache, so a large scan only evicts itself and other scans. An entry that
-/// is being sent stays, because removing it would free nothing.
+/// The order is:
+///
+/// 1. Superseded versions: a later query has read another version of the same object.
+/// 2. Entries that only one query has read.
+/// 3. All others.
+///
+/// Each group goes in LRU order. The most recently used hot blocks always stay, up to three quarters of the cache, so
+/// a large scan only evicts itself and other scans. An entry that is being sent stays, because removing it would free
+/// nothing.
 pub(crate) fn victims<'a>(
     entries: impl Iterator<Item = (&'a String, &'a EntryInfo)>,
-    bytes: u64,
+    bytes_to_free: u64,
     used_bytes: u64,
     now_s: u64,
 ) -> Vec<(String, Eviction)> {
     let mut entries: Vec<_> = entries.filter(|(_, info)| !info.is_being_sent()).collect();
-    let mut newest: HashMap<u64, u64> = HashMap::new();
+    let mut last_use_by_object: HashMap<u64, u64> = HashMap::new();
     for (_, info) in &entries {
-        let last_s = newest.entry(info.object).or_default();
+        let last_s = last_use_by_object.entry(info.object).or_default();
         *last_s = info.usage.last_s.max(*last_s);
     }
     let is_current = |info: &EntryInfo| {
-        newest.get(&info.object).is_none_or(|last_s| info.usage.last_s + QUERY_GAP_S > *last_s)
+        last_use_by_object.get(&info.object).is_none_or(|last_s| info.usage.last_s + QUERY_GAP_S > *last_s)
     };
     entries.sort_by_cached_key(|(name, info)| {
         (is_current(info), info.usage.times > 1, info.usage.last_s, *name)
     });
 
-    let mut protectable = used_bytes.saturating_sub(bytes) / 4 * 3;
+    // Visit the most valuable entries first, so that their hot blocks get the allowance. The first victim ends up
+    // last in `candidates`.
+    let mut hot_allowance_bytes = used_bytes.saturating_sub(bytes_to_free) / 4 * 3;
     let mut candidates = Vec::new();
     for (name, info) in entries.into_iter().rev() {
         let hot_bytes = (info.blocks.hot(now_s).count() as u64 * BLOCK_BYTES).min(info.bytes);
         let hot_disk_bytes = disk_usage_of(info.size, hot_bytes);
-        if hot_bytes == 0 || hot_disk_bytes > protectable || !is_current(info) {
+        if hot_bytes == 0 || hot_disk_bytes > hot_allowance_bytes || !is_current(info) {
             candidates.push((name, Eviction::Whole, info.disk_usage()));
             continue;
         }
-        protectable -= hot_disk_bytes;
+        hot_allowance_bytes -= hot_disk_bytes;
         // Keeping the hot blocks means copying them, which is only worthwhile if a quarter of the entry is freed.
         if 4 * (info.bytes - hot_bytes) >= info.bytes {
             candidates.push((name, Eviction::ColdBlocks, info.disk_usage() - hot_disk_bytes));
         }
     }
 
-    let mut freed = 0;
+    let mut freed_bytes = 0;
     let mut victims = Vec::new();
-    while freed < bytes
+    while freed_bytes < bytes_to_free
         && let Some((name, eviction, disk_bytes)) = candidates.pop()
     {
-        freed += disk_bytes;
+        freed_bytes += disk_bytes;
         victims.push((name.clone(), eviction));
     }
     victims

@@ -1,5 +1,8 @@
-//! Request coalescing. `Fetches` tracks the in-flight downloads of one version of an object, so that a reader can wait
-//! for another reader's download instead of requesting the same bytes.
+//! Request coalescing. `Fetches` tracks the running *fetches* (range downloads from the store) of one version of an
+//! object. A reader with a cache miss can wait for another reader's fetch, instead of requesting the same bytes.
+//!
+//! A fetch only advances while the reader that started it consumes the response. So it can stall for two reasons: the
+//! store sends nothing, or its reader has stopped.
 
 use std::ops::Range;
 use std::pin::pin;
@@ -13,8 +16,8 @@ use tokio::time::Instant;
 
 use crate::sizes::{BLOCK_BYTES, SMALL_OBJECT_BYTES_MAX};
 
-/// A reader only waits for a fetch that is at most this far from the reader's first byte. No object that is fetched
-/// whole is larger, so all readers of such an object share one fetch.
+/// A reader only waits for a fetch that has at most this many bytes to go before the reader's first byte. This is the
+/// size limit of objects that are fetched whole, so all readers of such an object share one fetch.
 const AHEAD_BYTES_MAX: u64 = SMALL_OBJECT_BYTES_MAX;
 
 /// How long a reader waits for a fetch whose own reader has stopped consuming the response.
@@ -50,7 +53,7 @@ pub(crate) struct Fetches {
 struct FetchProgress {
     range: Range<u64>,
     /// The offset of the next bytes that the store will send.
-    reached: AtomicU64,
+    next_offset: AtomicU64,
     /// Since when the fetch has been waiting for the store. `None` while it waits for its own reader.
     waiting_since: Mutex<Option<Instant>>,
 }
@@ -58,14 +61,16 @@ struct FetchProgress {
 impl FetchProgress {
     /// Returns true if a reader of `wanted` benefits from waiting for this fetch.
     ///
-    /// Fetches cover whole blocks, so the fetch of one Parquet column ends inside the next column. A reader that only
-    /// starts in the last block needs its own request anyway, and waiting would just delay that request.
+    /// Fetches cover whole cache blocks, so the fetch of one Parquet column ends inside the next column. If `wanted`
+    /// starts in the fetch's last block and continues beyond it, the reader needs its own request anyway, and waiting
+    /// would just delay that request.
     fn will_deliver(&self, wanted: &Range<u64>) -> bool {
         self.range.contains(&wanted.start)
-            && wanted.start.saturating_sub(self.reached.load(Ordering::Relaxed)) <= AHEAD_BYTES_MAX
+            && wanted.start.saturating_sub(self.next_offset.load(Ordering::Relaxed)) <= AHEAD_BYTES_MAX
             && (wanted.end <= self.range.end || self.range.end - wanted.start > BLOCK_BYTES)
     }
 
+    /// Returns true if the store has sent nothing for [`SILENCE_MAX`].
     fn is_stalled(&self) -> bool {
         locked(&self.waiting_since).is_some_and(|since| since.elapsed() >= SILENCE_MAX)
     }
@@ -75,9 +80,9 @@ impl Fetches {
     /// Registers a fetch of this range.
     pub(crate) fn register(self: &Arc<Self>, range: Range<u64>) -> Fetch {
         let waiting_since = Some(Instant::now()).into();
-        let fetch = Arc::new(FetchProgress { reached: range.start.into(), range, waiting_since });
+        let fetch = Arc::new(FetchProgress { next_offset: range.start.into(), range, waiting_since });
         locked(&self.running).push(Arc::clone(&fetch));
-        Fetch { progress: fetch, all: Arc::clone(self) }
+        Fetch { progress: fetch, fetches: Arc::clone(self) }
     }
 
     /// Returns true if a fetch will soon deliver the start of this range. A single stalled fetch does not count, so one
@@ -96,16 +101,17 @@ impl Fetches {
     /// If a fetch will deliver the start of this range, waits until any fetch makes progress, or a timeout expires.
     pub(crate) async fn wait_for(&self, wanted: &Range<u64>) -> WaitOutcome {
         let mut progressed = pin!(self.progressed.notified());
+        // Subscribe before the check, so that no progress in between is missed.
         progressed.as_mut().enable();
         if !self.will_deliver(wanted) {
             return WaitOutcome::NoFetch;
         }
 
-        let is_slow_store = self.is_waiting_for_store(wanted);
-        let time_max = if is_slow_store { STALL_CHECK_INTERVAL } else { READER_STALL_MAX };
-        let has_timed_out = tokio::time::timeout(time_max, progressed).await.is_err();
+        let was_waiting_for_store = self.is_waiting_for_store(wanted);
+        let wait_max = if was_waiting_for_store { STALL_CHECK_INTERVAL } else { READER_STALL_MAX };
+        let has_timed_out = tokio::time::timeout(wait_max, progressed).await.is_err();
         // If the store has responded only just now, the fetch's reader has had no time to consume the bytes.
-        if has_timed_out && !is_slow_store && !self.is_waiting_for_store(wanted) {
+        if has_timed_out && !was_waiting_for_store && !self.is_waiting_for_store(wanted) {
             WaitOutcome::ReaderStalled
         } else {
             WaitOutcome::Retry
@@ -123,9 +129,10 @@ impl Fetches {
 /// The guard of a registered fetch. Dropping it ends the fetch.
 #[derive(Debug)]
 pub(crate) struct Fetch {
-    /// This fetch's element of `all`. It is identified by address, because another fetch may have the same range.
+    /// This fetch's element of `fetches.running`. It is identified by address, because another fetch may have the
+    /// same range.
     progress: Arc<FetchProgress>,
-    all: Arc<Fetches>,
+    fetches: Arc<Fetches>,
 }
 
 impl Fetch {
@@ -134,23 +141,23 @@ impl Fetch {
     }
 
     pub(crate) fn set_reached(&self, offset: u64) {
-        self.progress.reached.store(offset, Ordering::Relaxed);
+        self.progress.next_offset.store(offset, Ordering::Relaxed);
     }
 
     /// Wakes the waiting readers after a write. If the blocks were not cached, the fetch is unregistered, because
-    /// waiting
-    /// for it is useless.
+    /// waiting for it is useless.
     pub(crate) fn report_write(&self, is_cached: bool) {
         if !is_cached {
-            locked(&self.all.running).retain(|fetch| !Arc::ptr_eq(fetch, &self.progress));
+            locked(&self.fetches.running).retain(|fetch| !Arc::ptr_eq(fetch, &self.progress));
         }
-        self.all.progressed.notify_waiters();
+        self.fetches.progressed.notify_waiters();
     }
 }
 
 impl Drop for Fetch {
     fn drop(&mut self) {
-        self.all.ended.fetch_add(1, Ordering::SeqCst);
+        self.fetches.ended.fetch_add(1, Ordering::SeqCst);
+        // This unregisters the fetch, and wakes the waiting readers.
         self.report_write(false);
     }
 }

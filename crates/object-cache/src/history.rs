@@ -1,8 +1,10 @@
-//! `History`: the versions of one object, and the rules that select a version for a request. The caller passes the
-//! time.
+//! `History`: the versions of one object that the cache has seen, and the rules that select a version for a request.
+//! It does no I/O, and the caller passes the time.
 //!
 //! A query reads an object with several range requests, usually without `If-Match`. If the object is replaced in
 //! between, the query must not get a mix of two versions. The rules use only the request, and never who has sent it.
+//! For Parquet they compare the range with the file's *parts* (column chunks, pages, indexes and footer), because
+//! engines read whole parts. To *revalidate* is to request the current version from the store.
 //!
 //! 1. A request gets the version that the store had at most [`FRESH`] before it.
 //! 2. It gets an earlier version only if it is unambiguous: it names that version's `ETag`, or it reads a range of a
@@ -83,7 +85,7 @@ struct TrackedVersion {
     version: Arc<Version>,
     /// The send time of the last request for which the store reported this version.
     confirmed_at: Duration,
-    /// When a query last read the version without naming its `ETag`, with a request that others may follow.
+    /// When a query last read the version without naming its `ETag`, and may have had more requests to send.
     last_read: Duration,
     /// Whether the version was restored from the journal and not read since. `last_read` is then only a guess.
     is_restored: bool,
@@ -108,11 +110,10 @@ pub(crate) struct History {
     query_waiting_since: Option<Duration>,
     /// The replaced versions, newest first.
     earlier: Vec<TrackedVersion>,
-    /// The send time of the request with the latest recorded response. `None` if the object was written since.
+    /// When the request was sent whose response was recorded last. `None` if the object was written since.
     last_response_at: Option<Duration>,
     /// The send time of the last request for the object that the store has authorized. A listing does not count,
-    /// because it
-    /// needs another permission.
+    /// because it needs another permission.
     authorized_at: Option<Duration>,
     /// Responses to requests that were sent before this time are outdated.
     valid_from: Duration,
@@ -140,32 +141,31 @@ impl TrackedVersion {
     }
 
     /// Returns which ends of a range lie on part boundaries, or `None` if this version is not Parquet. If the range
-    /// starts on
-    /// a boundary, the start of `DuckDB`'s footer tail also counts as one for its end.
+    /// starts on a boundary, the start of `DuckDB`'s footer tail also counts as one for its end.
     fn alignment(&self, range: &Range<u64>) -> Option<Alignment> {
         let Alignment { start, end } = self.version.parquet()?.alignment(range);
-        let rest = self.version.meta.size.saturating_sub(range.end);
-        Some(Alignment { start, end: end || (start && DUCKDB_TAIL_BYTES.contains(&rest)) })
+        let bytes_after_range = self.version.meta.size.saturating_sub(range.end);
+        Some(Alignment { start, end: end || (start && DUCKDB_TAIL_BYTES.contains(&bytes_after_range)) })
     }
 
-    fn is_read_within(&self, time: Duration, now: Duration) -> bool {
-        now.saturating_sub(self.last_read) < time
+    fn is_read_within(&self, period: Duration, now: Duration) -> bool {
+        now.saturating_sub(self.last_read) < period
     }
 }
 
 impl History {
     /// Returns the history of an object to which the store has denied access. An in-flight response or a listing may
-    /// still
-    /// add a version, but no other request gets that version until the store authorizes one.
+    /// still add a version, but no other request gets that version until the store authorizes one.
     pub(crate) fn denied(now: Duration) -> History {
         History { denied_at: Some(now), ..History::default() }
     }
 
+    /// Returns all versions, newest first.
     fn all(&self) -> impl Iterator<Item = &TrackedVersion> {
         self.pending.iter().map(|pending| &pending.tracked).chain(&self.visible).chain(&self.earlier)
     }
 
-    /// Returns the version that the store reported last.
+    /// Returns the version that the store reported last, or `None` if no version is visible.
     pub(crate) fn newest(&self) -> Option<&Arc<Version>> {
         self.visible.as_ref().and(self.all().next()).map(|tracked| &tracked.version)
     }
@@ -186,21 +186,21 @@ impl History {
     }
 
     /// Returns true if the newest version is visible, the store has authorized a request, and nothing has invalidated
-    /// that
-    /// response since. Its age does not matter.
+    /// that response since. Its age does not matter.
     pub(crate) fn is_confirmed(&self) -> bool {
         self.visible.is_some()
             && self.pending.is_none()
+            // A request that arrived at time zero is older than every response, so only the age check is skipped.
             && self.is_fresh(&ReadKind::Range(0..0), Duration::ZERO)
     }
 
     /// Returns true if a request that arrived at this time needs no revalidation.
-    pub(crate) fn is_fresh(&self, kind: &ReadKind<'_>, arrived: Duration) -> bool {
+    pub(crate) fn is_fresh(&self, kind: &ReadKind<'_>, arrived_at: Duration) -> bool {
         let is_valid = |sent_at: &Duration| *sent_at >= self.valid_from && self.denied_at.is_none();
         let Some(sent_at) = self.authorized_at.filter(is_valid) else { return false };
 
         let newest = self.visible.as_ref().and(self.all().next());
-        let time = match (kind, newest) {
+        let staleness_max = match (kind, newest) {
             (_, Some(newest)) if !newest.has_headers || newest.version.meta.e_tag.is_none() => return false,
             (ReadKind::Tagged(tags), _) if self.all().any(|tracked| tracked.version.matches_etag(tags)) => {
                 FRESH
@@ -215,11 +215,12 @@ impl History {
             // The reader may know of an object or a version that has just been written.
             _ => Duration::ZERO,
         };
-        arrived < sent_at + time
+        arrived_at < sent_at + staleness_max
     }
 
-    /// Records the version that the store reported for a request that was sent at `sent_at`.
-    pub(crate) fn record(&mut self, found: Version, has_headers: bool, sent_at: Duration, now: Duration) {
+    /// Records the version that the store reported for a request that was sent at `sent_at`. `has_headers` is false
+    /// if the version comes from a listing.
+    pub(crate) fn record(&mut self, reported: Version, has_headers: bool, sent_at: Duration, now: Duration) {
         if has_headers {
             self.record_authorization(sent_at);
         }
@@ -227,44 +228,44 @@ impl History {
         if !self.accept_response(sent_at) {
             // The response is outdated. But if a later listing has shown the same version, it still supplies the
             // headers.
-            let same = self.visible.as_mut().filter(|tracked| !tracked.has_headers && has_headers);
+            let without_headers = self.visible.as_mut().filter(|tracked| !tracked.has_headers && has_headers);
             if let Some(tracked) =
-                same.filter(|tracked| has_same_bytes_and_time(&tracked.version.meta, &found.meta))
+                without_headers.filter(|tracked| has_same_bytes_and_time(&tracked.version.meta, &reported.meta))
             {
-                tracked.version = Arc::new(found.with_content_of(&tracked.version));
+                tracked.version = Arc::new(reported.with_content_of(&tracked.version));
                 tracked.has_headers = true;
             }
             return;
         }
 
-        if found.meta.e_tag.is_none() {
+        if reported.meta.e_tag.is_none() {
             // Versions without an ETag cannot be distinguished or cached, so each request gets its own response from
             // the store.
             self.visible = None;
         }
 
         // Take the version out of the history if it is already there. Any other pending version becomes an earlier one.
-        let is_found = |tracked: &TrackedVersion| has_same_bytes(&tracked.version.meta, &found.meta);
+        let is_reported = |tracked: &TrackedVersion| has_same_bytes(&tracked.version.meta, &reported.meta);
         let since = self.pending.as_ref().map_or(now, |pending| pending.since);
         self.query_waiting_since = self.query_waiting_since.filter(|_| self.pending.is_some());
         self.earlier.splice(..0, self.pending.take().map(|pending| pending.tracked));
-        let existing = match self.earlier.iter().position(is_found) {
+        let existing = match self.earlier.iter().position(is_reported) {
             Some(index) => Some(self.earlier.remove(index)),
-            None => self.visible.take_if(|visible| is_found(visible)),
+            None => self.visible.take_if(|visible| is_reported(visible)),
         };
         self.earlier.truncate(EARLIER_COUNT_MAX);
 
         let tracked = match existing {
-            Some(tracked) if !has_headers && has_same_bytes_and_time(&tracked.version.meta, &found.meta) => {
+            Some(tracked) if !has_headers && has_same_bytes_and_time(&tracked.version.meta, &reported.meta) => {
                 tracked
             }
             Some(tracked) => {
-                let headers = if has_headers { found.headers } else { tracked.version.headers.clone() };
-                let version = Arc::new(Version::new(found.meta, headers).with_content_of(&tracked.version));
+                let headers = if has_headers { reported.headers } else { tracked.version.headers.clone() };
+                let version = Arc::new(Version::new(reported.meta, headers).with_content_of(&tracked.version));
                 TrackedVersion { version, has_headers, ..tracked }
             }
             None => {
-                let version = Arc::new(found);
+                let version = Arc::new(reported);
                 let last_read = Duration::ZERO;
                 TrackedVersion { version, confirmed_at: sent_at, last_read, is_restored: false, has_headers }
             }
@@ -289,13 +290,13 @@ impl History {
     /// `last_read` is `now` if the version may still have readers.
     pub(crate) fn restore(
         &mut self,
-        found: Option<Version>,
+        version: Option<Version>,
         confirmed_at: Duration,
         last_read: Duration,
         now: Duration,
     ) {
         self.demote_all();
-        self.visible = found.map(|version| {
+        self.visible = version.map(|version| {
             version.content.record_use(last_read);
             TrackedVersion {
                 version: Arc::new(version),
@@ -324,13 +325,14 @@ impl History {
         self.valid_from = now;
     }
 
-    /// Records that a version was served to a request which others of the same query may follow.
+    /// Records that a version was served to a query which may send more requests. After the drain deadline this has
+    /// no effect, so that readers cannot keep a new version pending forever.
     pub(crate) fn record_read(&mut self, version: &Version, now: Duration) {
         if self.pending.is_some() && now >= self.drain_deadline(now) {
             return;
         }
-        let mut older = self.visible.iter_mut().chain(&mut self.earlier);
-        if let Some(tracked) = older.find(|tracked| Arc::ptr_eq(&tracked.version.content, &version.content)) {
+        let mut servable_versions = self.visible.iter_mut().chain(&mut self.earlier);
+        if let Some(tracked) = servable_versions.find(|tracked| Arc::ptr_eq(&tracked.version.content, &version.content)) {
             tracked.last_read = now;
             tracked.is_restored = false;
         }
@@ -343,8 +345,8 @@ impl History {
             let is_conflicting = self.pending.is_some() && tracked.is_read_within(QUIET, now);
             is_conflicting || (is_range && now.saturating_sub(tracked.confirmed_at) < EARLIER_MAX)
         };
-        let older = self.all().skip(usize::from(self.visible.is_some())).filter(is_needed);
-        older.map(|tracked| Arc::clone(&tracked.version)).collect()
+        let older_versions = self.all().skip(usize::from(self.visible.is_some())).filter(is_needed);
+        older_versions.map(|tracked| Arc::clone(&tracked.version)).collect()
     }
 
     /// Selects the version for a request. It relies on the store's latest response, however old that is.
@@ -370,17 +372,16 @@ impl History {
 
     fn choose_for_range(&mut self, range: &Range<u64>, now: Duration) -> Choice {
         let Some(visible) = &self.visible else {
-            // The object is deleted. Of equally good versions, this finds the newest. A range at offset 0 needs a
-            // better
-            // score, because it could also come from a new reader.
+            // The object is deleted. Of equally good versions, this finds the newest. A range at offset 0 could also
+            // come from a new reader, so it must match a part boundary or the end of the file too.
             let best = self.earlier.iter().rev().max_by_key(|tracked| tracked.score(range));
             let best = best.filter(|tracked| tracked.score(range) > usize::from(range.start == 0));
             return best.map_or(Choice::Absent, |tracked| Choice::Version(Arc::clone(&tracked.version)));
         };
 
-        let earlier = self.earlier.iter().rev().filter(|tracked| tracked.matches_exactly(range));
-        let earlier = earlier.max_by_key(|tracked| tracked.score(range));
-        let best = earlier.filter(|tracked| tracked.score(range) > visible.score(range)).unwrap_or(visible);
+        let exact_matches = self.earlier.iter().rev().filter(|tracked| tracked.matches_exactly(range));
+        let best_earlier = exact_matches.max_by_key(|tracked| tracked.score(range));
+        let best = best_earlier.filter(|tracked| tracked.score(range) > visible.score(range)).unwrap_or(visible);
 
         let Some(PendingVersion { tracked: pending, .. }) = self.pending.as_deref() else {
             return Choice::Version(Arc::clone(&best.version));
@@ -402,10 +403,10 @@ impl History {
     /// Makes the pending version visible once no conflicting version was read for a [`PAUSE`]. Until then, the
     /// request waits.
     fn publish_after_pause(&mut self, now: Duration) -> Choice {
-        let left = self.conflicting(now).map(|tracked| (tracked.last_read + PAUSE).saturating_sub(now)).max();
-        if let Some(left) = left.filter(|left| !left.is_zero()) {
+        let pause_left = self.conflicting(now).map(|tracked| (tracked.last_read + PAUSE).saturating_sub(now)).max();
+        if let Some(pause_left) = pause_left.filter(|pause_left| !pause_left.is_zero()) {
             self.query_waiting_since.get_or_insert(now);
-            return Choice::Wait(left);
+            return Choice::Wait(pause_left);
         }
         self.publish_pending();
         self.choose(&ReadKind::Whole, now)
@@ -414,9 +415,10 @@ impl History {
     /// Returns the versions that are being read and whose ranges also match the pending version.
     fn conflicting(&self, now: Duration) -> impl Iterator<Item = &TrackedVersion> {
         let pending = self.pending.as_ref().map(|pending| &pending.tracked.version);
+        // Index 0 is the visible version. Without a footer to compare, only that one can conflict.
         self.visible.iter().chain(&self.earlier).enumerate().filter_map(move |(index, tracked)| {
             let is_conflicting = match (tracked.version.parquet(), pending?.parquet()) {
-                (Some(old), Some(new)) => tracked.is_read_within(QUIET, now) && old.shares_a_range(new),
+                (Some(old_bounds), Some(new_bounds)) => tracked.is_read_within(QUIET, now) && old_bounds.shares_a_range(new_bounds),
                 (Some(_), None) => false,
                 (None, _) => index == 0 && !tracked.is_restored && tracked.is_read_within(PAUSE, now),
             };
@@ -426,15 +428,15 @@ impl History {
 
     /// Returns the deadline until which running queries may continue with the old version.
     fn drain_deadline(&self, now: Duration) -> Duration {
-        let latest =
+        let staleness_deadline =
             self.visible.as_ref().map(|tracked| tracked.confirmed_at).unwrap_or_default() + STALE_MAX;
         let is_parquet = self.conflicting(now).any(|tracked| tracked.version.parquet().is_some());
-        let since = if is_parquet {
+        let drain_start = if is_parquet {
             self.query_waiting_since
         } else {
             self.pending.as_ref().map(|pending| pending.since)
         };
-        since.map_or(latest, |since| latest.min(since + DRAIN_TIME))
+        drain_start.map_or(staleness_deadline, |drain_start| staleness_deadline.min(drain_start + DRAIN_TIME))
     }
 
     fn publish_pending(&mut self) {
@@ -460,8 +462,8 @@ impl History {
         self.earlier.truncate(EARLIER_COUNT_MAX);
     }
 
-    /// Returns false if a later request or write has superseded the response to a request that was sent at `sent_at`.
-    /// Otherwise records that time.
+    /// Records `sent_at` as the send time of the latest response, and returns true. Returns false instead if a later
+    /// request or write has superseded that response.
     fn accept_response(&mut self, sent_at: Duration) -> bool {
         let is_newest = self
             .last_response_at

@@ -1,4 +1,5 @@
-//! `Immutable`: marks a request for an object that never changes.
+//! `Immutable`: marks a request for an object that never changes, such as a file of a sealed chunk. The cache then
+//! need not *revalidate* it, that is, check with the store whether it was replaced.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

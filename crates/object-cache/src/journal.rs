@@ -1,5 +1,9 @@
-//! `Journal`: an append-only file with the metadata of the objects that were read. It lets readers continue after a
-//! restart, even while the store is unreachable. It is not synced: if lines are lost, some readers get an error.
+//! `Journal`: the cache's append-only file with the metadata of the objects that were read. It is unrelated to the
+//! replication journal.
+//!
+//! Each line records what a store reported about one object: a version, its absence, or a *denial* of access. After a
+//! restart the cache restores its metadata from these lines, so readers can continue even while the store is
+//! unreachable. The file is not synced: if lines are lost, some readers get an error.
 
 use std::collections::HashSet;
 use std::io;
@@ -16,8 +20,8 @@ use serde::{Deserialize, Serialize};
 use crate::eviction::PAGE_BYTES;
 use crate::version::Version;
 
-/// The retention of object versions across a restart. A version that was read within this time is remembered if the
-/// journal has space. An older version is only remembered if it was the latest of its object.
+/// How long an object's earlier versions are remembered across a restart, if the journal has space. The latest
+/// version of an object is remembered regardless of its age.
 pub const VERSION_TIME_MAX: Duration = Duration::from_hours(24);
 
 const NAME: &str = "versions";
@@ -62,7 +66,7 @@ impl JournalLine {
         state: ObjectState<'_>,
         read_unix: u64,
     ) -> JournalLine {
-        let line = |prefix: &str| JournalLine {
+        let line_with_prefix = |prefix: &str| JournalLine {
             store: [prefix, store].concat(),
             key: location.to_string(),
             read_unix,
@@ -70,19 +74,19 @@ impl JournalLine {
         };
         let Version { meta, headers, .. } = match state {
             ObjectState::Version(version) if version.meta.e_tag.is_some() => version,
-            ObjectState::Absent => return line(ABSENT),
+            ObjectState::Absent => return line_with_prefix(ABSENT),
             // A version without an ETag cannot be cached, so it cancels the earlier lines like a denial does.
-            ObjectState::Version(_) | ObjectState::Denied => return line(DENIED),
+            ObjectState::Version(_) | ObjectState::Denied => return line_with_prefix(DENIED),
         };
 
-        let text = |bytes: &[u8]| bytes.iter().copied().map(char::from).collect();
+        let decode_latin1 = |bytes: &[u8]| bytes.iter().copied().map(char::from).collect();
         JournalLine {
             etag: meta.e_tag.clone().unwrap_or_default(),
             size: meta.size,
             modified_unix_ms: meta.last_modified.timestamp_millis(),
             version: meta.version.clone(),
-            headers: headers.iter().map(|(name, value)| (name.to_string(), text(value.as_bytes()))).collect(),
-            ..line("")
+            headers: headers.iter().map(|(name, value)| (name.to_string(), decode_latin1(value.as_bytes()))).collect(),
+            ..line_with_prefix("")
         }
     }
 
@@ -105,10 +109,10 @@ impl JournalLine {
             e_tag: Some(e_tag),
             version: self.version,
         };
-        let bytes = |text: &str| text.chars().filter_map(|character| u8::try_from(character).ok()).collect();
+        let encode_latin1 = |text: &str| text.chars().filter_map(|character| u8::try_from(character).ok()).collect();
         Some(Version::new(
             meta,
-            self.headers.into_iter().map(|(name, value)| (name, bytes(&value))).collect(),
+            self.headers.into_iter().map(|(name, value)| (name, encode_latin1(&value))).collect(),
         ))
     }
 
@@ -121,13 +125,13 @@ impl JournalLine {
 #[derive(Debug)]
 pub(crate) struct Journal {
     file: File,
-    end: Mutex<AppendState>,
+    append_state: Mutex<AppendState>,
 }
 
 #[derive(Debug)]
 struct AppendState {
     /// The offset of the next line.
-    at: u64,
+    next_offset: u64,
     /// The lines that are appended during a compaction. `None` if no compaction is due or running.
     buffered: Option<Vec<u8>>,
 }
@@ -140,7 +144,7 @@ impl Journal {
             host::if_exists(disk.remove_file(path))?;
             disk.create_file(path)
         })?;
-        let journal = Journal { file, end: Mutex::new(AppendState { at: 0, buffered: None }) };
+        let journal = Journal { file, append_state: Mutex::new(AppendState { next_offset: 0, buffered: None }) };
         journal.compact(bytes_max, now_s);
         Ok(journal)
     }
@@ -151,8 +155,10 @@ impl Journal {
         lines(&text).map(|(_, record)| record).filter(|record| record.store_name() == store).collect()
     }
 
-    /// Appends a line. It is dropped if the file would need another disk page and `may_grow` returns false, unless it
-    /// records a denial. Returns true if the journal is full, in which case the caller must call [`Journal::compact`].
+    /// Appends a line. Returns true if the journal is full, in which case the caller must call [`Journal::compact`].
+    ///
+    /// If the line needs another disk page and `may_grow` returns false, it is dropped. A denial is written
+    /// regardless, so that a restart does not restore an object to which access was revoked.
     pub(crate) fn append(
         &self,
         record: &JournalLine,
@@ -162,20 +168,20 @@ impl Journal {
         let Ok(mut line) = serde_json::to_vec(record) else { return false };
         line.push(b'\n');
 
-        let mut end = locked(&self.end);
-        if let Some(buffered) = &mut end.buffered {
+        let mut append_state = locked(&self.append_state);
+        if let Some(buffered) = &mut append_state.buffered {
             buffered.append(&mut line);
             return false;
         }
-        let after = end.at + line.len() as u64;
-        if after > bytes_max {
-            end.buffered = Some(line);
+        let line_end = append_state.next_offset + line.len() as u64;
+        if line_end > bytes_max {
+            append_state.buffered = Some(line);
             return true;
         }
 
-        let has_space = after <= end.at.next_multiple_of(PAGE_BYTES) || record.is_denial() || may_grow();
-        if has_space && self.file.write_all_at(&line, end.at).is_ok() {
-            end.at = after;
+        let has_space = line_end <= append_state.next_offset.next_multiple_of(PAGE_BYTES) || record.is_denial() || may_grow();
+        if has_space && self.file.write_all_at(&line, append_state.next_offset).is_ok() {
+            append_state.next_offset = line_end;
         }
         false
     }
@@ -184,35 +190,35 @@ impl Journal {
     /// that fit into three quarters of `bytes_max`. Blocks the thread.
     pub(crate) fn compact(&self, bytes_max: u64, now_s: u64) {
         let text = self.file.read_all(READ_BYTES_MAX).unwrap_or_default();
-        let mut objects = HashSet::new();
-        let mut versions = HashSet::new();
-        let mut kept = Vec::new();
+        let mut seen_objects = HashSet::new();
+        let mut seen_versions = HashSet::new();
+        let mut kept_lines = Vec::new();
         let mut space_left = bytes_max / 4 * 3;
         for (line, record) in lines(&text).rev() {
             let object = blake3::hash([record.store_name(), &record.key].join("\n").as_bytes());
             let is_recent = now_s.abs_diff(record.read_unix) < VERSION_TIME_MAX.as_secs();
-            let is_last = objects.insert(object);
+            let is_last = seen_objects.insert(object);
             let is_denial = record.is_denial();
-            if versions.insert((object, record.etag, is_denial)) && (is_last || is_recent) {
-                let Some(left) = space_left.checked_sub(line.len() as u64) else { break };
-                space_left = left;
-                kept.push(line);
+            if seen_versions.insert((object, record.etag, is_denial)) && (is_last || is_recent) {
+                let Some(space_after_line) = space_left.checked_sub(line.len() as u64) else { break };
+                space_left = space_after_line;
+                kept_lines.push(line);
             }
         }
-        kept.reverse();
-        let mut kept = kept.concat();
+        kept_lines.reverse();
+        let mut new_text = kept_lines.concat();
 
-        let mut end = locked(&self.end);
-        kept.append(&mut end.buffered.take().unwrap_or_default());
-        let written = self.file.set_len(0).and_then(|()| self.file.write_all_at(&kept, 0));
-        end.at = written.map_or(0, |()| kept.len() as u64);
+        let mut append_state = locked(&self.append_state);
+        new_text.append(&mut append_state.buffered.take().unwrap_or_default());
+        let written = self.file.set_len(0).and_then(|()| self.file.write_all_at(&new_text, 0));
+        append_state.next_offset = written.map_or(0, |()| new_text.len() as u64);
     }
 }
 
 /// Returns each line, both raw and parsed. An incomplete line, as a power failure can leave it, is skipped.
 fn lines(text: &[u8]) -> impl DoubleEndedIterator<Item = (&[u8], JournalLine)> {
-    let complete = text.split_inclusive(|byte| *byte == b'\n').filter(|line| line.ends_with(b"\n"));
-    complete.filter_map(|line| Some((line, serde_json::from_slice(line).ok()?)))
+    let complete_lines = text.split_inclusive(|byte| *byte == b'\n').filter(|line| line.ends_with(b"\n"));
+    complete_lines.filter_map(|line| Some((line, serde_json::from_slice(line).ok()?)))
 }
 
 #[cfg(test)]

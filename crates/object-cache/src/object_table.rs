@@ -1,4 +1,8 @@
-//! `ObjectTable`: the in-memory metadata of a store's objects, and their open files. Both are limited in number.
+//! `ObjectTable`: what one [`CachedStore`](crate::CachedStore) keeps in memory about its objects: the known versions
+//! of each, and the local files that stay open between requests. Both are limited in number.
+//!
+//! An object enters the table when it is *requested* by a reader, or merely *listed*. The *journal* is the cache's
+//! file that restores the table after a restart.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -31,7 +35,7 @@ pub(crate) struct Object {
 pub(crate) struct JournaledState {
     /// When the store reported this state.
     pub(crate) confirmed_at: Duration,
-    /// The fingerprint of the version, or 0 for an absent object.
+    /// A hash of the version's metadata, or 0 for an absent object.
     pub(crate) fingerprint: u64,
 }
 
@@ -39,7 +43,7 @@ pub(crate) struct JournaledState {
 pub(crate) struct ObjectTable {
     objects: HashMap<Path, Object>,
     /// The versions that have opened a file. Eviction may have closed some of them since.
-    open: Vec<Arc<Content>>,
+    open_contents: Vec<Arc<Content>>,
     /// Whether a background task is closing idle files.
     has_idle_closer: bool,
 }
@@ -73,42 +77,43 @@ impl ObjectTable {
         std::mem::replace(self.requested(location, now), denied)
     }
 
+    /// Removes the `count` least recently requested objects.
     fn evict_oldest(&mut self, mut count: usize) {
         let mut times: Vec<Duration> = self.objects.values().map(|object| object.requested_at).collect();
-        let limit = *times.select_nth_unstable(count - 1).1;
+        let cutoff = *times.select_nth_unstable(count - 1).1;
+        // Many objects may have exactly the cutoff time. So the first pass removes all older ones, and the second
+        // pass as many of those at the cutoff as are still needed.
         for is_older in [true, false] {
             self.objects.retain(|_, object| {
                 let is_evicted = count > 0
-                    && if is_older { object.requested_at < limit } else { object.requested_at == limit };
+                    && if is_older { object.requested_at < cutoff } else { object.requested_at == cutoff };
                 count -= usize::from(is_evicted);
                 !is_evicted
             });
         }
     }
 
-    /// Registers an open file. If there are more than `max`, the least recently used half is closed. Returns true if
-    /// the
-    /// caller must start a task that calls [`ObjectTable::close_idle`] until that returns false.
-    pub(crate) fn register_open(&mut self, content: &Arc<Content>, max: usize) -> bool {
-        self.open.push(Arc::clone(content));
-        if self.open.len() > max {
-            self.open.sort_by_cached_key(|content| content.last_used());
-            self.open.drain(..self.open.len() / 2).for_each(|content| content.close());
+    /// Registers an open file. If there are more than `open_files_max`, the least recently used half is closed. Returns
+    /// true if the caller must start a task that calls [`ObjectTable::close_idle`] until that returns false.
+    pub(crate) fn register_open(&mut self, content: &Arc<Content>, open_files_max: usize) -> bool {
+        self.open_contents.push(Arc::clone(content));
+        if self.open_contents.len() > open_files_max {
+            self.open_contents.sort_by_cached_key(|content| content.last_used());
+            self.open_contents.drain(..self.open_contents.len() / 2).for_each(|content| content.close());
         }
         !std::mem::replace(&mut self.has_idle_closer, true)
     }
 
     pub(crate) fn close_all(&mut self) {
-        self.open.drain(..).for_each(|content| content.close());
+        self.open_contents.drain(..).for_each(|content| content.close());
     }
 
-    /// Closes the files that were not read for [`QUIET`], because their owner may want to delete them. Returns true
-    /// if any
-    /// stay open.
+    /// Closes the files that were not read for [`QUIET`], because their owner may want to delete them. Returns true if
+    /// any stay open.
     pub(crate) fn close_idle(&mut self, now: Duration) -> bool {
-        let idle = self.open.extract_if(.., |content| now.saturating_sub(content.last_used()) >= QUIET);
+        let idle = self.open_contents.extract_if(.., |content| now.saturating_sub(content.last_used()) >= QUIET);
         idle.for_each(|content| content.close());
-        self.has_idle_closer = !self.open.is_empty();
+        self.has_idle_closer = !self.open_contents.is_empty();
         self.has_idle_closer
     }
 }

@@ -1,5 +1,8 @@
-//! `PartBounds`: the offsets of the parts of a Parquet file, which are its column chunks, pages, indexes, Bloom filters
-//! and footer. Engines read whole parts, so a requested range reveals which version of the file its reader expects.
+//! `PartBounds`: the offsets of the *parts* of a Parquet file, which here means its column chunks, pages, indexes,
+//! Bloom filters and footer.
+//!
+//! When an object is replaced during a query, the cache must tell which version a range request is meant for. Engines
+//! read whole parts, so the version whose part boundaries match the range is the one that the reader expects.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -28,34 +31,35 @@ pub(crate) struct Alignment {
 }
 
 impl PartBounds {
-    /// Parses a footer. `last(n)` returns the last `n` bytes of the file, if they are available. The result is `None`
-    /// if too
-    /// few are available to tell.
-    pub(crate) async fn read<E, F>(size: u64, last: impl Fn(u64) -> F) -> Result<Option<PartBounds>, E>
+    /// Parses the footer of a file of `size` bytes. `read_tail(n)` returns the last `n` bytes of the file, if they
+    /// are available. Returns empty bounds if the file is not Parquet, and `None` if too few bytes are available to
+    /// tell.
+    pub(crate) async fn read<E, F>(size: u64, read_tail: impl Fn(u64) -> F) -> Result<Option<PartBounds>, E>
     where
         F: Future<Output = Result<Option<Bytes>, E>>,
     {
         let mut reader = ParquetMetaDataReader::new().with_offset_index_policy(PageIndexPolicy::Optional);
-        let Some(mut tail) = last(size.min(TAIL_BYTES)).await? else { return Ok(None) };
+        let Some(mut tail) = read_tail(size.min(TAIL_BYTES)).await? else { return Ok(None) };
         let mut lacks_bytes = false;
-        while let Err(ParquetError::NeedMoreData(bytes)) = reader.try_parse_sized(&tail, size)
-            && (tail.len() as u64 + 1..=FOOTER_BYTES_MAX.min(size)).contains(&(bytes as u64))
+        // Read a longer tail while the parser needs one, unless it would exceed the file or the footer limit.
+        while let Err(ParquetError::NeedMoreData(needed_bytes)) = reader.try_parse_sized(&tail, size)
+            && (tail.len() as u64 + 1..=FOOTER_BYTES_MAX.min(size)).contains(&(needed_bytes as u64))
         {
             // Without these bytes the column chunks may be known, but the pages are not.
-            let Some(more) = last(bytes as u64).await? else {
+            let Some(longer_tail) = read_tail(needed_bytes as u64).await? else {
                 lacks_bytes = true;
                 break;
             };
-            tail = more;
+            tail = longer_tail;
         }
 
         let mut bounds = reader.finish().map(|metadata| PartBounds::of(&metadata)).unwrap_or_default();
-        // The footer itself is a part too. Its length and the magic number follow it.
-        let len = tail.len().checked_sub(8).and_then(|at| tail.get(at..at + 4)?.try_into().ok());
-        if let Some(len) = len.filter(|_| !bounds.starts.is_empty()) {
-            let end = size.saturating_sub(8);
-            bounds.starts.insert(end.saturating_sub(u32::from_le_bytes(len).into()));
-            bounds.ends.insert(end);
+        // The footer itself is a part too. The last 8 bytes of the file follow it: its length and the magic number.
+        let footer_len = tail.len().checked_sub(8).and_then(|len_offset| tail.get(len_offset..len_offset + 4)?.try_into().ok());
+        if let Some(footer_len) = footer_len.filter(|_| !bounds.starts.is_empty()) {
+            let footer_end = size.saturating_sub(8);
+            bounds.starts.insert(footer_end.saturating_sub(u32::from_le_bytes(footer_len).into()));
+            bounds.ends.insert(footer_end);
         }
         Ok((bounds.is_parquet() || !lacks_bytes).then_some(bounds))
     }
@@ -73,17 +77,17 @@ impl PartBounds {
             let pages = metadata.page_index_for_row_group(number);
             for (column, chunk) in group.columns().iter().enumerate() {
                 // Some writers store 0 if there is no dictionary.
-                let dictionary = chunk.dictionary_page_offset().filter(|offset| *offset > 0);
-                let data = chunk.data_page_offset();
-                add(dictionary.map_or(data, |offset| offset.min(data)), chunk.compressed_size());
+                let dictionary_offset = chunk.dictionary_page_offset().filter(|offset| *offset > 0);
+                let data_offset = chunk.data_page_offset();
+                add(dictionary_offset.map_or(data_offset, |offset| offset.min(data_offset)), chunk.compressed_size());
                 let column_index = chunk.column_index_offset().zip(chunk.column_index_length());
                 let offset_index = chunk.offset_index_offset().zip(chunk.offset_index_length());
                 let filter = chunk.bloom_filter_offset().zip(chunk.bloom_filter_length());
-                if let Some(start) = dictionary.filter(|start| *start < data) {
-                    add(start, data - start);
+                if let Some(start) = dictionary_offset.filter(|start| *start < data_offset) {
+                    add(start, data_offset - start);
                 }
-                for (at, len) in column_index.into_iter().chain(offset_index).chain(filter) {
-                    add(at, len.into());
+                for (start, len) in column_index.into_iter().chain(offset_index).chain(filter) {
+                    add(start, len.into());
                 }
                 for page in pages.page_locations(column).into_iter().flatten() {
                     add(page.offset, page.compressed_page_size.into());

@@ -1,4 +1,6 @@
-//! `RequestQueues`: lets one request at a time revalidate an object, so that the others can share its response.
+//! `RequestQueues`: lets one request at a time *revalidate* an object, that is, request its current version from the
+//! store. The others wait in a queue, and then usually find the response recorded, so that they need no request of
+//! their own.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
@@ -18,7 +20,8 @@ pub(crate) enum Lane {
     Bypass,
 }
 
-/// A queue exists while a request is in it. Its flag is set by [`QueueGuard::release_all`].
+/// A queue is a fair async mutex, and exists while a request holds or awaits it. Its flag says that responses cannot
+/// be shared, and is set by [`QueueGuard::release_all`].
 type Queue = tokio::sync::Mutex<bool>;
 
 #[derive(Debug, Default)]
@@ -29,6 +32,7 @@ pub(crate) struct RequestQueues(Mutex<HashMap<(Path, Lane), Weak<Queue>>>);
 pub(crate) struct QueueGuard(OwnedMutexGuard<bool>);
 
 impl RequestQueues {
+    /// Joins an object's queue, and waits until this request is at its front.
     pub(crate) async fn enter(&self, location: &Path, lane: Lane) -> QueueGuard {
         let queue = {
             let mut queues = locked(&self.0);

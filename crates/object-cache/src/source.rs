@@ -1,4 +1,5 @@
-//! `Source`: the object store behind a cache, with a circuit breaker that fails requests during an outage.
+//! `Source`: the object store behind a cache. Requests go through a circuit breaker (`Outage`), which fails them at
+//! once while the store is unreachable (*away*). A *probe* is a cheap request that tests whether the store responds.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,9 +27,8 @@ impl Source {
         self.outage.ask(|| self.clock.monotonic(), PROBE_AFTER, call, || probe(&*self.store)).await
     }
 
-    /// Requests bytes of a known version. This is briefly tried even during an outage, because the store may be a
-    /// layer that
-    /// can get the bytes from elsewhere.
+    /// Requests bytes of a known version. This is briefly tried even during an outage, because the store may be a layer
+    /// that can get the bytes from elsewhere.
     pub(crate) async fn fetch(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
         let response = if self.outage.is_away() {
             tokio::time::timeout(PROBE_AFTER, self.get(location, options)).await.ok()

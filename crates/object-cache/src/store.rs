@@ -1,4 +1,11 @@
 //! `CachedStore`: an `ObjectStore` that reads through a cache, and writes directly to its store.
+//!
+//! A read has three steps:
+//!
+//! 1. *Revalidation* requests the object's current version from the store, unless the last response is recent enough.
+//! 2. *Selection* picks one of the versions in the object's *history*, so that a running query gets no mix of two.
+//! 3. This file serves that version's bytes: from a *local copy* (a file that the application already has), or from
+//!    its *entry* (the cache's own file), whose missing bytes are downloaded.
 
 mod revalidation;
 mod selection;
@@ -78,9 +85,8 @@ impl CachedStore {
         CachedStore { copies: Some(copies), ..self }
     }
 
-    /// Reads only local copies of immutable objects, and reports all other objects as missing. This is for readers
-    /// that can
-    /// fall back to the store themselves. Such a `CachedStore` needs a name of its own.
+    /// Reads only local copies of immutable objects, and reports all other objects as missing. This is for readers that
+    /// can fall back to the store themselves. Such a `CachedStore` needs a name of its own.
     #[must_use]
     pub fn copies_only(self) -> CachedStore {
         CachedStore { is_copies_only: true, ..self }
@@ -97,9 +103,8 @@ impl CachedStore {
         Arc::clone(&self.source.outage)
     }
 
-    /// Maps the objects of a listing to the versions that readers of this `CachedStore` get. This is for a caller
-    /// that has
-    /// listed the underlying store itself, `age` ago.
+    /// Maps the objects of a listing to the versions that readers of this `CachedStore` get. This is for a caller that
+    /// has listed the underlying store itself, `age` ago.
     pub async fn shown(&self, objects: Vec<ObjectMeta>, age: Duration) -> Vec<ObjectMeta> {
         let sent_at = self.now().saturating_sub(age);
         stream::iter(objects)
@@ -109,9 +114,8 @@ impl CachedStore {
             .await
     }
 
-    /// Reads an object that another client has just written to the store, which warms the cache. That does not count
-    /// as a
-    /// use, so it only evicts what is rarely read.
+    /// Reads an object that another client has just written to the store, which warms the cache. That does not count as
+    /// a use, so it only evicts what is rarely read.
     ///
     /// # Errors
     /// Those of the store.
@@ -135,6 +139,7 @@ impl CachedStore {
         self.objects().close_all();
     }
 
+    /// Returns the monotonic time that all histories of this store use.
     fn now(&self) -> Duration {
         CLOCK_OFFSET + self.cache.shared.clock.monotonic()
     }
@@ -144,11 +149,10 @@ impl CachedStore {
     }
 
     /// Serves a request from the version that the history selects. If the store no longer has bytes that are needed,
-    /// the
-    /// request is retried, because it may also be valid for the new version.
+    /// the request is retried, because it may also be valid for the new version.
     async fn get_cached(&self, location: &Path, options: &GetOptions) -> Result<GetResult> {
         let kind = read_kind(options);
-        let mut tried = Vec::new();
+        let mut tried_etags = Vec::new();
         loop {
             let mut revalidation = self.refresh(location, options, &kind).await?;
             let version = match revalidation.untagged.take() {
@@ -156,14 +160,15 @@ impl CachedStore {
                 None => self.choose(location, &kind, &mut revalidation).await?,
             };
 
-            let is_last = tried.len() + 1 >= VERSION_TRIES_MAX || tried.contains(&version.meta.e_tag);
-            tried.push(version.meta.e_tag.clone());
+            // If the same version is selected again, another retry would not help.
+            let is_last_try = tried_etags.len() + 1 >= VERSION_TRIES_MAX || tried_etags.contains(&version.meta.e_tag);
+            tried_etags.push(version.meta.e_tag.clone());
             match self.serve(&version, options, revalidation).await {
-                Err(ServeError::Bytes(error)) if is_version_gone(&error) && !is_last => {}
+                Err(ServeError::Bytes(error)) if is_version_gone(&error) && !is_last_try => {}
                 Err(ServeError::Bytes(error) | ServeError::Request(error)) => return Err(error),
-                Ok(found) => {
-                    self.record_served(&version, &kind, &found.range);
-                    return Ok(found);
+                Ok(response) => {
+                    self.record_served(&version, &kind, &response.range);
+                    return Ok(response);
                 }
             }
         }
@@ -172,9 +177,9 @@ impl CachedStore {
     /// Serves a request from the local copy of an immutable object.
     async fn get_copy(&self, location: &Path, options: &GetOptions) -> Result<GetResult> {
         let copies = self.copies.clone();
-        let wanted = location.clone();
+        let owned_location = location.clone();
         let meta =
-            spawn_blocking(move || copies?.meta(&wanted)).await?.ok_or_else(|| not_cached(location))?;
+            spawn_blocking(move || copies?.meta(&owned_location)).await?.ok_or_else(|| not_cached(location))?;
         let version = {
             let mut objects = self.objects();
             let now = self.now();
@@ -187,8 +192,7 @@ impl CachedStore {
     }
 
     /// Builds the response for a version. The first piece is read eagerly, so that its failure fails the request and
-    /// not the
-    /// body stream.
+    /// not the body stream.
     async fn serve(
         &self,
         version: &Arc<Version>,
@@ -219,13 +223,14 @@ impl CachedStore {
             };
             let pieces =
                 read(&self.cache, &self.source, version, copy, range.clone(), response, read_options).await;
+            // `read` has registered its download, so the requests that queue for this object can now share it.
             drop(queue_guard);
 
             let store = self.clone();
-            let served = Arc::clone(version);
+            let served_version = Arc::clone(version);
             let record_failure = move |piece: &Result<Bytes>| {
                 if let Err(error) = piece {
-                    store.record_failure(&served, error);
+                    store.record_failure(&served_version, error);
                 }
             };
             let mut pieces = pieces.inspect(record_failure);
@@ -267,13 +272,13 @@ impl CachedStore {
         let meta = meta.clone();
         let key = meta.location.to_string();
         let identity = Identity { store: self.name.to_string(), key, etag, size: meta.size };
-        let found = spawn_blocking(move || {
+        let lookup = spawn_blocking(move || {
             if let Some(copy) = copies.and_then(|copies| copies.find(&meta)) {
                 return VersionCopy::File(Arc::new(copy));
             }
             cache.entry(&identity).map_or(VersionCopy::Uncached, VersionCopy::Entry)
         });
-        found.await.unwrap_or(VersionCopy::Uncached)
+        lookup.await.unwrap_or(VersionCopy::Uncached)
     }
 
     /// Starts the task that closes idle files.
@@ -287,19 +292,21 @@ impl CachedStore {
         });
     }
 
+    /// Records each object of a listing in its history, and replaces it with the version that readers get.
     fn record_listing(
         &self,
-        found: BoxStream<'static, Result<ObjectMeta>>,
+        listing: BoxStream<'static, Result<ObjectMeta>>,
     ) -> BoxStream<'static, Result<ObjectMeta>> {
         let store = self.clone();
         let sent_at = self.now();
-        let listed = found.map(move |found| {
+        let listed = listing.map(move |object| {
             let store = store.clone();
-            async move { Ok(store.record_listed(found?, sent_at).await) }
+            async move { Ok(store.record_listed(object?, sent_at).await) }
         });
         listed.buffered(LISTING_CONCURRENCY).boxed()
     }
 
+    /// Records that an object was written or deleted, so that the next read revalidates it.
     pub(crate) fn record_write(&self, location: &Path) {
         if let Some(object) = self.objects().get(location) {
             object.history.record_write(self.now());
@@ -319,6 +326,7 @@ enum ServeError {
     Bytes(Error),
 }
 
+/// Classifies a request for the selection of a version.
 fn read_kind(options: &GetOptions) -> ReadKind<'_> {
     let hints = options.extensions.get::<ReadHints>();
     let tags = options.if_match.as_deref().or_else(|| hints?.if_match.as_deref());
@@ -338,14 +346,14 @@ fn not_cached(location: &Path) -> Error {
 
 /// Checks the preconditions of a request. Stores and clients write `ETag`s with and without quotes, so both match.
 fn check_preconditions(options: &GetOptions, meta: &ObjectMeta) -> Result<()> {
-    let normalized = |tags: &Option<String>| {
+    let normalize = |tags: &Option<String>| {
         let tags = tags.as_deref()?;
         let etag = meta.e_tag.as_deref()?;
         let matches_etag = tags.split(',').any(|tag| etags_match(etag, tag));
         Some(if matches_etag { etag.to_owned() } else { tags.to_owned() })
     };
-    let if_match = normalized(&options.if_match);
-    let if_none_match = normalized(&options.if_none_match);
+    let if_match = normalize(&options.if_match);
+    let if_none_match = normalize(&options.if_none_match);
     let GetOptions { if_modified_since, if_unmodified_since, .. } = *options;
     GetOptions { if_match, if_none_match, if_modified_since, if_unmodified_since, ..GetOptions::default() }
         .check_preconditions(meta)
@@ -360,6 +368,7 @@ impl fmt::Display for CachedStore {
 #[async_trait]
 impl ObjectStore for CachedStore {
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
+        // A request with a version id bypasses the cache, which identifies versions by their `ETag`.
         if options.version.is_some() {
             self.source.fetch(location, options).await
         } else if self.is_copies_only {
@@ -383,9 +392,9 @@ impl ObjectStore for CachedStore {
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
         let sent_at = self.now();
-        let mut found = self.source.store.list_with_delimiter(prefix).await?;
-        found.objects = self.shown(found.objects, self.now().saturating_sub(sent_at)).await;
-        Ok(found)
+        let mut listing = self.source.store.list_with_delimiter(prefix).await?;
+        listing.objects = self.shown(listing.objects, self.now().saturating_sub(sent_at)).await;
+        Ok(listing)
     }
 
     async fn put_opts(&self, location: &Path, payload: PutPayload, opts: PutOptions) -> Result<PutResult> {

@@ -1,5 +1,8 @@
-//! `VerifiedBlocks`: the blocks of an entry that have passed their checksum. They can be sent zero-copy without another
-//! check, until the file is modified or its bytes leave the page cache.
+//! `VerifiedBlocks`: the blocks (32 KiB units) of a cache file that have passed their checksum.
+//!
+//! A zero-copy send passes memory-mapped bytes to a socket without reading them, so it cannot verify them. It may
+//! only send blocks that an earlier read has verified. They stay verified until the file is modified, or its bytes
+//! leave the page cache.
 
 use std::io;
 use std::ops::Range;
@@ -7,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use host::{File, locked};
 
-/// Clones share their state, so the set survives while its entry is closed.
+/// Clones share their state, so the cache's index keeps the set while the file is closed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct VerifiedBlocks(Arc<Mutex<State>>);
 
@@ -27,8 +30,8 @@ impl VerifiedBlocks {
         blocks.find(|block| state.is_verified.get(*block) != Some(&true)).unwrap_or(end)
     }
 
-    /// Marks blocks as verified. This only lasts if [`VerifiedBlocks::prefix_end`] recorded the change time before
-    /// they were read.
+    /// Marks blocks as verified. Call [`VerifiedBlocks::prefix_end`] before reading them, because it records the
+    /// file's change time. Otherwise its next call may find a different time, and clear the set.
     pub(crate) fn add(&self, blocks: Range<usize>) {
         let is_verified = &mut locked(&self.0).is_verified;
         is_verified.resize(is_verified.len().max(blocks.end), false);

@@ -1,4 +1,7 @@
-//! `Version`: the metadata of one version of an object, and the local file with its bytes.
+//! `Version`: one state of an object between two overwrites, identified by its `ETag` and size. The cache keeps
+//! several versions of an object, so that a running query can finish on the one with which it started.
+//!
+//! A version has the metadata that the store reported, and a `Content`, which holds the local file with its bytes.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,8 +23,8 @@ pub(crate) struct Version {
     pub(crate) meta: ObjectMeta,
     pub(crate) headers: ObjectHeaders,
     pub(crate) content: Arc<Content>,
-    /// A hash of the `ETag`, modification time and headers. Each request compares it with the one that was last
-    /// journaled.
+    /// A hash of the `ETag`, modification time and headers. It shows whether the cache's journal (its file of object
+    /// metadata) already has this version.
     fingerprint: u64,
 }
 
@@ -68,7 +71,8 @@ impl Version {
         self.meta.e_tag.as_deref().is_some_and(|etag| tags.split(',').any(|tag| etags_match(etag, tag)))
     }
 
-    /// Returns the offsets of the version's parts, if it is known to be Parquet and was not overwritten in place.
+    /// Returns the offsets of the version's column chunks, pages and so on. Returns `None` unless it is known to be
+    /// Parquet, and after its local file was overwritten in place.
     pub(crate) fn parquet(&self) -> Option<&PartBounds> {
         let is_intact = !self.content.is_overwritten.load(Ordering::Relaxed);
         self.content.bounds.get().filter(|bounds| is_intact && bounds.is_parquet())

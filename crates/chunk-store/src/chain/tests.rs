@@ -100,7 +100,7 @@ fn a_long_chain_is_read_by_few_requests_and_without_its_checkpoints_too() {
         let mut read = Vec::new();
         let missing = store.some_manifests(numbers, &mut |manifest| read.push(manifest)).unwrap();
         for manifest in &read {
-            assert_eq!(Some(manifest), chain.manifests().get(cast(manifest.sequence) - 1));
+            assert_eq!(Some(manifest), chain.manifests().get(to_usize(manifest.sequence) - 1));
         }
         (read.len(), missing, place.requests.load(Ordering::Relaxed))
     };
@@ -346,9 +346,9 @@ fn a_damaged_copy_that_looks_like_a_manifest_is_passed_over_and_written_again() 
         let all: Vec<Manifest> = (0..33).map(|_| seal(&mut chain)).collect();
         let name = format!("checkpoints/16/{:020}.jsonl", number.next_multiple_of(CHECKPOINT_SIZE_MIN));
         let whole = store.place().get(&name, u64::MAX).unwrap();
-        replace_once(&store, &name, &all[cast(number) - 1].path, "chunks/other");
+        replace_once(&store, &name, &all[to_usize(number) - 1].path, "chunks/other");
         if !number.is_multiple_of(CHECKPOINT_SIZE_MIN) {
-            store.each_manifest(&mut |read| assert_eq!(read, all[cast(read.sequence) - 1])).unwrap();
+            store.each_manifest(&mut |read| assert_eq!(read, all[to_usize(read.sequence) - 1])).unwrap();
         }
         let mut late = ManifestChain::of(&store);
         assert_eq!(late.next_after(0).unwrap(), all, "copy {number}");

@@ -1,5 +1,9 @@
-//! Revalidation: requests an object's current version from the store, and records the response in the object's history
-//! and in the journal. The recorded responses are served during an outage, also after a restart.
+//! Revalidation, the first step of a cached read: requests an object's current version from the store.
+//!
+//! The response is recorded in the object's *history* (its known versions, in memory) and in the cache's *journal* (a
+//! file that restores the histories after a restart). During an *outage* of the store, recorded responses are served
+//! up to a configured age, which `Outage` calls its `memory_max`. A *fetch* is a running download that other readers
+//! can wait for.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,9 +32,8 @@ const PREFETCH_TIME_MAX: Duration = Duration::from_secs(2);
 /// After a restart, a version may still have readers if the store had it within this time.
 const RESTART_MAX: Duration = Duration::from_mins(1);
 
-/// How far a journal line may lag behind the store's latest response: at most this long, and at most 1/20 of the age
-/// up to
-/// which responses are served during an outage.
+/// The limits for how far a journal line may lag behind the store's latest response: a fixed time, and 1/20 of the
+/// age up to which responses are served during an outage.
 const JOURNAL_LAG_MAX: Duration = Duration::from_mins(10);
 const JOURNAL_LAG_DIVISOR: u32 = 20;
 
@@ -58,11 +61,11 @@ impl CachedStore {
         options: &GetOptions,
         kind: &ReadKind<'_>,
     ) -> Result<Revalidation> {
-        let arrived = self.now();
+        let arrived_at = self.now();
         let is_immutable = options.extensions.get::<Immutable>().is_some();
         let is_fresh = || {
             self.objects().get(location).is_some_and(|Object { history, .. }| {
-                history.is_fresh(kind, arrived) || (is_immutable && history.is_confirmed())
+                history.is_fresh(kind, arrived_at) || (is_immutable && history.is_confirmed())
             })
         };
         if is_fresh() {
@@ -109,8 +112,7 @@ impl CachedStore {
     }
 
     /// Revalidates with a HEAD request after waiting too long in the queue. The store may be slow with a single
-    /// response,
-    /// and this request's bytes may already be cached.
+    /// response, and this request's bytes may already be cached.
     async fn bypass_queue(
         &self,
         location: &Path,
@@ -131,9 +133,8 @@ impl CachedStore {
         newest.is_some_and(|newest| newest.meta.e_tag.is_none())
     }
 
-    /// Builds the revalidation request. It is a HEAD if the bytes are cached or in flight, and a full GET for an
-    /// object that is
-    /// known to be small. Otherwise the range is widened to whole blocks, because only those are cached.
+    /// Builds the revalidation request. It is a HEAD if the bytes are cached or in flight, and a full GET for an object
+    /// that is known to be small. Otherwise the range is widened to whole blocks, because only those are cached.
     async fn build_request(&self, location: &Path, options: &GetOptions) -> GetOptions {
         let newest = self.objects().get(location).and_then(|object| object.history.newest().cloned());
         let mut range = options.range.as_ref();
@@ -165,9 +166,8 @@ impl CachedStore {
         GetOptions { range, head, ..GetOptions::default() }
     }
 
-    /// Sends a request to the store, and records the response. `is_head` says that the client only learns the size
-    /// now, and
-    /// will read with later requests.
+    /// Sends a request to the store, and records the response. `is_head` says that the client only learns the size now,
+    /// and will read with later requests.
     async fn send_and_record(
         &self,
         location: &Path,
@@ -192,18 +192,18 @@ impl CachedStore {
         match response {
             None => self.serve_stale(location),
             Some(Ok(response)) => {
-                let mut found = Version::of(&response);
+                let mut reported_version = Version::of(&response);
                 let mut response = has_bytes.then_some(response);
-                let is_untagged = found.meta.e_tag.is_none();
+                let is_untagged = reported_version.meta.e_tag.is_none();
                 let untagged =
-                    is_untagged.then(|| Arc::new(Version::new(found.meta.clone(), found.headers.clone())));
-                if self.should_prefetch(&found.meta, is_head) {
-                    found = self.prefetch(&found.meta, response.take()).await.unwrap_or(found);
+                    is_untagged.then(|| Arc::new(Version::new(reported_version.meta.clone(), reported_version.headers.clone())));
+                if self.should_prefetch(&reported_version.meta, is_head) {
+                    reported_version = self.prefetch(&reported_version.meta, response.take()).await.unwrap_or(reported_version);
                 }
 
                 let mut objects = self.objects();
                 let now = self.now();
-                objects.requested(location, now).history.record(found, true, sent_at, now);
+                objects.requested(location, now).history.record(reported_version, true, sent_at, now);
                 Ok(Revalidation { response, untagged, ..Revalidation::default() })
             }
             Some(Err(Error::NotFound { source, .. })) if source.to_string().contains("NoSuchBucket") => {
@@ -235,28 +235,28 @@ impl CachedStore {
     }
 
     /// Returns true if a version must be fetched whole before readers see it, so that no query starts on a version
-    /// whose bytes
-    /// can be lost. This applies to small objects that change: the version was just written, or it replaces one that
-    /// is being
-    /// read. A version without an `ETag` cannot be cached.
+    /// whose bytes can be lost by the next overwrite. This applies to small objects with an `ETag` that are not fully
+    /// cached:
+    ///
+    /// - For a HEAD, if the version was just written, or the object is being read.
+    /// - Otherwise, if the version replaces one that is being read.
     fn should_prefetch(&self, meta: &ObjectMeta, is_head: bool) -> bool {
         // The store's clock may differ a little.
         let age = self.cache.shared.clock.wall().duration_since(meta.last_modified.into());
-        let is_new = age.unwrap_or_else(|ahead| ahead.duration()) < QUIET;
+        let is_just_written = age.unwrap_or_else(|clock_skew| clock_skew.duration()) < QUIET;
         let mut objects = self.objects();
         let history = objects.get(&meta.location).map(|object| &object.history);
         let is_in_use = history.is_some_and(|history| self.now().saturating_sub(history.last_used()) < QUIET);
-        let same =
+        let known_version =
             history.and_then(|history| history.newest()).filter(|newest| has_same_bytes(&newest.meta, meta));
         (1..=SMALL_OBJECT_BYTES_MAX).contains(&meta.size)
             && meta.e_tag.is_some()
-            && !same.is_some_and(|same| same.content.is_complete())
-            && if is_head { is_new || is_in_use } else { is_in_use && same.is_none() }
+            && !known_version.is_some_and(|known_version| known_version.content.is_complete())
+            && if is_head { is_just_written || is_in_use } else { is_in_use && known_version.is_none() }
     }
 
     /// Downloads a whole version into the cache, and waits up to [`PREFETCH_TIME_MAX`] for it. Returns the fetched
-    /// version,
-    /// which is a newer one if the object was just replaced.
+    /// version, which is a newer one if the object was just replaced.
     async fn prefetch(&self, meta: &ObjectMeta, response: Option<GetResult>) -> Option<Version> {
         let store = self.clone();
         let meta = meta.clone();
@@ -265,18 +265,20 @@ impl CachedStore {
         tokio::time::timeout(PREFETCH_TIME_MAX, fetch).await.ok()?.ok()?
     }
 
+    /// Downloads a whole object into the cache, and returns the version that arrived. Returns `None` if it is already
+    /// cached, cannot be cached, or the download fails.
     async fn fetch_whole(&self, meta: &ObjectMeta, response: Option<GetResult>) -> Option<Version> {
         let copy = self.find_copy(meta).await;
-        let all = 0..meta.size;
-        let response = response.filter(|response| response.range == all);
+        let whole_range = 0..meta.size;
+        let response = response.filter(|response| response.range == whole_range);
         if let Some(entry) = copy.entry().filter(|_| response.is_none()) {
-            while entry.fetches.wait_for(&all).await == WaitOutcome::Retry {}
+            while entry.fetches.wait_for(&whole_range).await == WaitOutcome::Retry {}
         }
         if copy.is_complete() || matches!(copy, VersionCopy::Uncached) {
             return None;
         }
 
-        let registration = copy.entry().map(|entry| entry.fetches.register(all));
+        let registration = copy.entry().map(|entry| entry.fetches.register(whole_range));
         let response = match response {
             Some(response) => response,
             None => self.source.fetch(&meta.location, GetOptions::default()).await.ok()?,
@@ -321,9 +323,9 @@ impl CachedStore {
             let object = if is_remembered { objects.listed(location) } else { objects.get(location) };
             let Some(object) = object.filter(|_| meta.e_tag.is_some()) else { return meta };
             let has_headers = fetched.is_some();
-            let found =
+            let listed_version =
                 fetched.unwrap_or_else(|| Version::new(meta.clone(), buckets::ObjectHeaders::default()));
-            object.history.record(found, has_headers, sent_at, now);
+            object.history.record(listed_version, has_headers, sent_at, now);
             object.history.visible().is_some_and(|(visible, _)| has_same_bytes(&visible.meta, &meta))
         };
 
@@ -336,15 +338,16 @@ impl CachedStore {
 
     /// Records that a range of a version was served.
     pub(super) fn record_served(&self, version: &Version, kind: &ReadKind<'_>, range: &std::ops::Range<u64>) {
-        let is_all = *range == (0..version.meta.size);
-        let is_followed =
-            matches!(kind, ReadKind::QueryStart) || (matches!(kind, ReadKind::Range(_)) && !is_all);
+        let is_whole_object = *range == (0..version.meta.size);
+        // A query that has read only the size or a part of the object may send more requests for this version.
+        let may_be_followed =
+            matches!(kind, ReadKind::QueryStart) || (matches!(kind, ReadKind::Range(_)) && !is_whole_object);
         if let Some(object) = self.objects().get(&version.meta.location) {
             object.requested_at = self.now();
-            if is_followed {
+            if may_be_followed {
                 object.history.record_read(version, object.requested_at);
             }
-            self.journal_object(&version.meta.location, object, is_followed.then_some(FRESH));
+            self.journal_object(&version.meta.location, object, may_be_followed.then_some(FRESH));
         }
     }
 
@@ -366,13 +369,15 @@ impl CachedStore {
         }
     }
 
+    /// Like [`CachedStore::journal_object`], for a caller that does not hold the lock of the object table.
     fn journal(&self, location: &Path) {
         if let Some(object) = self.objects().get(location) {
             self.journal_object(location, object, None);
         }
     }
 
-    /// Journals the state of a requested object, if the state has changed or the journaled time lags too far behind.
+    /// Journals the state of an object, if the state has changed or the journaled time lags by more than `lag_max`.
+    /// Nothing is journaled for an object that was only listed, or if responses are not served during outages.
     fn journal_object(&self, location: &Path, object: &mut Object, lag_max: Option<Duration>) {
         let Some(memory_max) = self.source.outage.memory_max() else { return };
         let lag_max = lag_max.unwrap_or(JOURNAL_LAG_MAX).min(memory_max / JOURNAL_LAG_DIVISOR);
@@ -405,14 +410,14 @@ impl CachedStore {
         let now_s = self.cache.unix_s();
         for line in self.cache.journal_lines(&self.name) {
             let Some(location) = line.location() else { continue };
-            let ago = Duration::from_secs(now_s.abs_diff(line.read_unix));
+            let line_age = Duration::from_secs(now_s.abs_diff(line.read_unix));
             if line.is_denial() {
-                objects.deny(&location, now.saturating_sub(ago));
+                objects.deny(&location, now.saturating_sub(line_age));
                 continue;
             }
 
-            let confirmed_at = now.saturating_sub(ago);
-            let last_read = if ago < RESTART_MAX { now } else { Duration::ZERO };
+            let confirmed_at = now.saturating_sub(line_age);
+            let last_read = if line_age < RESTART_MAX { now } else { Duration::ZERO };
             let version = line.version(location.clone());
             let object = objects.requested(&location, confirmed_at);
             object.journaled =

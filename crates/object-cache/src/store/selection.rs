@@ -1,5 +1,8 @@
-//! The I/O for the version selection of [`History`](crate::history::History): loads the Parquet footers that its rules
-//! compare, and sleeps when they make a request wait.
+//! Selection, the second step of a cached read: picks the version of an object that a request gets, so that a query
+//! gets no mix of two versions after an overwrite.
+//!
+//! The rules are in [`History`](crate::history::History), which does no I/O. This file loads the Parquet footers that
+//! they compare with the requested range, and sleeps when they make a request wait.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +31,8 @@ enum Step {
 }
 
 impl CachedStore {
-    /// Selects the version for a request. The response stays in `revalidation` only if it is of that version.
+    /// Selects the version for a request. If the store's response in `revalidation` has another version, or the
+    /// request has to wait, that response is dropped.
     pub(super) async fn choose(
         &self,
         location: &Path,
@@ -46,12 +50,12 @@ impl CachedStore {
                     now = now.max(self.now());
                     let mut objects = self.objects();
                     let history = objects.get(location).map(|object| &mut object.history);
-                    let address =
+                    let content_address =
                         |version: Option<&Arc<Version>>| version.map(|version| Arc::as_ptr(&version.content));
                     match history {
                         // Another version has arrived meanwhile. This can repeat forever if the object changes faster
                         // than its footer downloads, so there is a deadline.
-                        Some(history) if address(history.newest()) != address(newest.as_ref()) => {
+                        Some(history) if content_address(history.newest()) != content_address(newest.as_ref()) => {
                             if now < deadline {
                                 continue;
                             }
@@ -70,6 +74,7 @@ impl CachedStore {
                     return Ok(version);
                 }
                 Some(Choice::Wait(time)) => {
+                    // Other requests must not stay queued behind this one while it sleeps.
                     revalidation.response = None;
                     revalidation.queue_guard = None;
                     tokio::time::sleep(time).await;
@@ -105,6 +110,7 @@ impl CachedStore {
             self.choose(location, &ReadKind::QueryStart, &mut Revalidation::default()).await.ok()?;
         let mut objects = self.objects();
         let history = &mut objects.get(location)?.history;
+        // The listing reports an older version, which counts as being read so that it stays available.
         if history.newest().is_some_and(|newest| !Arc::ptr_eq(newest, &version)) {
             history.record_read(&version, self.now());
         }
@@ -112,8 +118,7 @@ impl CachedStore {
     }
 
     /// Loads the footers of older versions, as far as they are cached. If any of these is Parquet, the footer of the
-    /// newest
-    /// version is needed too, and is fetched.
+    /// newest version is needed too, and is fetched.
     async fn read_footers(&self, older: &[Arc<Version>], newest: Option<&Arc<Version>>) -> Result<()> {
         for version in older {
             version.content.check_overwritten();
@@ -126,25 +131,25 @@ impl CachedStore {
             };
             let buffers = &self.cache.shared.buffers;
             let size = version.meta.size;
-            let last = |len| {
+            let read_cached_tail = |len| {
                 let copy = copy.clone();
                 let buffers = buffers.clone();
                 spawn_blocking(move || last_bytes(&copy, &buffers, size, len))
             };
-            self.store_bounds(version, PartBounds::read(size, last).await?);
+            self.store_bounds(version, PartBounds::read(size, read_cached_tail).await?);
         }
 
-        let is_needed = older.iter().any(|version| version.parquet().is_some());
-        if let Some(newest) = newest.filter(|newest| is_needed && newest.content.bounds.get().is_none()) {
+        let is_newest_footer_needed = older.iter().any(|version| version.parquet().is_some());
+        if let Some(newest) = newest.filter(|newest| is_newest_footer_needed && newest.content.bounds.get().is_none()) {
             let bounds = PartBounds::read(newest.meta.size, |len| self.fetch_last(newest, len)).await?;
             self.store_bounds(newest, bounds);
         }
         Ok(())
     }
 
-    /// Stores the offsets from a footer. A footer that is not cached only counts as lost once its version is idle,
-    /// because a
-    /// download from before the replacement may still deliver it.
+    /// Stores the offsets from a footer. `None` means that the footer is unavailable. Such a version is recorded as
+    /// not being Parquet, but only once it is idle, because a download from before the replacement may still deliver
+    /// the footer.
     fn store_bounds(&self, version: &Version, bounds: Option<PartBounds>) {
         let is_idle = self.now().saturating_sub(version.content.last_used()) >= QUIET;
         if let Some(bounds) = bounds.or_else(|| is_idle.then(PartBounds::default)) {
