@@ -25,6 +25,8 @@ use crate::summary::Summary;
 pub struct Salvage {
     /// The live chunks, by their first record. If two overlap, the later manifest wins.
     chunks: BTreeMap<u64, (Manifest, Option<Summary>)>,
+    /// The chunks that later manifests have replaced, by their ids. A marker may bring them back.
+    replaced: BTreeMap<String, (Manifest, Option<Summary>)>,
     /// The chunk with the highest record.
     head: Option<Manifest>,
     /// The highest epoch number that any object mentions.
@@ -85,7 +87,10 @@ impl Salvage {
     /// Applies a manifest or marker without validating it against the earlier ones, some of which may be missing.
     fn apply(&mut self, entry: Entry) {
         match entry {
-            Entry::Marker(EpochMarker { epoch, drops, sequence, .. }) => {
+            Entry::Marker(EpochMarker { epoch, drops, is_revert, sequence, .. }) => {
+                if is_revert {
+                    drops.iter().for_each(|id| self.revert(id));
+                }
                 self.chunks.retain(|_, (chunk, _)| !drops.contains(&chunk.chunk));
                 self.epoch = self.epoch.max(epoch);
                 self.first_mark.get_or_insert(sequence);
@@ -94,7 +99,8 @@ impl Salvage {
                 while let Some((first_record, (overlapping, _))) = self.chunks.range(..=chunk.last_transid).next_back()
                     && overlapping.last_transid >= chunk.first_transid
                 {
-                    self.chunks.remove(&first_record.clone());
+                    let replaced = self.chunks.remove(&first_record.clone());
+                    self.replaced.extend(replaced.map(|replaced| (replaced.0.chunk.clone(), replaced)));
                 }
                 if self.head.as_ref().is_none_or(|head| head.last_transid < chunk.last_transid) {
                     self.head = Some(Manifest::clone(&chunk));
@@ -102,6 +108,16 @@ impl Salvage {
                 self.epoch = self.epoch.max(split_epoch(&chunk.path).map_or(0, |(_, epoch)| epoch));
                 self.chunks.insert(chunk.first_transid, (*chunk, summary));
             }
+        }
+    }
+
+    /// Swaps the chunk `id` for those that it has replaced, as far as their manifests are left.
+    fn revert(&mut self, id: &str) {
+        let Some((_, (reverted, _))) = self.chunks.extract_if(.., |_, (chunk, _)| chunk.chunk == id).next() else {
+            return;
+        };
+        for restored in reverted.replaces.iter().filter_map(|id| self.replaced.remove(id)) {
+            self.chunks.insert(restored.0.first_transid, restored);
         }
     }
 

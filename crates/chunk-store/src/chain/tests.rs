@@ -384,6 +384,21 @@ fn a_salvage_names_only_directories_whose_rows_it_lacks() {
 }
 
 #[test]
+fn a_salvage_keeps_the_chunks_that_a_marker_has_brought_back() {
+    let store = Store::of("memory://", Arc::new(CountingPlace::default()));
+    let mut chain = ManifestChain::of(&store);
+    let originals = [seal(&mut chain), seal(&mut chain)];
+    let replaces = originals.iter().map(|chunk| chunk.chunk.clone()).collect();
+    let mut merged = Manifest { replaces, ..manifest(None, originals[0].first_block, originals[1].last_block) };
+    chain.link(&mut merged);
+    assert!(chain.publish(&merged).unwrap());
+    assert!(chain.take_back(vec![merged.chunk], &Clock::system()).unwrap());
+
+    store.place().remove(&crate::epoch::epoch_name(1)).unwrap();
+    assert!(crate::Salvage::of(&store).unwrap().chunks().eq(&originals));
+}
+
+#[test]
 fn a_gap_is_reported_until_it_is_repaired_and_nothing_is_written_into_it() {
     for fails_to_list in [false, true] {
         let place = Arc::new(CountingPlace::default());
