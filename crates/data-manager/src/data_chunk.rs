@@ -1,4 +1,5 @@
-//! `DataChunk`, its ids, and the trait of a pinned chunk.
+//! The basic types of the data manager's API: `DataChunk`, which describes a chunk to download, the ids of chunks and
+//! datasets with their hex form, and the trait of a pinned chunk.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -59,8 +60,8 @@ macro_rules! debug_with_ids {
         impl fmt::Debug for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 let $name { $($id,)+ $($other),+ } = self;
-                let mut shown = f.debug_struct(stringify!($name));
-                shown$(.field(stringify!($id), &HexId($id)))+$(.field(stringify!($other), $other))+.finish()
+                let mut builder = f.debug_struct(stringify!($name));
+                builder$(.field(stringify!($id), &HexId($id)))+$(.field(stringify!($other), $other))+.finish()
             }
         }
     };

@@ -1,4 +1,9 @@
-//! `DataDirs`: opens all data directories at startup, and merges their contents.
+//! `DataDirs`: opens all data directories at startup, and merges their contents into the catalogue's initial state.
+//!
+//! Directories may have been used separately or copied by hand, so the merge resolves duplicates. A *ready* chunk is
+//! one
+//! that lookups find. A *hidden* one is still recorded, but deleted, corrupt or unavailable (`Away`). A chunk's
+//! *sequence number* gives the order of publication.
 
 use std::collections::{BTreeMap, HashSet};
 use std::io;
@@ -23,7 +28,9 @@ use crate::options::Options;
 pub(crate) struct DataDirs {
     /// Each directory with its index. A directory that was opened read-only has none.
     pub(crate) dirs: Vec<(OpenDir, Option<CatalogueFile>)>,
+    /// The size limit and free space of each directory.
     pub(crate) spaces: Vec<DirSpace>,
+    /// The chunks, partial downloads and leases of all directories.
     pub(crate) found: StartupContents,
     pub(crate) locations: Locations,
 }
@@ -41,8 +48,8 @@ fn open_disks(options: &Options, access: Access) -> Result<Vec<Disk>> {
 }
 
 impl DataDirs {
-    /// Opens the directories on the given disks or, if there are none, at the paths in the options, and collects their
-    /// contents. `wakeup` is notified when the last pin of a hidden chunk is dropped.
+    /// Opens the data directories and collects their contents. They are on `disks` or, if that is empty, at the paths
+    /// in the options. `wakeup` is notified when the last pin of a hidden chunk is dropped.
     ///
     /// # Errors
     /// As [`OpenDir::open`].
@@ -72,14 +79,14 @@ impl DataDirs {
             let bytes_max = options.data_dirs.get(position).and_then(|data_dir| data_dir.bytes_max);
             let space = disk.space().map_err(|error| Error::io("reading the free disk space", error))?;
             opened.spaces.push(DirSpace::new(disk.root().to_path_buf(), bytes_max, space.free, space.total));
-            let (data_dir, file, found) = OpenDir::open(disk.clone(), dir, access, &mut opened.locations)?;
-            opened.dirs.push((data_dir, file));
-            opened.found.ready.extend(found.ready);
-            opened.found.hidden.extend(found.hidden);
-            opened.found.unverified.extend(found.unverified);
-            opened.found.absent.extend(found.absent);
-            opened.found.staged.extend(found.staged);
-            opened.found.leases.extend(found.leases);
+            let (data_dir, index, contents) = OpenDir::open(disk.clone(), dir, access, &mut opened.locations)?;
+            opened.dirs.push((data_dir, index));
+            opened.found.ready.extend(contents.ready);
+            opened.found.hidden.extend(contents.hidden);
+            opened.found.unverified.extend(contents.unverified);
+            opened.found.absent.extend(contents.absent);
+            opened.found.staged.extend(contents.staged);
+            opened.found.leases.extend(contents.leases);
         }
 
         if opened.dirs.len() > 1 {
@@ -88,12 +95,12 @@ impl DataDirs {
             // are to be removed are ignored. A chunk that is unavailable in one directory may be ready in another.
             let is_to_be_removed = |(_, why): &&(Record, HideReason)| *why != HideReason::Away;
             let hidden = opened.found.hidden.iter().filter(is_to_be_removed);
-            let mut seen: HashSet<ChunkId> = hidden.map(|(record, _)| record.id).collect();
-            opened.found.ready.retain(|ready_chunk| seen.insert(ready_chunk.id));
+            let mut known_ids: HashSet<ChunkId> = hidden.map(|(record, _)| record.id).collect();
+            opened.found.ready.retain(|ready_chunk| known_ids.insert(ready_chunk.id));
             opened.renumber_collisions().map_err(|error| {
                 Error::io("renumbering the chunks of data directories that were used separately", error)
             })?;
-            opened.drop_repeated_parts(seen);
+            opened.discard_duplicate_staging(known_ids);
         }
 
         if are_from_options && access == Access::ReadWrite {
@@ -102,47 +109,48 @@ impl DataDirs {
         Ok(opened)
     }
 
-    /// Assigns new sequence numbers to chunks whose index keys collide.
+    /// Assigns new sequence numbers to chunks whose index keys (dataset, first block and sequence number) collide.
     ///
-    /// If directories were used separately, or a catalogue was rebuilt, two chunks of a dataset with the same
-    /// first block may have the same number. The index would then confuse them, and a deletion could hide the
-    /// wrong one.
+    /// This can happen if directories were used separately, or a catalogue was rebuilt. The index would then confuse
+    /// the two chunks, and a deletion could hide the wrong one.
     ///
-    /// The order in which the two were published is not known, so the chunk in the later directory counts as published
-    /// now. Its new number is stored durably. Otherwise every startup would sort it before chunks that were published
-    /// in the meantime.
+    /// The order in which the two were published is not known, so the chunk in the later directory counts as
+    /// published now. Its new number is stored durably. Otherwise every startup would renumber it again, and change
+    /// its order relative to chunks that were published in the meantime.
     fn renumber_collisions(&mut self) -> io::Result<()> {
-        let mut last = self.found.last_sequence();
+        let mut last_sequence = self.found.last_sequence();
         let mut renumbered: BTreeMap<u16, Vec<Record>> = BTreeMap::new();
-        let mut before = None;
+        let mut previous_key = None;
         for ready_chunk in &mut self.found.ready {
-            let order = ready_chunk.order();
-            if before.replace(order) != Some(order) {
+            let key = ready_chunk.order();
+            // The chunks are sorted by key, so colliding ones are neighbours.
+            if previous_key.replace(key) != Some(key) {
                 continue;
             }
-            last += 1;
-            let record = Record { sequence: last, ..ready_chunk.record() };
-            if let Some(numbered) = self.locations.ready_chunk(&record) {
-                *ready_chunk = numbered;
+            last_sequence += 1;
+            let record = Record { sequence: last_sequence, ..ready_chunk.record() };
+            if let Some(renumbered_chunk) = self.locations.ready_chunk(&record) {
+                *ready_chunk = renumbered_chunk;
                 renumbered.entry(record.dir).or_default().push(record);
             }
         }
 
         for (dir, records) in renumbered {
-            if let Some((_, Some(file))) = self.dirs.get_mut(usize::from(dir)) {
-                file.append(records.into_iter().map(JournalEntry::Publishing))?;
+            if let Some((_, Some(index))) = self.dirs.get_mut(usize::from(dir)) {
+                index.append(records.into_iter().map(JournalEntry::Publishing))?;
                 // This sync is the commit point of the new numbers.
-                file.journal.sync()?;
+                index.journal.sync()?;
             }
         }
         Ok(())
     }
 
-    /// Discards staged parts that exist in more than one directory. This happens when an fsync fails in one directory
-    /// and the download moves to another. A ready chunk takes precedence, then the parts that were found first.
-    fn drop_repeated_parts(&mut self, mut seen: HashSet<ChunkId>) {
+    /// Discards the partial download of a chunk that is in `known_ids` (ready or to be removed), or that is also
+    /// staged in an earlier directory. Such duplicates arise when an fsync fails in one directory, and the download
+    /// moves to another.
+    fn discard_duplicate_staging(&mut self, mut known_ids: HashSet<ChunkId>) {
         for (id, staged) in std::mem::take(&mut self.found.staged) {
-            if seen.insert(id) {
+            if known_ids.insert(id) {
                 self.found.staged.push((id, staged));
             } else if let Some((data_dir, Some(_))) = self.dirs.get(usize::from(staged.dir))
                 && let Err(error) = staging::discard(&data_dir.disk, &id)

@@ -1,4 +1,5 @@
-//! Dataset references in user input: either a name, whose SHA-256 is the id, or the id itself.
+//! How users name a dataset, as in a descriptor or on the command line. The data manager itself knows datasets by
+//! 32-byte ids. Users give either a name, whose SHA-256 is the id, or the id in hex.
 
 use std::fmt;
 
@@ -37,13 +38,14 @@ impl Dataset {
         if let Some(id) = parse_hex_id(digits.unwrap_or(text)) {
             return Ok(Dataset { id, text: hex_id(&id) });
         }
-        let is_near_an_id =
+        // Text that starts with `0x`, or is about 64 hex digits, is a mistyped id and not a name.
+        let resembles_id =
             |text: &str| (56..=72).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-        if let Some(digits) = digits.or(Some(text).filter(|text| is_near_an_id(text))) {
-            let shown = digits.chars().take(64).collect::<String>();
+        if let Some(digits) = digits.or(Some(text).filter(|text| resembles_id(text))) {
+            let shown_digits = digits.chars().take(64).collect::<String>();
             return Err(format!(
                 "0x{} is not a dataset id: 0x and 64 hex digits are needed, {} characters follow the 0x",
-                shown.escape_debug(),
+                shown_digits.escape_debug(),
                 digits.chars().count()
             ));
         }
@@ -84,21 +86,21 @@ impl<'de> Deserialize<'de> for Dataset {
     }
 }
 
-/// Returns all names that are one edit away: a different case, or one letter removed, swapped, added or
-/// replaced.
+/// Returns all names that are one typo away: a different case, `-` and `_` confused, or one letter removed, swapped,
+/// added or replaced.
 fn neighbours(letters: &[char]) -> impl Iterator<Item = String> + '_ {
     const ALPHABET: &str = "abcdefghijklmnopqrstuvwxyz0123456789-_./:";
     let name: String = letters.iter().collect();
     let cases = [name.to_lowercase(), name.to_uppercase(), name.replace('_', "-"), name.replace('-', "_")];
-    // Replaces `removed` letters at position `at` with `inserted`.
-    let edited = move |at: usize, removed: usize, inserted: &[char]| -> String {
-        letters.iter().take(at).chain(inserted).chain(letters.iter().skip(at + removed)).collect()
+    // Replaces `removed_count` letters at position `position` with `inserted`.
+    let edited = move |position: usize, removed_count: usize, inserted: &[char]| -> String {
+        letters.iter().take(position).chain(inserted).chain(letters.iter().skip(position + removed_count)).collect()
     };
 
-    let edits = (0..=letters.len()).flat_map(move |at| {
-        let swapped: Vec<char> = letters.iter().skip(at).take(2).rev().copied().collect();
-        let changed = ALPHABET.chars().flat_map(move |new| [0, 1].map(|removed| edited(at, removed, &[new])));
-        [edited(at, 1, &[]), edited(at, 2, &swapped)].into_iter().chain(changed)
+    let edits = (0..=letters.len()).flat_map(move |position| {
+        let swapped: Vec<char> = letters.iter().skip(position).take(2).rev().copied().collect();
+        let added_or_replaced = ALPHABET.chars().flat_map(move |letter| [0, 1].map(|removed_count| edited(position, removed_count, &[letter])));
+        [edited(position, 1, &[]), edited(position, 2, &swapped)].into_iter().chain(added_or_replaced)
     });
     cases.into_iter().chain(edits)
 }

@@ -1,5 +1,5 @@
-//! Descriptors: JSON that describes chunks and where their files come from. `loghold help chunk get` explains
-//! the format.
+//! Parses *descriptors*: the JSON in which users describe chunks and where their files come from. `loghold help chunk
+//! get` explains the format. The deserializers are written by hand, so that errors name the key and suggest a fix.
 //!
 //! ```
 //! use data_manager::descriptor::parse_descriptors;
@@ -37,7 +37,7 @@ pub const INPUT_BYTES_MAX: usize = 64 << 20;
 /// The maximum number of chunks in one input.
 pub const CHUNKS_MAX: usize = 1_000_000;
 
-/// Common wrong keys for each valid key. They differ too much to be suggested by edit distance.
+/// Each valid key, with wrong keys that users often write for it. They differ too much to be found by edit distance.
 const SYNONYMS: [(&str, &[&str]); 7] = [
     ("id", &["chunk_id", "chunk", "hash"]),
     ("dataset_id", &["dataset"]),
@@ -104,21 +104,21 @@ pub fn parse_descriptors(text: &[u8]) -> Result<Vec<Descriptor>, String> {
     })?;
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
 
-    let mut read = Vec::new();
+    let mut descriptors = Vec::new();
     for value in serde_json::Deserializer::from_str(text).into_iter::<OneOrMany>() {
-        read.extend(value.map_err(|error| with_position(&error))?.0);
+        descriptors.extend(value.map_err(|error| with_position(&error))?.0);
     }
-    without_duplicates(read)
+    without_duplicates(descriptors)
 }
 
 /// Removes duplicate descriptors. Returns an error if one id appears with different content.
-fn without_duplicates(read: Vec<Descriptor>) -> Result<Vec<Descriptor>, String> {
-    let mut positions: HashMap<ChunkId, usize> = HashMap::with_capacity(read.len());
-    let mut kept: Vec<Descriptor> = Vec::with_capacity(read.len());
-    for (number, descriptor) in (1..).zip(read) {
-        let position = *positions.entry(descriptor.id).or_insert(kept.len());
-        match kept.get(position) {
-            None => kept.push(descriptor),
+fn without_duplicates(descriptors: Vec<Descriptor>) -> Result<Vec<Descriptor>, String> {
+    let mut positions: HashMap<ChunkId, usize> = HashMap::with_capacity(descriptors.len());
+    let mut unique: Vec<Descriptor> = Vec::with_capacity(descriptors.len());
+    for (number, descriptor) in (1..).zip(descriptors) {
+        let position = *positions.entry(descriptor.id).or_insert(unique.len());
+        match unique.get(position) {
+            None => unique.push(descriptor),
             Some(earlier) if *earlier == descriptor => {}
             Some(_) => {
                 let id = hex_id(&descriptor.id);
@@ -126,7 +126,7 @@ fn without_duplicates(read: Vec<Descriptor>) -> Result<Vec<Descriptor>, String> 
             }
         }
     }
-    Ok(kept)
+    Ok(unique)
 }
 
 /// Returns the error's message with the position first.
@@ -181,14 +181,14 @@ impl<'de> Deserialize<'de> for Descriptor {
                 let mut priority = None;
                 while let Some(key) = map.next_key::<String>()? {
                     match key.as_str() {
-                        "id" => once(&mut id, &key, &mut map)?,
-                        "dataset_id" => once(&mut dataset, &key, &mut map)?,
-                        "block_range" => once(&mut block_range, &key, &mut map)?,
-                        "files" => once(&mut files, &key, &mut map)?,
-                        "priority" => once(&mut priority, &key, &mut map)?,
+                        "id" => read_once(&mut id, &key, &mut map)?,
+                        "dataset_id" => read_once(&mut dataset, &key, &mut map)?,
+                        "block_range" => read_once(&mut block_range, &key, &mut map)?,
+                        "files" => read_once(&mut files, &key, &mut map)?,
+                        "priority" => read_once(&mut priority, &key, &mut map)?,
                         _ => {
-                            let known = ["id", "dataset_id", "block_range", "files", "priority"];
-                            return Err(unknown_key(&key, &known));
+                            let valid_keys = ["id", "dataset_id", "block_range", "files", "priority"];
+                            return Err(unknown_key(&key, &valid_keys));
                         }
                     }
                 }
@@ -209,17 +209,17 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 /// Reads the value of a key. An error message begins with the key.
-fn value<'de, T: Deserialize<'de>, A: MapAccess<'de>>(key: &str, map: &mut A) -> Result<T, A::Error> {
+fn read_value<'de, T: Deserialize<'de>, A: MapAccess<'de>>(key: &str, map: &mut A) -> Result<T, A::Error> {
     map.next_value().map_err(|error| de::Error::custom(format!("{key}: {error}")))
 }
 
 /// Reads the value of a key that may be given only once.
-fn once<'de, T: Deserialize<'de>, A: MapAccess<'de>>(
+fn read_once<'de, T: Deserialize<'de>, A: MapAccess<'de>>(
     slot: &mut Option<T>,
     key: &str,
     map: &mut A,
 ) -> Result<(), A::Error> {
-    match slot.replace(value(key, map)?) {
+    match slot.replace(read_value(key, map)?) {
         None => Ok(()),
         Some(_) => Err(de::Error::custom(format!("{key} is given twice"))),
     }
@@ -229,11 +229,12 @@ fn required<T, E: de::Error>(value: Option<T>, key: &str) -> Result<T, E> {
     value.ok_or_else(|| E::custom(format!("{key} is missing")))
 }
 
-fn unknown_key<E: de::Error>(key: &str, known: &[&'static str]) -> E {
-    let synonym = SYNONYMS.iter().find(|(meant, words)| known.contains(meant) && words.contains(&key));
-    let advice = match synonym.map(|(meant, _)| *meant).or_else(|| nearest(key, known)) {
-        Some(meant) => format!("did you mean {meant:?}?"),
-        None => format!("known are {}", known.join(", ")),
+/// Returns the error for an unknown key, with the key that was probably meant.
+fn unknown_key<E: de::Error>(key: &str, valid_keys: &[&'static str]) -> E {
+    let synonym = SYNONYMS.iter().find(|(intended_key, words)| valid_keys.contains(intended_key) && words.contains(&key));
+    let advice = match synonym.map(|(intended_key, _)| *intended_key).or_else(|| nearest(key, valid_keys)) {
+        Some(intended_key) => format!("did you mean {intended_key:?}?"),
+        None => format!("known are {}", valid_keys.join(", ")),
     };
     E::custom(format!("unknown key {}: {advice}", quoted(key)))
 }
@@ -259,8 +260,8 @@ impl<'de> Deserialize<'de> for RangeField {
                 let mut end = None;
                 while let Some(key) = map.next_key::<String>()? {
                     match key.as_str() {
-                        "start" => once(&mut start, &key, &mut map)?,
-                        "end" => once(&mut end, &key, &mut map)?,
+                        "start" => read_once(&mut start, &key, &mut map)?,
+                        "end" => read_once(&mut end, &key, &mut map)?,
                         _ => return Err(unknown_key(&key, &["start", "end"])),
                     }
                 }
@@ -288,9 +289,9 @@ impl<'de> Deserialize<'de> for Block {
         let expected = &"a block number";
         match Value::deserialize(deserializer)? {
             Value::Number(number) => {
-                // A fractional number fails to parse, because of its decimal point.
-                let whole = || number.as_f64().filter(is_exact)?.abs().to_string().parse().ok();
-                let block = number.as_u64().or_else(whole).map(Block);
+                // A float is converted through its text, so a fraction fails to parse. `abs` turns `-0.0` into `0.0`.
+                let float_as_integer = || number.as_f64().filter(is_exact)?.abs().to_string().parse().ok();
+                let block = number.as_u64().or_else(float_as_integer).map(Block);
                 block
                     .ok_or_else(|| de::Error::invalid_value(Unexpected::Other(&number.to_string()), expected))
             }
@@ -320,11 +321,11 @@ impl<'de> Deserialize<'de> for FilesField {
                 let mut files = BTreeMap::new();
                 while let Some(name) = map.next_key::<String>()? {
                     check_file_name(&name).map_err(de::Error::custom)?;
-                    let shown = quoted(&name);
-                    let url: String = value(&shown, &mut map)?;
-                    check_url(&url).map_err(|problem| de::Error::custom(format!("{shown}: {problem}")))?;
+                    let quoted_name = quoted(&name);
+                    let url: String = read_value(&quoted_name, &mut map)?;
+                    check_url(&url).map_err(|problem| de::Error::custom(format!("{quoted_name}: {problem}")))?;
                     if files.insert(name, url).is_some() {
-                        return Err(de::Error::custom(format!("{shown} is given twice")));
+                        return Err(de::Error::custom(format!("{quoted_name} is given twice")));
                     }
                     if files.len() > FILES_MAX {
                         return Err(de::Error::custom(format!("a chunk has at most {FILES_MAX} files")));

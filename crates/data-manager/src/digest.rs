@@ -1,5 +1,9 @@
-//! Checksums of files whose segments arrive in any order: BLAKE3 if the descriptor has such a digest,
-//! otherwise XXH3. XXH3 takes a fraction of the time, and detects accidental changes just as well.
+//! File checksums for downloads and verification. A file's segments arrive in any order, so each is hashed
+//! separately, and `file_sum` combines their checksums without reading the file again.
+//!
+//! The algorithm is BLAKE3 if the chunk's descriptor has such a digest, and otherwise XXH3, which takes a fraction of
+//! the time and detects accidental changes just as well. BLAKE3 is a Merkle tree, and calls the hash of an inner node
+//! a *chaining value*.
 
 use std::fmt;
 use std::ops::Range;
@@ -149,13 +153,13 @@ impl SegmentHasher {
 
     /// Adds the next bytes of the segment.
     pub(crate) fn update(&mut self, bytes: &[u8]) {
-        let wanted = usize::try_from(self.missing_bytes).unwrap_or(usize::MAX);
-        let taken = bytes.get(..wanted).unwrap_or(bytes);
-        self.is_overrun |= taken.len() < bytes.len();
-        self.missing_bytes -= taken.len() as u64;
+        let missing_len = usize::try_from(self.missing_bytes).unwrap_or(usize::MAX);
+        let accepted_bytes = bytes.get(..missing_len).unwrap_or(bytes);
+        self.is_overrun |= accepted_bytes.len() < bytes.len();
+        self.missing_bytes -= accepted_bytes.len() as u64;
         match &mut self.hasher {
-            Hasher::Xxh3(hasher) => hasher.update(taken),
-            Hasher::Blake3(hasher) => _ = hasher.update(taken),
+            Hasher::Xxh3(hasher) => hasher.update(accepted_bytes),
+            Hasher::Blake3(hasher) => _ = hasher.update(accepted_bytes),
         }
     }
 
@@ -177,29 +181,30 @@ fn segment_len_of(index: u64, file_len: u64, segment_bytes: u64) -> u64 {
     file_len.saturating_sub(offset).min(segment_bytes)
 }
 
+/// Returns a file's BLAKE3 digest, given the checksums of its segments.
 fn root(segments: &[[u8; 32]]) -> [u8; 32] {
     match segments {
         [] => *blake3::hash(&[]).as_bytes(),
         [only] => *only,
         _ => {
-            let (left, right) = segments.split_at(left_segments(segments.len()));
-            *merge_subtrees_root(&subtree(left), &subtree(right), Mode::Hash).as_bytes()
+            let (left, right) = segments.split_at(left_subtree_len(segments.len()));
+            *merge_subtrees_root(&subtree_value(left), &subtree_value(right), Mode::Hash).as_bytes()
         }
     }
 }
 
-/// BLAKE3 trees are left-heavy: the left half has the largest power of two that leaves something for the
-/// right.
-fn left_segments(segment_count: usize) -> usize {
+/// Returns how many segments belong to the left subtree: in BLAKE3, the largest power of two below `segment_count`.
+fn left_subtree_len(segment_count: usize) -> usize {
     segment_count.next_power_of_two() / 2
 }
 
-fn subtree(segments: &[[u8; 32]]) -> [u8; 32] {
+/// Returns the chaining value of the subtree that covers these segments.
+fn subtree_value(segments: &[[u8; 32]]) -> [u8; 32] {
     if let [only] = segments {
         return *only;
     }
-    let (left, right) = segments.split_at(left_segments(segments.len()));
-    merge_subtrees_non_root(&subtree(left), &subtree(right), Mode::Hash)
+    let (left, right) = segments.split_at(left_subtree_len(segments.len()));
+    merge_subtrees_non_root(&subtree_value(left), &subtree_value(right), Mode::Hash)
 }
 
 #[cfg(test)]

@@ -1,8 +1,10 @@
-//! Downloads one chunk from its sources into its staging directory, until it is complete and verified.
+//! Downloads one chunk from its sources into its staging directory, until it is complete and verified. The task in
+//! `tasks/io_task.rs` calls `download`, and then hands the chunk to the publisher.
 //!
 //! A file is divided into *segments* of 1 MiB, the unit of hashing and resuming. A *run* is a range of consecutive
-//! segments that one task fetches, usually with one range request. The runs of a chunk proceed in parallel. An
-//! *attempt* is one try at the whole chunk; if it fails, the catalogue schedules the next one.
+//! segments that one task fetches, usually with one range request. The runs of a chunk proceed in parallel. Each file's
+//! *plan* says which segments are done, and which are *claimed* (reserved) by a run. An *attempt* is one try at the
+//! whole chunk, and `Job` is its state. If it fails, the catalogue schedules the next one.
 
 pub(crate) mod bandwidth;
 pub(crate) mod fetch;
@@ -29,8 +31,8 @@ use crate::download::plan::FilePlan;
 use crate::download_error::{DownloadError, DownloadErrorKind, Result};
 use crate::pool::blocking;
 
-/// The maximum number of concurrent runs of one chunk, including those that wait for a permit. More would not start any
-/// sooner.
+/// The maximum number of concurrent runs of one chunk, including those that wait for the scheduler's permit to send a
+/// request. Further runs would only wait too.
 const RUNS_MAX: usize = 64;
 
 /// An attempt fails after this many restarts of files that were corrupt or changed at the source. The same limit
@@ -54,39 +56,41 @@ pub(crate) async fn download(job: &Arc<Job>) -> Result<()> {
     result
 }
 
+/// Starts runs and handles their results, until every file is complete or the attempt has failed.
 async fn fetch_all(job: &Arc<Job>, runs: &mut JoinSet<RunEnd>) -> Result<()> {
     job.update_progress();
-    verify_complete(job).await?;
+    verify_complete_files(job).await?;
 
     let mut restarts = 0;
     let mut interruptions = 0;
-    let mut failed: Option<DownloadError> = None;
+    let mut first_error: Option<DownloadError> = None;
     loop {
-        while failed.is_none()
+        while first_error.is_none()
             && runs.len() < RUNS_MAX
-            && let Some((file, claim)) = claim(job)
+            && let Some((file, claim)) = claim_next_run(job)
         {
             let job = Arc::clone(job);
             runs.spawn(async move {
-                let end = run(&job, &file, claim).await;
-                (file, end)
+                let run_result = run(&job, &file, claim).await;
+                (file, run_result)
             });
         }
 
-        let ended = tokio::select! {
+        let joined_run = tokio::select! {
             biased;
-            ended = runs.join_next() => ended,
+            joined_run = runs.join_next() => joined_run,
             () = job.claim_freed.notified() => continue,
         };
-        let Some(ended) = ended else { break };
+        let Some(joined_run) = joined_run else { break };
         // A panic in a source ends only this attempt. The caller then aborts the other runs, which releases their
         // resources.
-        let (file, end) = ended.map_err(|_| DownloadError::panicked())?;
+        let (file, run_result) = joined_run.map_err(|_| DownloadError::panicked())?;
 
-        let Err(error) = end else { continue };
+        let Err(error) = run_result else { continue };
         match error.kind {
-            // The other runs complete the segments that they have begun, and request no more.
-            _ if failed.is_some() => {}
+            // The attempt has already failed. The loop only waits for the other runs to complete their current
+            // segments.
+            _ if first_error.is_some() => {}
             DownloadErrorKind::Damaged | DownloadErrorKind::Source(SourceErrorKind::Changed) => {
                 // Other runs of this file may be reading the same bad object. They must stop writing before the file
                 // restarts.
@@ -100,14 +104,14 @@ async fn fetch_all(job: &Arc<Job>, runs: &mut JoinSet<RunEnd>) -> Result<()> {
                 }
 
                 // A run that was stopped may have completed a file that nothing has verified yet.
-                verify_complete(job).await?;
+                verify_complete_files(job).await?;
                 if restarts + 1 == RESTARTS_MAX && error.kind != DownloadErrorKind::Damaged {
-                    // Each response may have another version of the object, so the file is requested in a
-                    // single response.
+                    // One try is left, and the object keeps changing between responses. A single response for the
+                    // whole file cannot mix versions.
                     file.plan(FilePlan::fetch_whole);
                 }
             }
-            // The file's plan has already been changed.
+            // The source's ranges cannot be combined. The run has already switched the plan to a single request.
             DownloadErrorKind::WholeOnly => job.update_progress(),
             // An interrupted response that cannot be resumed is requested again from the beginning.
             DownloadErrorKind::Source(SourceErrorKind::Transient)
@@ -116,19 +120,20 @@ async fn fetch_all(job: &Arc<Job>, runs: &mut JoinSet<RunEnd>) -> Result<()> {
                 interruptions += 1;
                 job.update_progress();
             }
+            // The attempt fails, but the other runs may first complete their current segments, which a retry keeps.
             DownloadErrorKind::Source(
                 SourceErrorKind::Transient | SourceErrorKind::Internal | SourceErrorKind::Busy,
             )
             | DownloadErrorKind::TooSlow
             | DownloadErrorKind::Backoff => {
                 job.failing.cancel();
-                failed = Some(error);
+                first_error = Some(error);
             }
             _ => return Err(error),
         }
     }
 
-    match failed {
+    match first_error {
         Some(error) => Err(error),
         None if job.files.iter().all(|file| file.is_complete()) => Ok(()),
         None => {
@@ -139,15 +144,16 @@ async fn fetch_all(job: &Arc<Job>, runs: &mut JoinSet<RunEnd>) -> Result<()> {
 
 /// Claims the next run to download, from the file with the most bytes left, so that the longest file does not finish
 /// last.
-fn claim(job: &Job) -> Option<(Arc<StagedFile>, Range<u64>)> {
+fn claim_next_run(job: &Job) -> Option<(Arc<StagedFile>, Range<u64>)> {
     let mut files: Vec<&Arc<StagedFile>> = job.files.iter().collect();
     files.sort_by_cached_key(|file| {
-        let left = file.plan(|plan| plan.total.map_or(u64::MAX, |total| total - plan.done_bytes()));
-        std::cmp::Reverse(left)
+        let bytes_left = file.plan(|plan| plan.total.map_or(u64::MAX, |total| total - plan.done_bytes()));
+        std::cmp::Reverse(bytes_left)
     });
     files.into_iter().find_map(|file| Some((Arc::clone(file), file.plan(FilePlan::claim)?)))
 }
 
+/// Downloads one run, and verifies the file if it is complete afterwards.
 async fn run(job: &Job, file: &StagedFile, claim: Range<u64>) -> Result<()> {
     fetch_run(job, file, claim).await?;
     if file.is_complete() { verify(job, file).await } else { Ok(()) }
@@ -155,14 +161,14 @@ async fn run(job: &Job, file: &StagedFile, claim: Range<u64>) -> Result<()> {
 
 /// Verifies the complete files that no run has verified. These are files that were complete before this attempt or
 /// whose run was stopped, and empty files, which need no request. A corrupt file starts over.
-async fn verify_complete(job: &Job) -> Result<()> {
+async fn verify_complete_files(job: &Job) -> Result<()> {
     for file in &job.files {
         if file.is_complete()
             && let Err(error) = verify(job, file).await
         {
             restart(job, file);
             if file.is_complete() {
-                // The descriptor says that the file is empty, so there is nothing to download again.
+                // Only an empty file is complete right after a restart, and downloading it again cannot fix it.
                 return Err(error);
             }
         }
@@ -171,35 +177,35 @@ async fn verify_complete(job: &Job) -> Result<()> {
 }
 
 /// Verifies a complete file against the digests in the descriptor. The file is first truncated to the object's length,
-/// because an interrupted response may have left more bytes. This also creates an empty file.
+/// because an interrupted response may have left more bytes. That step also creates the file if its length is 0.
 async fn verify(job: &Job, file: &StagedFile) -> Result<()> {
     let spec = &file.spec;
     if let Some(total) = file.total() {
         job.staging.truncate(file.number, total)?;
     }
 
-    let damaged = |what: &str, found: String, wanted: String| {
+    let damaged = |algorithm: &str, actual: String, expected: String| {
         let encoding = file.plan(|plan| plan.encoding.clone());
-        let sent =
+        let note =
             encoding.map_or(String::new(), |name| format!("; it was sent with Content-Encoding {name:?}"));
         let why = format!(
-            "its {what} digest is {found}, but its descriptor or its first download has {wanted}{sent}"
+            "its {algorithm} digest is {actual}, but its descriptor or its first download has {expected}{note}"
         );
         Err(file.error(DownloadErrorKind::Damaged, why))
     };
 
-    if let Some(wanted) = spec.sum {
-        let algorithm = wanted.algorithm();
-        let found = file.plan(|plan| plan.sum(algorithm));
-        if found != Some(wanted) {
-            let found = found.map_or("not known".to_string(), |found| found.to_string());
-            return damaged(algorithm.name(), found, wanted.to_string());
+    if let Some(expected) = spec.sum {
+        let algorithm = expected.algorithm();
+        let actual = file.plan(|plan| plan.sum(algorithm));
+        if actual != Some(expected) {
+            let actual = actual.map_or("not known".to_string(), |actual| actual.to_string());
+            return damaged(algorithm.name(), actual, expected.to_string());
         }
     }
-    if let Some(wanted) = spec.sha256 {
-        let found = sha256_of(job, file.number, file.total().unwrap_or_default()).await?;
-        if found != wanted {
-            return damaged("SHA-256", hex::encode(found), hex::encode(wanted));
+    if let Some(expected) = spec.sha256 {
+        let actual = sha256_of(job, file.number, file.total().unwrap_or_default()).await?;
+        if actual != expected {
+            return damaged("SHA-256", hex::encode(actual), hex::encode(expected));
         }
     }
     Ok(())
@@ -208,7 +214,7 @@ async fn verify(job: &Job, file: &StagedFile) -> Result<()> {
 /// Discards the download progress of a file.
 fn restart(job: &Job, file: &StagedFile) {
     file.plan(|plan| plan.restart(file.spec.size));
-    // Older records in the part map are checked against the bytes before they are used, so they can stay.
+    // The part map (the list of staged segments on disk) can stay, because a resumed download verifies its entries.
     job.update_progress();
 }
 
@@ -216,9 +222,9 @@ fn restart(job: &Job, file: &StagedFile) {
 async fn sha256_of(job: &Job, file: usize, total: u64) -> Result<[u8; 32]> {
     let mut hasher = Sha256::new();
     for index in 0..segment_count(total) {
-        let piece = segment_range(index, total);
-        let read = blocking(|| job.staging.read(file, piece, |bytes| hasher.update(bytes)));
-        read.map_err(|error| DownloadError::disk("hashing", &error))?;
+        let segment = segment_range(index, total);
+        let read_result = blocking(|| job.staging.read(file, segment, |bytes| hasher.update(bytes)));
+        read_result.map_err(|error| DownloadError::disk("hashing", &error))?;
         tokio::task::yield_now().await;
     }
     Ok(hasher.finalize().into())

@@ -1,5 +1,5 @@
-//! Change notifications, as a bounded stream with any number of watchers. A watcher that lags gets the number of events
-//! that it missed.
+//! The data manager's change notifications, which [`Hold::watch`](crate::Hold::watch) subscribes to. They form a
+//! bounded stream with any number of watchers. A watcher that lags gets the number of events that it missed.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -21,7 +21,7 @@ pub enum Event {
     Queued(ChunkId),
     /// A download has started or resumed.
     Started(ChunkId),
-    /// The chunk is published: durable, and visible to `find`.
+    /// The chunk is published: it is durable, and lookups find it.
     Ready(ChunkId),
     /// A download attempt failed.
     Failed {
@@ -32,21 +32,22 @@ pub enum Event {
         /// The delay until the next retry. `None`: the chunk is not retried until it is requested again.
         next_try: Option<Duration>,
     },
-    /// The chunk is no longer visible to `find`. Its files stay while it is pinned.
+    /// Lookups no longer find the chunk. Its files stay while it is pinned.
     Hidden(ChunkId),
     /// The chunk's files were removed.
     Removed(ChunkId),
-    /// A chunk is corrupt and was moved to quarantine.
+    /// A chunk is corrupt, and its files were moved to the quarantine directory.
     Quarantined {
         /// The chunk.
         id: ChunkId,
         /// A description of the corruption.
         reason: String,
     },
-    /// A lease was released, was revoked, or expired. Files of deleted chunks that only this lease retained are removed
-    /// now.
+    /// The lease (a named pin that survives a restart) with this name was released, was revoked, or expired. Files of
+    /// deleted chunks that only this lease retained are removed now.
     LeaseEnded(String),
-    /// Every chunk of this assignment is ready. All others have been removed, or will be.
+    /// Every chunk of the [`Assignment`](crate::Assignment) with this id is ready. All other chunks have been
+    /// removed, or will be.
     Applied(String),
     /// Downloads into a data directory are paused.
     Paused {
@@ -67,21 +68,21 @@ pub enum Event {
 /// Like a derived `Debug`, but with ids in hex.
 impl fmt::Debug for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let named = |f: &mut fmt::Formatter<'_>, name: &str, id: &ChunkId| {
+        let write_with_id = |f: &mut fmt::Formatter<'_>, name: &str, id: &ChunkId| {
             f.debug_tuple(name).field(&HexId(id)).finish()
         };
         match self {
-            Event::Queued(id) => named(f, "Queued", id),
-            Event::Started(id) => named(f, "Started", id),
-            Event::Ready(id) => named(f, "Ready", id),
+            Event::Queued(id) => write_with_id(f, "Queued", id),
+            Event::Started(id) => write_with_id(f, "Started", id),
+            Event::Ready(id) => write_with_id(f, "Ready", id),
             Event::Failed { id, reason, next_try } => f
                 .debug_struct("Failed")
                 .field("id", &HexId(id))
                 .field("reason", reason)
                 .field("next_try", next_try)
                 .finish(),
-            Event::Hidden(id) => named(f, "Hidden", id),
-            Event::Removed(id) => named(f, "Removed", id),
+            Event::Hidden(id) => write_with_id(f, "Hidden", id),
+            Event::Removed(id) => write_with_id(f, "Removed", id),
             Event::Quarantined { id, reason } => {
                 f.debug_struct("Quarantined").field("id", &HexId(id)).field("reason", reason).finish()
             }
@@ -108,7 +109,7 @@ pub struct Watch {
 impl Watch {
     /// Returns the next event, or `None` after the data manager was closed.
     pub async fn next(&mut self) -> Option<Event> {
-        received(self.receiver.recv().await)
+        to_event(self.receiver.recv().await)
     }
 
     /// Returns the next event, or `None` after the data manager was closed. Blocks the thread.
@@ -116,7 +117,7 @@ impl Watch {
     /// # Panics
     /// Panics inside an async task; use [`Watch::next`] there.
     pub fn wait(&mut self) -> Option<Event> {
-        received(self.receiver.blocking_recv())
+        to_event(self.receiver.blocking_recv())
     }
 
     /// Returns the next event if there is one already. Does not wait.
@@ -129,8 +130,8 @@ impl Watch {
     }
 }
 
-fn received(received: Result<Event, RecvError>) -> Option<Event> {
-    match received {
+fn to_event(result: Result<Event, RecvError>) -> Option<Event> {
+    match result {
         Ok(event) => Some(event),
         Err(RecvError::Lagged(missed)) => Some(Event::Lagged(missed)),
         Err(RecvError::Closed) => None,

@@ -1,5 +1,5 @@
-//! Validates the names of a chunk's files. A valid name means the same on every file system, and cannot escape its
-//! directory. Pure.
+//! Validates the names of a chunk's files, which come from untrusted descriptors and become paths on disk. A valid
+//! name means the same on every file system, and cannot escape its directory. Pure.
 
 use crate::on_disk::layout;
 use crate::text::quoted;
@@ -16,18 +16,18 @@ const RESERVED: [&str; 2] = [layout::MANIFEST, layout::PARTS];
 /// Checks the names of all files of a chunk. The error has the first invalid name and the rule that it
 /// breaks.
 pub(crate) fn check_file_names<'a>(names: impl Iterator<Item = &'a str>) -> Result<(), String> {
-    let mut seen: arrayvec::ArrayVec<&str, FILES_MAX> = arrayvec::ArrayVec::new();
+    let mut earlier_names: arrayvec::ArrayVec<&str, FILES_MAX> = arrayvec::ArrayVec::new();
     for name in names {
         check_file_name(name)?;
-        if let Some(other) = seen.iter().find(|other| other.eq_ignore_ascii_case(name)) {
+        if let Some(earlier_name) = earlier_names.iter().find(|earlier_name| earlier_name.eq_ignore_ascii_case(name)) {
             let rule = "is the same file on a case-insensitive file system";
-            return Err(format!("file name {} {rule} as {}", quoted(name), quoted(other)));
+            return Err(format!("file name {} {rule} as {}", quoted(name), quoted(earlier_name)));
         }
-        if seen.try_push(name).is_err() {
+        if earlier_names.try_push(name).is_err() {
             return Err(format!("a chunk has at most {FILES_MAX} files; {} is one more", quoted(name)));
         }
     }
-    if seen.is_empty() {
+    if earlier_names.is_empty() {
         return Err("a chunk has at least one file".to_string());
     }
     Ok(())
@@ -47,10 +47,10 @@ pub fn check_file_name(name: &str) -> Result<(), String> {
         (name.starts_with('.'), "begins with a dot"),
         (name.ends_with('.'), "ends with a dot"),
         (
-            RESERVED.iter().any(|reserved| is_or_extends(name, reserved)),
+            RESERVED.iter().any(|reserved| matches_reserved(name, reserved)),
             "is reserved for internal files (_chunk.json, _parts)",
         ),
-        (is_device(stem), "is a device on Windows"),
+        (is_windows_device(stem), "is a device on Windows"),
     ];
     match rules.into_iter().find(|(is_broken, _)| *is_broken) {
         Some((_, rule)) => Err(format!("file name {} {rule}", quoted(name))),
@@ -59,17 +59,18 @@ pub fn check_file_name(name: &str) -> Result<(), String> {
 }
 
 /// Returns whether `name` is `reserved`, with or without an extension. Case is ignored.
-fn is_or_extends(name: &str, reserved: &str) -> bool {
+fn matches_reserved(name: &str, reserved: &str) -> bool {
     name.split_at_checked(reserved.len()).is_some_and(|(head, tail)| {
         head.eq_ignore_ascii_case(reserved) && (tail.is_empty() || tail.starts_with('.'))
     })
 }
 
-fn is_device(stem: &str) -> bool {
-    let is_one_of = |name: &str, devices: &[&str]| devices.iter().any(|one| name.eq_ignore_ascii_case(one));
-    let port = stem.strip_suffix(|last| matches!(last, '1'..='9'));
+/// Returns whether Windows reserves this name (without its extension) for a device, like `NUL` or `COM1`.
+fn is_windows_device(stem: &str) -> bool {
+    let is_one_of = |name: &str, devices: &[&str]| devices.iter().any(|device| name.eq_ignore_ascii_case(device));
+    let without_port_number = stem.strip_suffix(|last| matches!(last, '1'..='9'));
     is_one_of(stem, &["CON", "PRN", "AUX", "NUL"])
-        || port.is_some_and(|kind| is_one_of(kind, &["COM", "LPT"]))
+        || without_port_number.is_some_and(|kind| is_one_of(kind, &["COM", "LPT"]))
 }
 
 #[cfg(test)]

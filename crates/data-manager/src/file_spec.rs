@@ -1,4 +1,8 @@
-//! `CheckedChunk`: a validated chunk descriptor, with the name, URL, expected size and digests of each file.
+//! Validates a chunk *descriptor*, the `DataChunk` with which a caller requests a download. The result is a
+//! `CheckedChunk`, which the rest of the crate uses.
+//!
+//! The descriptor gives each file a *location*: a URL or a path. A URL's fragment may have the expected size and
+//! digests, as in `#size=1024&sha256=<hex>`.
 
 use std::path::{Component, Path};
 
@@ -59,6 +63,7 @@ impl CheckedChunk {
         self.files.iter().zip(&other.files).any(|(own, other)| {
             (own.size.is_some() && other.size.is_none())
                 || (own.sha256.is_some() && other.sha256.is_none())
+                // `None` is less than XXH3, which is less than BLAKE3.
                 || own.sum.map(|sum| sum.algorithm()) > other.sum.map(|sum| sum.algorithm())
         })
     }
@@ -101,19 +106,19 @@ impl FileSpec {
     /// A path becomes a file URL, which is only fetched if local files are allowed.
     pub(crate) fn parse(name: &str, url_text: &str, paths: Paths) -> std::result::Result<FileSpec, String> {
         check_file_name(name)?;
-        let of_file = |reason: String| format!("file {}: {reason}", quoted(name));
+        let with_file_name = |reason: String| format!("file {}: {reason}", quoted(name));
         if url_text.len() > URL_BYTES_MAX {
-            return Err(of_file(format!("its URL has more than {URL_BYTES_MAX} bytes")));
+            return Err(with_file_name(format!("its URL has more than {URL_BYTES_MAX} bytes")));
         }
 
         let (url, fragment) = if paths == Paths::Literal && is_path(url_text) {
-            (literal_path(url_text).map_err(of_file)?, None)
+            (literal_path(url_text).map_err(with_file_name)?, None)
         } else {
             let (location, fragment) = url_text.split_once('#').unzip();
-            (parse_location(location.unwrap_or(url_text)).map_err(of_file)?, fragment)
+            (parse_location(location.unwrap_or(url_text)).map_err(with_file_name)?, fragment)
         };
         if url.as_str().len() > URL_BYTES_MAX {
-            return Err(of_file(format!("its URL has more than {URL_BYTES_MAX} bytes when it is encoded")));
+            return Err(with_file_name(format!("its URL has more than {URL_BYTES_MAX} bytes when it is encoded")));
         }
 
         let mut spec = FileSpec { name: name.to_string(), url, size: None, sha256: None, sum: None };
@@ -124,7 +129,7 @@ impl FileSpec {
                 ""
             };
             spec.read_fragment(fragment)
-                .map_err(|reason| of_file(format!("{}: {reason}{advice}", redacted(&spec.url))))?;
+                .map_err(|reason| with_file_name(format!("{}: {reason}{advice}", redacted(&spec.url))))?;
         }
         Ok(spec)
     }
@@ -139,6 +144,7 @@ impl FileSpec {
         self.sum.map_or(Algorithm::Xxh3, |sum| sum.algorithm())
     }
 
+    /// Sets the size and digests from a URL's fragment.
     fn read_fragment(&mut self, fragment: &str) -> std::result::Result<(), String> {
         for pair in fragment.split('&') {
             // The pair is left out of the message: without a `=` it may be anything, even a secret.
@@ -159,12 +165,13 @@ impl FileSpec {
     }
 }
 
+/// Stores the parsed value of a fragment's key. `value` is `None` if it could not be parsed.
 fn set_once<T>(slot: &mut Option<T>, key: &str, value: Option<T>) -> std::result::Result<(), String> {
     if slot.is_some() {
         return Err(format!("the key {key} appears twice after `#`"));
     }
-    let wanted = if key == "size" { "a number of bytes" } else { "64 hex digits" };
-    *slot = Some(value.ok_or_else(|| format!("the value of {key} after `#` is not {wanted}"))?);
+    let expected = if key == "size" { "a number of bytes" } else { "64 hex digits" };
+    *slot = Some(value.ok_or_else(|| format!("the value of {key} after `#` is not {expected}"))?);
     Ok(())
 }
 
@@ -172,7 +179,7 @@ fn set_once<T>(slot: &mut Option<T>, key: &str, value: Option<T>) -> std::result
 fn is_path(text: &str) -> bool {
     let is_scheme = |scheme: &str| {
         scheme.starts_with(|first: char| first.is_ascii_alphabetic())
-            && scheme.chars().all(|each| each.is_ascii_alphanumeric() || matches!(each, '+' | '-' | '.'))
+            && scheme.chars().all(|character| character.is_ascii_alphanumeric() || matches!(character, '+' | '-' | '.'))
     };
     // The URL parser ignores leading whitespace.
     !text.is_empty() && !text.trim_start().split_once("://").is_some_and(|(scheme, _)| is_scheme(scheme))
@@ -210,6 +217,7 @@ fn parse_location(text: &str) -> std::result::Result<Url, String> {
     Ok(url)
 }
 
+/// Returns the file URL of an absolute path, which must not contain `..`.
 fn parse_path(text: &str) -> std::result::Result<Url, String> {
     if text.starts_with("//") {
         return Err(format!("its URL begins with `//` and names no scheme: {ADVICE}"));

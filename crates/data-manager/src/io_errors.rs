@@ -1,4 +1,5 @@
-//! Classifies I/O errors: whether they mean that a chunk is corrupt or unavailable, or say nothing about the chunk.
+//! Classifies I/O errors. The data manager reacts differently to an error that proves a chunk corrupt, one that only
+//! makes its files unavailable, and one that says nothing about the chunk.
 
 use std::io;
 
@@ -11,7 +12,7 @@ pub(crate) fn proves_corruption(error: &io::Error) -> bool {
 /// from the process or the machine, and say nothing about the chunk.
 pub(crate) fn is_path_error(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidData, InvalidInput, IsADirectory, NotADirectory, NotFound, UnexpectedEof};
-    // `InvalidInput` means that there is a symbolic link on the path. Chunks are never behind symbolic links.
+    // `host::Disk` returns `InvalidInput` for a path through a symbolic link. Chunks are never behind one.
     matches!(
         error.kind(),
         InvalidData | InvalidInput | IsADirectory | NotADirectory | NotFound | UnexpectedEof

@@ -1,5 +1,8 @@
-//! A lease is a named pin with a lifetime, kept on disk, so that it survives a restart and every process respects it. A
-//! lease lasts until it is released, is revoked or expires, even if its owner has exited.
+//! The types and limits of leases. [`Hold::lease`](crate::Hold::lease) takes one.
+//!
+//! A pin keeps a chunk's files on disk, but only within one process. A *lease* is a named pin with a lifetime, kept
+//! on disk, so that it survives a restart and every process respects it. A lease lasts until it is released, is
+//! revoked or expires, even if its owner has exited.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -13,8 +16,8 @@ pub const LEASES_MAX: usize = 1_024;
 /// The maximum number of chunks in one lease. At this limit, the lease file takes 5 MiB.
 pub const LEASE_CHUNKS_MAX: usize = 65_536;
 
-/// The maximum number of chunks across all leases. A chunk in two leases counts twice. An assignment has the same
-/// limit.
+/// The maximum number of chunks across all leases. A chunk in two leases counts twice. An
+/// [`Assignment`](crate::Assignment) has the same limit.
 pub const LEASED_CHUNKS_MAX: usize = 4 << 20;
 
 /// The allowed range of lease lifetimes. The upper limit ensures that a lease expires unless it is renewed.
@@ -76,6 +79,7 @@ pub(crate) struct LeaseRecord {
 }
 
 impl LeaseRecord {
+    /// Returns the public form of the lease.
     pub(crate) fn lease(&self) -> Lease {
         Lease {
             name: self.name.to_string(),
@@ -86,8 +90,8 @@ impl LeaseRecord {
         }
     }
 
-    /// Returns the remaining lifetime after a restart. It is capped at the full lifetime, because a wall clock that was
-    /// set back, or not set yet, would otherwise keep the lease for years.
+    /// Returns the remaining lifetime at the Unix time `wall_ms`, for use after a restart. It is capped at the full
+    /// lifetime, because a wall clock that was set back, or not set yet, would otherwise keep the lease for years.
     pub(crate) fn left(&self, wall_ms: u64) -> Duration {
         Duration::from_millis(self.expires_ms.saturating_sub(wall_ms).min(self.lifetime_ms))
     }
@@ -101,10 +105,10 @@ fn time_of(ms: u64) -> SystemTime {
 pub(crate) fn check_name(name: &str) -> Result<(), String> {
     let is_plain =
         |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'.' | b'_' | b'-');
-    let is_good = (1..=LEASE_NAME_BYTES_MAX).contains(&name.len())
+    let is_valid = (1..=LEASE_NAME_BYTES_MAX).contains(&name.len())
         && name.bytes().all(is_plain)
         && name.starts_with(|first: char| first.is_ascii_alphanumeric());
-    if is_good {
+    if is_valid {
         return Ok(());
     }
     Err(format!(

@@ -1,5 +1,6 @@
-//! Detects unmounted disks. Each data directory records the mount points of all of them, so that the data manager does
-//! not initialize an empty directory where a disk should be mounted.
+//! Detects unmounted disks at startup. If a disk is not mounted, its data directory looks new, and the data manager
+//! would fill the file system underneath. To prevent that, each data directory records the mount points of all of
+//! them. Public names call a directory on an unmounted disk *away*.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -30,34 +31,37 @@ type Mounts = BTreeMap<PathBuf, PathBuf>;
 /// Returns the data directories in the options whose disks are not mounted.
 pub fn away_dirs(options: &Options) -> Vec<AwayDir> {
     let dirs = || options.data_dirs.iter().filter_map(|dir| std::path::absolute(&dir.path).ok());
-    let noted = dirs().filter_map(|dir| Disk::open_existing(&dir).ok()).map(|disk| read_mounts(&disk));
-    let noted: Mounts = noted.flatten().collect();
+    let existing_disks = dirs().filter_map(|dir| Disk::open_existing(&dir).ok());
+    let recorded_mounts: Mounts = existing_disks.flat_map(|disk| read_mounts(&disk)).collect();
     let has_catalogue = |dir: &Path| {
         let disk = Disk::open_existing(dir);
         disk.is_ok_and(|disk| disk.stat(Path::new(layout::CATALOGUE)).is_ok())
     };
-    let away = dirs().filter_map(|dir| Some(AwayDir { mount: noted.get(&dir)?.clone(), dir }));
+    let candidates = dirs().filter_map(|dir| Some(AwayDir { mount: recorded_mounts.get(&dir)?.clone(), dir }));
     let is_mounted = |mount: &Path| mount_point(mount).is_ok_and(|point| point == mount);
-    away.filter(|away| !has_catalogue(&away.dir) && !is_mounted(&away.mount)).collect()
+    // A directory with a catalogue has its data, even if the mount point has changed.
+    candidates.filter(|away| !has_catalogue(&away.dir) && !is_mounted(&away.mount)).collect()
 }
 
-/// Records the mount points of all data directories in each of them. Does nothing for a single directory.
+/// Records the mount points of all data directories in each of them. Does nothing for a single directory, whose
+/// record would vanish together with its disk.
 pub(crate) fn record_mounts(disks: &[Disk]) {
     if disks.len() <= 1 {
         return;
     }
 
     let root = Path::new("/");
-    let here = disks.iter().filter_map(|disk| Some((disk.root().to_owned(), mount_point(disk.root()).ok()?)));
-    let here: Mounts = here.collect();
+    let current_mounts = disks.iter().filter_map(|disk| Some((disk.root().to_owned(), mount_point(disk.root()).ok()?)));
+    let current_mounts: Mounts = current_mounts.collect();
     for disk in disks {
-        let before = read_mounts(disk);
-        let mut after = before.clone();
-        after.extend(here.clone());
-        after.retain(|_, mount| mount != root);
-        if after != before {
+        let recorded_mounts = read_mounts(disk);
+        let mut updated_mounts = recorded_mounts.clone();
+        updated_mounts.extend(current_mounts.clone());
+        // The root file system is always mounted.
+        updated_mounts.retain(|_, mount| mount != root);
+        if updated_mounts != recorded_mounts {
             // If this fails, the next startup tries again.
-            let _unwritten = disk.publish_file(Path::new(layout::MOUNTS), mounts_text(&after).as_bytes());
+            let _unwritten = disk.publish_file(Path::new(layout::MOUNTS), mounts_text(&updated_mounts).as_bytes());
         }
     }
 }
@@ -71,9 +75,9 @@ fn read_mounts(disk: &Disk) -> Mounts {
 /// Formats the mount points, one line for each directory. A path with a tab or a newline is omitted, so a missing mount
 /// of that directory goes undetected.
 fn mounts_text(mounts: &Mounts) -> String {
-    let plain = |path: &Path| path.to_str().filter(|path| !path.contains(['\t', '\n'])).map(str::to_owned);
+    let storable = |path: &Path| path.to_str().filter(|path| !path.contains(['\t', '\n'])).map(str::to_owned);
     let lines =
-        mounts.iter().filter_map(|(dir, mount)| Some(format!("{}\t{}\n", plain(dir)?, plain(mount)?)));
+        mounts.iter().filter_map(|(dir, mount)| Some(format!("{}\t{}\n", storable(dir)?, storable(mount)?)));
     lines.collect()
 }
 

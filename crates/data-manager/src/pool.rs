@@ -25,11 +25,11 @@ pub(crate) fn blocking_anywhere<R>(work: impl FnOnce() -> R) -> R {
     if runs_spawned_tasks() { blocking(work) } else { work() }
 }
 
-/// Returns whether this thread runs the tasks of `tokio::spawn` at the moment. A thread of `spawn_blocking`
-/// does not, and neither does one in `block_on` of a multi-threaded runtime, with or without a `LocalSet`.
+/// Returns whether this thread is currently running tasks of `tokio::spawn`. It is false on a thread of
+/// `spawn_blocking`, and in `block_on` of a multi-threaded runtime, with or without a `LocalSet`.
 ///
-/// Tokio has no stable API for this. But `yield_now` defers its wakeup, and so keeps the waker, only on such a thread.
-/// Everywhere else it wakes immediately.
+/// Tokio has no stable API for this, so the function polls `yield_now` once. On a thread that runs tasks, `yield_now`
+/// keeps a clone of the waker for later, which shows in the reference count. Elsewhere it wakes immediately.
 pub(crate) fn runs_spawned_tasks() -> bool {
     struct Probe;
     impl Wake for Probe {

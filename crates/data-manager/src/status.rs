@@ -1,4 +1,8 @@
-//! The state of chunks, sources, data directories and pins. Each value is a snapshot taken at the time of the call.
+//! The reports that the data manager returns about its chunks, sources, data directories and pins. Each value is a
+//! snapshot taken at the time of the call.
+//!
+//! A chunk is *hidden* if lookups no longer find it, although its files may still exist. A *lease* is a named pin
+//! that survives a restart.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -31,7 +35,7 @@ pub enum ChunkState {
     /// ready again when the files are back.
     #[doc(alias = "Unavailable")]
     Away,
-    /// Partially downloaded by an earlier run, and not requested since. See
+    /// Partially downloaded before the last restart, and not requested since. See
     /// [`partial_chunks`](crate::Hold::partial_chunks).
     Partial,
 }
@@ -118,7 +122,7 @@ pub struct ChunkProgress {
     pub dataset_id: DatasetId,
     /// The chunk's block range, half-open.
     pub block_range: BlockRange,
-    /// Bytes downloaded so far, including earlier runs.
+    /// Bytes downloaded so far, including those from earlier attempts.
     pub bytes_done: u64,
     /// Total bytes, once the length of every file is known.
     pub bytes_total: Option<u64>,
@@ -140,7 +144,7 @@ pub struct Totals {
     pub failed: u64,
     /// Chunks being downloaded.
     pub staging: u64,
-    /// Hidden chunks that wait for their last pin to be dropped.
+    /// Deleted or corrupt chunks whose files stay until their last pin is dropped.
     pub retired: u64,
     /// Chunks being removed.
     pub removing: u64,

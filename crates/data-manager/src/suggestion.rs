@@ -1,8 +1,10 @@
-//! Suggestions for misspelt words ("did you mean").
+//! Suggestions for misspelt words ("did you mean"), for error messages such as those about a descriptor's keys or a
+//! URL's scheme.
 
 use strsim::levenshtein;
 
-/// Returns the word in `known` that is nearest to `word` by edit distance, if one is near enough.
+/// Returns the word in `known` that is nearest to `word` by edit distance, ignoring case. A candidate may need one
+/// edit, plus one for every three of its characters.
 pub fn nearest<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
     const WORD_CHARS_MAX: usize = 64;
     if word.chars().count() > WORD_CHARS_MAX {
@@ -13,6 +15,7 @@ pub fn nearest<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
         .iter()
         .map(|&candidate| (levenshtein(&word, &candidate.to_lowercase()), candidate))
         .filter(|&(distance, candidate)| {
+            // The second condition keeps a short word from matching by having all its characters replaced.
             distance <= candidate.chars().count() / 3 + 1 && distance < word.len()
         })
         .min_by_key(|&(distance, _)| distance)
@@ -23,8 +26,8 @@ pub fn nearest<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
 /// more.
 pub(crate) fn near_scheme<'a>(scheme: &str, known: &[&'a str]) -> Option<&'a str> {
     let edits_max = if scheme.len() >= 5 { 2 } else { 1 };
-    let near = known.iter().map(|&candidate| (levenshtein(scheme, candidate), candidate));
-    near.filter(|&(edits, candidate)| edits <= edits_max && edits < candidate.len())
+    let distances = known.iter().map(|&candidate| (levenshtein(scheme, candidate), candidate));
+    distances.filter(|&(edits, candidate)| edits <= edits_max && edits < candidate.len())
         .min_by_key(|&(edits, _)| edits)
         .map(|(_, candidate)| candidate)
 }

@@ -1,5 +1,5 @@
-//! The locks, atomics and `ArcSwap` of this crate. Unit tests replace them with versions that a deterministic scheduler
-//! controls, to explore thread interleavings of the same code.
+//! The locks, atomics and `ArcSwap` of this crate. Unit tests replace them with versions that the deterministic
+//! thread scheduler of `test_locks` controls, to explore thread interleavings of the same code.
 
 #[cfg(not(test))]
 pub(crate) use std::sync::{Condvar, Mutex, MutexGuard, atomic};
@@ -13,7 +13,7 @@ pub(crate) use test_locks::{Condvar, Mutex, MutexGuard, atomic};
 pub(crate) use self::scheduled::ArcSwap;
 pub(crate) use self::uncontrolled::{PlainMutex, lock};
 
-/// For locks that the scheduler does not control.
+/// The standard library's mutex, in tests too. It is for locks whose interleavings the tests do not explore.
 mod uncontrolled {
     use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -32,7 +32,7 @@ mod scheduled {
 
     use super::Mutex;
 
-    /// Does the same as `arc_swap`, with each call as a single step.
+    /// Has the methods of `arc_swap::ArcSwap` that this crate uses. Each call is one step for the test scheduler.
     #[derive(Debug, Default)]
     pub(crate) struct ArcSwap<T>(Mutex<Arc<T>>);
 

@@ -1,5 +1,9 @@
 //! `TasksManager`: owns the data manager's Tokio runtime, and runs the *task loop*, which polls the catalogue for
 //! actions and spawns a background task for each.
+//!
+//! Each data directory also has a *publisher*, the one task that adds chunks to it and writes its journal. The loop
+//! passes it changes of leases (named pins that survive a restart), and *intents*: records that a chunk was hidden or
+//! made visible again.
 
 pub(crate) mod io_task;
 mod shutdown_latch;
@@ -22,7 +26,7 @@ use crate::sync::lock;
 use crate::tasks::shutdown_latch::ShutdownLatch;
 
 /// The task loop measures the free disk space again if its last measurement is this old.
-const SPACE_AGE: Duration = Duration::from_millis(100);
+const SPACE_AGE_MAX: Duration = Duration::from_millis(100);
 
 /// The polling interval for free disk space while downloads are paused.
 const SPACE_POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -55,17 +59,19 @@ pub(crate) struct TasksManager {
 #[derive(Debug)]
 pub(crate) struct LoopWork {
     pub(crate) shared: Arc<SharedContext>,
+    /// Each data directory, with the channel to its publisher.
     pub(crate) targets: Vec<TargetDir>,
+    /// Notified when the catalogue may have a new action.
     pub(crate) wakeup: Arc<Wakeup>,
 }
 
 impl TasksManager {
     /// Starts a runtime with threads of its own.
     pub(crate) fn new() -> Result<TasksManager> {
-        let failed = |error| Error::io("starting the threads of the tasks manager", error);
-        host::ensure_handles(host::RUNTIME_HANDLES).map_err(failed)?;
+        let start_error = |error| Error::io("starting the threads of the tasks manager", error);
+        host::ensure_handles(host::RUNTIME_HANDLES).map_err(start_error)?;
         let workers = std::thread::available_parallelism().map_or(1, NonZero::get);
-        host::ensure_threads(workers.saturating_add(host::RUNTIME_THREADS)).map_err(failed)?;
+        host::ensure_threads(workers.saturating_add(host::RUNTIME_THREADS)).map_err(start_error)?;
 
         keep_freed_memory();
         let runtime = Builder::new_multi_thread()
@@ -74,14 +80,14 @@ impl TasksManager {
             .thread_name("data-manager")
             .max_blocking_threads(BLOCKING_THREADS_MAX)
             .build()
-            .map_err(failed)?;
+            .map_err(start_error)?;
 
         let mut tasks = TasksManager::on(runtime.handle().clone());
         tasks.shutdown = Arc::new(ShutdownLatch::of(runtime));
         Ok(tasks)
     }
 
-    /// Uses the caller's runtime, which must outlive the data manager.
+    /// Uses the embedding program's runtime, which must outlive the data manager.
     pub(crate) fn on(handle: Handle) -> TasksManager {
         TasksManager {
             handle,
@@ -102,7 +108,7 @@ impl TasksManager {
 
         self.handle.spawn(async move {
             let data_dirs: Vec<_> = work.targets.iter().map(|target| Arc::clone(&target.data_dir)).collect();
-            run(work, publishers, stop).await;
+            run_task_loop(work, publishers, stop).await;
             let mut other_tasks = std::mem::take(&mut *lock(&other_tasks));
             while other_tasks.join_next().await.is_some() {}
             // Nothing writes to the directories any more, so other processes may open them.
@@ -132,12 +138,12 @@ impl TasksManager {
         other_tasks.spawn_on(task, &self.handle);
     }
 
-    /// Stops everything and waits for it, for a limited time. Unfinished downloads can be continued later.
+    /// Stops all tasks, and waits up to `CLOSE_TIME` for them. Unfinished downloads can be resumed later.
     ///
     /// The wait blocks the calling thread. A multi-threaded runtime continues on its other threads.
     pub(crate) fn close(&self) {
         self.stop();
-        if !self.shutdown.done.is_cancelled() && self.can_work_meanwhile() {
+        if !self.shutdown.done.is_cancelled() && self.can_tasks_run_while_blocked() {
             blocking_anywhere(|| self.shutdown.wait(CLOSE_TIME));
         }
     }
@@ -162,9 +168,10 @@ impl TasksManager {
         }
     }
 
-    /// Returns whether the tasks can end while this thread waits. A single-threaded runtime works only inside
-    /// its `block_on`. That is assumed to be running on another thread if this one is in `spawn_blocking`.
-    fn can_work_meanwhile(&self) -> bool {
+    /// Returns whether the tasks can end while this thread blocks. That is always true of a multi-threaded runtime. A
+    /// single-threaded one runs tasks only inside its `block_on`. If this thread belongs to `spawn_blocking` (it has
+    /// a task id, but runs no spawned tasks), another thread is assumed to be in that `block_on`.
+    fn can_tasks_run_while_blocked(&self) -> bool {
         self.handle.runtime_flavor() != RuntimeFlavor::CurrentThread
             || (tokio::task::try_id().is_some() && !runs_spawned_tasks())
     }
@@ -195,27 +202,28 @@ impl Drop for LoopGuard {
 
 /// Makes glibc keep freed memory for the bodies of later downloads.
 ///
-/// glibc returns free memory to the kernel beyond twice the largest block that it has seen freed. If that block is only
-/// the buffer of one body, later bodies need new pages from the kernel, which costs a tenth of all CPU time. The block
-/// is never written here, so it uses no physical memory itself.
+/// glibc keeps free memory up to twice the size of the largest block that was ever freed, and returns the rest to the
+/// kernel. If the largest block is the buffer of one body, later bodies need new pages from the kernel, which costs a
+/// tenth of all CPU time. Freeing one large block raises that threshold. The block is never written, so it uses no
+/// physical memory.
 fn keep_freed_memory() {
     drop(std::hint::black_box(Vec::<u8>::with_capacity(FREED_BLOCK_BYTES)));
 }
 
 /// The task loop: starts the catalogue's actions until it is stopped, and then shuts down in order.
-async fn run(work: LoopWork, publishers: Vec<Publisher>, stop: CancelToken) {
+async fn run_task_loop(work: LoopWork, publishers: Vec<Publisher>, stop: CancelToken) {
     let mut publishing: JoinSet<()> = publishers.into_iter().map(Publisher::run).collect();
     let mut tasks: JoinSet<()> = JoinSet::new();
-    let mut space_read = None;
+    let mut space_measured_at = None;
     loop {
         let now = work.shared.catalogue.now();
-        if space_read.is_none_or(|at| now.saturating_sub(at) >= SPACE_AGE) {
-            read_space(&work);
-            space_read = Some(now);
+        if space_measured_at.is_none_or(|at| now.saturating_sub(at) >= SPACE_AGE_MAX) {
+            measure_free_space(&work);
+            space_measured_at = Some(now);
         }
 
         while let Some(action) = work.shared.catalogue.next_action() {
-            start(&work, action, &mut tasks, &stop).await;
+            start_action(&work, action, &mut tasks, &stop).await;
         }
 
         let mut wait = work.shared.catalogue.next_time();
@@ -239,22 +247,25 @@ async fn run(work: LoopWork, publishers: Vec<Publisher>, stop: CancelToken) {
         }
     }
 
+    // Shutdown begins. Cancels the running downloads, and waits for all tasks.
     work.shared.catalogue.change(|state, effects| effects.cancels = state.running());
     while tasks.join_next().await.is_some() {}
 
     // Records deletions that were requested just before the end, so that the next startup does not undo them.
     write_intents(&work.targets, work.shared.catalogue.change(|state, _| state.take_intents())).await;
     for action in work.shared.catalogue.change(|state, _| state.last_actions()) {
-        start(&work, action, &mut tasks, &stop).await;
+        start_action(&work, action, &mut tasks, &stop).await;
     }
     while tasks.join_next().await.is_some() {}
 
     compact_journals(&work.targets).await;
+    // This drops the senders of the publishers' channels, which makes the publishers end.
     drop(work);
     while publishing.join_next().await.is_some() {}
 }
 
-fn read_space(work: &LoopWork) {
+/// Measures the free space of each data directory, and reports it to the catalogue.
+fn measure_free_space(work: &LoopWork) {
     for target in &work.targets {
         let data_dir = &target.data_dir;
         let catalogue = &work.shared.catalogue;
@@ -271,7 +282,8 @@ fn read_space(work: &LoopWork) {
     }
 }
 
-async fn start(work: &LoopWork, action: Action, tasks: &mut JoinSet<()>, stop: &CancelToken) {
+/// Spawns the task for an action, or passes the action to a publisher.
+async fn start_action(work: &LoopWork, action: Action, tasks: &mut JoinSet<()>, stop: &CancelToken) {
     let target = |dir: u16| work.targets.get(usize::from(dir)).cloned();
     let shared = Arc::clone(&work.shared);
     match action {
@@ -286,8 +298,8 @@ async fn start(work: &LoopWork, action: Action, tasks: &mut JoinSet<()>, stop: &
             let Some(target) = target(dir) else { return };
             tasks.spawn(io_task::discard(shared, target, task, id));
         }
-        Action::Recheck(away) => {
-            tasks.spawn(io_task::recheck(shared, work.targets.clone(), away, stop.clone()));
+        Action::Recheck(unavailable_copies) => {
+            tasks.spawn(io_task::recheck(shared, work.targets.clone(), unavailable_copies, stop.clone()));
         }
         Action::Lease(lease) => {
             let Some(target) = target(lease.dir) else { return };
@@ -298,7 +310,7 @@ async fn start(work: &LoopWork, action: Action, tasks: &mut JoinSet<()>, stop: &
     }
 }
 
-/// Passes the intents to every data directory. Each publisher records its own.
+/// Passes the intents to every publisher. Each records those of its own data directory.
 async fn write_intents(targets: &[TargetDir], intents: Vec<Intent>) {
     for target in targets {
         drop(target.publisher.send(Work::WriteIntents(intents.clone())).await);

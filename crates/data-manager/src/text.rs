@@ -11,7 +11,7 @@ pub(crate) fn parse_digits(text: &str) -> Option<u64> {
 /// Returns an untrusted string escaped, truncated and quoted, for an error message.
 pub(crate) fn quoted(text: &str) -> String {
     let mut escaped = text.escape_debug();
-    let cut: String = escaped.by_ref().take(QUOTED_CHARACTERS_MAX).collect();
-    let more = if escaped.next().is_some() { "..." } else { "" };
-    format!("\"{cut}{more}\"")
+    let prefix: String = escaped.by_ref().take(QUOTED_CHARACTERS_MAX).collect();
+    let ellipsis = if escaped.next().is_some() { "..." } else { "" };
+    format!("\"{prefix}{ellipsis}\"")
 }

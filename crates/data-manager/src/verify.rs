@@ -1,4 +1,7 @@
-//! Requests, progress and results of a verification.
+//! The request, progress and result of a *verification*, which checks in the background that the chunks on disk still
+//! have their recorded lengths and digests.
+//!
+//! The caller holds a [`Verification`], through which the background task reports its progress and its result.
 
 use std::sync::{Arc, Mutex, Weak};
 
@@ -24,8 +27,9 @@ pub enum Depth {
     /// Reads every byte and compares the digests.
     #[default]
     Digests,
-    /// Checks that every file exists and has the right length. Every start does this in the background. A program that
-    /// may exit before that finishes can check the chunks that it is about to use.
+    /// Checks that every file exists and has the right length. The data manager does this in the background at every
+    /// startup. A program that may exit before that finishes can use this depth for the chunks that it is about to
+    /// read.
     Lengths,
 }
 
@@ -38,8 +42,8 @@ pub struct VerifyReport {
     pub without_digest: u64,
     /// Bytes that were read.
     pub bytes: u64,
-    /// Corrupt chunks, each with a description of the corruption. They are hidden and moved to quarantine, and
-    /// downloaded again if their source is known.
+    /// Corrupt chunks, each with a description of the corruption. Lookups no longer find them, and their files are
+    /// moved to the quarantine directory. They are downloaded again if their source is known.
     ///
     /// Chunks that the startup scan found corrupt are included in the first verification that covers them.
     pub damaged: Vec<(ChunkId, String)>,
@@ -66,7 +70,8 @@ pub struct Verification {
     progress: watch::Receiver<VerifyProgress>,
 }
 
-/// The sender of a report. It is `None` after the report was sent, or the data manager was closed.
+/// The sender of a report. It is shared, so that closing the data manager can drop it and so wake the waiting caller.
+/// It is `None` after that, or after the report was sent.
 type ReportSlot = Mutex<Option<oneshot::Sender<VerifyReport>>>;
 
 /// The sending end of a [`Verification`].
@@ -91,13 +96,13 @@ pub(crate) struct Verifications(Mutex<Vec<Weak<ReportSlot>>>);
 impl Verifications {
     /// Returns the two ends of a new verification.
     pub(crate) fn begin(&self) -> (Reporter, Verification) {
-        let (report_in, report) = oneshot::channel();
-        let (progress_in, progress) = watch::channel(VerifyProgress::default());
-        let slot = Arc::new(Mutex::new(Some(report_in)));
+        let (report_sender, report) = oneshot::channel();
+        let (progress_sender, progress) = watch::channel(VerifyProgress::default());
+        let slot = Arc::new(Mutex::new(Some(report_sender)));
         let mut running = lock(&self.0);
         running.retain(|slot| slot.strong_count() > 0);
         running.push(Arc::downgrade(&slot));
-        (Reporter { slot, progress: progress_in }, Verification { report: Some(report), progress })
+        (Reporter { slot, progress: progress_sender }, Verification { report: Some(report), progress })
     }
 
     /// Wakes all callers that wait for a report, even if their verifications are still blocked on a disk.

@@ -1,4 +1,5 @@
-//! Calls that close the data manager, and the checks whether it is still open.
+//! The methods of the data manager's handle that close it, and the checks with which other methods reject calls
+//! afterwards. Dropping the last clone of the handle closes it too.
 
 use crate::catalogue::closed;
 use crate::data_dir::Access;
@@ -18,9 +19,8 @@ impl DataManagerImpl {
     /// and watchers end after their unread events. Lists and reports, such as [`DataManagerImpl::statuses`], show the
     /// final state.
     ///
-    /// Pins of ready chunks stay valid. Deleted chunks are different: pins keep their files only while this data
-    /// manager is open. The next data manager, in this process or another, does not know the pins, and removes deleted
-    /// chunks even if they are still pinned.
+    /// The pins of chunks that were not deleted stay valid. The pins of deleted chunks do not: the next data manager
+    /// that opens the directory, in this process or another, does not know them, and removes the files.
     pub fn close(&self) {
         self.inner.reject_calls();
         self.inner.tasks.close();
@@ -83,6 +83,7 @@ impl Inner {
 
 impl Drop for Inner {
     fn drop(&mut self) {
+        // The background tasks are stopped next, when the field `tasks` is dropped.
         self.reject_calls();
     }
 }

@@ -1,4 +1,7 @@
-//! Calls that take, renew, release, break and list leases.
+//! The methods of the data manager's handle that take, renew, release, break (revoke) and list leases. A *lease* is a
+//! named pin with a lifetime, which is stored on disk and so survives a restart.
+//!
+//! Each change has two steps: `change_lease` queues it in the catalogue, and `wait_lease` waits until it is durable.
 
 use std::time::Duration;
 
@@ -10,7 +13,8 @@ use crate::lease::{Lease, LeaseStatus, check_lifetime, check_name, check_owner};
 
 impl DataManagerImpl {
     /// Pins chunks under a name for a limited time. The lease survives a restart, and every process that opens the
-    /// directory later respects it. Blocks until the lease is durable; the pins may be dropped then.
+    /// directory later respects it. Blocks until the lease is durable. After that, the references in `chunks` may be
+    /// dropped.
     ///
     /// If a leased chunk is deleted, it is hidden immediately, but its files stay until the last lease and the last pin
     /// have ended.
@@ -39,6 +43,7 @@ impl DataManagerImpl {
         self.inner.catalogue.wait_lease_in_task(change).await
     }
 
+    /// Validates a new lease and queues it, without waiting until it is durable.
     fn take_lease(
         &self,
         name: &str,
@@ -50,7 +55,7 @@ impl DataManagerImpl {
         let invalid = |reason| Error::new(ErrorKind::Invalid, reason);
         check_name(name).and_then(|()| check_owner(owner)).map_err(invalid)?;
         check_lifetime(lifetime).map_err(invalid)?;
-        self.inner.catalogue.change_lease(|state, at| state.take_lease(name, owner, chunks, lifetime, at))
+        self.inner.catalogue.change_lease(|state, moment| state.take_lease(name, owner, chunks, lifetime, moment))
     }
 
     /// Sets the remaining lifetime of a lease, which may be shorter than before. Blocks until the change is durable.
@@ -72,18 +77,19 @@ impl DataManagerImpl {
         self.inner.catalogue.wait_lease_in_task(change).await
     }
 
+    /// Validates a renewal and queues it, without waiting until it is durable.
     fn renew_lease(&self, lease: &Lease, lifetime: Duration) -> Result<LeaseChange> {
         self.ensure_writable()?;
         check_lifetime(lifetime).map_err(|reason| Error::new(ErrorKind::Invalid, reason))?;
-        self.inner.catalogue.change_lease(|state, at| state.leases.renew(lease, lifetime, at))
+        self.inner.catalogue.change_lease(|state, moment| state.leases.renew(lease, lifetime, moment))
     }
 
     /// Releases a lease, and blocks until the release is durable. Files of deleted chunks that only this lease retained
     /// are removed in the background.
     ///
     /// # Errors
-    /// Returns `Missing` if the lease has already ended, and `Conflict`, `Io` or `Closed`. After one of these
-    /// three the lease may last until it expires.
+    /// Returns `Missing` if the lease has already ended. After `Conflict`, `Io` or `Closed`, the lease may last until
+    /// it expires.
     pub fn release(&self, lease: &Lease) -> Result<()> {
         self.ensure_writable()?;
         let change = self.inner.catalogue.change_lease(|state, _| state.leases.release(lease))?;

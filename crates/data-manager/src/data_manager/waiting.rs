@@ -1,4 +1,8 @@
-//! Calls that wait: for blocks, for a chunk, for the end of a removal, and for the startup scan.
+//! The methods of the data manager's handle that wait: for blocks, for a chunk, for the end of a removal, and for the
+//! startup scan.
+//!
+//! Each passes a *wait condition* to the catalogue, which polls it after changes. A condition returns `None` to keep
+//! waiting. A chunk is *given up* if its download has failed and is not retried automatically.
 
 use std::time::Duration;
 
@@ -23,10 +27,10 @@ impl DataManagerImpl {
         let poll = range_condition(dataset_id, range.clone());
         self.wait_for(time, poll).unwrap_or_else(|| {
             let gaps = self.find_range(dataset_id, range).gaps;
-            let shown: Vec<String> = gaps.iter().map(|gap| format!("{}..{}", gap.start, gap.end)).collect();
+            let gap_texts: Vec<String> = gaps.iter().map(|gap| format!("{}..{}", gap.start, gap.end)).collect();
             let message = format!(
                 "blocks {} are not available after {:.1} s{}",
-                shown.join(", "),
+                gap_texts.join(", "),
                 time.as_secs_f64(),
                 self.why_missing(&dataset_id, &gaps)
             );
@@ -51,6 +55,7 @@ impl DataManagerImpl {
         self.wait_for_in_task(range_condition(dataset_id, range)).await
     }
 
+    /// Blocks until the wait condition has a result. Returns `None` after the timeout.
     fn wait_for<R>(
         &self,
         time: Duration,
@@ -65,17 +70,17 @@ impl DataManagerImpl {
 
     /// Describes the chunks that should fill these gaps, as the end of an error message.
     fn why_missing(&self, dataset_id: &DatasetId, gaps: &[BlockRange]) -> String {
-        let awaited = awaited(&self.inner.catalogue, dataset_id, gaps);
-        let mut failures = awaited.iter().filter_map(|status| Some((status.id, status.last_error.as_ref()?)));
+        let chunks = wanted_chunks_in_gaps(&self.inner.catalogue, dataset_id, gaps);
+        let mut failures = chunks.iter().filter_map(|status| Some((status.id, status.last_error.as_ref()?)));
         match failures.next() {
-            None if awaited.is_empty() => "; no chunk with these blocks was requested".to_string(),
-            None => format!("; pending chunk downloads: {}", awaited.len()),
+            None if chunks.is_empty() => "; no chunk with these blocks was requested".to_string(),
+            None => format!("; pending chunk downloads: {}", chunks.len()),
             Some((id, error)) => {
-                let others = match failures.count() {
+                let other_failures = match failures.count() {
                     0 => String::new(),
                     count => format!(", and {count} more failed"),
                 };
-                format!("; the last failure of chunk {}: {error}{others}", hex_id(&id))
+                format!("; the last failure of chunk {}: {error}{other_failures}", hex_id(&id))
             }
         }
     }
@@ -88,10 +93,10 @@ impl DataManagerImpl {
     /// Returns `Io` and `Closed` as [`DataManagerImpl::wait_ready`] does.
     pub fn wait_chunk(&self, chunk_id: ChunkId, time: Duration) -> Result<ChunkRef> {
         self.wait_for(time, chunk_condition(chunk_id)).unwrap_or_else(|| {
-            let last = self.status(chunk_id).and_then(|status| status.last_error);
-            let last = last.map_or(String::new(), |error| format!("; its last failure: {error}"));
+            let last_failure = self.status(chunk_id).and_then(|status| status.last_error);
+            let last_failure = last_failure.map_or(String::new(), |error| format!("; its last failure: {error}"));
             let message = format!(
-                "chunk {} is not available after {:.1} s{last}",
+                "chunk {} is not available after {:.1} s{last_failure}",
                 hex_id(&chunk_id),
                 time.as_secs_f64()
             );
@@ -116,7 +121,7 @@ impl DataManagerImpl {
     /// are any, and `Closed` if the data manager is closed.
     pub fn wait_gone(&self, chunk_id: ChunkId, time: Duration) -> Result<()> {
         let gone = self.wait_for(time, |catalogue| poll_removal(catalogue, &chunk_id));
-        gone.unwrap_or_else(|| Err(self.still_here(&chunk_id, time)))
+        gone.unwrap_or_else(|| Err(self.removal_timeout_error(&chunk_id, time)))
     }
 
     /// Like [`DataManagerImpl::wait_gone`], but async and without a timeout. To stop waiting, drop the future.
@@ -127,8 +132,8 @@ impl DataManagerImpl {
         self.wait_for_in_task(|catalogue| poll_removal(catalogue, &chunk_id)).await
     }
 
-    fn still_here(&self, chunk_id: &ChunkId, time: Duration) -> Error {
-        let held =
+    fn removal_timeout_error(&self, chunk_id: &ChunkId, time: Duration) -> Error {
+        let holders =
             self.status(*chunk_id).map_or(String::new(), |status| match (status.pins, status.leases) {
                 (0, leases) if leases.is_empty() => String::new(),
                 (0, leases) => format!("; leases hold it: {}", leases.join(", ")),
@@ -136,7 +141,7 @@ impl DataManagerImpl {
                 (pins, _) => format!("; {pins} pins hold it"),
             });
         let message =
-            format!("chunk {} is still here after {:.1} s{held}", hex_id(chunk_id), time.as_secs_f64());
+            format!("chunk {} is still here after {:.1} s{holders}", hex_id(chunk_id), time.as_secs_f64());
         Error::new(ErrorKind::TimedOut, message)
     }
 
@@ -167,10 +172,10 @@ fn range_condition(
     dataset_id: DatasetId,
     range: BlockRange,
 ) -> impl FnMut(&DataCatalogue) -> Option<Result<RangeView>> {
-    let mut given_up_seen = 0;
+    let mut checked_given_up_count = 0;
     move |catalogue| {
         // These are read before the view, so that a chunk that arrives in between fills its gap.
-        let given_up_now = catalogue.read(|state| state.given_up);
+        let given_up_count = catalogue.read(|state| state.given_up);
         let unwritable = catalogue.read(State::unwritable);
         let view = catalogue.visible.find_range(&dataset_id, range.clone());
         if view.is_complete() {
@@ -180,16 +185,16 @@ fn range_condition(
             return Some(Err(error));
         }
 
-        // There may be a million chunks to check, so this is done only after another chunk has failed permanently.
-        if given_up_seen == given_up_now {
+        // There may be a million chunks to check, so the check runs only after another chunk was given up.
+        if checked_given_up_count == given_up_count {
             return None;
         }
-        let awaited = awaited(catalogue, &dataset_id, &view.gaps);
-        let (given_up, pending): (Vec<_>, Vec<_>) = awaited.iter().partition(|status| is_given_up(status));
-        // If another chunk may fill the gap, the check is repeated on every change, because that chunk may
-        // fill only a part.
+        let chunks = wanted_chunks_in_gaps(catalogue, &dataset_id, &view.gaps);
+        let (given_up, pending): (Vec<_>, Vec<_>) = chunks.iter().partition(|status| is_given_up(status));
+        // While a given-up chunk has blocks in a gap, the check is repeated on every change. A pending chunk that
+        // overlaps it may fill only a part of the gap.
         if given_up.is_empty() {
-            given_up_seen = given_up_now;
+            checked_given_up_count = given_up_count;
         }
 
         let is_filled_by_another = |status: &ChunkStatus| {
@@ -213,28 +218,27 @@ fn chunk_condition(chunk_id: ChunkId) -> impl FnMut(&DataCatalogue) -> Option<Re
     }
 }
 
-/// Returns the result of a removal, once it has one. It fails if the deletion cannot be completed before a
-/// restart.
+/// The wait condition for a removal. It fails if the deletion cannot be completed before a restart.
 fn poll_removal(catalogue: &DataCatalogue, chunk_id: &ChunkId) -> Option<Result<()>> {
-    let Some(failed) = catalogue.read(|state| state.dir_blocking_deletion(chunk_id)) else {
+    let Some(failed_dir) = catalogue.read(|state| state.dir_blocking_deletion(chunk_id)) else {
         return (!catalogue.is_present_or_pending(chunk_id)).then_some(Ok(()));
     };
     let reason = format!(
         "chunk {} is still here, and its deletion may not be durable: the data directory {} accepts no \
          more writes until restarted: {}",
         hex_id(chunk_id),
-        failed.path.display(),
-        failed.paused.unwrap_or_default()
+        failed_dir.path.display(),
+        failed_dir.paused.unwrap_or_default()
     );
     Some(Err(Error::new(ErrorKind::Io, reason)))
 }
 
 /// Returns the chunks that are wanted and have blocks in these gaps.
-fn awaited(catalogue: &DataCatalogue, dataset_id: &DatasetId, gaps: &[BlockRange]) -> Vec<ChunkStatus> {
+fn wanted_chunks_in_gaps(catalogue: &DataCatalogue, dataset_id: &DatasetId, gaps: &[BlockRange]) -> Vec<ChunkStatus> {
     let is_in_gap = |blocks: &BlockRange| gaps.iter().any(|gap| overlap(gap, blocks));
-    let mut awaited = catalogue.statuses(|dataset, blocks| dataset == dataset_id && is_in_gap(blocks));
-    awaited.retain(|status| status.is_wanted);
-    awaited
+    let mut chunks = catalogue.statuses(|dataset, blocks| dataset == dataset_id && is_in_gap(blocks));
+    chunks.retain(|status| status.is_wanted);
+    chunks
 }
 
 /// Returns whether a chunk has failed and is not retried automatically.

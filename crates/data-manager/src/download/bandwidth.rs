@@ -1,4 +1,5 @@
-//! `Bandwidth`: a token bucket that limits the combined rate of all downloads. The rate can be changed while they run.
+//! `Bandwidth`: a token bucket that limits the combined rate of all downloads. Verifications use one to limit their
+//! disk reads. The rate can be changed while callers wait.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -8,8 +9,8 @@ use tokio::time::Instant;
 
 use crate::sync::lock;
 
-/// The burst size is this fraction (1/n) of a second's bytes. That hardly affects the rate over a whole second, and
-/// compensates for timers that fire a millisecond late.
+/// The burst size, the most that is saved up during a pause, is this fraction (1/n) of a second's bytes. That hardly
+/// affects the rate over a whole second, and compensates for timers that fire a millisecond late.
 const BURST_DIVISOR: u64 = 50;
 
 /// A rate limiter in bytes per second.
@@ -18,7 +19,7 @@ pub(crate) struct Bandwidth {
     /// Locked for arithmetic only.
     bucket: Mutex<TokenBucket>,
     rate_changed: Notify,
-    /// Tokio's clock, because the waits end with Tokio's timers.
+    /// The origin of the bucket's times. It is from Tokio's clock, because the waits use Tokio's timers.
     started: Instant,
 }
 
@@ -35,13 +36,13 @@ impl Bandwidth {
     /// Waits until the limit allows `bytes`. They are charged even if this future is dropped, because they have already
     /// been received.
     pub(crate) async fn pass(&self, bytes: u64) {
-        let mark = lock(&self.bucket).take(self.started.elapsed(), bytes);
+        let issued_target = lock(&self.bucket).take(self.started.elapsed(), bytes);
         loop {
             let changed = self.rate_changed.notified();
             tokio::pin!(changed);
             // Registered before the rate is read, so that no change is missed.
             changed.as_mut().enable();
-            let wait = lock(&self.bucket).wait(self.started.elapsed(), mark);
+            let wait = lock(&self.bucket).wait(self.started.elapsed(), issued_target);
             if wait.is_zero() {
                 return;
             }
@@ -66,17 +67,18 @@ const TOKENS_PER_BYTE: u128 = 1_000_000_000;
 /// A token bucket, as two growing counters: tokens issued, and tokens taken.
 #[derive(Debug)]
 struct TokenBucket {
+    /// In bytes per second. `None` means no limit.
     rate: Option<u64>,
-    /// The tokens issued up to the time `at`.
+    /// The tokens issued up to the time `refilled_at`.
     issued: u128,
     /// The tokens that callers have taken. It exceeds `issued` while a caller waits, and is at most one burst below it.
     taken: u128,
-    at: Duration,
+    refilled_at: Duration,
 }
 
 impl TokenBucket {
     fn new(rate: Option<u64>) -> TokenBucket {
-        TokenBucket { rate: rate.map(|rate| rate.max(1)), issued: 0, taken: 0, at: Duration::ZERO }
+        TokenBucket { rate: rate.map(|rate| rate.max(1)), issued: 0, taken: 0, refilled_at: Duration::ZERO }
     }
 
     /// Takes tokens for `bytes`, and returns the value that `issued` must reach before the caller may continue.
@@ -86,11 +88,12 @@ impl TokenBucket {
         self.taken
     }
 
-    fn wait(&mut self, now: Duration, mark: u128) -> Duration {
+    /// Returns how long it takes at the current rate until `issued` reaches `issued_target`.
+    fn wait(&mut self, now: Duration, issued_target: u128) -> Duration {
         self.refill(now);
         let Some(rate) = self.rate else { return Duration::ZERO };
-        let missing = mark.saturating_sub(self.issued);
-        u64::try_from(missing.div_ceil(u128::from(rate))).map_or(Duration::MAX, Duration::from_nanos)
+        let missing_tokens = issued_target.saturating_sub(self.issued);
+        u64::try_from(missing_tokens.div_ceil(u128::from(rate))).map_or(Duration::MAX, Duration::from_nanos)
     }
 
     fn set_rate(&mut self, now: Duration, rate: Option<u64>) {
@@ -98,15 +101,17 @@ impl TokenBucket {
         self.rate = rate.map(|rate| rate.max(1));
     }
 
+    /// Issues the tokens for the time since the last refill.
     fn refill(&mut self, now: Duration) {
-        let elapsed = now.saturating_sub(self.at);
-        self.at = self.at.max(now);
+        let elapsed = now.saturating_sub(self.refilled_at);
+        self.refilled_at = self.refilled_at.max(now);
         self.issued = match self.rate {
             Some(rate) => {
                 let burst = u128::from(rate / BURST_DIVISOR) * TOKENS_PER_BYTE;
-                let grown = elapsed.as_nanos().saturating_mul(u128::from(rate));
-                self.issued.saturating_add(grown).min(self.taken.saturating_add(burst))
+                let new_tokens = elapsed.as_nanos().saturating_mul(u128::from(rate));
+                self.issued.saturating_add(new_tokens).min(self.taken.saturating_add(burst))
             }
+            // Without a limit, the bucket has neither debt nor savings.
             None => self.taken,
         };
     }

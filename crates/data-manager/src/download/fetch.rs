@@ -1,5 +1,11 @@
-//! Downloads one run of a file's segments from a source to the disk. If a request fails, a retry resumes it. If a
-//! request stalls, a *hedged request* is sent for the same bytes, and the faster one is used.
+//! Downloads one run of a file's segments: sends the requests, and passes the bodies to a `RangeWriter`, which stores
+//! them. If a request fails, a retry resumes it.
+//!
+//! Each request needs a *permit* from the scheduler. A request that waits unusually long for bytes is *overdue*. It
+//! then
+//! gets a *hedge*, a second request for the same bytes, and the faster of the two is used. The scheduler may also
+//! *preempt* (abort) it to free its connection. A body is *outpaced* if it is much slower than other requests, and its
+//! rest is then requested again. A chunk's *slot* is its place among the downloads that the catalogue runs at once.
 
 use std::ops::Range;
 use std::pin::pin;
@@ -37,12 +43,12 @@ const STALL_MAX: Duration = Duration::from_secs(10);
 pub(crate) async fn fetch_run(job: &Job, file: &StagedFile, claim: Range<u64>) -> Result<()> {
     let start = claim.start;
     let mut writer = RangeWriter::new(job, file, claim);
-    let mut no_progress = 0;
+    let mut no_progress_count = 0;
     let result = loop {
-        let before = writer.reached();
-        let outpaced = writer.throughput.outpaced;
-        let error = match request_rest(&mut writer, no_progress).await {
-            Ok(()) if writer.is_full() => break Ok(()),
+        let position_before = writer.received_end();
+        let outpaced_before = writer.throughput.outpaced_count;
+        let error = match request_rest(&mut writer, no_progress_count).await {
+            Ok(()) if writer.has_all_bytes() => break Ok(()),
             // The server has sent less than requested. The rest is requested next.
             Ok(()) => continue,
             Err(error) => error,
@@ -53,7 +59,7 @@ pub(crate) async fn fetch_run(job: &Job, file: &StagedFile, claim: Range<u64>) -
         // terminates.
         let has_mirror =
             error.is_permanent() && writer.is_resumable && !job.usable_urls(&file.spec).is_empty();
-        let is_outpaced = writer.throughput.outpaced > outpaced && !job.failing.is_cancelled();
+        let is_outpaced = writer.throughput.outpaced_count > outpaced_before && !job.failing.is_cancelled();
         if (is_changed && writer.retry_without_range()) || has_mirror || is_outpaced {
             continue;
         }
@@ -61,23 +67,23 @@ pub(crate) async fn fetch_run(job: &Job, file: &StagedFile, claim: Range<u64>) -
         if !can_retry(&writer, &error) {
             break Err(error);
         }
-        no_progress = match error.kind {
-            // A timeout has already taken long, so it counts twice.
-            DownloadErrorKind::TooSlow => no_progress + 2,
-            _ if writer.reached() > before => 0,
-            _ => no_progress + 1,
+        no_progress_count = match error.kind {
+            // A timeout has already cost much time, so it counts as two requests.
+            DownloadErrorKind::TooSlow => no_progress_count + 2,
+            _ if writer.received_end() > position_before => 0,
+            _ => no_progress_count + 1,
         };
-        if no_progress >= NO_PROGRESS_MAX {
+        if no_progress_count >= NO_PROGRESS_MAX {
             break Err(error);
         }
 
-        if no_progress > 0 {
+        if no_progress_count > 0 {
             // Another chunk can use this chunk's slot during the wait.
             let _pausing = job.begin(RequestPhase::Pausing);
             tokio::select! {
                 biased;
                 () = job.failing.cancelled() => break Err(error),
-                () = sleep(RETRY_DELAY * (1 << no_progress)) => {}
+                () = sleep(RETRY_DELAY * (1 << no_progress_count)) => {}
             }
         }
     };
@@ -92,7 +98,7 @@ fn can_retry(writer: &RangeWriter<'_>, error: &DownloadError) -> bool {
         DownloadErrorKind::Source(SourceErrorKind::Transient | SourceErrorKind::Internal) => true,
         // A stalled source is retried immediately only if a partial segment would be lost. Otherwise other requests go
         // first.
-        DownloadErrorKind::TooSlow => writer.has_unfinished(),
+        DownloadErrorKind::TooSlow => writer.has_partial_segment(),
         _ => false,
     };
     is_transient && error.retry_after.is_none() && writer.is_resumable && !writer.job.failing.is_cancelled()
@@ -100,10 +106,11 @@ fn can_retry(writer: &RangeWriter<'_>, error: &DownloadError) -> bool {
 
 /// Sends one request for the rest of the run. `Ok` means that the response is complete, though it may be shorter than
 /// the requested range.
-async fn request_rest(writer: &mut RangeWriter<'_>, no_progress: u32) -> Result<()> {
+async fn request_rest(writer: &mut RangeWriter<'_>, no_progress_count: u32) -> Result<()> {
     let job = writer.job;
     let file = writer.file;
-    let url = job.url(&file.spec, job.order.attempts + no_progress + writer.throughput.outpaced);
+    // Each failure and each outpaced body moves on to the next mirror.
+    let url = job.url(&file.spec, job.order.attempts + no_progress_count + writer.throughput.outpaced_count);
     let source = source_of(&url);
     let permit = tokio::select! {
         biased;
@@ -113,10 +120,10 @@ async fn request_rest(writer: &mut RangeWriter<'_>, no_progress: u32) -> Result<
 
     writer.trim_claim(&source);
     let request = file.request(url.clone(), writer.next_range()?);
-    let timeouts = job.shared.scheduler.timeouts(&source, job.order.attempts + no_progress);
+    let timeouts = job.shared.scheduler.timeouts(&source, job.order.attempts + no_progress_count);
 
     let mut open_request =
-        OpenRequest { job, url, permit, active: job.begin(RequestPhase::Receiving), timeouts };
+        OpenRequest { job, url, permit, activity: job.begin(RequestPhase::Receiving), timeouts };
     let result = match open_request.await_response(file, request).await {
         Ok(response) => open_request.receive(writer, response).await,
         Err(error) => Err(error),
@@ -145,14 +152,15 @@ async fn acquire_permit(job: &Job, source: &str, bytes: u64) -> Result<RequestPe
             continue;
         }
         let permit = job.shared.scheduler.acquire(job.queue_key(), source, bytes, is_retry).await?;
+        // The chunk's other requests may have stalled during the wait. The permit is then given back.
         if !job.must_hold_back(source) {
             return Ok(permit);
         }
     }
 }
 
-/// Sends a request. A body with a content encoding is accepted undecoded, if the descriptor can prove that these bytes
-/// are the file: by a digest, or by a size that the source confirms for the encoded bytes.
+/// Sends a request. A body with a `Content-Encoding` is never decoded, but its bytes may be the file itself. They are
+/// accepted if the descriptor can check that: with a digest, or with a size that equals the encoded length.
 async fn fetch(
     source: &dyn DataSource,
     file: &StagedFile,
@@ -161,11 +169,11 @@ async fn fetch(
     let url = request.url.clone();
     let sent = source.fetch_as_sent(request).await?;
     let FetchResponse { total, length, .. } = sent.response;
-    let is_size = file.spec.size.zip(total).map(|(size, total)| size == total);
+    let size_matches = file.spec.size.zip(total).map(|(size, total)| size == total);
     let can_be_checked = if file.spec.has_digest() {
-        is_size != Some(false)
+        size_matches != Some(false)
     } else {
-        is_size == Some(true) && length.is_some()
+        size_matches == Some(true) && length.is_some()
     };
 
     match sent.encoding {
@@ -182,7 +190,7 @@ struct OpenRequest<'a> {
     job: &'a Job,
     url: Url,
     permit: RequestPermit,
-    active: ActivityGuard<'a>,
+    activity: ActivityGuard<'a>,
     timeouts: Timeouts,
 }
 
@@ -195,8 +203,8 @@ impl OpenRequest<'_> {
         let started = job.shared.clock.monotonic();
         let source = job.shared.sources.get(&request.url)?;
 
-        let mut first = pin!(fetch(&*source, file, request.clone()));
-        let result = if let Ok(result) = timeout(timeouts.overdue, &mut first).await {
+        let mut original_request = pin!(fetch(&*source, file, request.clone()));
+        let result = if let Ok(result) = timeout(timeouts.overdue, &mut original_request).await {
             result
         } else {
             self.mark_overdue();
@@ -222,7 +230,7 @@ impl OpenRequest<'_> {
 
             tokio::select! {
                 biased;
-                result = first => result,
+                result = original_request => result,
                 hedged = hedge => {
                     self.failed(&too_slow("and another request was faster"));
                     return Ok(self.continue_with(hedged));
@@ -236,7 +244,7 @@ impl OpenRequest<'_> {
             }
         };
 
-        self.active.set_overdue(false);
+        self.activity.set_overdue(false);
         let response = result?;
         self.permit.on_response();
         job.on_response();
@@ -245,16 +253,16 @@ impl OpenRequest<'_> {
 
     /// Receives the body of a response, if it is the right object.
     async fn receive(&mut self, writer: &mut RangeWriter<'_>, response: FetchResponse) -> Result<()> {
-        writer.accept(&response)?;
+        writer.accept_response(&response)?;
         let sent_bytes = response.length.filter(|length| *length > 0);
-        let sent_to = sent_bytes.map(|length| response.offset.saturating_add(length));
+        let response_end = sent_bytes.map(|length| response.offset.saturating_add(length));
         let mut body = response.body;
         writer.throughput.begin();
 
-        let mut last_stop = None;
+        let mut segment_boundary = None;
         loop {
-            let is_early = writer.rest().is_some() && sent_to == Some(writer.reached());
-            if writer.is_full() || is_early {
+            let is_response_exhausted = writer.rest().is_some() && response_end == Some(writer.received_end());
+            if writer.has_all_bytes() || is_response_exhausted {
                 let (bytes, waited) = writer.throughput.body();
                 self.permit.delivered(bytes, waited);
                 return writer.flush();
@@ -262,8 +270,8 @@ impl OpenRequest<'_> {
             if self.job.failing.is_cancelled() {
                 // The attempt has failed because of another run. Only the segment that has begun is
                 // completed, because its bytes would be lost.
-                let stop = *last_stop.get_or_insert(writer.reached().next_multiple_of(SEGMENT_BYTES));
-                if writer.reached() >= stop {
+                let stop_position = *segment_boundary.get_or_insert(writer.received_end().next_multiple_of(SEGMENT_BYTES));
+                if writer.received_end() >= stop_position {
                     writer.flush()?;
                     return Err(DownloadError::cancelled());
                 }
@@ -276,26 +284,26 @@ impl OpenRequest<'_> {
         }
     }
 
-    /// Returns the next bytes of a body. If the body stalls, a hedged request is sent for the rest, and whichever body
-    /// delivers first is kept. No byte is received twice.
+    /// Returns the next bytes of a body, or `None` at its end. Returns `TooSlow` if the body is too slow to continue.
+    /// If it stalls, a hedge is sent for the rest, and whichever body delivers first is kept.
     async fn next_piece(&mut self, writer: &mut RangeWriter<'_>, body: &mut Body) -> Result<Option<Bytes>> {
         let shared = &self.job.shared;
         let started = shared.clock.monotonic();
-        let next = if let Ok(next) = timeout(self.timeouts.overdue, body.next()).await {
-            next.transpose()?
+        let piece = if let Ok(piece) = timeout(self.timeouts.overdue, body.next()).await {
+            piece.transpose()?
         } else {
             self.mark_overdue();
-            let next = self.after_stall(writer, body).await;
+            let piece = self.wait_out_stall(writer, body).await;
             self.permit.on_progress();
-            self.active.set_overdue(false);
-            next?
+            self.activity.set_overdue(false);
+            piece?
         };
 
         let waited = shared.clock.monotonic().saturating_sub(started);
-        let bytes = next.as_ref().map_or(0, |bytes| bytes.len() as u64);
+        let bytes = piece.as_ref().map_or(0, |bytes| bytes.len() as u64);
         let source = &self.permit.source;
-        let others = shared.scheduler.expected_rate(source).filter(|_| writer.is_resumable);
-        let speed = writer.throughput.on_piece(bytes, waited, others);
+        let expected_rate = shared.scheduler.expected_rate(source).filter(|_| writer.is_resumable);
+        let speed = writer.throughput.on_piece(bytes, waited, expected_rate);
         let should_restart = !writer.is_resumable
             && writer
                 .throughput
@@ -303,15 +311,17 @@ impl OpenRequest<'_> {
 
         let why = match speed {
             Speed::Crawling => format!("fewer than {CRAWL_BYTES} bytes in {CRAWL_TIME:?}"),
-            Speed::Normal if !should_restart => return Ok(next),
+            Speed::Normal if !should_restart => return Ok(piece),
             Speed::Normal | Speed::Outpaced => "it is much slower than other requests".to_string(),
         };
         Err(writer.file.error(DownloadErrorKind::TooSlow, why))
     }
 
-    /// Waits for the next bytes of a stalled body or of its hedge. Returns an empty piece once the body may count as
-    /// outpaced and the rate of other requests is known, so that the caller compares the rates.
-    async fn after_stall(&mut self, writer: &mut RangeWriter<'_>, body: &mut Body) -> Result<Option<Bytes>> {
+    /// Waits for the next bytes of a stalled body. If a hedge delivers first, its body replaces `body`.
+    ///
+    /// If the stall lasts long enough for the body to be outpaced, returns an empty piece. The caller then compares
+    /// the body's rate with that of other requests.
+    async fn wait_out_stall(&mut self, writer: &mut RangeWriter<'_>, body: &mut Body) -> Result<Option<Bytes>> {
         writer.flush()?;
         let too_slow = |why: String| Err(writer.file.error(DownloadErrorKind::TooSlow, why));
 
@@ -322,6 +332,7 @@ impl OpenRequest<'_> {
         let outpaced = async {
             loop {
                 sleep(wait).await;
+                // Without the rate of other requests, there is nothing to compare with yet.
                 if scheduler.expected_rate(&source).is_some() {
                     return;
                 }
@@ -338,7 +349,7 @@ impl OpenRequest<'_> {
         let (bytes, hedged) = tokio::select! {
             biased;
             piece = body.next() => return Ok(piece.transpose()?),
-            Some(fresh) = hedge => fresh,
+            Some(hedge_result) = hedge => hedge_result,
             () = self.wait_preempted(STALL_HEDGE) => {
                 return too_slow("its body stalled, and other requests were waiting".to_string());
             }
@@ -353,7 +364,7 @@ impl OpenRequest<'_> {
     fn continue_with(&mut self, hedged: HedgeResponse) -> FetchResponse {
         self.permit = hedged.permit;
         self.permit.on_hedge_won();
-        self.active.set_overdue(false);
+        self.activity.set_overdue(false);
         self.job.on_response();
         self.url = hedged.url;
         hedged.response
@@ -362,17 +373,18 @@ impl OpenRequest<'_> {
     /// Marks the request as overdue, so that others may start.
     fn mark_overdue(&mut self) {
         self.permit.overdue();
-        self.active.set_overdue(true);
+        self.activity.set_overdue(true);
     }
 
-    /// Waits at least `after`, and then until the scheduler preempts this request in favour of others.
-    async fn wait_preempted(&mut self, after: Duration) {
-        sleep(after).await;
+    /// Waits at least `delay`, and then until the scheduler preempts this request in favour of others.
+    async fn wait_preempted(&mut self, delay: Duration) {
+        sleep(delay).await;
         self.permit.wait_preempted().await;
     }
 
+    /// Reports a failure of this request to the scheduler.
     fn failed(&mut self, error: &DownloadError) {
-        self.permit.failed(error, self.job.order.attempts == 0, random(self.job));
+        self.permit.failed(error, self.job.order.attempts == 0, retry_jitter(self.job));
     }
 }
 
@@ -385,52 +397,52 @@ struct HedgeResponse {
 
 /// Sends a hedge for a stalled request, if the scheduler has spare capacity. Prefers another source that has the
 /// object.
-async fn send_hedge(job: &Job, file: &StagedFile, stalled: &FetchRequest) -> Option<HedgeResponse> {
-    let url = job.hedge_url(&file.spec, &stalled.url);
+async fn send_hedge(job: &Job, file: &StagedFile, stalled_request: &FetchRequest) -> Option<HedgeResponse> {
+    let url = job.hedge_url(&file.spec, &stalled_request.url);
     let source = job.shared.sources.get(&url).ok()?;
 
-    let bytes = match (&stalled.range, file.total()) {
+    let bytes = match (&stalled_request.range, file.total()) {
         (Some(range), Some(total)) => total.min(range.end).saturating_sub(range.start),
         (None, Some(total)) => total,
         // The size is unknown, and the requested range is longer than most objects.
         (_, None) => SEGMENT_BYTES,
     };
-    let name = source_of(&url);
-    let mut permit = job.shared.scheduler.try_acquire_hedge(&name, bytes, name == source_of(&stalled.url))?;
+    let source_name = source_of(&url);
+    let mut permit = job.shared.scheduler.try_acquire_hedge(&source_name, bytes, source_name == source_of(&stalled_request.url))?;
 
     // A hedge does not count against the concurrency limit.
     permit.overdue();
 
-    let request = FetchRequest { url: url.clone(), ..stalled.clone() };
+    let request = FetchRequest { url: url.clone(), ..stalled_request.clone() };
     let result = tokio::select! {
         biased;
         result = fetch(&*source, file, request) => result,
         () = permit.wait_preempted() => return None,
     };
-    let failed = |error: &DownloadError| permit.failed(error, job.order.attempts == 0, random(job));
-    let response = result.map_err(DownloadError::from).inspect_err(failed).ok()?;
+    let report_failure = |error: &DownloadError| permit.failed(error, job.order.attempts == 0, retry_jitter(job));
+    let response = result.map_err(DownloadError::from).inspect_err(report_failure).ok()?;
     permit.on_response();
     Some(HedgeResponse { url, permit, response })
 }
 
-/// Sends a hedge for the rest of a stalled body, and returns its first piece. Returns `None` if no response with the
-/// same offset, length and version arrives.
-async fn hedge_body(writer: &RangeWriter<'_>, stalled: Url) -> Option<(Bytes, HedgeResponse)> {
+/// Sends a hedge for the rest of a stalled body, and returns its first piece. Returns `None` if no hedge can be sent,
+/// if it fails, or if its response has another offset, length or version.
+async fn hedge_body(writer: &RangeWriter<'_>, stalled_url: Url) -> Option<(Bytes, HedgeResponse)> {
     let rest = writer.rest().filter(|_| writer.is_resumable)?;
     let file = writer.file;
-    let request = file.request(stalled, Some(rest.clone()));
+    let request = file.request(stalled_url, Some(rest.clone()));
     let mut hedged = send_hedge(writer.job, file, &request).await?;
     let response = &mut hedged.response;
-    let is_version = file.spec.has_digest() || response.validator == request.validator;
-    if response.offset != rest.start || response.total != file.total() || !is_version {
+    let is_same_version = file.spec.has_digest() || response.validator == request.validator;
+    if response.offset != rest.start || response.total != file.total() || !is_same_version {
         return None;
     }
-    let first = response.body.next().await?.ok()?;
-    Some((first, hedged))
+    let first_piece = response.body.next().await?.ok()?;
+    Some((first_piece, hedged))
 }
 
 /// Returns the jitter for a retry: a number derived from the chunk's id and the current time.
-pub(crate) fn random(job: &Job) -> u64 {
+pub(crate) fn retry_jitter(job: &Job) -> u64 {
     let now = job.shared.clock.monotonic();
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&job.order.wanted.chunk.id);

@@ -1,4 +1,8 @@
-//! `Job`: the state of one attempt to download a chunk, which all its runs share.
+//! `Job`: the state of one attempt to download a chunk, which all its runs share. `download.rs` defines these terms.
+//!
+//! A job has the chunk's files, picks a URL for each request, and reserves disk space. It also counts its requests by
+//! phase, to detect two conditions. A chunk is *stalled* if all its open requests are overdue, and then sends no more.
+//! It is *idle* if it only waits for its sources, and the catalogue may then start another download in its place.
 
 use std::collections::HashSet;
 use std::fmt::Display;
@@ -22,9 +26,10 @@ use crate::sync::lock;
 
 /// Each earlier failure of a chunk moves its requests back in the scheduler's queue by this much.
 const RETRY_PENALTY: Duration = Duration::from_mins(1);
-const RETRIES_MAX: u32 = 10;
+/// Further failures add no penalty.
+const PENALIZED_RETRIES_MAX: u32 = 10;
 
-/// One download.
+/// One attempt to download a chunk.
 #[derive(Debug)]
 pub(crate) struct Job {
     pub(crate) shared: Arc<SharedContext>,
@@ -40,16 +45,17 @@ pub(crate) struct Job {
     began: Duration,
     /// In the order of the descriptor.
     pub(crate) files: Vec<Arc<StagedFile>>,
-    /// URLs that lack the object, or deny access to it. This attempt uses other URLs as long as there are any. Locked
-    /// for work in memory only.
+    /// URLs that lack the object, or deny access to it. This attempt uses other URLs as long as there are any. The
+    /// lock is never held during I/O.
     pub(crate) ruled_out: Mutex<HashSet<Url>>,
     /// The number of requests in each phase. Locked to update the counts, and to report to the catalogue whether the
     /// chunk is idle.
     activity: Mutex<Activity>,
-    /// Notified when the chunk's requests are no longer all stalled.
+    /// Notified after each change of `activity` that leaves the chunk not stalled.
     pub(crate) unstalled: Notify,
 }
 
+/// The number of the chunk's requests in each [`RequestPhase`].
 #[derive(Debug, Default)]
 struct Activity {
     receiving: u32,
@@ -70,7 +76,7 @@ pub(crate) struct ActivityGuard<'a> {
 pub(crate) enum RequestPhase {
     /// The request is open, and receives bytes or is expected to soon.
     Receiving,
-    /// The request is open, but has stalled: it has waited unusually long for bytes.
+    /// The request is open, but has waited unusually long for bytes.
     Overdue,
     /// The request waits to be retried.
     Pausing,
@@ -84,9 +90,9 @@ impl Job {
         plans: Vec<FilePlan>,
     ) -> Job {
         let specs = order.wanted.chunk.files.iter().cloned().enumerate();
-        let file = |((number, spec), plan)| Arc::new(StagedFile { number, spec, plan: Mutex::new(plan) });
+        let staged_file = |((number, spec), plan)| Arc::new(StagedFile { number, spec, plan: Mutex::new(plan) });
         Job {
-            files: specs.zip(plans).map(file).collect(),
+            files: specs.zip(plans).map(staged_file).collect(),
             began: shared.clock.monotonic(),
             file_bytes_max: shared.scheduler.limits().file_bytes_max,
             shared,
@@ -100,13 +106,13 @@ impl Job {
         }
     }
 
-    /// Returns the chunk's position among those that wait for a permit. Earlier failures move it back.
+    /// Returns the sort key of the chunk's requests in the scheduler's queue. Earlier failures move them back.
     pub(crate) fn queue_key(&self) -> QueueKey {
         let DownloadOrder { wanted, attempts, progress, .. } = &self.order;
         let total = progress.total_bytes().unwrap_or(UNKNOWN_BYTES);
         let remaining = total.saturating_sub(progress.done_bytes());
-        let began = self.began.saturating_add(RETRY_PENALTY * RETRIES_MAX.min(*attempts));
-        QueueKey::new(wanted.priority, began, remaining, wanted.chunk.id)
+        let queued_at = self.began.saturating_add(RETRY_PENALTY * PENALIZED_RETRIES_MAX.min(*attempts));
+        QueueKey::new(wanted.priority, queued_at, remaining, wanted.chunk.id)
     }
 
     /// Updates the progress that users see.
@@ -121,34 +127,35 @@ impl Job {
         let bytes = self.files.iter().filter_map(|file| file.total()).fold(0, u64::saturating_add);
         let catalogue = &self.shared.catalogue;
         let id = self.order.wanted.chunk.id;
-        let grown = catalogue.change(|state, effects| state.grow(id, self.order.task, bytes, effects));
-        grown.map_err(|reason| DownloadError::new(DownloadErrorKind::NoRoom, reason))
+        let reservation = catalogue.change(|state, effects| state.grow(id, self.order.task, bytes, effects));
+        reservation.map_err(|reason| DownloadError::new(DownloadErrorKind::NoRoom, reason))
     }
 
     /// Checks that the disk has space for this many more bytes, for a body of unknown length.
     pub(crate) fn ensure_space(&self, bytes: u64) -> Result<()> {
         let catalogue = &self.shared.catalogue;
         let allocated_before = catalogue.read(|state| state.disks.allocated_total(self.order.dir));
-        let measured = self.staging.disk.space()?.free;
-        let there = catalogue.change(|state, effects| {
-            let free_bytes = state.disks.corrected_free(self.order.dir, measured, allocated_before);
+        let measured_free_bytes = self.staging.disk.space()?.free;
+        let space_check = catalogue.change(|state, effects| {
+            let free_bytes = state.disks.corrected_free(self.order.dir, measured_free_bytes, allocated_before);
             state.disks.ensure_space(self.order.task, free_bytes, bytes, effects)
         });
-        there.map_err(|reason| DownloadError::new(DownloadErrorKind::NoRoom, reason))
+        space_check.map_err(|reason| DownloadError::new(DownloadErrorKind::NoRoom, reason))
     }
 
-    /// Returns the URL for an attempt.
+    /// Returns the URL to request a file from. Successive values of `attempt` cycle through the file's mirrors.
     pub(crate) fn url(&self, file: &FileSpec, attempt: u32) -> Url {
         let urls = self.urls(file);
         let position = attempt as usize % urls.len().max(1);
         urls.into_iter().nth(position).unwrap_or_else(|| file.url.clone())
     }
 
-    /// Returns the URL for the hedge of a stalled request: at another source if there is one, otherwise the same URL.
-    pub(crate) fn hedge_url(&self, file: &FileSpec, stalled: &Url) -> Url {
-        let source = source_of(stalled);
+    /// Returns the URL for a *hedge*, a second request for the bytes of a stalled one. It is at another source if
+    /// there is one, and otherwise the same URL.
+    pub(crate) fn hedge_url(&self, file: &FileSpec, stalled_url: &Url) -> Url {
+        let stalled_source = source_of(stalled_url);
         let mut urls = self.urls(file).into_iter();
-        urls.find(|url| source_of(url) != source).unwrap_or_else(|| stalled.clone())
+        urls.find(|url| source_of(url) != stalled_source).unwrap_or_else(|| stalled_url.clone())
     }
 
     /// Returns the URLs of a file that this attempt has not ruled out.
@@ -160,19 +167,19 @@ impl Job {
     /// Returns the URLs to use for a file, the best first. URLs that were ruled out are returned only if there are no
     /// others, and likewise the URLs of sources that the scheduler avoids.
     fn urls(&self, file: &FileSpec) -> Vec<Url> {
-        let left = self.usable_urls(file);
-        self.shared.without_avoided(if left.is_empty() { self.shared.urls_of(file) } else { left })
+        let usable_urls = self.usable_urls(file);
+        self.shared.without_avoided(if usable_urls.is_empty() { self.shared.urls_of(file) } else { usable_urls })
     }
 
-    /// Counts a request until the returned value is dropped.
+    /// Counts a request as being in `phase`, until the returned guard is dropped.
     pub(crate) fn begin(&self, phase: RequestPhase) -> ActivityGuard<'_> {
-        self.count(|activity| *activity.of(phase) += 1);
+        self.update_activity(|activity| *activity.count_mut(phase) += 1);
         ActivityGuard { job: self, phase }
     }
 
     /// Records that a source has responded.
     pub(crate) fn on_response(&self) {
-        self.count(|activity| activity.has_response = true);
+        self.update_activity(|activity| activity.has_response = true);
     }
 
     /// Returns whether the chunk must hold back further requests until an open one gets a response or ends. This is the
@@ -186,7 +193,9 @@ impl Job {
         is_stalled || (awaits_first_response && self.shared.scheduler.is_mostly_stalled(source))
     }
 
-    fn count(&self, change: impl FnOnce(&mut Activity)) {
+    /// Applies `change`, wakes the requests that were held back, and tells the catalogue if the chunk became idle or
+    /// active.
+    fn update_activity(&self, change: impl FnOnce(&mut Activity)) {
         let mut activity = lock(&self.activity);
         let was_idle = activity.is_idle();
         change(&mut activity);
@@ -214,7 +223,7 @@ impl Activity {
         self.receiving == 0 && self.overdue > 0
     }
 
-    fn of(&mut self, phase: RequestPhase) -> &mut u32 {
+    fn count_mut(&mut self, phase: RequestPhase) -> &mut u32 {
         match phase {
             RequestPhase::Receiving => &mut self.receiving,
             RequestPhase::Overdue => &mut self.overdue,
@@ -227,11 +236,11 @@ impl ActivityGuard<'_> {
     /// Records whether the request waits unusually long for bytes.
     pub(crate) fn set_overdue(&mut self, is_overdue: bool) {
         let phase = if is_overdue { RequestPhase::Overdue } else { RequestPhase::Receiving };
-        let before = std::mem::replace(&mut self.phase, phase);
-        if before != phase {
-            self.job.count(|activity| {
-                *activity.of(before) -= 1;
-                *activity.of(phase) += 1;
+        let previous_phase = std::mem::replace(&mut self.phase, phase);
+        if previous_phase != phase {
+            self.job.update_activity(|activity| {
+                *activity.count_mut(previous_phase) -= 1;
+                *activity.count_mut(phase) += 1;
             });
         }
     }
@@ -240,16 +249,17 @@ impl ActivityGuard<'_> {
 impl Drop for ActivityGuard<'_> {
     fn drop(&mut self) {
         let phase = self.phase;
-        self.job.count(|activity| *activity.of(phase) -= 1);
+        self.job.update_activity(|activity| *activity.count_mut(phase) -= 1);
     }
 }
 
+/// One file of the chunk: what the descriptor says about it, and the state of its download.
 #[derive(Debug)]
 pub(crate) struct StagedFile {
     /// The file's position in the descriptor.
     pub(crate) number: usize,
     pub(crate) spec: FileSpec,
-    /// Locked for work in memory only.
+    /// The lock is never held during I/O.
     plan: Mutex<FilePlan>,
 }
 
@@ -273,8 +283,9 @@ impl StagedFile {
         self.plan(|plan| plan.is_whole_only)
     }
 
-    /// Returns a request for a range of the file. It carries the validator (`ETag`) of the staged parts, if there is
-    /// one, so that versions are not mixed. A file with a digest needs none, and its mirrors may have different ones.
+    /// Returns a request for a range of the file. It carries the validator (`ETag`) of the staged segments, if there
+    /// is one,
+    /// so that versions are not mixed. A file with a digest has no validator, because its mirrors' `ETag`s may differ.
     pub(crate) fn request(&self, url: Url, range: Option<Range<u64>>) -> FetchRequest {
         FetchRequest { url, range, validator: self.plan(|plan| plan.validator.clone()) }
     }

@@ -1,5 +1,10 @@
-//! `PartMap`: records which segments of a staged chunk are on disk, so that a download can resume. It is stored in
-//! `_parts`, an append-only file of checksummed JSON lines.
+//! `PartMap`: records which segments of a staged chunk are on disk, so that a download can resume. This file has the
+//! format, and `staging.rs` does the I/O.
+//!
+//! The map is stored in `_parts`, an append-only file of checksummed JSON lines. The first line is a header that
+//! identifies the chunk. Each further line is a [`PartRecord`]. The *object* is a file at its source, its *total* is
+//! its
+//! length, and its *validator* is its version, such as an `ETag`.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +18,7 @@ use crate::file_spec::{CheckedChunk, FileSpec};
 use crate::on_disk::layout;
 
 const FORMAT: u32 = 2;
-/// Enough for 64 files of 64 GiB. Segments in later lines are downloaded again.
+/// The most lines that are read: 1 TiB of segments. Segments in later lines are downloaded again.
 const LINES_MAX: usize = 1 << 20;
 /// Twice the length of a header with 64 files.
 const LINE_BYTES_MAX: usize = 64 << 10;
@@ -49,12 +54,13 @@ pub(crate) enum PartRecord<'a> {
     Segment { file: usize, segment: u64, len: u64, sum: Checksum },
 }
 
+/// What the records say about one file.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 struct FileParts {
     total: Option<u64>,
     validator: Option<String>,
-    /// Sparse, so that a corrupt or malicious length cannot use up the memory. Each number is lower than the number of
-    /// segments in `total`.
+    /// Checksums by segment index. Each index is within `total`. A map, so that a corrupt or malicious `total` cannot
+    /// cause a huge allocation.
     segments: BTreeMap<u64, Checksum>,
 }
 
@@ -83,7 +89,7 @@ struct HeaderFile {
     xxh3: Option<String>,
 }
 
-/// Both kinds of records. The fields that are present show which kind it is.
+/// The stored form of a [`PartRecord`]. An object has `total`, and a segment has `segment`.
 #[derive(Serialize, Deserialize, Default)]
 struct Line<'a> {
     file: usize,
@@ -95,6 +101,7 @@ struct Line<'a> {
     segment: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     len: Option<u64>,
+    /// The segment's BLAKE3 checksum (its chaining value), in hex.
     #[serde(skip_serializing_if = "Option::is_none")]
     cv: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -102,32 +109,32 @@ struct Line<'a> {
 }
 
 impl PartMap {
-    /// Returns the first line of the file.
+    /// Returns the first line of the chunk's part map.
     pub(crate) fn header(chunk: &CheckedChunk) -> Vec<u8> {
-        line(&Header::of(chunk))
+        encode_line(&Header::of(chunk))
     }
 
     /// Encodes a record as a line. Write the segment's bytes first, because the line asserts that they are on disk.
     pub(crate) fn record(record: &PartRecord<'_>) -> Vec<u8> {
-        line(&match *record {
+        encode_line(&match *record {
             PartRecord::Object { file, total, validator } => Line {
                 file,
                 total: Some(total),
-                validator: short(validator).map(Into::into),
+                validator: storable_validator(validator).map(Into::into),
                 ..Line::default()
             },
             PartRecord::Segment { file, segment, len, sum } => {
-                let (cv, xxh3) = by_algorithm(&sum);
+                let (cv, xxh3) = checksum_fields(&sum);
                 Line { file, segment: Some(segment), len: Some(len), cv, xxh3, ..Line::default() }
             }
         })
     }
 
-    /// Parses a file up to its first incomplete or corrupt line. If the header is corrupt, the result is empty.
+    /// Parses a part map up to its first incomplete or corrupt line. If the header is corrupt, the result is empty.
     pub(crate) fn decode(bytes: &[u8]) -> PartMap {
         let mut lines = bytes.split_inclusive(|byte| *byte == b'\n').take(LINES_MAX);
         let header = lines.next().and_then(|raw_line| {
-            let header: Header = serde_json::from_slice(checked_text(raw_line)?).ok()?;
+            let header: Header = serde_json::from_slice(verified_json(raw_line)?).ok()?;
             let is_readable = header.format == FORMAT && (1..=FILES_MAX).contains(&header.files.len());
             is_readable.then_some((header, raw_line.len()))
         });
@@ -138,7 +145,7 @@ impl PartMap {
         let files = vec![FileParts::default(); header.files.len()];
         let mut map = PartMap { header: Some(header), files, valid_len: header_len };
         for raw_line in lines {
-            let Some(text) = checked_text(raw_line) else { break };
+            let Some(text) = verified_json(raw_line) else { break };
             map.valid_len += raw_line.len();
             // A valid line with other fields was written by a later version, and is ignored.
             if let Ok(line) = serde_json::from_slice::<Line<'_>>(text) {
@@ -148,8 +155,8 @@ impl PartMap {
         map
     }
 
-    /// Returns the length of the valid text. Cut the file to this length before appending, because nothing
-    /// after an incomplete line is ever read.
+    /// Returns the length of the valid lines, in bytes. Truncate `_parts` to this length before appending, because
+    /// nothing after an incomplete line is ever read.
     pub(crate) fn valid_len(&self) -> usize {
         self.valid_len
     }
@@ -157,14 +164,15 @@ impl PartMap {
     /// Returns whether the staged files can be resumed for this descriptor. The content must be the same, and each file
     /// must come from the same URL unless its digest is known.
     pub(crate) fn is_resumable_for(&self, chunk: &CheckedChunk) -> bool {
-        let Some(found) = &self.header else { return false };
+        let Some(stored) = &self.header else { return false };
         let mut wanted = Header::of(chunk);
-        for (wanted, found) in wanted.files.iter_mut().zip(&found.files) {
+        for (wanted, stored) in wanted.files.iter_mut().zip(&stored.files) {
             if wanted.has_digest() {
-                wanted.url_key.clone_from(&found.url_key);
+                // The digest will verify the file, so its URL is left out of the comparison.
+                wanted.url_key.clone_from(&stored.url_key);
             }
         }
-        *found == wanted
+        *stored == wanted
     }
 
     /// Returns the length of a file, if it is known.
@@ -177,8 +185,7 @@ impl PartMap {
         self.files.get(file)?.validator.as_deref()
     }
 
-    /// Returns the positions and checksums of a file's segments that are on disk, in order, as (index, length,
-    /// checksum).
+    /// Returns the index, length and checksum of each recorded segment of a file, in order.
     pub(crate) fn segments(&self, file: usize) -> impl Iterator<Item = (u64, u64, &Checksum)> {
         let parts = self.files.get(file);
         parts.into_iter().flat_map(FileParts::segments)
@@ -188,15 +195,15 @@ impl PartMap {
     /// length of a file on disk.
     pub(crate) fn done_bytes(&self, len_of: impl Fn(&str) -> u64) -> u64 {
         let files = self.header.iter().flat_map(|header| &header.files).zip(&self.files);
-        let done = files.filter_map(|(file, parts)| {
+        let kept_bytes_by_file = files.filter_map(|(file, parts)| {
             let total = parts.total?;
             let is_whole = u64::try_from(parts.segments.len()) == Ok(segment_count(total));
             // Without a validator or a digest, the remaining segments could come from another version.
             let can_resume = is_whole || parts.validator.is_some() || file.has_digest();
-            let is_there = can_resume && len_of(&file.name) >= total;
-            is_there.then(|| parts.segments().map(|(_, len, _)| len).sum::<u64>())
+            let is_kept = can_resume && len_of(&file.name) >= total;
+            is_kept.then(|| parts.segments().map(|(_, len, _)| len).sum::<u64>())
         });
-        done.fold(0, u64::saturating_add)
+        kept_bytes_by_file.fold(0, u64::saturating_add)
     }
 
     /// Returns the chunk's metadata, or `None` if there is no valid header.
@@ -216,7 +223,7 @@ impl PartMap {
         let Some(parts) = self.files.get_mut(line.file) else { return };
         match (line.total, line.segment) {
             (Some(total), None) if size.is_none_or(|size| size == total) => {
-                let validator = short(line.validator.as_deref());
+                let validator = storable_validator(line.validator.as_deref());
                 if parts.total != Some(total) || parts.validator.as_deref() != validator {
                     let validator = validator.map(str::to_string);
                     *parts = FileParts { total: Some(total), validator, segments: BTreeMap::new() };
@@ -260,7 +267,7 @@ impl Header {
 
 impl HeaderFile {
     fn of(file: &FileSpec) -> HeaderFile {
-        let (blake3, xxh3) = file.sum.as_ref().map(by_algorithm).unwrap_or_default();
+        let (blake3, xxh3) = file.sum.as_ref().map(checksum_fields).unwrap_or_default();
         HeaderFile {
             name: file.name.clone(),
             url_key: hex::encode(blake3::hash(redacted(&file.url).as_bytes()).as_bytes()),
@@ -277,20 +284,21 @@ impl HeaderFile {
 }
 
 /// Returns a checksum as the BLAKE3 field and the XXH3 field of a record. One of them is `None`.
-fn by_algorithm(sum: &Checksum) -> (Option<String>, Option<String>) {
+fn checksum_fields(sum: &Checksum) -> (Option<String>, Option<String>) {
     match sum {
         Checksum::Blake3(_) => (Some(sum.to_string()), None),
         Checksum::Xxh3(_) => (None, Some(sum.to_string())),
     }
 }
 
-fn short(validator: Option<&str>) -> Option<&str> {
+/// Returns the validator, unless it is too long to be stored.
+fn storable_validator(validator: Option<&str>) -> Option<&str> {
     validator.filter(|validator| validator.len() <= VALIDATOR_BYTES_MAX)
 }
 
 /// Returns a line: JSON, a space, the CRC-32 of the JSON, and a line feed. JSON escapes line feeds, so there
 /// is no other one.
-fn line(value: &impl Serialize) -> Vec<u8> {
+fn encode_line(value: &impl Serialize) -> Vec<u8> {
     let mut line = serde_json::to_vec(value).expect("numbers, strings and lists of them become JSON");
     let sum = crc32fast::hash(&line);
     line.extend_from_slice(format!(" {sum:08x}\n").as_bytes());
@@ -298,10 +306,11 @@ fn line(value: &impl Serialize) -> Vec<u8> {
 }
 
 /// Returns the JSON of a line, if the line is complete and intact.
-fn checked_text(raw_line: &[u8]) -> Option<&[u8]> {
+fn verified_json(raw_line: &[u8]) -> Option<&[u8]> {
     if raw_line.len() > LINE_BYTES_MAX {
         return None;
     }
+    // The last 10 bytes are a space, 8 hex digits and the line feed.
     let (text, sum) = raw_line.split_last_chunk::<10>()?;
     (*sum == *format!(" {:08x}\n", crc32fast::hash(text)).as_bytes()).then_some(text)
 }

@@ -1,7 +1,11 @@
-//! `FilePlan`: which ranges of a file are complete, which are being downloaded, and which come next. Pure.
+//! `FilePlan`: divides the download of one file among concurrent runs. It tracks which segments are done, which are
+//! being downloaded, and which come next. Pure.
 //!
-//! A run first *claims* the whole next gap of the file. Just before its first request, it *trims* the claim to the
-//! length that suits the source. The rest is then free for other runs.
+//! A run first *claims* (reserves) the whole next gap of the file. Only just before its first request does it know its
+//! source, and *trims* the claim to the length that suits that source. The rest is then free for other runs.
+//!
+//! The *object* is the file at its source. The *part map* is the copy of this state on disk, from which a later
+//! attempt resumes.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,16 +18,16 @@ use crate::digest::{Algorithm, Checksum, SEGMENT_BYTES, file_sum, segment_count,
 pub(crate) struct FilePlan {
     /// The length of the file, once known.
     pub(crate) total: Option<u64>,
-    /// The version of the object that the parts belong to.
+    /// The version (`ETag`) of the object that the segments in `done` came from.
     pub(crate) validator: Option<Validator>,
-    /// The content encoding that a response had. It may explain a wrong digest.
+    /// The `Content-Encoding` of a response, if it had one. It appears in the error message for a wrong digest.
     pub(crate) encoding: Option<String>,
-    /// Segments that are written and hashed.
+    /// The checksums of the segments that are written, by segment index.
     done: BTreeMap<u64, Checksum>,
     /// The claimed byte ranges, as a map from start to end. A run of unknown length ends at `u64::MAX`.
     claimed: BTreeMap<u64, u64>,
     /// The start of the claim that has not been trimmed yet. There is at most one, and no other can be made meanwhile.
-    untrimmed: Option<u64>,
+    untrimmed_start: Option<u64>,
     /// Whether a single request must download the whole file, because the source's ranges cannot be combined. Such a
     /// request cannot be resumed.
     pub(crate) is_whole_only: bool,
@@ -61,56 +65,60 @@ impl FilePlan {
         file_sum(algorithm, self.total?, &sums)
     }
 
-    /// Claims the next missing range for a new run. An empty range means an object of unknown length, from its
-    /// beginning.
+    /// Claims the next missing byte range for a new run. Returns `None` if nothing can be claimed now. The range
+    /// `0..0` stands for the whole of an object whose length is unknown.
     pub(crate) fn claim(&mut self) -> Option<Range<u64>> {
-        // A single request finds out how long the object is.
-        let is_for_one = self.total.is_none() || self.is_whole_only;
-        if self.untrimmed.is_some() || self.is_complete() || (is_for_one && !self.claimed.is_empty()) {
+        // While the length is unknown, only one request runs. Its response reveals the length.
+        let needs_single_request = self.total.is_none() || self.is_whole_only;
+        if self.untrimmed_start.is_some() || self.is_complete() || (needs_single_request && !self.claimed.is_empty()) {
             return None;
         }
 
         let Some(total) = self.total else {
-            self.take(0, u64::MAX);
+            self.insert_claim(0, u64::MAX);
             return Some(0..0);
         };
         if self.is_whole_only {
+            // The single request starts at byte 0, and overwrites the segments that are done.
             self.done.clear();
-            self.take(0, total);
+            self.insert_claim(0, total);
             return Some(0..total);
         }
 
-        let segments = segment_count(total);
-        let first = (0..segments).find(|index| self.is_free(*index))?;
-        let start = first * SEGMENT_BYTES;
-        let claimed = self.claimed.range(start..).next().map(|(next, _)| *next);
-        let done = self.done.range(first..).next().map(|(next, _)| next * SEGMENT_BYTES);
-        let range = start..[claimed, done].into_iter().flatten().fold(total, u64::min);
-        self.take(range.start, range.end);
+        let segment_total = segment_count(total);
+        let first_free_segment = (0..segment_total).find(|index| self.is_free(*index))?;
+        let start = first_free_segment * SEGMENT_BYTES;
+        let next_claim_start = self.claimed.range(start..).next().map(|(claim_start, _)| *claim_start);
+        let next_done_start = self.done.range(first_free_segment..).next().map(|(index, _)| index * SEGMENT_BYTES);
+        let end = [next_claim_start, next_done_start].into_iter().flatten().fold(total, u64::min);
+        let range = start..end;
+        self.insert_claim(range.start, range.end);
         Some(range)
     }
 
-    fn take(&mut self, start: u64, end: u64) {
+    fn insert_claim(&mut self, start: u64, end: u64) {
         self.claimed.insert(start, end);
-        self.untrimmed = Some(start);
+        self.untrimmed_start = Some(start);
     }
 
     /// Trims the claim at `start` to `bytes`, rounded up to whole segments, and frees the rest for other runs. Returns
     /// the new end, or `None` if the claim was already trimmed or the file's length is unknown.
     pub(crate) fn trim_claim(&mut self, start: u64, bytes: u64) -> Option<u64> {
-        self.untrimmed.take_if(|untrimmed| *untrimmed == start)?;
+        self.untrimmed_start.take_if(|claim_start| *claim_start == start)?;
+        // The claim on a file of unknown length stays as it is.
         self.total?;
         let end = self.claimed.get_mut(&start)?;
         if !self.is_whole_only {
-            let cut = start.saturating_add(bytes.max(1)).checked_next_multiple_of(SEGMENT_BYTES);
-            *end = u64::min(*end, cut.unwrap_or(u64::MAX));
+            let trimmed_end = start.saturating_add(bytes.max(1)).checked_next_multiple_of(SEGMENT_BYTES);
+            *end = u64::min(*end, trimmed_end.unwrap_or(u64::MAX));
         }
         Some(*end)
     }
 
+    /// Returns whether a segment is neither claimed nor done.
     fn is_free(&self, index: u64) -> bool {
-        let begin = index * SEGMENT_BYTES;
-        let is_claimed = self.claimed.range(..=begin).next_back().is_some_and(|(_, end)| *end > begin);
+        let segment_start = index * SEGMENT_BYTES;
+        let is_claimed = self.claimed.range(..=segment_start).next_back().is_some_and(|(_, end)| *end > segment_start);
         !is_claimed && !self.done.contains_key(&index)
     }
 
@@ -118,19 +126,19 @@ impl FilePlan {
     /// agree. Returns whether the part map must be updated.
     ///
     /// # Errors
-    /// Returns the difference if the object has another length or version than before.
+    /// Returns a description of the mismatch if the object has another length or version than before.
     pub(crate) fn observe(
         &mut self,
         total: Option<u64>,
         validator: Option<&Validator>,
     ) -> Result<bool, String> {
-        if let (Some(known), Some(total)) = (self.total, total)
-            && known != total
+        if let (Some(known_total), Some(total)) = (self.total, total)
+            && known_total != total
         {
-            return Err(format!("the object has {total} bytes, and {known} were expected"));
+            return Err(format!("the object has {total} bytes, and {known_total} were expected"));
         }
-        if let (Some(known), Some(validator)) = (&self.validator, validator)
-            && known != validator
+        if let (Some(known_validator), Some(validator)) = (&self.validator, validator)
+            && known_validator != validator
         {
             return Err("the object has changed since its download began".to_string());
         }
@@ -143,11 +151,10 @@ impl FilePlan {
         Ok(must_record)
     }
 
-    /// Sets the end of the run that begins at `start`, because its length is known now or the run was
-    /// shortened.
+    /// Sets the end of the claim that begins at `start`, after a response has shown how far its run goes.
     pub(crate) fn set_claim_end(&mut self, start: u64, end: u64) {
-        if let Some(claimed) = self.claimed.get_mut(&start) {
-            *claimed = end;
+        if let Some(claim_end) = self.claimed.get_mut(&start) {
+            *claim_end = end;
         }
     }
 
@@ -155,16 +162,16 @@ impl FilePlan {
         self.done.insert(index, sum);
     }
 
-    /// Ends a run. Segments that are not done can be claimed again.
+    /// Releases the claim that begins at `start`. Its segments that are not done can be claimed again.
     pub(crate) fn release(&mut self, start: u64) {
         self.claimed.remove(&start);
-        self.untrimmed.take_if(|untrimmed| *untrimmed == start);
+        self.untrimmed_start.take_if(|claim_start| *claim_start == start);
     }
 
-    /// Ends all runs.
+    /// Releases all claims.
     pub(crate) fn release_all(&mut self) {
         self.claimed.clear();
-        self.untrimmed = None;
+        self.untrimmed_start = None;
     }
 
     /// Makes a single request download the whole object from now on.
@@ -172,8 +179,8 @@ impl FilePlan {
         self.is_whole_only = true;
     }
 
-    /// Forgets everything except `total`, the length in the descriptor, and whether a single request must
-    /// download the whole object.
+    /// Discards all progress and claims, and keeps only `is_whole_only`. `total` is the length in the descriptor, if
+    /// there is one.
     pub(crate) fn restart(&mut self, total: Option<u64>) {
         self.total = total;
         self.validator = None;

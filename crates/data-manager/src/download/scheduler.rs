@@ -1,9 +1,13 @@
 //! `RequestScheduler`: admission control for the requests of all downloads. Each open request holds a
 //! [`RequestPermit`].
 //!
-//! Permits are granted by priority, up to an adaptive concurrency limit, and never for a source whose circuit breaker
-//! is open. A request that stalls becomes *overdue*: it no longer counts against the adaptive limit, and it can be
-//! *preempted* if other requests wait for a connection.
+//! Permits are granted by priority, and never for a source (scheme, host and port) whose circuit breaker is open. Two
+//! limits apply: the configured number of connections, and an adaptive concurrency limit on the total *load*. A
+//! request's load is the share of its time in which it receives bytes.
+//!
+//! A request that stalls becomes *overdue*. It keeps its connection, but no longer counts against the adaptive limit,
+//! and it can be *preempted* (told to give up) if other requests wait for a connection. A *hedge* is a second request
+//! for the bytes of an overdue one. A source is *late* if most of its requests are overdue for their first byte.
 
 pub(crate) mod concurrency_limit;
 pub(crate) mod health;
@@ -33,12 +37,12 @@ use crate::options::Limits;
 use crate::status::SourceStatus;
 use crate::sync::lock;
 
-/// The range of the time without bytes after which a request is overdue. The actual time depends on the source's
-/// latency.
+/// The limits of the time without bytes after which a request is overdue. Within them, the time is four times the
+/// source's latency.
 const OVERDUE_MIN: Duration = Duration::from_millis(20);
 const OVERDUE_MAX: Duration = Duration::from_secs(2);
-/// The same time for a source of unknown latency. The shorter one applies if another request to the source is already
-/// overdue.
+/// The time after which a request to a source of unknown latency is overdue. The shorter one applies if another
+/// request to the source is already overdue.
 const OVERDUE_UNKNOWN: Duration = Duration::from_millis(150);
 const OVERDUE_UNKNOWN_STALLED: Duration = Duration::from_millis(25);
 
@@ -61,7 +65,7 @@ const SOURCES_MAX: usize = 1_024;
 #[derive(Debug, Clone)]
 pub(crate) struct RequestScheduler {
     clock: Clock,
-    /// Locked for work in memory only. Waiting requests are notified after it is released.
+    /// The lock is never held during I/O. Waiting requests are notified after it is released.
     inner: Arc<Mutex<Inner>>,
 }
 
@@ -70,20 +74,21 @@ struct Inner {
     concurrency: ConcurrencyLimit,
     limits: Limits,
     /// Open requests that count against the limit. Overdue ones do not.
-    counted: u32,
+    counted_requests: u32,
     /// The total load of the counted requests, in units of `FULL_LOAD` per request. The concurrency limit applies to
     /// this.
     load: u32,
     /// All open requests, including overdue ones.
     open: u32,
     /// Counted requests that have received a response.
-    receiving: u32,
+    receiving_requests: u32,
+    /// Requests that wait for a permit, the most urgent first. The waiter's number makes each key unique.
     waiting: BTreeMap<(QueueKey, u64), Waiter>,
-    last_waiter: u64,
-    last_request: u64,
-    /// Overdue requests that can be preempted, the oldest first.
+    last_waiter_number: u64,
+    last_request_number: u64,
+    /// Overdue requests that can be preempted, by request number, so the oldest comes first.
     preemptible: BTreeMap<u64, PreemptibleRequest>,
-    /// The request that was preempted and has not ended yet. There is at most one.
+    /// The number of the request that was preempted and has not ended yet. There is at most one.
     preempted: Option<u64>,
     sources: HashMap<String, SourceState>,
     /// Healthy sources are forgotten when this many sources are known.
@@ -112,13 +117,13 @@ struct PreemptibleRequest {
 struct SourceState {
     health: Health,
     open: u32,
-    /// Open requests that wait unusually long for their first byte, sorted by the time when they were sent.
+    /// The send time and number of each open request that is overdue for its first byte.
     overdue: BTreeSet<(Duration, u64)>,
     /// Open requests that have received a response.
-    answered: usize,
+    answered_requests: usize,
     /// When the source last responded.
     answered_at: Option<Duration>,
-    /// When the most recent request that got a response was sent.
+    /// The latest send time of any request that got a response.
     last_served_sent_at: Duration,
 }
 
@@ -127,15 +132,18 @@ struct SourceState {
 pub(crate) struct RequestPermit {
     scheduler: RequestScheduler,
     pub(crate) source: String,
+    /// Identifies the request. Later requests have higher numbers.
     number: u64,
     started: Duration,
     /// The time to first byte, once that has arrived.
     first_byte: Duration,
     load: u32,
+    /// Whether the request counts against the adaptive limit, which it does unless it is overdue.
     is_counted: bool,
     has_response: bool,
     /// The request's cost in the hedge budget, until it replaces the stalled request.
     hedge: Option<Hedge>,
+    /// Whether the source's circuit breaker was told of a response or a failure.
     is_reported: bool,
     /// Notified when this request is preempted.
     preemption: Arc<Notify>,
@@ -191,8 +199,8 @@ impl RequestScheduler {
         let (reply, granted) = oneshot::channel();
         let _dequeues_on_drop = {
             let mut inner = self.lock();
-            inner.last_waiter += 1;
-            let key = (queue_key, inner.last_waiter);
+            inner.last_waiter_number += 1;
+            let key = (queue_key, inner.last_waiter_number);
             inner.waiting.insert(key, Waiter { source: source.to_string(), bytes, is_retry, reply });
             DequeueOnDrop { scheduler: self, key }
         };
@@ -206,7 +214,7 @@ impl RequestScheduler {
 
     /// Returns a permit for a hedged request, if there is spare capacity and the hedge budget allows it. A hedge to the
     /// same source is denied if most requests to it are overdue, because the hedge would not be faster.
-    pub(crate) fn try_acquire_hedge(&self, source: &str, bytes: u64, is_same: bool) -> Option<RequestPermit> {
+    pub(crate) fn try_acquire_hedge(&self, source: &str, bytes: u64, is_same_source: bool) -> Option<RequestPermit> {
         let now = self.clock.monotonic();
         let mut inner = self.lock();
         if !inner.waiting.is_empty()
@@ -219,9 +227,9 @@ impl RequestScheduler {
 
         let state = inner.source(source, now);
         let is_late = state.open > 1 && state.is_late();
-        let hedge = Hedge { bytes, is_same };
+        let hedge = Hedge { bytes, is_same_source };
         if state.health.may_start(now) != Admission::Yes
-            || (is_same && is_late)
+            || (is_same_source && is_late)
             || !inner.hedges.may_open(hedge, inner.fetched_bytes)
         {
             return None;
@@ -233,21 +241,22 @@ impl RequestScheduler {
         Some(permit)
     }
 
+    /// Returns the timeouts for a request to a source. They grow with the source's latency, and with failed `attempts`.
     pub(crate) fn timeouts(&self, source: &str, attempts: u32) -> Timeouts {
         let inner = self.lock();
         let state = inner.sources.get(source);
-        let usual = state.and_then(|state| state.health.first_byte_estimate());
+        let usual_latency = state.and_then(|state| state.health.first_byte_estimate());
         let p95 = state.and_then(|state| state.health.first_byte_p95());
         let has_overdue = state.is_some_and(|state| !state.overdue.is_empty());
         drop(inner);
 
-        let unknown = if has_overdue { OVERDUE_UNKNOWN_STALLED } else { OVERDUE_UNKNOWN };
-        let overdue = usual.map_or(unknown, |usual| usual.saturating_mul(4).clamp(OVERDUE_MIN, OVERDUE_MAX));
+        let default_overdue = if has_overdue { OVERDUE_UNKNOWN_STALLED } else { OVERDUE_UNKNOWN };
+        let overdue = usual_latency.map_or(default_overdue, |latency| latency.saturating_mul(4).clamp(OVERDUE_MIN, OVERDUE_MAX));
         let first_byte = p95.map_or(FIRST_BYTE_UNKNOWN, |p95| p95.saturating_mul(16));
-        let doubled = first_byte.max(FIRST_BYTE_MIN).saturating_mul(1 << attempts.min(5));
+        let doubled_first_byte = first_byte.max(FIRST_BYTE_MIN).saturating_mul(1 << attempts.min(5));
         // This doubles too, so that a slow source eventually gets enough time, even if many other requests wait.
         let preempt_after = PREEMPT_AFTER.saturating_mul(1 << attempts.min(8));
-        Timeouts { overdue, preempt_after, first_byte: doubled.min(FIRST_BYTE_MAX) }
+        Timeouts { overdue, preempt_after, first_byte: doubled_first_byte.min(FIRST_BYTE_MAX) }
     }
 
     /// Returns whether mirrors should be preferred to this source.
@@ -259,16 +268,16 @@ impl RequestScheduler {
     /// Returns whether more requests to a source are overdue than have a response. The cause may be the source or the
     /// objects.
     pub(crate) fn is_mostly_stalled(&self, source: &str) -> bool {
-        self.lock().sources.get(source).is_some_and(|state| state.overdue.len() > state.answered)
+        self.lock().sources.get(source).is_some_and(|state| state.overdue.len() > state.answered_requests)
     }
 
     /// Returns the expected rate of another request to a source, in bytes per second: the median rate, but at most an
     /// equal share of the link's capacity. Returns `None` if the median is unknown.
     pub(crate) fn expected_rate(&self, source: &str) -> Option<u64> {
         let inner = self.lock();
-        let usual = inner.sources.get(source)?.health.body_rate()?;
-        let part = inner.concurrency.best_rate().map(|rate| rate / u64::from(inner.counted.max(1)));
-        Some(part.map_or(usual, |part| usual.min(part)))
+        let median_rate = inner.sources.get(source)?.health.body_rate()?;
+        let link_share = inner.concurrency.best_rate().map(|rate| rate / u64::from(inner.counted_requests.max(1)));
+        Some(link_share.map_or(median_rate, |share| median_rate.min(share)))
     }
 
     /// Returns the median rate of a source's bodies in bytes per second, or `None` if there are too few samples.
@@ -279,8 +288,8 @@ impl RequestScheduler {
     /// Returns how many of the next `rest` bytes of a file one request to a source should fetch.
     pub(crate) fn run_bytes(&self, source: &str, rest: u64) -> u64 {
         let inner = self.lock();
-        let usual = inner.sources.get(source).map(|state| state.health.stats()).unwrap_or_default();
-        inner.run_bytes(usual, rest)
+        let stats = inner.sources.get(source).map(|state| state.health.stats()).unwrap_or_default();
+        inner.run_bytes(stats, rest)
     }
 
     /// Returns the remaining backoff of a source, if it has one.
@@ -294,6 +303,7 @@ impl RequestScheduler {
         self.lock().fetched_bytes
     }
 
+    /// Returns the number of open requests.
     pub(crate) fn open(&self) -> u32 {
         self.lock().open
     }
@@ -327,8 +337,7 @@ impl RequestScheduler {
     fn grant(&self, mut inner: MutexGuard<'_, Inner>) {
         let granted = inner.grant(self.clock.monotonic(), self);
         drop(inner);
-        // If a request no longer waits, its permit is dropped, which calls this function again for the next
-        // one.
+        // If a request no longer waits, its permit is dropped here, and the drop grants the capacity to the next one.
         for (waiter, result) in granted {
             drop(waiter.reply.send(result));
         }
@@ -352,10 +361,10 @@ impl Inner {
     /// Dequeues the most urgent requests that need not wait any more, and returns each with its permit or its error.
     fn grant(&mut self, now: Duration, scheduler: &RequestScheduler) -> Vec<(Waiter, Result<RequestPermit>)> {
         let mut granted = Vec::new();
-        let mut skipped = None;
+        let mut last_skipped = None;
         loop {
-            let behind = (skipped.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
-            let Some((&key, waiter)) = self.waiting.range(behind).next() else { break };
+            let unvisited_keys = (last_skipped.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+            let Some((&key, waiter)) = self.waiting.range(unvisited_keys).next() else { break };
             let source = waiter.source.clone();
 
             if !self.has_free_connection() {
@@ -367,11 +376,12 @@ impl Inner {
                 break;
             }
 
+            // Open requests that are not counted are the overdue ones.
             let retries_max = (self.limits.connections_max / RETRY_DIVISOR).max(1);
-            let is_one_too_many = waiter.is_retry && self.open - self.counted >= retries_max;
-            if is_one_too_many || self.is_source_full(&source) {
-                self.preempt_oldest(|other| is_one_too_many || other == source);
-                skipped = Some(key);
+            let must_defer_retry = waiter.is_retry && self.open - self.counted_requests >= retries_max;
+            if must_defer_retry || self.is_source_full(&source) {
+                self.preempt_oldest(|other_source| must_defer_retry || other_source == source);
+                last_skipped = Some(key);
                 continue;
             }
 
@@ -394,11 +404,11 @@ impl Inner {
         self.open < self.limits.connections_max
     }
 
-    /// Returns the load at which no further request may start. The limit is meant for requests that receive bytes, so
-    /// it is raised by the number of overdue requests as long as none does.
+    /// Returns the load at which no further request may start. While no request receives bytes, the link is unused,
+    /// so the limit is raised by the number of overdue requests.
     fn load_max(&self) -> u32 {
-        let silent = if self.receiving == 0 { self.open - self.counted } else { 0 };
-        self.concurrency.limit().saturating_add(silent).saturating_mul(FULL_LOAD)
+        let extra_requests = if self.receiving_requests == 0 { self.open - self.counted_requests } else { 0 };
+        self.concurrency.limit().saturating_add(extra_requests).saturating_mul(FULL_LOAD)
     }
 
     /// Returns whether a request waits only because of the adaptive concurrency limit.
@@ -407,21 +417,23 @@ impl Inner {
     }
 
     /// Returns how many of the next `rest` bytes of a file one request should fetch.
-    fn run_bytes(&self, usual: SourceStats, rest: u64) -> u64 {
+    fn run_bytes(&self, stats: SourceStats, rest: u64) -> u64 {
         let waiting = u32::try_from(self.waiting.len()).unwrap_or(u32::MAX);
-        usual.run_bytes(rest, self.concurrency.limit().saturating_sub(waiting))
+        stats.run_bytes(rest, self.concurrency.limit().saturating_sub(waiting))
     }
 
+    /// Returns whether a source has as many open requests as it may have.
     fn is_source_full(&self, source: &str) -> bool {
         self.sources.get(source).is_some_and(|state| {
             // For a source that is late with most responses, overdue requests count against the concurrency limit too.
             let is_late = state.is_late() && state.health.first_byte_p95().is_some();
-            let most = if is_late { self.concurrency.limit() } else { u32::MAX };
-            state.open >= self.limits.connections_per_source_max.min(most)
+            let adaptive_limit = if is_late { self.concurrency.limit() } else { u32::MAX };
+            state.open >= self.limits.connections_per_source_max.min(adaptive_limit)
         })
     }
 
-    /// Returns the state of a source, which is created if needed. Sources with open requests are never evicted.
+    /// Returns the state of a source, which is created if needed. If too many sources are known, first forgets those
+    /// that have no open requests and are not in backoff.
     fn source(&mut self, source: &str, now: Duration) -> &mut SourceState {
         if self.sources.len() >= self.sources_sweep_at && !self.sources.contains_key(source) {
             self.sources.retain(|_, state| {
@@ -433,6 +445,7 @@ impl Inner {
         self.sources.entry_ref(source).or_default()
     }
 
+    /// Counts a new request as open, and returns its permit.
     fn open_request(
         &mut self,
         source: &str,
@@ -442,17 +455,17 @@ impl Inner {
     ) -> RequestPermit {
         let state = self.source(source, now);
         state.open += 1;
-        let usual = state.health.stats();
-        let load = usual.load(self.run_bytes(usual, bytes));
+        let stats = state.health.stats();
+        let load = stats.load(self.run_bytes(stats, bytes));
 
-        self.counted += 1;
+        self.counted_requests += 1;
         self.load += load;
         self.open += 1;
-        self.last_request += 1;
+        self.last_request_number += 1;
         RequestPermit {
             scheduler: scheduler.clone(),
             source: source.to_string(),
-            number: self.last_request,
+            number: self.last_request_number,
             started: now,
             first_byte: Duration::ZERO,
             load,
@@ -488,9 +501,9 @@ impl SourceState {
     /// Returns whether most requests are overdue for their first byte. Requests sent before one that got a response are
     /// ignored: the source works, so their delay must come from the objects.
     fn is_late(&self) -> bool {
-        let late = self.overdue.range((self.last_served_sent_at, 0)..).count();
-        let outrun = self.overdue.len() - late;
-        late > (self.open as usize).saturating_sub(outrun) / 2
+        let late_count = self.overdue.range((self.last_served_sent_at, 0)..).count();
+        let overtaken_count = self.overdue.len() - late_count;
+        late_count > (self.open as usize).saturating_sub(overtaken_count) / 2
     }
 }
 

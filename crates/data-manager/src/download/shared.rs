@@ -1,4 +1,9 @@
-//! `SharedContext`: the services that all background tasks share, and the resolution of a file's URL to its mirrors.
+//! `SharedContext`: the services that all background tasks of one data manager share.
+//!
+//! It also lists the URLs from which a file can be downloaded. A *mirror* is a configured URL prefix that serves the
+//! same files as another prefix. A source (scheme, host and port) is *in backoff* while its circuit breaker is open,
+//! and
+//! gets no requests then. It is *avoided* while it is in backoff or keeps timing out, so that mirrors are tried first.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,19 +38,19 @@ pub(crate) struct SharedContext {
 impl SharedContext {
     /// Returns the URLs of a file: its own, then those of its mirrors.
     pub(super) fn urls_of(&self, file: &FileSpec) -> Vec<Url> {
-        let own = &file.url;
-        let mut urls = vec![own.clone()];
+        let own_url = &file.url;
+        let mut urls = vec![own_url.clone()];
         for mirror in &self.mirrors {
-            if let Some(rest) = strip_url_prefix(own.as_str(), &mirror.prefix) {
+            if let Some(rest) = strip_url_prefix(own_url.as_str(), &mirror.prefix) {
                 urls.extend(
-                    mirror.others.iter().filter_map(|other| Url::parse(&format!("{other}{rest}")).ok()),
+                    mirror.others.iter().filter_map(|mirror_prefix| Url::parse(&format!("{mirror_prefix}{rest}")).ok()),
                 );
             }
         }
         urls
     }
 
-    /// Returns an error if a file of the chunk has no source, neither for its own URL nor for a mirror.
+    /// Returns an error if no source supports the URL of one of the chunk's files, or any of that file's mirror URLs.
     pub(crate) fn ensure_served(&self, chunk: &CheckedChunk) -> Result<()> {
         for file in &chunk.files {
             if let Err(error) = self.sources.get(&file.url)
@@ -78,6 +83,7 @@ impl SharedContext {
         let backoff_of = |file: &FileSpec| {
             let urls = self.without_avoided(self.urls_of(file));
             let backoffs = urls.into_iter().map(|url| self.scheduler.remaining_backoff(&source_of(&url)));
+            // `None` (no backoff) is less than any `Some`, so one available source means that the file need not wait.
             backoffs.min().flatten()
         };
         chunk.files.iter().filter_map(backoff_of).max()

@@ -1,5 +1,8 @@
-//! `Staging`: the directory into which one chunk's files are downloaded. Readers never see it. Its part map records the
-//! complete segments, so that a download can resume after a crash.
+//! `Staging`: the directory into which one chunk's files are downloaded, before the publisher renames it into place.
+//! Readers never see it.
+//!
+//! The directory also has the *part map*, a file with one line for each complete segment and its checksum, so that a
+//! download can resume after a crash. Methods identify a file by its position in the chunk's descriptor.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -28,7 +31,7 @@ const SMALL_FILE_BYTES: u64 = 1 << 20;
 
 /// The buffered lines are written once they cover this many bytes of files. A crash loses the files whose lines are
 /// still buffered, just as it loses a partial segment.
-const PENDING_BYTES_MAX: u64 = SEGMENT_BYTES;
+const UNRECORDED_BYTES_MAX: u64 = SEGMENT_BYTES;
 
 /// Bytes read at once when segments are hashed from the disk.
 const READ_BYTES: usize = 256 << 10;
@@ -43,7 +46,7 @@ pub(crate) enum WriteMode {
     Direct,
 }
 
-/// Returns whether a file of this length is preallocated.
+/// Returns whether a file of this length is long enough to be preallocated.
 pub(crate) fn is_long(total: u64) -> bool {
     total >= SMALL_FILE_BYTES
 }
@@ -53,29 +56,33 @@ pub(crate) fn is_long(total: u64) -> bool {
 pub(crate) struct Staging {
     pub(crate) disk: Disk,
     pub(crate) path: PathBuf,
+    /// The names of the chunk's files, in the order of the descriptor.
     names: Vec<String>,
     /// Locked to open files, and to add a line to the part map.
-    open: Mutex<OpenFiles>,
+    open_files: Mutex<OpenFiles>,
 }
 
 #[derive(Debug)]
 struct OpenFiles {
+    /// One entry for each name, which is `None` until the file is first used.
     files: Vec<Option<File>>,
     /// The part map. It is `None` until a line must be written, so a chunk of small files often has none.
-    parts: Option<File>,
-    parts_len: u64,
-    /// Lines that are not written yet: the header, and lines of small files. `pending_bytes` is the size of those
-    /// files.
-    pending: Vec<u8>,
-    pending_bytes: u64,
+    part_map_file: Option<File>,
+    part_map_len: u64,
+    /// Lines of the part map that are not written yet: the header, and lines of small files.
+    pending_lines: Vec<u8>,
+    /// The downloaded bytes that `pending_lines` describes. After a crash they would be downloaded again.
+    unrecorded_bytes: u64,
 }
 
 impl Staging {
-    /// Opens a chunk's staging directory, and returns which parts of the chunk it already has.
+    /// Opens a chunk's staging directory, and returns a plan for each file, with the segments that are already staged.
     ///
-    /// A part counts only if its bytes on disk have the checksum in the part map. After a power cut the map
-    /// may have parts that never reached the disk. The check takes time, and ends early if `cancel` is set.
-    /// The plans are then incomplete and must not be used.
+    /// A segment counts only if its bytes on disk have the checksum in the part map, because after a power failure
+    /// the map
+    /// may list segments that never reached the disk. The check takes time, and ends early if `cancel` is set. The
+    /// plans
+    /// are then incomplete and must not be used.
     pub(crate) fn open(
         disk: &Disk,
         chunk: &CheckedChunk,
@@ -83,13 +90,14 @@ impl Staging {
     ) -> io::Result<(Staging, Vec<FilePlan>)> {
         let path = layout::staging_path(&chunk.id);
         if disk.ensure_dir(&path)? {
-            // A new directory needs no reads, so a switch to another thread would cost more than it saves.
+            // The directory was just created, so there is nothing to read, and `blocking` would cost more than it
+            // saves.
             return Ok(Staging::with_part_map(disk, path, chunk, None, cancel));
         }
         blocking(|| {
-            let resumed = open_parts(disk, &path, chunk)?;
+            let resumed = open_part_map(disk, &path, chunk)?;
             if resumed.is_none() {
-                // These are the files of another descriptor.
+                // The part map is missing, corrupt or for another descriptor, so the files here cannot be resumed.
                 disk.remove_tree(&path)?;
                 disk.create_dir(&path)?;
             }
@@ -105,62 +113,63 @@ impl Staging {
         cancel: &CancelToken,
     ) -> (Staging, Vec<FilePlan>) {
         let names: Vec<String> = chunk.files.iter().map(|file| file.name.clone()).collect();
-        let (map, parts) = resumed.unzip();
+        let (map, part_map_file) = resumed.unzip();
         let map = map.unwrap_or_default();
-        let parts_len = map.valid_len() as u64;
-        let pending = if parts.is_some() { Vec::new() } else { PartMap::header(chunk) };
-        let open = OpenFiles { files: vec![None; names.len()], parts, parts_len, pending, pending_bytes: 0 };
-        let staging = Staging { disk: disk.clone(), path, names, open: Mutex::new(open) };
+        let part_map_len = map.valid_len() as u64;
+        let pending_lines = if part_map_file.is_some() { Vec::new() } else { PartMap::header(chunk) };
+        let open_files = OpenFiles { files: vec![None; names.len()], part_map_file, part_map_len, pending_lines, unrecorded_bytes: 0 };
+        let staging = Staging { disk: disk.clone(), path, names, open_files: Mutex::new(open_files) };
         let plans = chunk.files.iter().enumerate();
         let plans = plans.map(|(file, spec)| staging.resume(file, spec, &map, cancel)).collect();
         (staging, plans)
     }
 
-    /// Returns a file's plan with the segments that are verified on disk. Without a validator or a digest, further
-    /// segments could come from another version, so the staged ones are kept only if the file is complete.
+    /// Returns a file's plan with the segments that are verified on disk. Without a validator (`ETag`) or a digest,
+    /// further segments could come from another version, so the staged ones are then kept only if the file is
+    /// complete.
     fn resume(&self, file: usize, spec: &FileSpec, map: &PartMap, cancel: &CancelToken) -> FilePlan {
         let mut plan = FilePlan::new(spec.size);
-        let is_size = |total: &u64| spec.size.is_none_or(|size| size == *total);
-        let Some(total) = map.total(file).filter(is_size) else {
+        let matches_spec = |total: &u64| spec.size.is_none_or(|size| size == *total);
+        let Some(total) = map.total(file).filter(matches_spec) else {
             return plan;
         };
 
-        // After a failed fsync, the page cache may have data that is not on the disk.
-        let is_there = self.disk.stat(&self.path.join(&spec.name)).is_ok_and(|stat| stat.len >= total)
+        // The file is evicted from the page cache, which after a failed fsync may have data that is not on the disk.
+        let is_on_disk = self.disk.stat(&self.path.join(&spec.name)).is_ok_and(|stat| stat.len >= total)
             && self.file(file).and_then(|staged| staged.try_evict()).unwrap_or(false);
-        if !is_there {
+        if !is_on_disk {
             return plan;
         }
 
-        let mut done = BTreeMap::new();
+        let mut verified_segments = BTreeMap::new();
         let sum_of = |algorithm, index| self.hash_segment(file, algorithm, index, total).ok().flatten();
-        for (index, _, recorded) in map.segments(file) {
+        for (index, _, recorded_sum) in map.segments(file) {
             if cancel.is_cancelled() {
                 return plan;
             }
-            if sum_of(recorded.algorithm(), index) != Some(*recorded) {
+            if sum_of(recorded_sum.algorithm(), index) != Some(*recorded_sum) {
                 continue;
             }
-            // An older program recorded BLAKE3 checksums even if no descriptor had one.
-            let is_wanted = recorded.algorithm() == spec.algorithm();
-            let sum = if is_wanted { Some(*recorded) } else { sum_of(spec.algorithm(), index) };
+            // Older versions recorded BLAKE3 checksums for every file. Such a segment is hashed again if it needs XXH3.
+            let has_wanted_algorithm = recorded_sum.algorithm() == spec.algorithm();
+            let sum = if has_wanted_algorithm { Some(*recorded_sum) } else { sum_of(spec.algorithm(), index) };
             if let Some(sum) = sum {
-                done.insert(index, sum);
+                verified_segments.insert(index, sum);
             }
         }
 
         let validator = map.validator(file).map(|text| Validator(text.to_string()));
-        let is_complete = done.len() as u64 == segment_count(total);
+        let is_complete = verified_segments.len() as u64 == segment_count(total);
         if is_complete || validator.is_some() || spec.has_digest() {
-            plan.resume(total, validator, done);
+            plan.resume(total, validator, verified_segments);
         }
         plan
     }
 
     /// Returns a staged file, which is created if it does not exist.
     fn file(&self, file: usize) -> io::Result<File> {
-        if let Some(Some(open)) = lock(&self.open).files.get(file) {
-            return Ok(open.clone());
+        if let Some(Some(open_file)) = lock(&self.open_files).files.get(file) {
+            return Ok(open_file.clone());
         }
         let no_such_file = || io::Error::new(io::ErrorKind::NotFound, "the chunk has no such file");
         let path = self.path.join(self.names.get(file).ok_or_else(no_such_file)?);
@@ -169,13 +178,13 @@ impl Staging {
             created => created?,
         };
 
-        let mut open = lock(&self.open);
-        let slot = open.files.get_mut(file).ok_or_else(no_such_file)?;
+        let mut open_files = lock(&self.open_files);
+        let slot = open_files.files.get_mut(file).ok_or_else(no_such_file)?;
         Ok(slot.get_or_insert(staged).clone())
     }
 
-    /// Records an object's length and version, which invalidates segments of another length or version, and
-    /// preallocates the file.
+    /// Records the length and version that the source reported for a file, and preallocates the file. This
+    /// invalidates segments that were recorded for another length or version.
     ///
     /// A small file is not preallocated, because the extra system call would cost more than it saves.
     pub(crate) fn record_object(
@@ -196,7 +205,8 @@ impl Staging {
 
         let validator = validator.map(|validator| validator.0.as_str());
         let record = PartRecord::Object { file, total, validator };
-        self.append(&record, if is_long(total) { PENDING_BYTES_MAX } else { 0 })
+        // For a long file, the maximum makes `append` write the line immediately.
+        self.append(&record, if is_long(total) { UNRECORDED_BYTES_MAX } else { 0 })
     }
 
     /// Truncates a file to `total` bytes if it is longer.
@@ -220,39 +230,39 @@ impl Staging {
         self.append(&PartRecord::Segment { file, segment, len, sum: *sum }, len)
     }
 
-    /// Adds a line to the part map. `lost_bytes` would be downloaded again if a crash came before the line is
-    /// written.
-    fn append(&self, record: &PartRecord<'_>, lost_bytes: u64) -> io::Result<()> {
+    /// Buffers a line for the part map, and writes the buffer if it describes enough bytes. `covered_bytes` would be
+    /// downloaded again if a crash came before the line is written.
+    fn append(&self, record: &PartRecord<'_>, covered_bytes: u64) -> io::Result<()> {
         let line = PartMap::record(record);
-        let mut open = lock(&self.open);
-        open.pending.extend_from_slice(&line);
-        open.pending_bytes += lost_bytes;
-        if open.pending_bytes >= PENDING_BYTES_MAX { self.write_pending(&mut open) } else { Ok(()) }
+        let mut open_files = lock(&self.open_files);
+        open_files.pending_lines.extend_from_slice(&line);
+        open_files.unrecorded_bytes += covered_bytes;
+        if open_files.unrecorded_bytes >= UNRECORDED_BYTES_MAX { self.write_pending(&mut open_files) } else { Ok(()) }
     }
 
     /// Writes the buffered lines of the part map, so that a later attempt can resume the staged files.
     pub(crate) fn flush_part_map(&self) -> io::Result<()> {
-        self.write_pending(&mut lock(&self.open))
+        self.write_pending(&mut lock(&self.open_files))
     }
 
-    fn write_pending(&self, open: &mut OpenFiles) -> io::Result<()> {
-        if open.pending.is_empty() {
+    fn write_pending(&self, open_files: &mut OpenFiles) -> io::Result<()> {
+        if open_files.pending_lines.is_empty() {
             return Ok(());
         }
-        let parts = match open.parts.take() {
-            Some(parts) => parts,
+        let part_map_file = match open_files.part_map_file.take() {
+            Some(part_map_file) => part_map_file,
             None => self.disk.create_file(&self.path.join(layout::PARTS))?,
         };
-        open.parts.insert(parts).write_all_at(&open.pending, open.parts_len)?;
-        open.parts_len += open.pending.len() as u64;
-        open.pending.clear();
-        open.pending_bytes = 0;
+        open_files.part_map_file.insert(part_map_file).write_all_at(&open_files.pending_lines, open_files.part_map_len)?;
+        open_files.part_map_len += open_files.pending_lines.len() as u64;
+        open_files.pending_lines.clear();
+        open_files.unrecorded_bytes = 0;
         Ok(())
     }
 
     /// Removes the part map, because the files are complete.
     pub(crate) fn remove_part_map(&self) {
-        if lock(&self.open).parts.is_some() {
+        if lock(&self.open_files).part_map_file.is_some() {
             // If this fails, the file stays in the chunk's directory, where it does no harm.
             drop(self.disk.remove_file(&self.path.join(layout::PARTS)));
         }
@@ -292,17 +302,17 @@ impl Staging {
         Ok(Some(sums))
     }
 
-    /// Reads a range of a file, and passes it to `take` in pieces.
-    pub(crate) fn read(&self, file: usize, range: Range<u64>, mut take: impl FnMut(&[u8])) -> io::Result<()> {
+    /// Reads a range of a file, and passes it to `on_piece` in pieces.
+    pub(crate) fn read(&self, file: usize, range: Range<u64>, mut on_piece: impl FnMut(&[u8])) -> io::Result<()> {
         let staged = self.file(file)?;
         let mut buffer = vec![0; READ_BYTES];
         let mut position = range.start;
         while position < range.end {
-            let wanted = usize::try_from(range.end - position).unwrap_or(usize::MAX).min(READ_BYTES);
-            let piece = buffer.get_mut(..wanted).unwrap_or_default();
+            let piece_len = usize::try_from(range.end - position).unwrap_or(usize::MAX).min(READ_BYTES);
+            let piece = buffer.get_mut(..piece_len).unwrap_or_default();
             staged.read_exact_at(piece, position)?;
-            take(piece);
-            position += wanted as u64;
+            on_piece(piece);
+            position += piece_len as u64;
         }
         Ok(())
     }
@@ -314,31 +324,31 @@ impl Staging {
 
     /// Returns whether every file has been opened, which the caller takes to mean that its space is allocated.
     pub(crate) fn is_allocated(&self) -> bool {
-        lock(&self.open).files.iter().all(Option::is_some)
+        lock(&self.open_files).files.iter().all(Option::is_some)
     }
 }
 
 /// Opens the part map of a staging directory, and truncates it to its valid lines. Returns `None` if it is missing, or
 /// belongs to another descriptor.
-fn open_parts(disk: &Disk, path: &Path, chunk: &CheckedChunk) -> io::Result<Option<(PartMap, File)>> {
-    let Some(parts) = if_exists(disk.edit_file(&path.join(layout::PARTS)))? else { return Ok(None) };
-    let Some(map) = read_parts(&parts)?.filter(|map| map.is_resumable_for(chunk)) else { return Ok(None) };
-    parts.set_len(map.valid_len() as u64)?;
-    Ok(Some((map, parts)))
+fn open_part_map(disk: &Disk, path: &Path, chunk: &CheckedChunk) -> io::Result<Option<(PartMap, File)>> {
+    let Some(part_map_file) = if_exists(disk.edit_file(&path.join(layout::PARTS)))? else { return Ok(None) };
+    let Some(map) = read_part_map(&part_map_file)?.filter(|map| map.is_resumable_for(chunk)) else { return Ok(None) };
+    part_map_file.set_len(map.valid_len() as u64)?;
+    Ok(Some((map, part_map_file)))
 }
 
 /// Reads a part map. Returns `None` if it is longer than any that the data manager writes.
-fn read_parts(parts: &File) -> io::Result<Option<PartMap>> {
-    if parts.len()? > PARTS_BYTES_MAX {
+fn read_part_map(part_map_file: &File) -> io::Result<Option<PartMap>> {
+    if part_map_file.len()? > PARTS_BYTES_MAX {
         return Ok(None);
     }
-    Ok(Some(PartMap::decode(&parts.read_all(PARTS_BYTES_MAX)?)))
+    Ok(Some(PartMap::decode(&part_map_file.read_all(PARTS_BYTES_MAX)?)))
 }
 
 /// Returns how many bytes in a staging directory need not be downloaded again, and the chunk's metadata. Both come from
 /// the part map, because the files may be preallocated. The map is verified only when the download resumes.
 pub(crate) fn inspect(disk: &Disk, path: &Path) -> io::Result<(u64, Option<PartialChunk>)> {
-    let map = read_parts(&disk.open_file(&path.join(layout::PARTS))?)?.unwrap_or_default();
+    let map = read_part_map(&disk.open_file(&path.join(layout::PARTS))?)?.unwrap_or_default();
     Ok((map.done_bytes(|name| disk.stat(&path.join(name)).map_or(0, |stat| stat.len)), map.partial_chunk()))
 }
 

@@ -1,4 +1,8 @@
-//! `ThroughputCheck`: detects a response body that is so slow that it should be requested again. Pure.
+//! `ThroughputCheck`: detects a response body that is so slow that `fetch.rs` should drop it and request it again.
+//! Pure.
+//!
+//! A body is *crawling* if almost nothing arrives, and *outpaced* if it is much slower than other requests. All times
+//! are times spent waiting for the source, so a slow disk or the bandwidth limit does not make a body look slow.
 
 use std::time::Duration;
 
@@ -7,10 +11,11 @@ pub(crate) const CRAWL_BYTES: u64 = 16 << 10;
 
 pub(crate) const CRAWL_TIME: Duration = Duration::from_secs(15);
 
-/// A body is *outpaced* if its rate over `OUTPACED_TIME` of waiting is below this fraction (1/n) of the rate of other
-/// requests. The time doubles with each outpaced body of a run, because the object itself may be slow.
+/// A body is outpaced if its rate is below this fraction (1/n) of the rate of other requests.
 const OUTPACED_DIVISOR: u64 = 8;
 
+/// The time over which that rate is measured. It doubles with each outpaced body of a run, because the object itself
+/// may be slow.
 const OUTPACED_TIME: Duration = Duration::from_secs(1);
 
 /// After this many outpaced bodies of a run, the comparison with other requests stops.
@@ -25,13 +30,14 @@ const RESTART_DOUBLINGS_MAX: u32 = 8;
 /// Measures the throughput of the response bodies of one run.
 #[derive(Debug, Default)]
 pub(crate) struct ThroughputCheck {
+    /// All bytes of the current body.
     body: Sample,
     /// The bytes since the last check against `CRAWL_BYTES`.
     since_crawl_check: Sample,
     /// The bytes since the last comparison with other requests.
-    since_outpaced: Sample,
+    since_comparison: Sample,
     /// How many bodies of the run were outpaced.
-    pub(crate) outpaced: u32,
+    pub(crate) outpaced_count: u32,
 }
 
 /// The bytes that have arrived, and the time spent waiting for them.
@@ -45,16 +51,16 @@ struct Sample {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Speed {
     Normal,
-    /// Others are many times as fast, so the rest is requested again.
+    /// Other requests are many times as fast, so the rest of the body is requested again.
     Outpaced,
     /// Almost nothing arrives.
     Crawling,
 }
 
 impl ThroughputCheck {
-    /// Begins another body.
+    /// Resets the measurements for the run's next body.
     pub(crate) fn begin(&mut self) {
-        *self = ThroughputCheck { outpaced: self.outpaced, ..ThroughputCheck::default() };
+        *self = ThroughputCheck { outpaced_count: self.outpaced_count, ..ThroughputCheck::default() };
     }
 
     /// Returns the bytes of this body so far, and the time spent waiting for them.
@@ -62,9 +68,10 @@ impl ThroughputCheck {
         (self.body.bytes, self.body.waited)
     }
 
-    /// Adds a piece, and checks the body's speed. `others` is the rate of other requests in bytes per second, if known.
-    pub(crate) fn on_piece(&mut self, bytes: u64, waited: Duration, others: Option<u64>) -> Speed {
-        for sample in [&mut self.body, &mut self.since_crawl_check, &mut self.since_outpaced] {
+    /// Records a piece of the body, and checks the body's speed. `expected_rate` is the rate of other requests in
+    /// bytes per second, if known.
+    pub(crate) fn on_piece(&mut self, bytes: u64, waited: Duration, expected_rate: Option<u64>) -> Speed {
+        for sample in [&mut self.body, &mut self.since_crawl_check, &mut self.since_comparison] {
             sample.bytes += bytes;
             sample.waited += waited;
         }
@@ -75,36 +82,37 @@ impl ThroughputCheck {
             return Speed::Crawling;
         }
 
-        let Some(time) = self.outpaced_time().filter(|time| self.since_outpaced.waited >= *time) else {
+        let Some(window) = self.comparison_window().filter(|window| self.since_comparison.waited >= *window) else {
             return Speed::Normal;
         };
-        let sample = std::mem::take(&mut self.since_outpaced);
-        let waited_ms = u64::try_from(time.max(sample.waited).as_millis()).unwrap_or(u64::MAX);
-        let usual = others.unwrap_or_default().saturating_mul(waited_ms) / 1_000;
-        if sample.bytes.saturating_mul(OUTPACED_DIVISOR) >= usual {
+        let sample = std::mem::take(&mut self.since_comparison);
+        let waited_ms = u64::try_from(window.max(sample.waited).as_millis()).unwrap_or(u64::MAX);
+        let expected_bytes = expected_rate.unwrap_or_default().saturating_mul(waited_ms) / 1_000;
+        if sample.bytes.saturating_mul(OUTPACED_DIVISOR) >= expected_bytes {
             return Speed::Normal;
         }
-        self.outpaced += 1;
+        self.outpaced_count += 1;
         Speed::Outpaced
     }
 
     /// Returns whether a body that cannot be resumed should restart, because it is much slower than the source's
     /// `median_rate`. It gets more time with each attempt of its chunk, because the object or the link may have become
     /// slow.
-    pub(crate) fn should_restart(&self, tries: u32, median_rate: Option<u64>) -> bool {
-        let time = RESTART_TIME * (1 << tries.min(RESTART_DOUBLINGS_MAX));
+    pub(crate) fn should_restart(&self, attempts: u32, median_rate: Option<u64>) -> bool {
+        let wait_min = RESTART_TIME * (1 << attempts.min(RESTART_DOUBLINGS_MAX));
         let waited_ms = u64::try_from(self.body.waited.as_millis()).unwrap_or(u64::MAX);
-        let usual = median_rate.unwrap_or_default().saturating_mul(waited_ms) / 1_000;
-        self.body.waited >= time && self.body.bytes.saturating_mul(OUTPACED_DIVISOR) < usual
+        let expected_bytes = median_rate.unwrap_or_default().saturating_mul(waited_ms) / 1_000;
+        self.body.waited >= wait_min && self.body.bytes.saturating_mul(OUTPACED_DIVISOR) < expected_bytes
     }
 
     /// Returns how long the body may stall before it is outpaced, or `None` if the comparison has stopped.
     pub(crate) fn stall_max(&self) -> Option<Duration> {
-        Some(self.outpaced_time()?.saturating_sub(self.since_outpaced.waited))
+        Some(self.comparison_window()?.saturating_sub(self.since_comparison.waited))
     }
 
-    fn outpaced_time(&self) -> Option<Duration> {
-        (self.outpaced < OUTPACED_MAX).then(|| OUTPACED_TIME * (1 << self.outpaced))
+    /// Returns the time over which the body is compared with other requests, or `None` if the comparison has stopped.
+    fn comparison_window(&self) -> Option<Duration> {
+        (self.outpaced_count < OUTPACED_MAX).then(|| OUTPACED_TIME * (1 << self.outpaced_count))
     }
 }
 
@@ -125,7 +133,7 @@ mod tests {
         let mut throughput = ThroughputCheck::default();
         for _ in 0..100 {
             assert_eq!(throughput.on_piece(13_000, 100 * MS, Some(1_000_000)), Speed::Normal);
-            assert_eq!(throughput.outpaced, 0);
+            assert_eq!(throughput.outpaced_count, 0);
         }
     }
 

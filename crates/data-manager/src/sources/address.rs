@@ -1,4 +1,5 @@
-//! SSRF protection: decides which IP addresses an untrusted URL may make this machine connect to. Pure.
+//! Protection against server-side request forgery (SSRF). A chunk's URLs may come from an untrusted descriptor, so
+//! the HTTP source checks here which IP addresses it may connect to. Pure.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -8,7 +9,8 @@ use crate::data_source::SourceError;
 use crate::options::Network;
 use crate::sources::failure::SourceResult;
 
-/// Checks a URL whose host is an IP address. Names are checked when they are resolved.
+/// Checks the host of a URL if it is an IP address. A domain name passes, because its addresses are checked when it
+/// is resolved.
 pub(super) fn check_host(url: &Url, network: Network) -> SourceResult<()> {
     let ip = match url.host() {
         Some(Host::Ipv4(ip)) => ip.into(),
@@ -31,8 +33,8 @@ pub(super) fn check_address(address: IpAddr, network: Network) -> Result<(), &'s
     }
 }
 
-/// Returns an error message about `what` (a host, or a name and its address), which names the setting that
-/// allows it.
+/// Returns the message for an address that is not allowed. `what` is the address, or a name with its address, and
+/// `kind` is the error of `check_address`.
 pub(super) fn refusal(what: &str, kind: &str, network: Network) -> String {
     match network {
         Network::Public => format!(
@@ -43,6 +45,7 @@ pub(super) fn refusal(what: &str, kind: &str, network: Network) -> String {
     }
 }
 
+/// The class of an address. The string describes it in an error message.
 enum Kind {
     Public,
     /// Allowed only if the operator enables private addresses.
@@ -75,8 +78,8 @@ fn kind_of_v4(address: Ipv4Addr) -> Kind {
 }
 
 fn kind_of_v6(address: Ipv6Addr) -> Kind {
-    if let Some(inner) = embedded_v4(address) {
-        return kind_of_v4(inner);
+    if let Some(ipv4) = embedded_v4(address) {
+        return kind_of_v4(ipv4);
     }
     match address.segments() {
         [0, 0, 0, 0, 0, 0, 0, 0] => Kind::Never("an unspecified address"),
@@ -89,8 +92,8 @@ fn kind_of_v6(address: Ipv6Addr) -> Kind {
         [0xfec0..=0xfeff, ..] => Kind::Private("a site-local address"),
         [0x0064, 0xff9b, 1, ..] => Kind::Private("a local translation (NAT64) address"),
         [0x2001, 0x0db8, ..] | [0x3fff, 0..=0x0fff, ..] => Kind::Private("a documentation address"),
-        // This range is for Teredo, which hides an IPv4 address by an exclusive or, and for benchmarking,
-        // ORCHID and others.
+        // This range includes Teredo tunnels, whose addresses contain an obfuscated IPv4 address, as well as
+        // benchmarking and ORCHID.
         [0x2001, 0..=0x01ff, ..] => Kind::Private("a protocol-assignment address"),
         // Only 2000::/3 is assigned to the public network.
         [0x2000..=0x3fff, ..] => Kind::Public,
@@ -98,8 +101,8 @@ fn kind_of_v6(address: Ipv6Addr) -> Kind {
     }
 }
 
-/// Returns the IPv4 address that finally receives packets for this IPv6 address: mapped, compatible, NAT64 or
-/// 6to4.
+/// Returns the IPv4 address that is embedded in an IPv6 address (mapped, compatible, NAT64 or 6to4). Packets end up
+/// at that IPv4 address, so it is the one to check.
 fn embedded_v4(address: Ipv6Addr) -> Option<Ipv4Addr> {
     let (high, low) = match address.segments() {
         // ::/128 and ::1/128 contain no IPv4 address.

@@ -1,5 +1,5 @@
-//! Local files as a source, by `file://` URLs, such as a mounted share or a copied archive. It is used
-//! only with `Options::local_files`, or if a program registers it.
+//! `FileSource`: copies and lists local files for `file://` URLs, as on a mounted share or in a copied archive. The
+//! data manager uses it only with `Options::local_files`, or if a program registers it.
 //!
 //! It reads only regular files, and rejects URLs with the name of another host.
 
@@ -52,10 +52,11 @@ async fn blocking<T: Send + 'static>(
     })
 }
 
+/// Opens a file, and returns a response whose body reads the requested range piece by piece.
 fn open(request: &FetchRequest) -> SourceResult<FetchResponse> {
     let path = path_of(&request.url)?;
     let file = open_regular(&path)?;
-    let metadata = file.metadata().map_err(|error| failure("reading its metadata", &error))?;
+    let metadata = file.metadata().map_err(|error| to_source_error("reading its metadata", &error))?;
 
     let validator = version(&metadata);
     if request.validator.as_ref().is_some_and(|wanted| *wanted != validator) {
@@ -73,18 +74,18 @@ fn open(request: &FetchRequest) -> SourceResult<FetchResponse> {
     let file = Arc::new(file);
     let version = validator.clone();
     let url = request.url.clone();
-    let body = stream::try_unfold(range.start, move |at| {
+    let body = stream::try_unfold(range.start, move |position| {
         let file = Arc::clone(&file);
         let version = version.clone();
         let url = url.clone();
         async move {
-            if at == end {
+            if position == end {
                 return Ok(None);
             }
-            let piece = blocking(move || read_piece(&file, &version, at..end)).await;
+            let piece = blocking(move || read_piece(&file, &version, position..end)).await;
             let piece = piece.map_err(|error| with_url(&url, error))?;
-            let next = at + piece.len() as u64;
-            Ok(Some((piece, next)))
+            let next_position = position + piece.len() as u64;
+            Ok(Some((piece, next_position)))
         }
     });
 
@@ -97,19 +98,19 @@ fn open(request: &FetchRequest) -> SourceResult<FetchResponse> {
     })
 }
 
-/// Reads the next piece of the range `left`. With the last piece, it checks that the file is still the version that was
-/// opened, so that a concurrent write causes an error instead of mixed contents.
-fn read_piece(mut file: &File, opened: &Validator, left: Range<u64>) -> SourceResult<Bytes> {
-    let wanted = PIECE_BYTES.min(left.end - left.start);
-    let mut piece = Vec::with_capacity(usize::try_from(wanted).unwrap_or_default());
-    file.seek(SeekFrom::Start(left.start))
-        .and_then(|_| file.take(wanted).read_to_end(&mut piece))
-        .map_err(|error| failure("reading", &error))?;
+/// Reads the next piece of the range `remaining`. With the last piece, it checks that the file is still the version
+/// that was opened, so that a concurrent write causes an error instead of mixed contents.
+fn read_piece(mut file: &File, opened_version: &Validator, remaining: Range<u64>) -> SourceResult<Bytes> {
+    let piece_len = PIECE_BYTES.min(remaining.end - remaining.start);
+    let mut piece = Vec::with_capacity(usize::try_from(piece_len).unwrap_or_default());
+    file.seek(SeekFrom::Start(remaining.start))
+        .and_then(|_| file.take(piece_len).read_to_end(&mut piece))
+        .map_err(|error| to_source_error("reading", &error))?;
 
-    let is_short = (piece.len() as u64) < wanted;
-    if is_short || left.start + wanted == left.end {
-        let metadata = file.metadata().map_err(|error| failure("reading its metadata", &error))?;
-        if is_short || version(&metadata) != *opened {
+    let is_short = (piece.len() as u64) < piece_len;
+    if is_short || remaining.start + piece_len == remaining.end {
+        let metadata = file.metadata().map_err(|error| to_source_error("reading its metadata", &error))?;
+        if is_short || version(&metadata) != *opened_version {
             return Err(SourceError::changed("the file changed while it was read"));
         }
     }
@@ -121,21 +122,21 @@ fn read_piece(mut file: &File, opened: &Validator, left: Range<u64>) -> SourceRe
     reason = "a source reads where its URLs say, outside every data directory"
 )]
 fn open_regular(path: &Path) -> SourceResult<File> {
-    let irregular = || SourceError::permanent("this is not a regular file");
+    let not_regular_error = || SourceError::permanent("this is not a regular file");
     // The file is checked before it is opened, because opening a pipe or a device can block or have side
     // effects. It is checked again after that, because the name may refer to another file by then.
-    let metadata = std::fs::metadata(path).map_err(|error| failure("opening", &error))?;
+    let metadata = std::fs::metadata(path).map_err(|error| to_source_error("opening", &error))?;
     if metadata.is_dir() {
         return Err(SourceError::permanent(
             "this is a directory, not a regular file: list each of its files",
         ));
     }
     if !metadata.is_file() {
-        return Err(irregular());
+        return Err(not_regular_error());
     }
-    let file = File::open(path).map_err(|error| failure("opening", &error))?;
+    let file = File::open(path).map_err(|error| to_source_error("opening", &error))?;
     let is_regular = file.metadata().is_ok_and(|metadata| metadata.is_file());
-    if is_regular { Ok(file) } else { Err(irregular()) }
+    if is_regular { Ok(file) } else { Err(not_regular_error()) }
 }
 
 fn path_of(url: &Url) -> SourceResult<PathBuf> {
@@ -146,20 +147,21 @@ fn path_of(url: &Url) -> SourceResult<PathBuf> {
         return Err(refused());
     }
     let path = url.to_file_path().map_err(|()| refused())?;
-    // `to_file_path` takes a name that ends in a letter and a colon for a Windows drive, and appends a slash.
+    // `to_file_path` mistakes a name that ends in a letter and a colon for a Windows drive, and appends a slash.
+    // Collecting the components removes that slash.
     let path = if url.path().ends_with('/') { path } else { path.components().collect() };
     if path.as_os_str().as_encoded_bytes().contains(&0) { Err(refused()) } else { Ok(path) }
 }
 
-/// Returns a version made of the length, mtime, ctime and inode. Only ctime reveals an overwrite that preserves the
-/// length and mtime, as `cp -p` can.
+/// Returns the file's equivalent of an `ETag`, made of its length, mtime, ctime and inode. Only ctime reveals an
+/// overwrite that preserves the length and mtime, as `cp -p` can.
 fn version(metadata: &Metadata) -> Validator {
     let modified_ns = i128::from(metadata.mtime()) * 1_000_000_000 + i128::from(metadata.mtime_nsec());
     let changed_ns = i128::from(metadata.ctime()) * 1_000_000_000 + i128::from(metadata.ctime_nsec());
     Validator(format!("\"{:x}-{modified_ns:x}-{changed_ns:x}-{:x}\"", metadata.len(), metadata.ino()))
 }
 
-fn failure(doing: &str, error: &io::Error) -> SourceError {
+fn to_source_error(operation: &str, error: &io::Error) -> SourceError {
     let kind = match error.kind() {
         io::ErrorKind::NotFound
         | io::ErrorKind::PermissionDenied
@@ -170,9 +172,10 @@ fn failure(doing: &str, error: &io::Error) -> SourceError {
         // For instance, a stale handle of a network file system, or too many open files.
         _ => SourceErrorKind::Transient,
     };
-    SourceError::new(kind, format!("{doing}: {error}"))
+    SourceError::new(kind, format!("{operation}: {error}"))
 }
 
+/// Returns the regular files below a directory, at any depth up to `DEPTH_MAX`.
 #[expect(
     clippy::disallowed_methods,
     reason = "a source reads where its URLs say, outside every data directory"
@@ -184,10 +187,10 @@ fn list(root: &Url) -> SourceResult<Vec<Listed>> {
 
     let mut files = Vec::new();
     let mut entries_seen = 0;
-    let mut unread = vec![(path_of(root)?, String::new(), 0)];
-    while let Some((directory, prefix, depth)) = unread.pop() {
-        for entry in std::fs::read_dir(&directory).map_err(|error| failure("listing", &error))? {
-            let entry = entry.map_err(|error| failure("listing", &error))?;
+    let mut unread_dirs = vec![(path_of(root)?, String::new(), 0)];
+    while let Some((directory, prefix, depth)) = unread_dirs.pop() {
+        for entry in std::fs::read_dir(&directory).map_err(|error| to_source_error("listing", &error))? {
+            let entry = entry.map_err(|error| to_source_error("listing", &error))?;
             entries_seen += 1;
             if entries_seen > ENTRIES_MAX || depth > DEPTH_MAX {
                 let what =
@@ -195,10 +198,10 @@ fn list(root: &Url) -> SourceResult<Vec<Listed>> {
                 return Err(SourceError::permanent(what));
             }
 
-            let mut metadata = entry.metadata().map_err(|error| failure("listing", &error))?;
+            let mut metadata = entry.metadata().map_err(|error| to_source_error("listing", &error))?;
             if metadata.is_symlink() {
-                // A link to a file counts as a file, as in the cache of Hugging Face. A link to a directory
-                // could lead back here.
+                // A link to a file counts as a file, because Hugging Face's cache, for example, consists of such
+                // links. A link to a directory is skipped, because it could form a cycle.
                 metadata = entry.path().metadata().ok().filter(Metadata::is_file).unwrap_or(metadata);
             }
 
@@ -206,7 +209,7 @@ fn list(root: &Url) -> SourceResult<Vec<Listed>> {
             let name = entry.file_name();
             let name = name.to_string_lossy();
             if metadata.is_dir() {
-                unread.push((entry.path(), format!("{prefix}{name}/"), depth + 1));
+                unread_dirs.push((entry.path(), format!("{prefix}{name}/"), depth + 1));
             } else if metadata.is_file() {
                 let url = Url::from_file_path(entry.path())
                     .map_err(|()| SourceError::permanent("a path cannot be written as a URL"))?;

@@ -1,5 +1,8 @@
-//! Directory listings of web servers: HTML as nginx, Apache and others write it, JSON from nginx, and XML
-//! from buckets. Links that lead out of a directory are not followed.
+//! Parses the directory listings of web servers, so that the HTTP source can list all files below a URL. The source
+//! fetches the pages, and `Tree` collects their entries and says which pages to fetch next.
+//!
+//! A page is HTML as nginx, Apache and others write it, JSON from nginx, or XML from a public bucket. Links that lead
+//! out of a directory are not followed.
 
 use std::collections::HashSet;
 
@@ -19,11 +22,12 @@ pub(super) const DEPTH_MAX: usize = 8;
 pub(super) struct Tree {
     root: Url,
     files: Vec<Listed>,
-    unread: Vec<Url>,
+    unread_pages: Vec<Url>,
     /// The paths of all files and directories that were found, so that repeated links add nothing.
-    seen: HashSet<String>,
+    seen_paths: HashSet<String>,
 }
 
+/// A link on a directory's page.
 #[derive(Debug, PartialEq, Eq)]
 struct Entry {
     /// As written in the URL, percent-encoded. Directories end in `/`.
@@ -36,37 +40,37 @@ impl Tree {
         if !root.path().ends_with('/') || root.query().is_some() {
             return Err(SourceError::refused("only a URL that ends in / and has no query can be listed"));
         }
-        Ok(Tree { unread: vec![root.clone()], root, files: Vec::new(), seen: HashSet::new() })
+        Ok(Tree { unread_pages: vec![root.clone()], root, files: Vec::new(), seen_paths: HashSet::new() })
     }
 
-    /// Returns the directories whose pages are to be added next.
+    /// Returns the URLs of the pages to fetch next: subdirectories, or the next page of a bucket.
     pub(super) fn take_unread(&mut self) -> Vec<Url> {
-        std::mem::take(&mut self.unread)
+        std::mem::take(&mut self.unread_pages)
     }
 
     /// Adds the entries on the page of a directory.
     pub(super) fn add_page(&mut self, directory: &Url, page: &[u8]) -> SourceResult<()> {
-        if is_bucket(page) {
+        if is_bucket_page(page) {
             return self.add_bucket_page(page);
         }
 
         let is_json = page.trim_ascii_start().starts_with(b"[");
         for entry in if is_json { read_json(page)? } else { read_html(page) } {
-            let Some(url) = child(directory, &entry.href) else { continue };
+            let Some(url) = child_url(directory, &entry.href) else { continue };
             let Some(path) = url.path().strip_prefix(self.root.path()).and_then(decoded) else { continue };
-            if !self.seen.insert(path.clone()) {
+            if !self.seen_paths.insert(path.clone()) {
                 continue;
             }
-            if self.seen.len() > ENTRIES_MAX {
+            if self.seen_paths.len() > ENTRIES_MAX {
                 return Err(too_many());
             }
 
             match path.strip_suffix('/') {
                 None => self.files.push(Listed { url, path, size: entry.size }),
-                Some(inner) if inner.split('/').count() > DEPTH_MAX => {
+                Some(dir_path) if dir_path.split('/').count() > DEPTH_MAX => {
                     return Err(listing_error(&format!("directories more than {DEPTH_MAX} deep ({path:?})")));
                 }
-                Some(_) => self.unread.push(url),
+                Some(_) => self.unread_pages.push(url),
             }
         }
         Ok(())
@@ -77,31 +81,34 @@ impl Tree {
         let bucket: Bucket = quick_xml::de::from_reader(page)
             .map_err(|error| SourceError::permanent(format!("reading the listing: {error}")))?;
 
-        let last = bucket.contents.last().map(|object| object.key.clone());
+        let last_key = bucket.contents.last().map(|object| object.key.clone());
         let mut has_new_entries = false;
         for Object { key, size } in bucket.contents {
             let mut url = self.root.clone();
             url.set_path(&format!("{}{}", self.root.path(), encoded(&key)));
             let path = url.path().strip_prefix(self.root.path()).and_then(decoded);
-            // A directory that was created by hand is an empty object.
-            if path.as_ref() != Some(&key) || !self.seen.insert(key.clone()) {
+            // Skips a key that was seen before, or that does not survive the round trip through a URL, such as
+            // `a/../b`.
+            if path.as_ref() != Some(&key) || !self.seen_paths.insert(key.clone()) {
                 continue;
             }
 
             has_new_entries = true;
-            if self.seen.len() > ENTRIES_MAX {
+            if self.seen_paths.len() > ENTRIES_MAX {
                 return Err(too_many());
             }
+            // A key that ends in `/` is an empty object that stands for a directory.
             if !key.ends_with('/') {
                 self.files.push(Listed { url, path: key, size });
             }
         }
 
-        match bucket.next_marker.or(last).filter(|_| bucket.is_truncated) {
+        match bucket.next_marker.or(last_key).filter(|_| bucket.is_truncated) {
+            // A page without new entries ends the listing with an error, because the server may repeat it forever.
             Some(marker) if has_new_entries => {
-                let mut next = self.root.clone();
-                next.query_pairs_mut().append_pair("marker", &marker);
-                self.unread.push(next);
+                let mut next_page = self.root.clone();
+                next_page.query_pairs_mut().append_pair("marker", &marker);
+                self.unread_pages.push(next_page);
                 Ok(())
             }
             None if !bucket.is_truncated => Ok(()),
@@ -132,12 +139,13 @@ struct Object {
     size: Option<u64>,
 }
 
-fn is_bucket(page: &[u8]) -> bool {
+fn is_bucket_page(page: &[u8]) -> bool {
     const BEGINNING_BYTES: usize = 1 << 10;
     let beginning = page.get(..BEGINNING_BYTES).unwrap_or(page);
     beginning.windows(17).any(|part| part == b"<ListBucketResult")
 }
 
+/// Returns the error for a listing with more than `ENTRIES_MAX` entries.
 pub(super) fn too_many() -> SourceError {
     listing_error(&format!("more than {ENTRIES_MAX} entries"))
 }
@@ -148,14 +156,14 @@ fn listing_error(what: &str) -> SourceError {
 
 /// Returns the URL of a direct child. Returns `None` for parents, links that sort the page, other hosts, and
 /// all other links.
-fn child(directory: &Url, href: &str) -> Option<Url> {
+fn child_url(directory: &Url, href: &str) -> Option<Url> {
     let url = directory.join(href).ok()?;
     if url.origin() != directory.origin() || url.query().is_some() || url.fragment().is_some() {
         return None;
     }
     let name = url.path().strip_prefix(directory.path())?;
-    let inner = name.strip_suffix('/').unwrap_or(name);
-    if inner.is_empty() || inner.contains('/') {
+    let bare_name = name.strip_suffix('/').unwrap_or(name);
+    if bare_name.is_empty() || bare_name.contains('/') {
         return None;
     }
     // The link may lack the user name and password that are needed for this directory.
@@ -164,7 +172,8 @@ fn child(directory: &Url, href: &str) -> Option<Url> {
     Some(child)
 }
 
-/// Percent-decodes a path. Returns `None` if one of its parts is then not a plain name.
+/// Percent-decodes a path. Returns `None` if it is malformed, encodes a slash, backslash or NUL, or has a `.` or `..`
+/// component.
 fn decoded(path: &str) -> Option<String> {
     let mut parts = path.split('%');
     let mut bytes = parts.next()?.as_bytes().to_vec();
@@ -216,21 +225,22 @@ fn read_html(page: &[u8]) -> Vec<Entry> {
     let mut entries = Vec::new();
     for link in text.split("<a ").skip(1).chain(text.split("<A ").skip(1)).take(ENTRIES_MAX + 1) {
         let Some(href) = attribute(link, "href=") else { continue };
-        let after = link.split_once("</a>").map_or("", |(_, after)| after);
-        let line = after.lines().next().unwrap_or_default();
+        let after_link = link.split_once("</a>").map_or("", |(_, after_link)| after_link);
+        let line = after_link.lines().next().unwrap_or_default();
         let mut words = line.split_ascii_whitespace().rev();
-        let last = words.next().and_then(|word| word.parse().ok());
+        let last_number = words.next().and_then(|word| word.parse().ok());
         // The last number is the size only if it follows a timestamp. Otherwise it may be the end of a description.
-        let is_of_time = |word: &str| {
+        let is_timestamp_part = |word: &str| {
             word.starts_with(|first: char| first.is_ascii_digit())
                 && word.ends_with(|last: char| last.is_ascii_digit())
         };
-        let size = last.filter(|_| words.all(is_of_time));
+        let size = last_number.filter(|_| words.all(is_timestamp_part));
         entries.push(Entry { href: unescaped(href), size });
     }
     entries
 }
 
+/// Returns the value of an HTML attribute, with or without quotes. `name` includes the `=`.
 fn attribute<'a>(tag: &'a str, name: &str) -> Option<&'a str> {
     let tag = tag.split_once('>').map_or(tag, |(inside, _)| inside);
     let (_, value) = tag.split_once(name).or_else(|| tag.split_once(name.to_ascii_uppercase().as_str()))?;

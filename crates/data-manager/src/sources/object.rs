@@ -1,4 +1,8 @@
-//! Object stores: `s3://bucket/key`, `gs://bucket/key`, `az://container/key` and `abfs://container/key`.
+//! `ObjectSource`: downloads and lists files in object stores, for the URLs `s3://bucket/key`, `gs://bucket/key`,
+//! `az://container/key` and `abfs://container/key`.
+//!
+//! The crate `object_store` builds and signs each request, and sends it through our `ValidatingClient`. For a download,
+//! that client returns the response through a channel, and `object_store` never sees it.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -49,7 +53,7 @@ pub struct ObjectSource {
     connector: Arc<BucketConnector>,
     clock: Clock,
     settings: Settings,
-    /// By `scheme://bucket`. Locked for lookups only.
+    /// The cached bucket clients, by `scheme://bucket`. The lock is never held during I/O.
     stores: Arc<Mutex<HashMap<String, Arc<dyn ObjectStore>>>>,
 }
 
@@ -87,6 +91,7 @@ impl ObjectSource {
         Ok(ObjectSource { connector: Arc::new(connector), clock, settings, stores: Arc::default() })
     }
 
+    /// Requests an object or a range of it, and returns the validated response with its body undecoded.
     async fn get(&self, request: FetchRequest) -> SourceResult<Sent> {
         let url = request.url.clone();
         let get = async {
@@ -99,10 +104,10 @@ impl ObjectSource {
 
             // The response arrives through the channel. The result of this call matters only if no request
             // was sent, for instance because there are no credentials.
-            let failed = store.get_opts(&path, options).await;
-            match (receiver.try_recv(), failed) {
+            let store_result = store.get_opts(&path, options).await;
+            match (receiver.try_recv(), store_result) {
                 (Ok(response), _) => response,
-                (Err(_), Err(error)) => Err(failure(&error)),
+                (Err(_), Err(error)) => Err(to_source_error(&error)),
                 (Err(_), Ok(_)) => Err(SourceError::transient("the store did not respond")),
             }
         };
@@ -114,9 +119,9 @@ impl ObjectSource {
         if !root.path().ends_with('/') {
             return Err(SourceError::refused("only a URL that ends in / can be listed"));
         }
-        let mut found = store.list(Some(&prefix).filter(|prefix| !prefix.as_ref().is_empty()));
+        let mut objects = store.list(Some(&prefix).filter(|prefix| !prefix.as_ref().is_empty()));
         let mut files = Vec::new();
-        while let Some(object) = found.try_next().await.map_err(|error| failure(&error))? {
+        while let Some(object) = objects.try_next().await.map_err(|error| to_source_error(&error))? {
             let Some(parts) = object.location.prefix_match(&prefix) else { continue };
             let path = parts.map(|part| part.as_ref().to_owned()).collect::<Vec<_>>().join("/");
             if files.len() == listing::ENTRIES_MAX {
@@ -132,12 +137,12 @@ impl ObjectSource {
     /// Returns the store of a URL's bucket, and the path in that store.
     fn locate(&self, url: &Url) -> SourceResult<(Arc<dyn ObjectStore>, Path)> {
         let bucket = url.host_str().unwrap_or_default();
-        let is_name = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
-        let is_bucket = (1..=255).contains(&bucket.len()) && bucket.bytes().all(is_name);
-        // Nothing else may be in the URL. A user name would be the account in Azure's `container@account`, which would
-        // then receive the credentials.
-        let name = format!("{}://{bucket}", url.scheme());
-        if !is_bucket || url.as_str() != format!("{name}{}", url.path()) {
+        let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
+        let is_valid_bucket = (1..=255).contains(&bucket.len()) && bucket.bytes().all(is_name_byte);
+        // The URL may have only a scheme, a bucket and a path. Azure would read a user name as `container@account`,
+        // and send the credentials to an account that the URL chose.
+        let bucket_url = format!("{}://{bucket}", url.scheme());
+        if !is_valid_bucket || url.as_str() != format!("{bucket_url}{}", url.path()) {
             return Err(SourceError::refused(
                 "not of the form SCHEME://BUCKET/KEY (the endpoint and account are set by the environment)",
             ));
@@ -145,7 +150,7 @@ impl ObjectSource {
 
         let path = Path::from_url_path(url.path())
             .map_err(|_| SourceError::refused("the key is not a plain path"))?;
-        if let Some(store) = lock(&self.stores).get(&name) {
+        if let Some(store) = lock(&self.stores).get(&bucket_url) {
             return Ok((Arc::clone(store), path));
         }
 
@@ -154,12 +159,13 @@ impl ObjectSource {
         if stores.len() >= BUCKETS_MAX {
             stores.clear();
         }
-        stores.insert(name, Arc::clone(&store));
+        stores.insert(bucket_url, Arc::clone(&store));
         Ok((store, path))
     }
 
+    /// Creates the client of a bucket. It never retries, because the download does.
     fn open(&self, scheme: &str, bucket: &str) -> SourceResult<Arc<dyn ObjectStore>> {
-        let access = BucketOptions {
+        let bucket_options = BucketOptions {
             read_timeout: None,
             endpoint: None,
             retry: RetryConfig { max_retries: 0, ..RetryConfig::default() },
@@ -168,7 +174,7 @@ impl ObjectSource {
                 clock: self.clock.clone(),
             },
         };
-        let opened = self.settings.open(scheme, bucket, access);
+        let opened = self.settings.open(scheme, bucket, bucket_options);
         opened.map_err(|error| SourceError::permanent(error.to_string()))
     }
 }
@@ -191,9 +197,9 @@ impl DataSource for ObjectSource {
 
     fn list(&self, url: Url) -> BoxFuture<'_, SourceResult<Vec<Listed>>> {
         Box::pin(async move {
-            let stalled = || SourceError::transient("the listing timed out");
+            let timed_out = || SourceError::transient("the listing timed out");
             let listed = tokio::time::timeout(LISTING_MAX, self.list_all(&url)).await;
-            listed.unwrap_or_else(|_| Err(stalled())).map_err(|error| with_url(&url, error))
+            listed.unwrap_or_else(|_| Err(timed_out())).map_err(|error| with_url(&url, error))
         })
     }
 }
@@ -237,12 +243,13 @@ impl HttpConnector for ValidatingConnector {
 impl HttpService for ValidatingClient {
     async fn call(&self, mut request: HttpRequest) -> std::result::Result<HttpResponse, HttpError> {
         let Some(interceptor) = request.extensions_mut().remove::<ResponseInterceptor>() else {
-            return self.forward(request).await.map_err(wrapped);
+            return self.forward(request).await.map_err(to_http_error);
         };
         let fetched = self.fetch(&interceptor.request, request).await;
         // This fails only if the caller has gone, and then nothing needs the response.
         let _caller_is_gone = interceptor.sender.try_send(fetched);
-        Err(wrapped(SourceError::transient("the response was already consumed")))
+        // `object_store` needs a result too. `ObjectSource::get` ignores this error.
+        Err(to_http_error(SourceError::transient("the response was already consumed")))
     }
 }
 
@@ -259,7 +266,7 @@ impl ValidatingClient {
         sent.map_err(|error| client::failure_of_connection(&error))
     }
 
-    /// Requests an object, and checks the response.
+    /// Sends `request`, the signed form of `requested`, and checks the response.
     async fn fetch(&self, requested: &FetchRequest, request: HttpRequest) -> SourceResult<Sent> {
         let response = self.send(request).await?;
         let status = response.status();
@@ -269,7 +276,7 @@ impl ValidatingClient {
                 "the store returned {status}: is the region or endpoint in the environment right?"
             ))),
             Err(error) if status.is_success() => Err(error),
-            Err(error) => Err(with_code(error, response).await),
+            Err(error) => Err(with_error_code(error, response).await),
         }
     }
 
@@ -281,35 +288,35 @@ impl ValidatingClient {
         let status = response.status();
         if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS {
             let error = response::failure_of_status(status, response.headers(), self.clock.wall());
-            return Err(with_code(error, response).await);
+            return Err(with_error_code(error, response).await);
         }
 
         let headers = response.headers().clone();
         let body = http::read_bounded(response, RESPONSE_BYTES_MAX).await?;
-        if is_cut_short(&body) {
+        if is_truncated_without_token(&body) {
             let what =
                 "the store truncates its listing without a continuation token: it uses an older protocol";
             return Err(SourceError::permanent(what));
         }
-        let mut passed = HttpResponse::new(body.into());
-        *passed.status_mut() = status;
-        *passed.headers_mut() = headers;
-        Ok(passed)
+        let mut forwarded = HttpResponse::new(body.into());
+        *forwarded.status_mut() = status;
+        *forwarded.headers_mut() = headers;
+        Ok(forwarded)
     }
 }
 
-/// Adds the store's error code, such as `SlowDown`. The rest of the body is left out, because it may contain
-/// keys and signatures.
-async fn with_code(error: SourceError, response: Response) -> SourceError {
+/// Adds the store's error code, such as `SlowDown`, to an error's message. The rest of the response body is left out,
+/// because it may contain keys and signatures.
+async fn with_error_code(error: SourceError, response: Response) -> SourceError {
     let body = tokio::time::timeout(ERROR_BODY_MAX, http::read_bounded(response, ERROR_BYTES_MAX)).await;
     let body = body.ok().and_then(SourceResult::ok).unwrap_or_default();
-    match code(&String::from_utf8_lossy(&body)) {
+    match parse_error_code(&String::from_utf8_lossy(&body)) {
         Some(code) => SourceError { message: format!("{} ({code})", error.message), ..error },
         None => error,
     }
 }
 
-fn code(body: &str) -> Option<&str> {
+fn parse_error_code(body: &str) -> Option<&str> {
     let (_, rest) = body.split_once("<Code>")?;
     let (code, _) = rest.split_once("</Code>")?;
     (code.len() <= 64 && code.bytes().all(|byte| byte.is_ascii_alphanumeric())).then_some(code)
@@ -317,20 +324,20 @@ fn code(body: &str) -> Option<&str> {
 
 /// Returns whether other pages follow this page of a listing, although `object_store` would treat it as the
 /// last one.
-fn is_cut_short(page: &[u8]) -> bool {
-    let has = |word: &[u8]| page.windows(word.len()).any(|part| part == word);
-    page.starts_with(b"<") && has(b"<IsTruncated>true<") && !has(b"<NextContinuationToken>")
+fn is_truncated_without_token(page: &[u8]) -> bool {
+    let contains = |word: &[u8]| page.windows(word.len()).any(|part| part == word);
+    page.starts_with(b"<") && contains(b"<IsTruncated>true<") && !contains(b"<NextContinuationToken>")
 }
 
 /// Wraps an error in a kind that `object_store` does not retry.
-fn wrapped(error: SourceError) -> HttpError {
+fn to_http_error(error: SourceError) -> HttpError {
     HttpError::new(HttpErrorKind::Unknown, error)
 }
 
 /// Converts an error of `object_store`. If a `SourceError` caused it, returns that one.
-fn failure(error: &object_store::Error) -> SourceError {
-    if let Some(ours) = client::cause::<SourceError>(error) {
-        return ours.clone();
+fn to_source_error(error: &object_store::Error) -> SourceError {
+    if let Some(source_error) = client::cause::<SourceError>(error) {
+        return source_error.clone();
     }
     let reason = ClassifiedError::classify(error);
     let kind = if reason.is_transient() { SourceErrorKind::Transient } else { SourceErrorKind::Permanent };

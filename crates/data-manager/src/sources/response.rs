@@ -1,5 +1,9 @@
-//! Validates the status and the headers of an HTTP response to a range request, with workarounds for servers and
-//! proxies that handle ranges incorrectly. Pure.
+//! Validates the status and the headers of an HTTP response to a range request, for the HTTP source and the object
+//! store source. It has workarounds for servers and proxies that handle ranges incorrectly. Pure.
+//!
+//! The *object* is the file at the source, and its *total* is its length. A *part* is the range of it that one response
+//! contains. A *validator* is a strong `ETag`, which identifies the object's version. The *declared length* is the
+//! `Content-Length`.
 
 use std::ops::Range;
 use std::path::Path;
@@ -37,9 +41,9 @@ const SHORT_RANGE_BYTES: u64 = 1 << 20;
 
 /// A response that has passed the checks.
 pub(super) struct AcceptedResponse {
-    /// The response, with an empty body.
+    /// The response, with an empty body in place of the real one, which the caller attaches.
     pub(super) sent: Sent,
-    /// How many bytes of the body come before the response's offset.
+    /// How many bytes at the start of the body precede the requested range, and must be dropped.
     pub(super) lead_bytes: u64,
 }
 
@@ -53,7 +57,7 @@ pub(super) fn validate(
 ) -> SourceResult<AcceptedResponse> {
     match status {
         StatusCode::OK | StatusCode::PARTIAL_CONTENT => {}
-        // A condition has failed, although the request had none.
+        // The request had no `If-Match`, so this status cannot mean that the object has changed.
         StatusCode::PRECONDITION_FAILED if request.validator.is_none() => {
             return Err(SourceError::permanent(format!("the source returned {status}")));
         }
@@ -62,26 +66,27 @@ pub(super) fn validate(
 
     let encoding = encoding(headers);
     let validator = strong_validator(headers);
-    let declared = content_length(headers);
+    let declared_length = content_length(headers);
 
     let mut offset = 0;
     let mut lead_bytes = 0;
-    let (length, total) = match (extent(status, declared, headers)?, &request.range) {
+    let (length, total) = match (extent(status, declared_length, headers)?, &request.range) {
         (Extent::Whole { length, total }, _) => (length, total),
-        (Extent::Part(sent, total), Some(range)) => {
-            check_part(range, &sent, total)?;
+        (Extent::Part(sent_range, total), Some(range)) => {
+            check_part(range, &sent_range, total)?;
             check_version(request.validator.as_ref(), validator.as_ref())?;
-            lead_bytes = Some(range.start - sent.start).filter(|lead| *lead <= LEAD_BYTES_MAX).unwrap_or(0);
-            offset = sent.start + lead_bytes;
-            (Some(sent.end - offset), total)
+            lead_bytes = Some(range.start - sent_range.start).filter(|lead| *lead <= LEAD_BYTES_MAX).unwrap_or(0);
+            offset = sent_range.start + lead_bytes;
+            (Some(sent_range.end - offset), total)
         }
         (Extent::Part(..), None) => {
             return Err(SourceError::transient("a partial response (206) to a request for the whole object"));
         }
     };
 
-    // A server that compresses on the fly reports the range of the uncompressed bytes.
-    let length = length.filter(|_| encoding.is_none() || declared.is_some());
+    // A server that compresses on the fly sends no `Content-Length`, and its range counts uncompressed bytes. The
+    // body's length is then unknown.
+    let length = length.filter(|_| encoding.is_none() || declared_length.is_some());
     let response = FetchResponse { offset, total, length, validator, body: Box::pin(stream::empty()) };
     Ok(AcceptedResponse { sent: Sent { response, encoding }, lead_bytes })
 }
@@ -92,13 +97,13 @@ pub(super) fn validate(
 /// Some servers honour a range without saying so, and only a request without a range reveals that. Short responses are
 /// exempt: they are mostly whole small files, whose known size is checked anyway.
 pub(super) fn may_be_part(request: &FetchRequest, status: StatusCode, headers: &HeaderMap) -> bool {
-    let requested = requested_bytes(request);
-    let declared = content_length(headers);
-    let is_bare = status == StatusCode::OK && content_range(content_range_text(headers), declared).is_none();
+    let requested_length = requested_bytes(request);
+    let declared_length = content_length(headers);
+    let claims_whole_object = status == StatusCode::OK && content_range(content_range_text(headers), declared_length).is_none();
     // Some servers are off by one in the length of a range.
     let is_round = |length: u64| ROUND_BYTES.iter().any(|round| length.saturating_add(1) % round <= 2);
-    let is_cut = |length| length == requested || (length < requested && is_round(length));
-    is_bare && declared.is_some_and(|length| length >= PART_BYTES_MIN && is_cut(length))
+    let may_be_cut = |length| length == requested_length || (length < requested_length && is_round(length));
+    claims_whole_object && declared_length.is_some_and(|length| length >= PART_BYTES_MIN && may_be_cut(length))
 }
 
 /// Returns whether a status may reject only the range of a request, and not the object. Firewalls and proxies use these
@@ -112,13 +117,15 @@ pub(super) fn may_reject_range(request: &FetchRequest, status: StatusCode) -> bo
 pub(super) fn fallback_requests(request: &FetchRequest) -> Vec<FetchRequest> {
     let mut ranges = vec![None];
     if let Some(range) = request.range.as_ref().filter(|_| requested_bytes(request) > SHORT_RANGE_BYTES) {
+        // The short range goes second (index 1) at the start of the object, and first (index 0) elsewhere.
         ranges.insert(usize::from(range.start == 0), Some(range.start..range.start + SHORT_RANGE_BYTES));
     }
     ranges.into_iter().map(|range| FetchRequest { range, ..request.clone() }).collect()
 }
 
-/// Returns whether the response to a fallback request should be used instead of the rejection. The response to a short
-/// range must not look like the whole object, because the caller does not know that less was requested.
+/// Returns whether the response to a fallback request should be used instead of the rejection. An error is used
+/// unless it is another rejection. A success for the short range is used only if it is marked as a part, because the
+/// caller does not know that less was requested.
 pub(super) fn replaces_rejection(fallback: &FetchRequest, status: StatusCode, headers: &HeaderMap) -> bool {
     if !status.is_success() {
         return !is_rejection(status);
@@ -144,17 +151,17 @@ fn content_range_text(headers: &HeaderMap) -> &str {
     headers.get(CONTENT_RANGE).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
-/// Checks the version of a part, because only parts of the same version are ever joined.
-fn check_version(wanted: Option<&Validator>, found: Option<&Validator>) -> SourceResult<()> {
-    match (wanted, found) {
-        (Some(wanted), Some(found)) if wanted != found => Err(SourceError::changed(format!(
+/// Checks that a part has the expected version, because parts of different versions must never be joined.
+fn check_version(expected: Option<&Validator>, received: Option<&Validator>) -> SourceResult<()> {
+    match (expected, received) {
+        (Some(expected), Some(received)) if expected != received => Err(SourceError::changed(format!(
             "the object has changed: expected ETag {}, received {}",
-            wanted.0, found.0
+            expected.0, received.0
         ))),
         // It is unknown whether this is the same version, so the part cannot be joined to older ones.
-        (Some(wanted), None) => Err(SourceError::changed(format!(
+        (Some(expected), None) => Err(SourceError::changed(format!(
             "a partial response (206) without a strong ETag; expected ETag {}",
-            wanted.0
+            expected.0
         ))),
         _ => Ok(()),
     }
@@ -163,7 +170,7 @@ fn check_version(wanted: Option<&Validator>, found: Option<&Validator>) -> Sourc
 /// Which part of an object was sent, and the length of the object, if it is known.
 type Part = (Range<u64>, Option<u64>);
 
-/// How much of an object a response has.
+/// How much of an object a response has: all of it, or a range with the object's total if that is known.
 enum Extent {
     Whole { length: Option<u64>, total: Option<u64> },
     Part(Range<u64>, Option<u64>),
@@ -171,55 +178,57 @@ enum Extent {
 
 /// Returns how much of an object a response contains. The headers take precedence over the status: some servers send a
 /// whole object with 206, and some a part with 200.
-fn extent(status: StatusCode, declared: Option<u64>, headers: &HeaderMap) -> SourceResult<Extent> {
+fn extent(status: StatusCode, declared_length: Option<u64>, headers: &HeaderMap) -> SourceResult<Extent> {
     let text = content_range_text(headers);
     let is_partial = status == StatusCode::PARTIAL_CONTENT;
-    let Some((sent, total)) = content_range(text, declared) else {
+    let Some((sent_range, total)) = content_range(text, declared_length) else {
         if is_partial {
             return Err(SourceError::transient(format!(
                 "a partial response (206) with Content-Range {text:?}"
             )));
         }
-        return Ok(Extent::Whole { length: declared, total: declared });
+        return Ok(Extent::Whole { length: declared_length, total: declared_length });
     };
 
-    let is_as_declared = declared.map(|length| length == sent.end - sent.start);
-    match (is_partial, is_as_declared) {
+    let lengths_agree = declared_length.map(|length| length == sent_range.end - sent_range.start);
+    match (is_partial, lengths_agree) {
         (true, Some(false)) => {
             Err(SourceError::transient(format!("Content-Range {text:?} with another Content-Length")))
         }
-        // Nothing confirms the range. If the body is only a part after all, it ends before the total.
-        (false, Some(false) | None) => Ok(Extent::Whole { length: declared, total: total.or(declared) }),
-        _ if sent.start == 0 && Some(sent.end) == total => Ok(Extent::Whole { length: total, total }),
-        _ => Ok(Extent::Part(sent, total)),
+        // Status 200, and no `Content-Length` confirms the `Content-Range`, so the body counts as the whole object.
+        // If it is only a part after all, the download notices that it ends before the total.
+        (false, Some(false) | None) => Ok(Extent::Whole { length: declared_length, total: total.or(declared_length) }),
+        _ if sent_range.start == 0 && Some(sent_range.end) == total => Ok(Extent::Whole { length: total, total }),
+        _ => Ok(Extent::Part(sent_range, total)),
     }
 }
 
-/// Checks that a part has the beginning of `range`, and enough after it. It may have more on either side.
-fn check_part(range: &Range<u64>, sent: &Range<u64>, total: Option<u64>) -> SourceResult<()> {
+/// Checks that a part contains the first byte of the requested `range`, and is not needlessly short. It may extend
+/// beyond the range on either side.
+fn check_part(range: &Range<u64>, sent_range: &Range<u64>, total: Option<u64>) -> SourceResult<()> {
     let wanted_end = total.map_or(range.end, |total| total.min(range.end));
-    let is_enough = || sent.end >= wanted_end || total.is_none() || sent.end - range.start >= PART_BYTES_MIN;
-    if sent.contains(&range.start) && is_enough() {
+    let is_enough = || sent_range.end >= wanted_end || total.is_none() || sent_range.end - range.start >= PART_BYTES_MIN;
+    if sent_range.contains(&range.start) && is_enough() {
         return Ok(());
     }
-    Err(SourceError::transient(format!("bytes {range:?} were requested, but Content-Range is {sent:?}")))
+    Err(SourceError::transient(format!("bytes {range:?} were requested, but Content-Range is {sent_range:?}")))
 }
 
 /// Parses `bytes FIRST-LAST/TOTAL`. Returns a half-open range that is not empty, and the total, or `None` for
 /// `*`. The range ends within the total.
 ///
 /// Some servers echo the request: they write `bytes=`, or a last byte beyond the end of the object. The latter is
-/// accepted if the `declared` length is that of the rest of the object.
-fn content_range(text: &str, declared: Option<u64>) -> Option<Part> {
+/// accepted if the `declared_length` length is that of the rest of the object.
+fn content_range(text: &str, declared_length: Option<u64>) -> Option<Part> {
     let (unit, rest) = text.trim().split_once([' ', '='])?;
     let (range, total) = rest.trim().split_once('/')?;
     let (first, last) = range.split_once('-')?;
-    let mut sent = parse_digits(first)?..parse_digits(last)?.checked_add(1)?;
+    let mut sent_range = parse_digits(first)?..parse_digits(last)?.checked_add(1)?;
     let total = if total == "*" { None } else { Some(parse_digits(total)?) };
-    if let Some(total) = total.filter(|total| sent.end > *total) {
-        sent.end = declared?.checked_add(sent.start).filter(|end| *end == total)?;
+    if let Some(total) = total.filter(|total| sent_range.end > *total) {
+        sent_range.end = declared_length?.checked_add(sent_range.start).filter(|end| *end == total)?;
     }
-    (unit.eq_ignore_ascii_case("bytes") && sent.start < sent.end).then_some((sent, total))
+    (unit.eq_ignore_ascii_case("bytes") && sent_range.start < sent_range.end).then_some((sent_range, total))
 }
 
 /// Returns the error for a response that has neither the object nor a part of it.
@@ -260,18 +269,17 @@ fn encoding(headers: &HeaderMap) -> Option<String> {
 /// Returns whether a response is declared as an HTML page, although none was requested. A URL that ends in
 /// `/` is a listing, which is a page.
 pub(super) fn is_unexpected_html(url: &Url, headers: &HeaderMap) -> bool {
-    let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
-    let is_page = kind.get(..9).is_some_and(|kind| kind.eq_ignore_ascii_case("text/html"));
+    let content_type = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let is_html = content_type.get(..9).is_some_and(|prefix| prefix.eq_ignore_ascii_case("text/html"));
     let name = url.path_segments().and_then(|mut segments| segments.next_back()).unwrap_or_default();
     let extension = Path::new(name).extension().unwrap_or_default();
-    let is_page_wanted =
+    let is_html_expected =
         name.is_empty() || ["html", "htm"].iter().any(|page| extension.eq_ignore_ascii_case(page));
-    is_page && !is_page_wanted
+    is_html && !is_html_expected
 }
 
-/// Returns an error if an HTML page was sent instead of the file. Networks send sign-in pages and proxies
-/// send error pages with status 200. These begin with a tag. A file that its server wrongly declares as a
-/// page does not.
+/// Returns an error if the first bytes of a body that is declared as HTML begin with a tag. Captive portals and
+/// proxies send such pages with status 200. A data file that is only mislabelled as HTML passes.
 pub(super) fn ensure_not_html(bytes: &[u8]) -> SourceResult<()> {
     if bytes.trim_ascii_start().starts_with(b"<") {
         return Err(SourceError::transient(
@@ -284,8 +292,8 @@ pub(super) fn ensure_not_html(bytes: &[u8]) -> SourceResult<()> {
 /// Returns a strong `ETag` as it was sent. Weak, empty, malformed and very long ones are ignored.
 fn strong_validator(headers: &HeaderMap) -> Option<Validator> {
     let text = headers.get(ETAG)?.to_str().ok()?.trim();
-    let inner = text.strip_prefix('"')?.strip_suffix('"')?;
-    (!inner.is_empty() && !inner.contains('"') && text.len() <= ETAG_BYTES_MAX)
+    let unquoted = text.strip_prefix('"')?.strip_suffix('"')?;
+    (!unquoted.is_empty() && !unquoted.contains('"') && text.len() <= ETAG_BYTES_MAX)
         .then(|| Validator(text.to_owned()))
 }
 
@@ -298,8 +306,8 @@ fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
         Duration::from_secs(text.parse().unwrap_or(u64::MAX))
     } else {
         let until = httpdate::parse_http_date(text).ok()?;
-        let sent = headers.get(DATE).and_then(|date| httpdate::parse_http_date(date.to_str().ok()?).ok());
-        until.duration_since(sent.unwrap_or(now)).unwrap_or_default()
+        let server_now = headers.get(DATE).and_then(|date| httpdate::parse_http_date(date.to_str().ok()?).ok());
+        until.duration_since(server_now.unwrap_or(now)).unwrap_or_default()
     };
     Some(wait.min(RETRY_AFTER_MAX))
 }

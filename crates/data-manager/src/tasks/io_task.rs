@@ -1,5 +1,11 @@
-//! The background tasks that download, remove and recheck chunks. Each reports its result to the catalogue exactly
-//! once, even after a panic.
+//! The background tasks that the task loop spawns to download, remove and recheck chunks. Each reports its result to
+//! the catalogue exactly once, even after a panic.
+//!
+//! A chunk is *hidden* once lookups no longer find it: it was deleted, is corrupt, or is *unavailable* because its
+//! files
+//! were missing or unreadable. A corrupt chunk goes to *quarantine*, a directory where its files are kept. A
+//! `TargetDir`
+//! is a data directory with the channel to its publisher, the one task that adds chunks to it and writes its journal.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -14,7 +20,7 @@ use crate::data_dir::publisher::{TargetDir, Work};
 use crate::data_dir::read_back::read_back;
 use crate::data_dir::recheck::recheck_away;
 use crate::download::download;
-use crate::download::fetch::random;
+use crate::download::fetch::retry_jitter;
 use crate::download::job::Job;
 use crate::download::shared::SharedContext;
 use crate::download::staging::{self, Staging};
@@ -22,10 +28,10 @@ use crate::download_error::{DownloadError, DownloadErrorKind, Result};
 use crate::on_disk::record::{HideReason, Record};
 use crate::pool::blocking;
 
-/// Runs a task. Returns whether it panicked, and then could not report its own end.
+/// Runs a task, and returns whether it panicked. If so, the caller must report the task's end to the catalogue.
 ///
 /// State that a panic left incomplete is not used again: the future is dropped, and locks ignore poisoning.
-async fn has_panicked(what: &'static str, task: impl Future<Output = ()>) -> bool {
+async fn catch_panic(what: &'static str, task: impl Future<Output = ()>) -> bool {
     let has_panicked = AssertUnwindSafe(task).catch_unwind().await.is_err();
     if has_panicked {
         tracing::error!(what, "an IO task panicked");
@@ -38,17 +44,17 @@ pub(crate) async fn download_chunk(shared: Arc<SharedContext>, target: TargetDir
     let id = order.wanted.chunk.id;
     let task = order.task;
     let progress = Arc::clone(&order.progress);
-    if has_panicked("download", run_download(&shared, &target, order)).await {
-        let kept = Some(progress.done_bytes());
+    if catch_panic("download", run_download(&shared, &target, order)).await {
+        let staged_bytes = Some(progress.done_bytes());
         let error = DownloadError::panicked();
-        shared.catalogue.change(|state, effects| state.not_published(id, task, kept, error, 0, effects));
+        shared.catalogue.change(|state, effects| state.not_published(id, task, staged_bytes, error, 0, effects));
     }
 }
 
 /// Removes a hidden chunk: moves it to the trash and deletes it, or moves it to quarantine.
 pub(crate) async fn remove(shared: Arc<SharedContext>, targets: Vec<TargetDir>, removal: Removal) {
     let catalogue = &shared.catalogue;
-    if has_panicked("removal", run_removal(&shared, &targets, &removal)).await {
+    if catch_panic("removal", run_removal(&shared, &targets, &removal)).await {
         catalogue.panicked();
         catalogue.change(|state, effects| state.not_removed(&removal, effects.now));
     }
@@ -61,7 +67,7 @@ pub(crate) async fn discard(shared: Arc<SharedContext>, target: TargetDir, task:
             tracing::warn!(%error, "staged parts could not be removed; retrying at the next start");
         }
     };
-    if has_panicked("discard", discard).await {
+    if catch_panic("discard", discard).await {
         shared.catalogue.panicked();
     }
     shared.catalogue.removed(id, task);
@@ -71,7 +77,7 @@ pub(crate) async fn discard(shared: Arc<SharedContext>, target: TargetDir, task:
 pub(crate) async fn recheck(
     shared: Arc<SharedContext>,
     targets: Vec<TargetDir>,
-    away: Vec<HiddenCopy>,
+    unavailable_copies: Vec<HiddenCopy>,
     stop: CancelToken,
 ) {
     let catalogue = Arc::clone(&shared.catalogue);
@@ -80,15 +86,16 @@ pub(crate) async fn recheck(
         tokio::select! {
             biased;
             () = stop.cancelled() => {}
-            () = recheck_away(shared, targets, away) => {}
+            () = recheck_away(shared, targets, unavailable_copies) => {}
         }
     };
-    if has_panicked("look", recheck).await {
+    if catch_panic("look", recheck).await {
         catalogue.panicked();
         catalogue.change(|state, effects| state.recheck_done(began, effects));
     }
 }
 
+/// Runs one attempt. The publisher reports a success to the catalogue, and this function reports a failure.
 async fn run_download(shared: &Arc<SharedContext>, target: &TargetDir, order: DownloadOrder) {
     let id = order.wanted.chunk.id;
     let task = order.task;
@@ -101,7 +108,7 @@ async fn run_download(shared: &Arc<SharedContext>, target: &TargetDir, order: Do
             if let Err(error) = job.staging.flush_part_map() {
                 tracing::debug!(%error, "small files that were staged will be fetched again");
             }
-            (error, random(&job))
+            (error, retry_jitter(&job))
         }
         Err(error) => (error, 0),
     };
@@ -110,7 +117,8 @@ async fn run_download(shared: &Arc<SharedContext>, target: &TargetDir, order: Do
     // If the object is missing or forbidden, no empty staging directory is left behind.
     let has_nothing_staged = error.is_permanent() && staged_bytes == Some(0);
     if has_nothing_staged || !error.keeps_staged() {
-        // After a failed fsync the page cache may show data that is not on the disk.
+        // Some errors forbid resuming. After a failed fsync, for example, the page cache may have data that is not on
+        // the disk.
         if let Err(error) = blocking(|| staging::discard(&target.data_dir.disk, &id)) {
             tracing::warn!(%error, "staged parts could not be removed");
         }
@@ -155,17 +163,18 @@ async fn fetch_and_publish(job: &Arc<Job>, target: &TargetDir) -> Result<()> {
     })
 }
 
+/// Removes a chunk from its data directory and, if it was deleted, its copies from the other directories.
 async fn run_removal(shared: &SharedContext, targets: &[TargetDir], removal: &Removal) {
     let Removal { task, record, why, elsewhere } = removal;
     let catalogue = &shared.catalogue;
-    let Some(home) = targets.get(usize::from(record.dir)) else { return };
-    if *why == HideReason::Damaged && read_back(&home.data_dir, record).await.is_ok() {
+    let Some(home_target) = targets.get(usize::from(record.dir)) else { return };
+    if *why == HideReason::Damaged && read_back(&home_target.data_dir, record).await.is_ok() {
         // Someone has restored the correct files in the meantime.
         return catalogue.change(|state, effects| state.cancel_quarantine(*task, record.clone(), effects));
     }
 
-    // The next startup would treat a copy in another directory as a new chunk. Copies are removed first: while the
-    // chunk itself exists, the next startup knows that it is to be removed.
+    // The next startup would treat a copy in another directory as a new chunk. Copies are removed first, because
+    // after a crash only the remaining original shows that the chunk is to be removed.
     if *why == HideReason::Unwanted {
         for target in targets.iter().filter(|target| elsewhere.contains(&target.data_dir.dir)) {
             let copy = Record { dir: target.data_dir.dir, ..record.clone() };
@@ -175,7 +184,7 @@ async fn run_removal(shared: &SharedContext, targets: &[TargetDir], removal: &Re
         }
     }
 
-    if let Err(error) = remove_from(shared, home, record, *why, true).await {
+    if let Err(error) = remove_from(shared, home_target, record, *why, true).await {
         tracing::warn!(%error, "a chunk could not be removed; it stays hidden, and the removal will be retried");
         return catalogue.change(|state, effects| state.not_removed(removal, effects.now));
     }
@@ -186,12 +195,13 @@ async fn run_removal(shared: &SharedContext, targets: &[TargetDir], removal: &Re
 async fn with_removal_permit<R>(shared: &SharedContext, work: impl FnOnce() -> R) -> R {
     // The semaphore is never closed.
     let permit = shared.removals.acquire().await;
-    let done = blocking(work);
+    let result = blocking(work);
     drop(permit);
-    done
+    result
 }
 
-/// Moves a chunk's directory away, waits until this is durable, and deletes the files unless they are corrupt.
+/// Moves a chunk's directory to the trash or to quarantine, and waits until this is durable. Files in the trash are
+/// then deleted.
 ///
 /// `is_indexed` says that the catalogue has the chunk in this directory. Its record is then removed even if its files
 /// no longer exist.
@@ -202,9 +212,9 @@ async fn remove_from(
     why: HideReason,
     is_indexed: bool,
 ) -> std::io::Result<()> {
-    let aside = with_removal_permit(shared, || target.data_dir.move_away(record, why)).await?;
+    let moved_path = with_removal_permit(shared, || target.data_dir.move_away(record, why)).await?;
     if !is_indexed {
-        if aside.is_none() {
+        if moved_path.is_none() {
             return Ok(());
         }
         // No record says that this copy is to be removed. Without the sync, a crash could undo the move, and the next
@@ -212,16 +222,16 @@ async fn remove_from(
         blocking(|| target.data_dir.sync_parent(record))?;
     }
 
-    // This must be in the journal before the id is free again, so that the record of a new publication
-    // follows it.
+    // The removal must be in the journal before the chunk can be downloaded again, so that the entry of the new
+    // publication comes after it.
     let (reply, durable) = oneshot::channel();
     drop(target.publisher.send(Work::Gone { record: record.clone(), reply }).await);
     let is_durable = durable.await.unwrap_or(false);
 
-    if let Some(aside) = aside
+    if let Some(moved_path) = moved_path
         && is_durable
         && why == HideReason::Unwanted
-        && let Err(error) = with_removal_permit(shared, || target.data_dir.disk.remove_tree(&aside)).await
+        && let Err(error) = with_removal_permit(shared, || target.data_dir.disk.remove_tree(&moved_path)).await
     {
         tracing::warn!(%error, "a removed chunk's files stay in the trash until the next start");
     }
@@ -234,8 +244,8 @@ mod tests {
 
     #[test]
     fn a_task_that_panics_ends_and_is_reported_once() {
-        let task = has_panicked("download", async { panic!("as the test wants") });
+        let task = catch_panic("download", async { panic!("as the test wants") });
         assert_eq!(task.now_or_never(), Some(true));
-        assert_eq!(has_panicked("download", async {}).now_or_never(), Some(false));
+        assert_eq!(catch_panic("download", async {}).now_or_never(), Some(false));
     }
 }

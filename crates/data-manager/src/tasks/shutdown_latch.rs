@@ -1,4 +1,5 @@
-//! `ShutdownLatch`: signals to any number of threads and tasks that the data manager's background work has ended.
+//! `ShutdownLatch`: lets any number of threads and async tasks that close the data manager wait until its background
+//! work has ended. The task loop signals the latch as its last step.
 
 use std::sync::{Condvar, Mutex};
 use std::time::Duration;
@@ -11,7 +12,7 @@ use crate::sync::lock;
 /// A latch that is signalled once, when all background work has ended.
 #[derive(Debug, Default)]
 pub(super) struct ShutdownLatch {
-    /// The data manager's own runtime, which is shut down with the signal. `None` on the caller's runtime.
+    /// The data manager's own runtime, which `signal` shuts down. `None` if it uses the embedding program's runtime.
     runtime: Mutex<Option<Runtime>>,
     /// The flag for blocking threads. `done` is the same flag for async tasks.
     is_done: Mutex<bool>,
@@ -20,6 +21,7 @@ pub(super) struct ShutdownLatch {
 }
 
 impl ShutdownLatch {
+    /// Returns a latch that owns the runtime, and shuts it down when signalled.
     pub(super) fn of(runtime: Runtime) -> ShutdownLatch {
         ShutdownLatch { runtime: Mutex::new(Some(runtime)), ..ShutdownLatch::default() }
     }
@@ -35,8 +37,8 @@ impl ShutdownLatch {
         }
     }
 
-    /// Blocks the thread until the signal, for `time` at most.
-    pub(super) fn wait(&self, time: Duration) {
-        drop(self.changed.wait_timeout_while(lock(&self.is_done), time, |is_done| !*is_done));
+    /// Blocks the thread until the signal, for `timeout` at most.
+    pub(super) fn wait(&self, timeout: Duration) {
+        drop(self.changed.wait_timeout_while(lock(&self.is_done), timeout, |is_done| !*is_done));
     }
 }

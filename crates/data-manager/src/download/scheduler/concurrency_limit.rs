@@ -1,5 +1,8 @@
-//! `ConcurrencyLimit`: an adaptive limit on the requests that receive bytes at once. It is tuned by hill climbing on
-//! the measured throughput. Pure.
+//! `ConcurrencyLimit`: the scheduler's adaptive limit on the requests that receive bytes at once. It is tuned by hill
+//! climbing on the measured throughput. Pure.
+//!
+//! The download rate is measured in *steps* of at least 100 ms. A *trial* changes the limit, lets the rate settle, and
+//! then keeps or reverts the change. The limit is *saturated* while a request has to wait because of it.
 
 use std::time::Duration;
 
@@ -18,13 +21,13 @@ const GAP_MAX: Duration = Duration::from_millis(500);
 /// A higher limit is kept if it raises the rate by at least this much, in percent.
 const GAIN_PERCENT_MIN: u64 = 8;
 
-/// A lower limit is kept if it has at least this much of the previous rate, in percent.
+/// A lower limit is kept if the rate stays at or above this percentage of the previous rate.
 const KEPT_PERCENT: u64 = 95;
 
 /// In each step, the best rate decays by this fraction (1/n).
 const BEST_DECAY_DIVISOR: u64 = 16;
 
-/// After a limit was found high enough, the time until a higher one is tried again.
+/// After a failed increase or a successful decrease, the time until an increase is tried again.
 const INCREASE_COOLDOWN: Duration = Duration::from_secs(3);
 
 /// After a lower limit was found too low, the time until a decrease is tried again. It doubles each time.
@@ -44,22 +47,22 @@ pub(crate) struct ConcurrencyLimit {
     trial: Option<Trial>,
     /// The rates of the last steps in bytes per second. A higher limit must exceed the best of them, so that
     /// noise does not count as a gain.
-    recent: [u64; 4],
+    recent_rates: [u64; 4],
     /// The best recent rate in bytes per second.
-    best: u64,
+    decayed_best_rate: u64,
     increase_not_before: Duration,
     decrease_cooldown: Duration,
     decrease_not_before: Duration,
 }
 
-/// Measurements since the last decision.
+/// The measurements of the current step.
 #[derive(Debug, Default)]
 struct Step {
     /// `None` until bytes arrive.
-    since: Option<Duration>,
+    started_at: Option<Duration>,
     bytes: u64,
     /// The number of requests that have ended.
-    ended: u32,
+    ended_requests: u32,
     /// Whether a request had to wait because of the limit.
     was_saturated: bool,
 }
@@ -67,10 +70,11 @@ struct Step {
 /// A new limit whose rate is not known yet.
 #[derive(Debug, Clone, Copy)]
 struct Trial {
-    from: u32,
+    previous_limit: u32,
     /// The rate under the previous limit, in bytes per second.
     rate_before: u64,
-    /// Whether a whole step has passed. Some bytes of the first step were requested under the previous limit.
+    /// Whether a step has ended with the requests within the new limit. Until then, the rate still reflects the
+    /// previous limit.
     is_settled: bool,
 }
 
@@ -91,7 +95,7 @@ impl ConcurrencyLimit {
     /// Returns the best recent rate in bytes per second, which estimates the link's capacity even if there are few
     /// requests now. Returns `None` before the first measurement.
     pub(crate) fn best_rate(&self) -> Option<u64> {
-        (self.best > 0).then_some(self.best)
+        (self.decayed_best_rate > 0).then_some(self.decayed_best_rate)
     }
 
     pub(crate) fn set_limit_max(&mut self, limit_max: u32) {
@@ -113,19 +117,20 @@ impl ConcurrencyLimit {
 
     /// Records that a request has ended.
     pub(crate) fn on_end(&mut self) {
-        self.step.ended += 1;
+        self.step.ended_requests += 1;
     }
 
     /// Records bytes that arrived while `receiving` requests were active. Returns whether the limit has changed.
     pub(crate) fn on_bytes(&mut self, now: Duration, bytes: u64, receiving: u32) -> bool {
         let elapsed =
-            self.step.since.map(|since| now.saturating_sub(since)).filter(|elapsed| *elapsed < GAP_MAX);
+            self.step.started_at.map(|started_at| now.saturating_sub(started_at)).filter(|elapsed| *elapsed < GAP_MAX);
         let Some(elapsed) = elapsed else {
-            if self.best == 0 {
+            // No rate was measured yet, so these are the first requests.
+            if self.decayed_best_rate == 0 {
                 self.increase_not_before = now.saturating_add(WARM_UP);
             }
             // The time before the first bytes says nothing about the link.
-            self.step = Step { since: Some(now), was_saturated: self.step.was_saturated, ..Step::default() };
+            self.step = Step { started_at: Some(now), was_saturated: self.step.was_saturated, ..Step::default() };
             return false;
         };
 
@@ -136,27 +141,27 @@ impl ConcurrencyLimit {
 
         let elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX).max(1);
         let rate = self.step.bytes.saturating_mul(1_000) / elapsed_ms;
-        let step = std::mem::replace(&mut self.step, Step { since: Some(now), ..Step::default() });
-        self.recent.rotate_right(1);
-        self.recent[0] = rate;
-        self.best = rate.max(self.best / BEST_DECAY_DIVISOR * (BEST_DECAY_DIVISOR - 1));
+        let step = std::mem::replace(&mut self.step, Step { started_at: Some(now), ..Step::default() });
+        self.recent_rates.rotate_right(1);
+        self.recent_rates[0] = rate;
+        self.decayed_best_rate = rate.max(self.decayed_best_rate / BEST_DECAY_DIVISOR * (BEST_DECAY_DIVISOR - 1));
 
-        let before = self.limit;
+        let limit_before = self.limit;
         match self.trial {
             Some(trial) => self.evaluate_trial(now, trial, rate, &step, receiving),
             None => self.start_trial(now, rate, &step, self.limit / 2),
         }
-        self.limit != before
+        self.limit != limit_before
     }
 
     /// Evaluates a trial: keeps the new limit, or reverts to the previous one.
     fn evaluate_trial(&mut self, now: Duration, trial: Trial, rate: u64, step: &Step, receiving: u32) {
-        let is_up = trial.from < self.limit;
+        let is_increase = trial.previous_limit < self.limit;
         if !trial.is_settled {
-            // Small requests are replaced within one step. If the rate has already risen, it will rise
-            // further.
-            let are_small = step.ended >= trial.from / 2;
-            if is_up && are_small && rate >= percent(trial.rate_before, 100 + GAIN_PERCENT_MIN) {
+            // If many requests ended within this step, they are short, and the new limit has already taken effect. A
+            // gain then justifies the next increase without waiting for another step.
+            let are_requests_short = step.ended_requests >= trial.previous_limit / 2;
+            if is_increase && are_requests_short && rate >= percent(trial.rate_before, 100 + GAIN_PERCENT_MIN) {
                 self.trial = None;
                 self.start_trial(now, rate, step, self.limit);
             } else if receiving <= self.limit {
@@ -166,10 +171,10 @@ impl ConcurrencyLimit {
         }
 
         self.trial = None;
-        if is_up && rate >= percent(trial.rate_before, 100 + GAIN_PERCENT_MIN) {
+        if is_increase && rate >= percent(trial.rate_before, 100 + GAIN_PERCENT_MIN) {
             self.start_trial(now, rate, step, self.limit);
-        } else if is_up {
-            self.limit = trial.from.min(self.limit_max);
+        } else if is_increase {
+            self.limit = trial.previous_limit.min(self.limit_max);
             self.increase_not_before = now.saturating_add(INCREASE_COOLDOWN);
             self.decrease_not_before = self.decrease_not_before.max(now.saturating_add(STEP * 4));
         } else if rate >= percent(trial.rate_before, KEPT_PERCENT) || !step.was_saturated {
@@ -177,16 +182,18 @@ impl ConcurrencyLimit {
             self.increase_not_before = now.saturating_add(INCREASE_COOLDOWN);
             self.start_trial(now, rate, step, self.limit / 2);
         } else {
-            self.limit = trial.from.min(self.limit_max);
+            self.limit = trial.previous_limit.min(self.limit_max);
             self.decrease_not_before = now.saturating_add(self.decrease_cooldown);
             self.decrease_cooldown = self.decrease_cooldown.saturating_mul(2).min(DECREASE_COOLDOWN_MAX);
         }
     }
 
-    /// Starts a trial of another limit, if one is due. Nothing can be learned while no request waits.
+    /// Starts a trial of a higher or a lower limit, if one is due. Does nothing unless the limit was saturated,
+    /// because a limit that holds no request back does not affect the rate.
     ///
-    /// An increase adds `increase` requests: the current limit if the last increase helped, otherwise half of it. That
-    /// is enough to measure a gain. If there is none, urgent requests have shared the link with only a few more.
+    /// A higher limit adds `increase` requests. Callers pass the current limit after an increase that helped, and
+    /// otherwise half of it. Half is enough to measure a gain, and slows urgent requests only a little if there is
+    /// none.
     fn start_trial(&mut self, now: Duration, rate: u64, step: &Step, increase: u32) {
         if !step.was_saturated {
             return;
@@ -201,9 +208,9 @@ impl ConcurrencyLimit {
         };
 
         if limit != self.limit {
-            let best = self.recent.iter().copied().max().unwrap_or(rate);
-            let rate_before = if limit > self.limit { best } else { rate };
-            self.trial = Some(Trial { from: self.limit, rate_before, is_settled: false });
+            let best_recent_rate = self.recent_rates.iter().copied().max().unwrap_or(rate);
+            let rate_before = if limit > self.limit { best_recent_rate } else { rate };
+            self.trial = Some(Trial { previous_limit: self.limit, rate_before, is_settled: false });
             self.limit = limit;
         }
     }

@@ -1,5 +1,8 @@
-//! `Health`: the circuit breaker and the latency statistics of one source. After repeated failures the breaker opens,
-//! and the source gets no requests during a backoff. A single probe request then checks whether it has recovered.
+//! `Health`: the scheduler's circuit breaker and latency statistics for one source. After repeated failures the
+//! breaker opens, and the source gets no requests during a backoff. A single *probe* request then checks whether it
+//! has recovered.
+//!
+//! Timeouts never open the breaker. After repeated timeouts the source is only *avoided*: downloads prefer its mirrors.
 
 use std::time::Duration;
 
@@ -18,7 +21,7 @@ const BACKOFF_MAX: Duration = Duration::from_mins(1);
 const PROBE_MAX: Duration = Duration::from_secs(30);
 /// While a probe is open, other requests check again after this time. Most probes get a response within a second.
 const PROBE_POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Shorter bodies say little about the transfer rate.
+/// Bodies shorter than this are not measured, because they say little about the transfer rate.
 const BODY_BYTES_MIN: u64 = 64 << 10;
 /// The transfer rate is known after this many bodies.
 const BODIES_MIN: u16 = 8;
@@ -47,21 +50,24 @@ pub(crate) struct Health {
     pub(crate) failure_count: u64,
     /// The message of the last failure.
     pub(crate) last_error: Option<String>,
-    first_bytes: LatencyHistogram,
+    first_byte_times: LatencyHistogram,
     /// The times to the first byte of long bodies only.
-    long_waits: LatencyHistogram,
+    long_body_first_byte_times: LatencyHistogram,
     /// The time that bodies took per MiB.
-    bodies: LatencyHistogram,
+    times_per_mib: LatencyHistogram,
 }
 
+/// The state of the circuit breaker.
 #[derive(Debug, Default, Clone, Copy)]
 enum State {
+    /// Requests may start.
     #[default]
     Closed,
+    /// No request may start until the backoff ends.
     Open {
         until: Duration,
     },
-    /// Half-open: one request checks whether the source has recovered.
+    /// Half-open: one request checks whether the source has recovered. At `until`, that probe counts as lost.
     Probing {
         until: Duration,
     },
@@ -87,7 +93,7 @@ impl Health {
     /// Records a response with its time to first byte. One response closes the circuit breaker.
     pub(crate) fn on_success(&mut self, first_byte: Duration) {
         self.success_count += 1;
-        self.first_bytes.add(first_byte);
+        self.first_byte_times.add(first_byte);
         self.close();
     }
 
@@ -110,7 +116,7 @@ impl Health {
 
     /// Records a failure that does not count towards opening the circuit breaker, because the source responded to other
     /// requests in the meantime, or because this object has failed before.
-    pub(crate) fn on_known_failure(&mut self, now: Duration, error: &DownloadError) {
+    pub(crate) fn on_uncounted_failure(&mut self, now: Duration, error: &DownloadError) {
         self.failure_count += 1;
         self.last_error = Some(error.message.clone());
         self.on_cancelled(now);
@@ -119,12 +125,12 @@ impl Health {
     /// Records a timeout. The object may be the cause, so the circuit breaker stays closed. But after several
     /// consecutive timeouts, mirrors are preferred for as long as a backoff would take.
     pub(crate) fn on_timeout(&mut self, now: Duration, error: &DownloadError, random: u64) {
-        self.on_known_failure(now, error);
+        self.on_uncounted_failure(now, error);
         self.timeouts_in_row += 1;
-        if let Some(times) = self.timeouts_in_row.checked_sub(FAILURES_TO_OPEN)
+        if let Some(doublings) = self.timeouts_in_row.checked_sub(FAILURES_TO_OPEN)
             && self.avoided_until <= now
         {
-            self.avoided_until = now.saturating_add(jitter(doubled(BACKOFF_MIN, times, BACKOFF_MAX), random));
+            self.avoided_until = now.saturating_add(jitter(doubled(BACKOFF_MIN, doublings, BACKOFF_MAX), random));
         }
     }
 
@@ -140,12 +146,13 @@ impl Health {
         }
     }
 
-    /// Returns when the source's backoff ends, unless the circuit breaker is closed.
+    /// Returns when a request should next try the source, or `None` if the circuit breaker is closed.
     pub(crate) fn backoff_until(&self) -> Option<Duration> {
         match self.state {
             State::Closed => None,
             State::Open { until } => Some(until),
             State::Probing { until } => {
+                // `until` minus `PROBE_MAX` is when the probe started.
                 Some(until.saturating_sub(PROBE_MAX).saturating_add(PROBE_POLL_INTERVAL))
             }
         }
@@ -153,37 +160,37 @@ impl Health {
 
     /// Returns the 95th percentile of the time to first byte, or `None` if there are too few samples.
     pub(crate) fn first_byte_p95(&self) -> Option<Duration> {
-        self.first_bytes.percentile(95, COUNT_MIN)
+        self.first_byte_times.percentile(95, COUNT_MIN)
     }
 
     /// Like `first_byte_p95`, but a single sample is enough.
     pub(crate) fn first_byte_estimate(&self) -> Option<Duration> {
-        self.first_bytes.percentile(95, 1)
+        self.first_byte_times.percentile(95, 1)
     }
 
     /// Returns the source's median latencies. A single sample is enough.
     pub(crate) fn stats(&self) -> SourceStats {
         SourceStats {
-            wait: self.first_bytes.percentile(50, 1),
-            wait_long: self.long_waits.percentile(50, 1),
-            per_mib: self.bodies.percentile(50, 1),
+            first_byte: self.first_byte_times.percentile(50, 1),
+            long_body_first_byte: self.long_body_first_byte_times.percentile(50, 1),
+            per_mib: self.times_per_mib.percentile(50, 1),
         }
     }
 
     /// Records a complete body, with the time to its first byte and the time for the rest.
-    pub(crate) fn on_body(&mut self, bytes: u64, first_byte: Duration, took: Duration) {
+    pub(crate) fn on_body(&mut self, bytes: u64, first_byte: Duration, transfer_time: Duration) {
         if bytes >= BODY_BYTES_MIN {
-            let per_mib_ns = took.as_nanos().saturating_mul(1 << 20) / u128::from(bytes);
-            self.bodies.add(Duration::from_nanos(u64::try_from(per_mib_ns).unwrap_or(u64::MAX)));
+            let per_mib_ns = transfer_time.as_nanos().saturating_mul(1 << 20) / u128::from(bytes);
+            self.times_per_mib.add(Duration::from_nanos(u64::try_from(per_mib_ns).unwrap_or(u64::MAX)));
         }
         if bytes >= LONG_BYTES_MIN {
-            self.long_waits.add(first_byte);
+            self.long_body_first_byte_times.add(first_byte);
         }
     }
 
     /// Returns the median transfer rate in bytes per second, or `None` if there are too few samples.
     pub(crate) fn body_rate(&self) -> Option<u64> {
-        let per_mib_ms = self.bodies.percentile(50, BODIES_MIN)?.as_millis().max(1);
+        let per_mib_ms = self.times_per_mib.percentile(50, BODIES_MIN)?.as_millis().max(1);
         u64::try_from((1_000 << 20) / per_mib_ms).ok()
     }
 
@@ -195,6 +202,8 @@ impl Health {
         self.avoided_until = Duration::ZERO;
     }
 
+    /// Opens the circuit breaker after enough consecutive failures, or after a failed probe. The backoff lasts at
+    /// least `retry_after`.
     fn open_if_due(&mut self, now: Duration, retry_after: Duration, random: u64) {
         match self.state {
             State::Closed if self.failures_in_row < FAILURES_TO_OPEN => {}
@@ -274,7 +283,7 @@ mod tests {
     fn a_failure_that_says_nothing_new_gives_the_probe_to_another() {
         let mut health = opened();
         assert_eq!(health.may_start(at(500)), Admission::Probe);
-        health.on_known_failure(at(600), &failure(SourceErrorKind::Transient));
+        health.on_uncounted_failure(at(600), &failure(SourceErrorKind::Transient));
         assert_eq!(health.may_start(at(600)), Admission::Probe);
         assert_eq!(health.failure_count, u64::from(FAILURES_TO_OPEN) + 1);
     }

@@ -1,12 +1,14 @@
-//! `LatencyHistogram`: a decaying histogram of recent durations, for percentiles. Pure.
+//! `LatencyHistogram`: a decaying histogram of recent durations. The scheduler keeps some for each source, and
+//! derives timeouts and request lengths from their percentiles. Pure.
 
 use std::time::Duration;
 
 /// A histogram with logarithmic buckets, from 1 ms to about a minute.
 #[derive(Debug, Default)]
 pub(super) struct LatencyHistogram {
-    /// Four buckets for each power of two.
+    /// The samples in each bucket. Each octave (power of two of milliseconds) has four buckets, its quarters.
     counts: [[u16; 4]; BUCKETS / 4],
+    /// The sum of all counts.
     total: u16,
 }
 
@@ -30,15 +32,16 @@ impl LatencyHistogram {
         }
     }
 
+    /// Returns the end of the bucket that contains the percentile, or `None` with fewer than `count_min` samples.
     pub(super) fn percentile(&self, percent: u32, count_min: u16) -> Option<Duration> {
         if self.total < count_min {
             return None;
         }
-        let wanted = u32::from(self.total) * percent / 100;
-        let mut seen = 0;
+        let rank = u32::from(self.total) * percent / 100;
+        let mut samples_seen = 0;
         let bucket = self.counts.as_flattened().iter().position(|count| {
-            seen += u32::from(*count);
-            seen > wanted
+            samples_seen += u32::from(*count);
+            samples_seen > rank
         });
         bucket.map(bucket_end)
     }
@@ -48,14 +51,17 @@ impl LatencyHistogram {
 fn bucket_of(time: Duration) -> usize {
     let ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX).max(1);
     let octave = ms.ilog2();
+    // The two bits after the highest set bit select the quarter.
     let quarter = if octave < 2 { 0 } else { (ms >> (octave - 2)) & 3 };
     let bucket = u64::from(octave) * 4 + quarter;
     usize::try_from(bucket).map_or(BUCKETS - 1, |bucket| bucket.min(BUCKETS - 1))
 }
 
+/// Returns the exclusive upper bound of a bucket's durations.
 fn bucket_end(bucket: usize) -> Duration {
     let octave = bucket / 4;
     let quarter = bucket % 4;
+    // The end, in quarters of the octave's start: 5/4 to 8/4. Below 4 ms, one bucket spans the whole octave.
     let quarters = if octave < 2 { 8 } else { 5 + quarter as u64 };
     Duration::from_millis((quarters << octave) / 4)
 }

@@ -1,4 +1,9 @@
-//! The methods of `RequestPermit`, with which a request reports its progress to the scheduler.
+//! The methods of `RequestPermit`, with which an open request reports its progress to the scheduler. Dropping the
+//! permit frees the request's connection.
+//!
+//! The reports update the scheduler's counters and the source's circuit breaker. Most end with `grant`, which passes
+//! any
+//! freed capacity to waiting requests. `scheduler.rs` defines *overdue*, *preempted*, *load* and *hedge*.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,20 +19,21 @@ impl RequestPermit {
         if std::mem::take(&mut self.is_counted) {
             let now = self.scheduler.clock.monotonic();
             let mut inner = self.scheduler.lock();
-            inner.counted -= 1;
+            inner.counted_requests -= 1;
             inner.load -= self.load;
-            inner.receiving -= u32::from(self.has_response);
+            inner.receiving_requests -= u32::from(self.has_response);
             let state = inner.source(&self.source, now);
             if !self.has_response {
                 state.overdue.insert((self.started, self.number));
             }
-            // If this is the probe, another one may be sent now, because this one takes too long.
+            // If this request is the circuit breaker's probe, it takes too long, so another probe may be sent.
             state.health.on_cancelled(now);
             self.scheduler.grant(inner);
         }
     }
 
-    /// Makes the overdue request preemptible, and waits until it is preempted, because others wait for its connection.
+    /// Offers this overdue request for preemption, and waits until the scheduler needs its connection for another
+    /// request. The caller must then drop the request.
     pub(crate) async fn wait_preempted(&mut self) {
         // Discards a late notification from an earlier call.
         self.preemption = Arc::default();
@@ -48,23 +54,23 @@ impl RequestPermit {
         let now = self.scheduler.clock.monotonic();
         self.first_byte = now.saturating_sub(self.started);
         let mut inner = self.scheduler.lock();
-        let is_first = !std::mem::replace(&mut self.has_response, true);
-        inner.receiving += u32::from(is_first);
+        let is_first_response = !std::mem::replace(&mut self.has_response, true);
+        inner.receiving_requests += u32::from(is_first_response);
         let state = inner.source(&self.source, now);
-        state.answered += usize::from(is_first);
+        state.answered_requests += usize::from(is_first_response);
         state.answered_at = Some(now);
         state.last_served_sent_at = state.last_served_sent_at.max(self.started);
         state.health.on_success(self.first_byte);
     }
 
-    /// Records that bytes arrive, for the first time or again.
+    /// Records that bytes arrive. An overdue request then counts against the limit again, and cannot be preempted.
     pub(crate) fn on_progress(&mut self) {
         let now = self.scheduler.clock.monotonic();
         let mut inner = self.scheduler.lock();
         if !std::mem::replace(&mut self.is_counted, true) {
-            inner.counted += 1;
+            inner.counted_requests += 1;
             inner.load += self.load;
-            inner.receiving += u32::from(self.has_response);
+            inner.receiving_requests += u32::from(self.has_response);
             inner.source(&self.source, now).overdue.remove(&(self.started, self.number));
         }
         inner.clear_preemptible(self.number);
@@ -89,8 +95,9 @@ impl RequestPermit {
         if inner.is_limit_saturated() {
             inner.concurrency.on_saturated();
         }
-        // The load is rounded down to whole requests, because the last one may exceed the limit by a fraction. If that
-        // counted, the trial of a new limit would never settle.
+        // The load is rounded down to whole requests, because the last one granted may exceed the limit by a
+        // fraction. `ConcurrencyLimit` evaluates a new limit only once the load is within it, which would otherwise
+        // never happen.
         let receiving = inner.load / FULL_LOAD;
         if inner.concurrency.on_bytes(now, bytes, receiving) {
             self.scheduler.grant(inner);
@@ -103,10 +110,12 @@ impl RequestPermit {
         self.scheduler.lock().source(&self.source, now).health.on_body(bytes, self.first_byte, waited);
     }
 
-    /// Counts a failure against the source, if the source is responsible for it. `is_first` says whether this is the
-    /// first failure of the object. The circuit breaker must not open because of one object that always fails, or
-    /// because of a failure while the source responds to other requests.
-    pub(crate) fn failed(&mut self, error: &DownloadError, is_first: bool, random: u64) {
+    /// Reports a failure to the source's circuit breaker, unless the cause is local.
+    ///
+    /// A transient failure does not count towards opening the breaker if the chunk has failed before
+    /// (`is_first_attempt` is false), or if the source has responded since this request was sent. One object that
+    /// always fails must not block its whole source. `random` is the jitter for the backoff.
+    pub(crate) fn failed(&mut self, error: &DownloadError, is_first_attempt: bool, random: u64) {
         if !matches!(error.kind, DownloadErrorKind::Source(_) | DownloadErrorKind::TooSlow) {
             return;
         }
@@ -118,8 +127,8 @@ impl RequestPermit {
         let answered_others = state.answered_at.is_some_and(|at| at > self.started);
         match error.kind {
             DownloadErrorKind::TooSlow => state.health.on_timeout(now, error, random),
-            DownloadErrorKind::Source(SourceErrorKind::Transient) if answered_others || !is_first => {
-                state.health.on_known_failure(now, error);
+            DownloadErrorKind::Source(SourceErrorKind::Transient) if answered_others || !is_first_attempt => {
+                state.health.on_uncounted_failure(now, error);
             }
             _ => state.health.on_failure(now, error, random),
         }
@@ -132,9 +141,9 @@ impl Drop for RequestPermit {
         let mut inner = self.scheduler.lock();
         inner.open -= 1;
         if self.is_counted {
-            inner.counted -= 1;
+            inner.counted_requests -= 1;
             inner.load -= self.load;
-            inner.receiving -= u32::from(self.has_response);
+            inner.receiving_requests -= u32::from(self.has_response);
             inner.concurrency.on_end();
         }
         if let Some(hedge) = self.hedge {
@@ -144,7 +153,7 @@ impl Drop for RequestPermit {
 
         let state = inner.source(&self.source, now);
         state.open -= 1;
-        state.answered -= usize::from(self.has_response);
+        state.answered_requests -= usize::from(self.has_response);
         state.overdue.remove(&(self.started, self.number));
         if !self.is_reported {
             state.health.on_cancelled(now);

@@ -1,4 +1,9 @@
-//! `SourceStats`: the median latency and throughput of a source, and the request length derived from them. Pure.
+//! `SourceStats`: the median latency and throughput of a source. The scheduler derives two things from them. Pure.
+//!
+//! - The length of a run, which is one range request. A long request amortizes the *wait* (the time to first byte),
+//!   and a short one frees its connection sooner.
+//! - The *load* of a request: the share of its time in which it receives bytes. The concurrency limit applies to the
+//!   total load, so it admits more requests if they mostly wait.
 
 use std::time::Duration;
 
@@ -14,23 +19,24 @@ const RUN_TIME_MS: u64 = 250;
 
 const RUN_BYTES_MIN: u64 = 1 << 20;
 
-/// The request length for nearby and unknown sources, and the limit for others unless their time to first byte is long.
-/// Shorter requests to nearby sources would gain nothing, and a crash would interrupt more of them.
+/// The request length for nearby and unknown sources. For distant sources it is the upper limit, unless a long wait
+/// needs more to be amortized. Shorter requests to nearby sources would gain nothing, and a crash would interrupt
+/// more of them.
 const RUN_BYTES_MAX: u64 = 16 << 20;
 
 /// A source is distant if the time to first byte of its long responses is at least this.
 const DISTANT_LATENCY_MIN: Duration = Duration::from_millis(10);
 
-/// To amortize the time to first byte, a request's transfer should take this many times as long. Only the server's part
-/// of that latency counts: some servers read the whole object before they send a range of it.
+/// To amortize the wait, a request's transfer should take this many times as long as the server's part of the wait.
+/// That part can be long: some servers read the whole object before they send a range of it.
 const RUN_WAITS: u64 = 10;
 
-/// The part of the time to first byte that is attributed to the network. It costs nothing while other requests receive
-/// bytes.
+/// The part of the wait that is attributed to the network, and not to the server. It need not be amortized, because
+/// other requests receive bytes meanwhile.
 const NETWORK_LATENCY_MS: u64 = 50;
 
-/// If connections would otherwise be idle, requests are shorter, but their transfer still takes this many times the
-/// whole time to first byte.
+/// If connections would otherwise be idle, a file is split into shorter requests. The transfer of each still takes at
+/// least this many times the whole wait.
 const RUN_WAITS_IDLE: u64 = 2;
 
 /// A request for at least this many bytes counts as long. Its time to first byte may be much higher than that of
@@ -41,10 +47,10 @@ pub(crate) const LONG_BYTES_MIN: u64 = 1 << 20;
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct SourceStats {
     /// The time until the first byte.
-    pub(crate) wait: Option<Duration>,
+    pub(crate) first_byte: Option<Duration>,
     /// The time until the first byte, for long responses only.
-    pub(crate) wait_long: Option<Duration>,
-    /// The time per MiB after the first byte, from bodies that are long enough.
+    pub(crate) long_body_first_byte: Option<Duration>,
+    /// The transfer time per MiB after the first byte.
     pub(crate) per_mib: Option<Duration>,
 }
 
@@ -55,37 +61,40 @@ impl SourceStats {
         Some((ms << 20) / per_mib_ms)
     }
 
+    /// Returns the expected time to first byte of a request for `bytes`, in milliseconds.
     fn wait_ms(&self, bytes: u64) -> Option<u64> {
-        let wait = self.wait_long.filter(|_| bytes >= LONG_BYTES_MIN).or(self.wait)?;
+        let wait = self.long_body_first_byte.filter(|_| bytes >= LONG_BYTES_MIN).or(self.first_byte)?;
         // A day is as good as forever, and prevents an overflow.
         u64::try_from(wait.min(Duration::from_hours(24)).as_millis()).ok()
     }
 
-    /// Returns how many of the next `rest` bytes of a file one request should fetch, if `idle` connections could share
-    /// them.
-    pub(crate) fn run_bytes(&self, rest: u64, idle: u32) -> u64 {
+    /// Returns how many of the next `rest` bytes of a file one request should fetch: an equal share for each idle
+    /// connection, within the limits that the source's speed sets.
+    pub(crate) fn run_bytes(&self, rest: u64, idle_connections: u32) -> u64 {
         let wait_ms = self.wait_ms(rest).unwrap_or(0);
-        let in_time = |ms: u64| self.bytes_in(ms).unwrap_or(RUN_BYTES_MAX);
-        let is_distant = self.wait_long.is_some_and(|wait| wait >= DISTANT_LATENCY_MIN);
-        let run =
-            if is_distant { in_time(RUN_TIME_MS).clamp(RUN_BYTES_MIN, RUN_BYTES_MAX) } else { RUN_BYTES_MAX };
-        let least = run.max(in_time(RUN_WAITS_IDLE * wait_ms));
-        let most = least.max(in_time(RUN_WAITS * wait_ms.saturating_sub(NETWORK_LATENCY_MS)));
-        let bytes = (rest / u64::from(idle.max(1))).clamp(least, most);
+        let bytes_in = |ms: u64| self.bytes_in(ms).unwrap_or(RUN_BYTES_MAX);
+        let is_distant = self.long_body_first_byte.is_some_and(|wait| wait >= DISTANT_LATENCY_MIN);
+        let base_bytes =
+            if is_distant { bytes_in(RUN_TIME_MS).clamp(RUN_BYTES_MIN, RUN_BYTES_MAX) } else { RUN_BYTES_MAX };
+        let bytes_min = base_bytes.max(bytes_in(RUN_WAITS_IDLE * wait_ms));
+        let bytes_max = bytes_min.max(bytes_in(RUN_WAITS * wait_ms.saturating_sub(NETWORK_LATENCY_MS)));
+        let bytes = (rest / u64::from(idle_connections.max(1))).clamp(bytes_min, bytes_max);
         // If the remainder is too short for a request of its own, it is included.
-        if rest.saturating_sub(bytes) < least { rest } else { bytes }
+        if rest.saturating_sub(bytes) < bytes_min { rest } else { bytes }
     }
 
     /// Returns the load of a request for up to `bytes`: the fraction of its duration in which it receives bytes, scaled
     /// to `FULL_LOAD`.
     ///
-    /// If this is unknown, as for a source that has only sent short bodies, the result is the full load. Otherwise too
-    /// many requests would be open at once, and those that never get a response would have to be preempted one by one.
+    /// If the wait or the transfer rate is unknown, as for a source that has only sent short bodies, the result is
+    /// the full load. With a lower guess, too many requests would be open at once, and those that never get a
+    /// response would have to be aborted one by one.
     pub(crate) fn load(&self, bytes: u64) -> u32 {
+        // The wait is expressed as the bytes that could have arrived during it.
         let wait_bytes = self.wait_ms(bytes).and_then(|wait_ms| self.bytes_in(wait_ms)).unwrap_or(0);
-        let all = u128::from(bytes.max(1)) + u128::from(wait_bytes);
-        let part = u128::from(bytes.max(1)) * u128::from(FULL_LOAD) / all;
-        u32::try_from(part).unwrap_or(FULL_LOAD).clamp(LOAD_MIN, FULL_LOAD)
+        let bytes_with_wait = u128::from(bytes.max(1)) + u128::from(wait_bytes);
+        let load = u128::from(bytes.max(1)) * u128::from(FULL_LOAD) / bytes_with_wait;
+        u32::try_from(load).unwrap_or(FULL_LOAD).clamp(LOAD_MIN, FULL_LOAD)
     }
 }
 
@@ -98,12 +107,12 @@ mod tests {
     /// Returns a source with this wait for the first byte, and this time per MiB after that.
     fn usual(wait_ms: u64, per_mib_ms: u64) -> SourceStats {
         let ms = |ms| Some(Duration::from_millis(ms));
-        SourceStats { wait: ms(wait_ms), wait_long: ms(wait_ms), per_mib: ms(per_mib_ms) }
+        SourceStats { first_byte: ms(wait_ms), long_body_first_byte: ms(wait_ms), per_mib: ms(per_mib_ms) }
     }
 
     #[test]
     fn a_request_brings_16_mib_of_a_source_that_is_unknown_or_fast_or_near() {
-        let without_long = SourceStats { wait_long: None, ..usual(1, 100) };
+        let without_long = SourceStats { long_body_first_byte: None, ..usual(1, 100) };
         for usual in [SourceStats::default(), without_long, usual(10, 4), usual(5, 0), usual(9, 100)] {
             assert_eq!(usual.run_bytes(100 * MIB, 1), 16 * MIB);
             assert_eq!(usual.run_bytes(31 * MIB, 8), 31 * MIB, "no request is made for less");
@@ -138,7 +147,7 @@ mod tests {
 
     #[test]
     fn long_requests_are_judged_by_long_ones() {
-        let usual = SourceStats { wait_long: Some(Duration::from_millis(1_050)), ..usual(10, 100) };
+        let usual = SourceStats { long_body_first_byte: Some(Duration::from_millis(1_050)), ..usual(10, 100) };
         assert_eq!(usual.run_bytes(1_000 * MIB, 1), 100 * MIB);
         assert!(usual.load(MIB) < usual.load(MIB - 1));
     }
@@ -155,8 +164,8 @@ mod tests {
 
     #[test]
     fn a_source_of_which_not_both_are_known_is_asked_for_no_more_than_the_window_holds() {
-        let wait = Some(Duration::from_millis(1));
-        for usual in [SourceStats::default(), SourceStats { wait, wait_long: wait, per_mib: None }] {
+        let first_byte = Some(Duration::from_millis(1));
+        for usual in [SourceStats::default(), SourceStats { first_byte, long_body_first_byte: first_byte, per_mib: None }] {
             assert_eq!(usual.load(1), FULL_LOAD);
         }
     }
