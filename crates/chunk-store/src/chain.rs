@@ -134,7 +134,11 @@ impl ManifestChain {
         // Some stores truncate a listing in a way that the client cannot detect.
         self.read_to_end()?;
         let next_sequence = self.next_sequence();
-        if let Some(later_sequence) = names.iter().filter_map(|name| sequence_of(name)).find(|later_sequence| *later_sequence > next_sequence) {
+        if let Some(later_sequence) = names
+            .iter()
+            .filter_map(|name| sequence_of(name))
+            .find(|later_sequence| *later_sequence > next_sequence)
+        {
             let what = format!("it is missing, although {} exists", manifest_name(later_sequence));
             return Err(Error::damaged(manifest_name(next_sequence), what));
         }
@@ -152,8 +156,9 @@ impl ManifestChain {
             return other.state.length < self.state.length || other.state.digest == self.state.digest;
         }
         // The state does not keep epoch markers, so it cannot prove that a marker follows this chain.
-        let continues =
-            other.numbered(self.next_sequence()).is_some_and(|next_manifest| next_manifest.previous == self.state.digest);
+        let continues = other
+            .numbered(self.next_sequence())
+            .is_some_and(|next_manifest| next_manifest.previous == self.state.digest);
         if continues {
             self.state.clone_from(&other.state);
             self.base_epoch = other.base_epoch;
@@ -369,7 +374,9 @@ impl ManifestChain {
         let length_from_checkpoints = self.state.length;
         match self.read_to_end() {
             // A corrupt copy in a checkpoint can still be a valid manifest. Then the error only shows at the next one.
-            Err(Error::Damaged { .. }) if self.state.length == length_from_checkpoints && !self.is_intact()? => {
+            Err(Error::Damaged { .. })
+                if self.state.length == length_from_checkpoints && !self.is_intact()? =>
+            {
                 self.drop_last_checkpointed()?;
                 self.read_to_end()
             }
@@ -470,8 +477,12 @@ impl ManifestChain {
             .take(CHECKPOINTS_PER_PUBLISH_MAX)
         {
             // The largest is written first, so that a small checkpoint implies the larger ones that end with it.
-            for size in CHECKPOINT_SIZES.into_iter().rev().filter(|size| last_sequence.is_multiple_of(*size)) {
-                let manifests = self.manifests().get(to_usize(last_sequence - size)..to_usize(last_sequence)).unwrap_or_default();
+            for size in CHECKPOINT_SIZES.into_iter().rev().filter(|size| last_sequence.is_multiple_of(*size))
+            {
+                let manifests = self
+                    .manifests()
+                    .get(to_usize(last_sequence - size)..to_usize(last_sequence))
+                    .unwrap_or_default();
                 let bytes = manifests.iter().flat_map(Manifest::encode).collect();
                 if (Checkpoint { size, last_sequence }).write(&self.store, bytes).is_err() {
                     return;

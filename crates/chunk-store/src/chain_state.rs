@@ -217,10 +217,15 @@ impl ChainState {
                 .ok_or_else(|| "it reverts a chunk that replaced no chunk in this epoch".to_owned());
         }
         let mut unmatched_drops: HashSet<&String> = marker.drops.iter().collect();
-        let stays_live =
-            |index: &usize| self.manifests.get(*index).is_some_and(|chunk| !unmatched_drops.remove(&chunk.chunk));
+        let stays_live = |index: &usize| {
+            self.manifests.get(*index).is_some_and(|chunk| !unmatched_drops.remove(&chunk.chunk))
+        };
         let live = self.live.iter().copied().filter(stays_live).collect();
-        if unmatched_drops.is_empty() { Ok(live) } else { Err("it drops a chunk that is not live".to_owned()) }
+        if unmatched_drops.is_empty() {
+            Ok(live)
+        } else {
+            Err("it drops a chunk that is not live".to_owned())
+        }
     }
 
     /// Returns `live` with the chunk `id` swapped for the chunks that it has replaced. Returns `None` unless that
@@ -230,11 +235,16 @@ impl ChainState {
         let live_position = live
             .iter()
             .rposition(|index| self.manifests.get(*index).is_some_and(|chunk| chunk.chunk == id))?;
-        let (earlier_manifests, manifests_from_chunk) = self.manifests.split_at_checked(*live.get(live_position)?)?;
+        let (earlier_manifests, manifests_from_chunk) =
+            self.manifests.split_at_checked(*live.get(live_position)?)?;
         let marker_sequence = self.start.as_ref().map_or(0, |start| start.mark);
-        let chunk =
-            manifests_from_chunk.first().filter(|chunk| chunk.sequence > marker_sequence && !chunk.replaces.is_empty())?;
-        let replaced_indices = chunk.replaces.iter().map(|replaced_id| earlier_manifests.iter().rposition(|chunk| chunk.chunk == *replaced_id));
+        let chunk = manifests_from_chunk
+            .first()
+            .filter(|chunk| chunk.sequence > marker_sequence && !chunk.replaces.is_empty())?;
+        let replaced_indices = chunk
+            .replaces
+            .iter()
+            .map(|replaced_id| earlier_manifests.iter().rposition(|chunk| chunk.chunk == *replaced_id));
         let mut replaced_indices: Vec<usize> = replaced_indices.collect::<Option<_>>()?;
         replaced_indices.sort_by_key(|index| earlier_manifests.get(*index).map(|chunk| chunk.first_transid));
         live.splice(live_position..=live_position, replaced_indices);
@@ -244,7 +254,8 @@ impl ChainState {
     /// Returns true if a manifest links to the end of the chain, but compacts a chunk that was already replaced.
     /// Earlier releases wrote such a manifest when two compactions raced.
     pub(crate) fn is_lost_compaction_race(&self, manifest: &Manifest) -> bool {
-        let replaced_ids: BTreeSet<&String> = self.manifests.iter().flat_map(|chunk| &chunk.replaces).collect();
+        let replaced_ids: BTreeSet<&String> =
+            self.manifests.iter().flat_map(|chunk| &chunk.replaces).collect();
         manifest.previous == self.digest && manifest.replaces.iter().any(|id| replaced_ids.contains(id))
     }
 

@@ -100,11 +100,16 @@ impl Store {
         };
 
         let checkpoint_index_of = |number: &u64| number.saturating_sub(1) / size;
-        for wanted_numbers in numbers.chunk_by(|one, next| checkpoint_index_of(one) == checkpoint_index_of(next)) {
+        for wanted_numbers in
+            numbers.chunk_by(|one, next| checkpoint_index_of(one) == checkpoint_index_of(next))
+        {
             let is_worth_reading = wanted_numbers.len() as u64 > size / WANTED_ONE_IN;
-            let checkpoint =
-                Checkpoint { size: *size, last_sequence: (wanted_numbers.first().map_or(0, checkpoint_index_of) + 1) * size };
-            let checkpointed_manifests = if is_worth_reading { self.read_from_checkpoint(checkpoint, wanted_numbers)? } else { None };
+            let checkpoint = Checkpoint {
+                size: *size,
+                last_sequence: (wanted_numbers.first().map_or(0, checkpoint_index_of) + 1) * size,
+            };
+            let checkpointed_manifests =
+                if is_worth_reading { self.read_from_checkpoint(checkpoint, wanted_numbers)? } else { None };
             match checkpointed_manifests {
                 Some(manifests) => manifests.into_iter().for_each(&mut *take),
                 None => {

@@ -163,7 +163,9 @@ fn is_marker_version(version: u32) -> bool {
 
 fn parse(bytes: &[u8]) -> serde_json::Result<(Manifest, Option<Summary>)> {
     match split_summary(bytes) {
-        Some((manifest_json, summary)) => Ok((serde_json::from_str(&manifest_json)?, Some(serde_json::from_str(summary)?))),
+        Some((manifest_json, summary)) => {
+            Ok((serde_json::from_str(&manifest_json)?, Some(serde_json::from_str(summary)?)))
+        }
         None => Ok((serde_json::from_slice(bytes)?, None)),
     }
 }

@@ -205,7 +205,9 @@ impl Epoch {
         };
         let is_within_snapshot =
             |chunk: &Manifest| chunk.sequence < self.mark && chunk.last_transid <= self.head.last_transid;
-        if !(live_chunks().zip(live_chunks().skip(1)).all(are_in_order) && live_chunks().chain([&self.head]).all(is_within_snapshot)) {
+        if !(live_chunks().zip(live_chunks().skip(1)).all(are_in_order)
+            && live_chunks().chain([&self.head]).all(is_within_snapshot))
+        {
             return Err(DecodeError::Corrupt("its chunks are not consecutive".to_owned()));
         }
         live_chunks().chain([&self.head]).try_for_each(Manifest::validate)

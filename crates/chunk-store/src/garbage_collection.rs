@@ -36,7 +36,8 @@ impl Epoch {
         let paths_from_ids = chunks()
             .filter(|chunk| chunk.sequence < self.first_mark)
             .map(|chunk| format!("{CHUNKS}/{}-{}-{:.16}", chunk.first_block, chunk.last_block, chunk.chunk));
-        let live_paths: HashSet<String> = chunks().map(|chunk| chunk.path.clone()).chain(paths_from_ids).collect();
+        let live_paths: HashSet<String> =
+            chunks().map(|chunk| chunk.path.clone()).chain(paths_from_ids).collect();
         let is_dead = |path: &String| {
             split_epoch(path).is_some_and(|(_, epoch)| epoch < self.number) && !live_paths.contains(path)
         };
@@ -45,10 +46,12 @@ impl Epoch {
         let mut removed_paths = HashSet::new();
         // In a bucket, removing a folder costs two listings, while deleting an object is free. So the first pass only
         // deletes the files that a chunk usually has. The next listing shows the folders that had others.
-        let mut is_pass_by_file_name = !store.url().starts_with("file:") && self.head.files.len() <= NAMED_FILES_MAX;
+        let mut is_pass_by_file_name =
+            !store.url().starts_with("file:") && self.head.files.len() <= NAMED_FILES_MAX;
         loop {
             let listed_paths = place.folders(CHUNKS)?.into_iter().map(|name| format!("{CHUNKS}/{name}"));
-            let dead_paths: Vec<String> = listed_paths.filter(|path| is_dead(path) && !removed_paths.contains(path)).collect();
+            let dead_paths: Vec<String> =
+                listed_paths.filter(|path| is_dead(path) && !removed_paths.contains(path)).collect();
             if dead_paths.is_empty() {
                 break;
             }

@@ -107,7 +107,8 @@ impl History {
 
     /// Returns the id in a log before which all records are known to be sealed.
     pub(crate) fn sealed_before(&self, log: Timelines<'_>) -> TransId {
-        let last_sealed_ids = log.spans().filter_map(|span| Some(span.last.min(*self.sealed.get(&span.timeline)?)));
+        let last_sealed_ids =
+            log.spans().filter_map(|span| Some(span.last.min(*self.sealed.get(&span.timeline)?)));
         TransId::after(last_sealed_ids.max().and_then(TransId::new))
     }
 

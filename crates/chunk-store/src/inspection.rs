@@ -97,7 +97,8 @@ pub fn inspect(store: &Store, problems: &mut Problems) -> Result<Inspection, Err
     let first_unread = chain.next_sequence();
     // The manifests before the current epoch may have been deleted.
     let first_required = chain.mark().max(1);
-    let listed_numbers = names.iter().filter_map(|name| sequence_of(name)).filter(|number| *number >= first_required);
+    let listed_numbers =
+        names.iter().filter_map(|name| sequence_of(name)).filter(|number| *number >= first_required);
     let numbers: BTreeSet<u64> = listed_numbers.chain(first_required..first_unread).collect();
 
     let mut chunks_after_break = Vec::new();
@@ -126,7 +127,9 @@ pub fn inspect(store: &Store, problems: &mut Problems) -> Result<Inspection, Err
                     "it differs from its copy in checkpoints/, so one of the two is corrupt".to_owned(),
                 );
             }
-            (Some(Some(Entry::Chunk(stored, _))), None) if number > first_unread => chunks_after_break.push(*stored),
+            (Some(Some(Entry::Chunk(stored, _))), None) if number > first_unread => {
+                chunks_after_break.push(*stored)
+            }
             _ => {}
         }
     }
@@ -139,8 +142,13 @@ pub fn inspect(store: &Store, problems: &mut Problems) -> Result<Inspection, Err
         }
     }
 
-    let replaced_ids: HashSet<&String> = chunks_after_break.iter().flat_map(|chunk| &chunk.replaces).collect();
-    let chunks = chain.live().into_iter().chain(&chunks_after_break).filter(|chunk| !replaced_ids.contains(&chunk.chunk));
+    let replaced_ids: HashSet<&String> =
+        chunks_after_break.iter().flat_map(|chunk| &chunk.replaces).collect();
+    let chunks = chain
+        .live()
+        .into_iter()
+        .chain(&chunks_after_break)
+        .filter(|chunk| !replaced_ids.contains(&chunk.chunk));
     let chunks = chunks.cloned().collect();
     Ok(Inspection { manifests: previous_number.max(chain.next_sequence() - 1), chain, chunks })
 }

@@ -153,7 +153,9 @@ impl Origin {
             if is_in_doubt {
                 chain.refresh()?;
             }
-            if id_of(chain.head()) != compared_head || (is_in_doubt && compared_head.is_some() && attempt == 0) {
+            if id_of(chain.head()) != compared_head
+                || (is_in_doubt && compared_head.is_some() && attempt == 0)
+            {
                 *self = Origin::of(chain)?;
                 continue;
             }
@@ -341,7 +343,8 @@ fn matches_log(note: &TimelineNote, head: &Manifest, log: &Reader) -> Result<boo
 /// Returns the id and digest of an intact record, which identifies a log without timelines.
 fn witness(log: &Reader, next: TransId) -> Result<Option<(u64, String)>, Error> {
     let newest_first = log.last().map(|last| log.scan_rev(..=last.min(next)));
-    let newest_intact = newest_first.into_iter().flatten().find(|read| !matches!(read, Err(rtrans::Error::Corrupt(_))));
+    let newest_intact =
+        newest_first.into_iter().flatten().find(|read| !matches!(read, Err(rtrans::Error::Corrupt(_))));
     match newest_intact.transpose()? {
         Some(record) => Ok(Some((record.id.get(), record_digest(record.id, record.type_no, &record.bytes)))),
         // The log's first record will start a timeline, and the history excludes the logs that were sealed before.
@@ -355,8 +358,9 @@ fn witness(log: &Reader, next: TransId) -> Result<Option<(u64, String)>, Error> 
 fn missing_manifest(chain: &mut ManifestChain, names: &[String]) -> Result<Option<u64>, Error> {
     let next_sequence = chain.next_sequence();
     for name in names.iter().take(OTHER_NOTES_MAX) {
-        let proves_it_was_written =
-            |note: TimelineNote| note.sequence > next_sequence || (note.sequence == next_sequence && note.previous_has_note);
+        let proves_it_was_written = |note: TimelineNote| {
+            note.sequence > next_sequence || (note.sequence == next_sequence && note.previous_has_note)
+        };
         if TimelineNote::read_any(chain.store(), name)?.is_some_and(proves_it_was_written) {
             // The note may be newer than the chain.
             chain.refresh()?;

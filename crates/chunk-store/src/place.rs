@@ -90,7 +90,8 @@ pub trait Place: fmt::Debug + Send + Sync {
     ) -> Result<(), Error> {
         let mut whole = Vec::new();
         for piece in pieces {
-            let piece_error = |error| Error::Store { what: format!("write {name}: {error}"), is_transient: true };
+            let piece_error =
+                |error| Error::Store { what: format!("write {name}: {error}"), is_transient: true };
             whole.extend_from_slice(&piece.map_err(piece_error)?);
         }
         self.put(name, whole.into())
@@ -188,7 +189,8 @@ pub trait Place: fmt::Debug + Send + Sync {
                 self.remove_folder(&dir)?;
                 continue;
             }
-            for name in self.list(&dir, "")?.iter().filter(|name| names.has_file(&join(&relative_dir, name))) {
+            for name in self.list(&dir, "")?.iter().filter(|name| names.has_file(&join(&relative_dir, name)))
+            {
                 self.remove(&join(&dir, name))?;
             }
             let folders = self.folders(&dir)?.into_iter().map(|name| join(&relative_dir, &name));

@@ -288,10 +288,12 @@ impl RemotePlace {
         let path = self.path(name);
         let (directory, file) = name.rsplit_once('/').unwrap_or(("", name));
         // A listing starts after its offset, so the name without its last character is used.
-        let listing_offset = file.get(..file.floor_char_boundary(file.len().saturating_sub(1))).unwrap_or_default();
+        let listing_offset =
+            file.get(..file.floor_char_boundary(file.len().saturating_sub(1))).unwrap_or_default();
         let directory = self.path(directory);
         self.request(Operation::List, async |progress: Progress| {
-            let mut listing = self.store.list_with_offset(Some(&directory), &directory.clone().join(listing_offset));
+            let mut listing =
+                self.store.list_with_offset(Some(&directory), &directory.clone().join(listing_offset));
             while let Some(object) = listing.try_next().await? {
                 progress.advance();
                 if object.location >= path {
@@ -464,10 +466,12 @@ impl Place for RemotePlace {
                 name,
                 format!("{} bytes exceed the limit of {bytes_max}", response.meta.size),
             )),
-            Ok(response) => self.read_pieces(&path, response, take).map(|()| true).map_err(|error| Error::Store {
-                what: format!("read {name}: {}", ClassifiedError::classify(&error)),
-                is_transient: true,
-            }),
+            Ok(response) => {
+                self.read_pieces(&path, response, take).map(|()| true).map_err(|error| Error::Store {
+                    what: format!("read {name}: {}", ClassifiedError::classify(&error)),
+                    is_transient: true,
+                })
+            }
             Err(error) => self.ensure_absent(Operation::Read, "read", name, &error).map(|()| false),
         }
     }

@@ -76,7 +76,9 @@ pub fn register(log: &Reader, name: &str, role: Role) -> Result<(), Error> {
 /// If the roles cannot be read, every consumer counts as a sealer.
 pub fn is_sealer(log: &Reader, name: &str) -> bool {
     name == SEALER
-        || log.consumers_in_role(SEALER).map_or(true, |consumers| consumers.iter().any(|sealer| sealer.name == name))
+        || log
+            .consumers_in_role(SEALER)
+            .map_or(true, |consumers| consumers.iter().any(|sealer| sealer.name == name))
 }
 
 /// Returns the relay that is furthest behind, if the log has one. Only the records up to its position survive

@@ -96,7 +96,8 @@ impl Salvage {
                 self.first_mark.get_or_insert(sequence);
             }
             Entry::Chunk(chunk, summary) => {
-                while let Some((first_record, (overlapping, _))) = self.chunks.range(..=chunk.last_transid).next_back()
+                while let Some((first_record, (overlapping, _))) =
+                    self.chunks.range(..=chunk.last_transid).next_back()
                     && overlapping.last_transid >= chunk.first_transid
                 {
                     let replaced = self.chunks.remove(&first_record.clone());
@@ -113,7 +114,8 @@ impl Salvage {
 
     /// Swaps the chunk `id` for those that it has replaced, as far as their manifests are left.
     fn revert(&mut self, id: &str) {
-        let Some((_, (reverted, _))) = self.chunks.extract_if(.., |_, (chunk, _)| chunk.chunk == id).next() else {
+        let Some((_, (reverted, _))) = self.chunks.extract_if(.., |_, (chunk, _)| chunk.chunk == id).next()
+        else {
             return;
         };
         for restored in reverted.replaces.iter().filter_map(|id| self.replaced.remove(id)) {
@@ -138,8 +140,10 @@ impl Salvage {
             // A directory's name starts with its first and last block.
             let mut blocks = name.split('-').map_while(|number| number.parse::<u64>().ok());
             let Some((mut first_uncovered, last)) = blocks.next().zip(blocks.next()) else { return false };
-            while let Some((_, chunk_last_block)) =
-                last_block_by_first.range(..=first_uncovered).next_back().filter(|(_, chunk_last_block)| first_uncovered <= last.min(**chunk_last_block))
+            while let Some((_, chunk_last_block)) = last_block_by_first
+                .range(..=first_uncovered)
+                .next_back()
+                .filter(|(_, chunk_last_block)| first_uncovered <= last.min(**chunk_last_block))
             {
                 first_uncovered = chunk_last_block + 1;
             }

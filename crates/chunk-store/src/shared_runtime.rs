@@ -33,7 +33,8 @@ impl SharedRuntime {
             return Ok(SharedRuntime(runtime));
         }
         let mut builder = tokio::runtime::Builder::new_multi_thread();
-        let mut new_runtime = Some(builder.worker_threads(1).thread_name("sealer-store").enable_all().build()?);
+        let mut new_runtime =
+            Some(builder.worker_threads(1).thread_name("sealer-store").enable_all().build()?);
         let shared = RUNTIME.get_or_init(|| new_runtime.take().expect("it was just built"));
         // Another thread won the race. Dropping the spare runtime normally would block, which panics in an async task.
         if let Some(new_runtime) = new_runtime {

@@ -469,7 +469,11 @@ impl Store {
 }
 
 /// Compares a file with its manifest entry. `length_and_digest` is `None` if the file is missing.
-fn ensure_as_sealed(name: &str, entry: &FileEntry, length_and_digest: Option<(u64, String)>) -> Result<(), Error> {
+fn ensure_as_sealed(
+    name: &str,
+    entry: &FileEntry,
+    length_and_digest: Option<(u64, String)>,
+) -> Result<(), Error> {
     let (len, digest) = length_and_digest.ok_or_else(|| Error::damaged(name, "it is missing"))?;
     if (len, &digest) == (entry.bytes, &entry.blake3) {
         return Ok(());

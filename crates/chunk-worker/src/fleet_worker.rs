@@ -201,7 +201,10 @@ impl FleetWorker {
     /// The worker checks this itself, so that erased rows disappear even if no planner is running.
     fn expire_dead_chunks(&mut self) -> Result<(), Error> {
         let now = self.clock.monotonic();
-        if self.dead_chunks_checked_at.is_none_or(|checked_at| now.saturating_sub(checked_at) >= self.config.heartbeat_interval) {
+        if self
+            .dead_chunks_checked_at
+            .is_none_or(|checked_at| now.saturating_sub(checked_at) >= self.config.heartbeat_interval)
+        {
             self.dead_chunks_checked_at = Some(now);
             for store in self.stores.values_mut() {
                 self.evictions.extend(store.take_dead()?.into_iter().map(|id| (id, now)));
@@ -212,9 +215,12 @@ impl FleetWorker {
 
     /// Returns whether it is time to poll for a new plan. A worker without a plan polls in every step.
     fn is_poll_due(&self) -> bool {
-        let time_since_poll = self.plan_polled_at.map(|polled_at| self.clock.monotonic().saturating_sub(polled_at));
+        let time_since_poll =
+            self.plan_polled_at.map(|polled_at| self.clock.monotonic().saturating_sub(polled_at));
         self.plan.number == 0
-            || time_since_poll.is_none_or(|time_since_poll| time_since_poll >= self.config.heartbeat_interval / POLLS_PER_HEARTBEAT)
+            || time_since_poll.is_none_or(|time_since_poll| {
+                time_since_poll >= self.config.heartbeat_interval / POLLS_PER_HEARTBEAT
+            })
     }
 
     /// Polls for a new plan, and switches to it.
@@ -237,9 +243,11 @@ impl FleetWorker {
         };
 
         let urls = |plan: &Plan| plan.stores.iter().map(|store| store.url.clone()).collect::<Vec<_>>();
-        let is_share_unchanged = self.own_entry(&self.plan).is_some_and(|current_entry| current_entry.share == entry.share)
-            && urls(&self.plan) == urls(&plan);
-        let share = if is_share_unchanged { self.share.clone() } else { self.fleet_store.share(&plan, entry)? };
+        let is_share_unchanged =
+            self.own_entry(&self.plan).is_some_and(|current_entry| current_entry.share == entry.share)
+                && urls(&self.plan) == urls(&plan);
+        let share =
+            if is_share_unchanged { self.share.clone() } else { self.fleet_store.share(&plan, entry)? };
         for (store_index, planned_store) in plan.stores.iter().enumerate() {
             self.open_store(&planned_store.url)?;
             let lists = [share.keeps.get(store_index), share.hands_over.get(store_index)];
@@ -500,8 +508,12 @@ impl FleetWorker {
         };
         match &self.name_conflict {
             _ if self.last_heartbeat.is_some() => Err(Error::NameTaken(name.clone())),
-            Some(first_sighting) if first_sighting.heartbeat.sequence != foreign_heartbeat.sequence => Err(Error::NameTaken(name.clone())),
-            Some(first_sighting) => Ok(now.saturating_sub(first_sighting.seen_at) > self.config.heartbeat_interval * 3 / 2),
+            Some(first_sighting) if first_sighting.heartbeat.sequence != foreign_heartbeat.sequence => {
+                Err(Error::NameTaken(name.clone()))
+            }
+            Some(first_sighting) => {
+                Ok(now.saturating_sub(first_sighting.seen_at) > self.config.heartbeat_interval * 3 / 2)
+            }
             None => {
                 self.name_conflict = Some(TimedHeartbeat { heartbeat: foreign_heartbeat, seen_at: now });
                 Ok(false)

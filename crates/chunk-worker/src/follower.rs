@@ -392,7 +392,8 @@ impl<'a> Follower<'a> {
     fn reconcile(&mut self) -> Result<(), Error> {
         let Some(chain) = &self.chain else { return Ok(()) };
         let Some(last_manifest) = chain.last() else { return Ok(()) };
-        if self.reconciled_epoch == Some(chain.epoch()) || (chain.epoch() == 0 && last_manifest.version == 1) {
+        if self.reconciled_epoch == Some(chain.epoch()) || (chain.epoch() == 0 && last_manifest.version == 1)
+        {
             return Ok(());
         }
 
@@ -439,7 +440,8 @@ impl<'a> Follower<'a> {
     fn remove_replaced(&mut self) {
         let Some(chain) = &self.chain else { return };
         let hold = self.hold;
-        let ready_chunks = self.replaced.keys().filter_map(|id| Some((hold.get_chunk(*id)?.block_range(), *id)));
+        let ready_chunks =
+            self.replaced.keys().filter_map(|id| Some((hold.get_chunk(*id)?.block_range(), *id)));
         let outermost_ids = outermost(ready_chunks.collect());
         let is_wanted = |live: &&Manifest| overlaps(live, &self.config.blocks);
         let is_obsolete = |id: &ChunkId, blocks: &mut BlockRange| {
@@ -477,7 +479,8 @@ impl<'a> Follower<'a> {
     /// scans all pending chunks, and calls fsync.
     async fn release_log_records(&mut self, listener: &mut impl Listener) -> Result<(), Error> {
         let missing_chunks = self.pending.values().chain(self.given_up.values());
-        let last_releasable = held_upto(self.last_sealed_record, missing_chunks.map(|manifest| manifest.first_transid));
+        let last_releasable =
+            held_upto(self.last_sealed_record, missing_chunks.map(|manifest| manifest.first_transid));
         let Some(mut retention_guard) =
             self.retention_guard.take_if(|retention_guard| retention_guard.is_behind(last_releasable))
         else {
@@ -528,7 +531,8 @@ impl<'a> Follower<'a> {
     /// Handles the pending chunks that have become ready without a received event, in manifest order.
     fn collect_arrivals(&mut self, listener: &mut impl Listener) -> Result<(), Error> {
         let arrivals = self.pending.iter().filter(|(id, _)| self.hold.get_chunk(**id).is_some());
-        let mut arrivals: Vec<(u64, ChunkId)> = arrivals.map(|(id, manifest)| (manifest.sequence, *id)).collect();
+        let mut arrivals: Vec<(u64, ChunkId)> =
+            arrivals.map(|(id, manifest)| (manifest.sequence, *id)).collect();
         arrivals.sort_unstable();
         arrivals.into_iter().try_for_each(|(_, id)| self.handle_arrival(id, listener))
     }

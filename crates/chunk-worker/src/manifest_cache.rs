@@ -50,7 +50,8 @@ impl ManifestCache {
 
     /// Loads the manifests with these numbers, unless they are cached. If the full chain is tracked, skips dead chunks.
     pub(crate) fn load(&mut self, numbers: impl Iterator<Item = u64>) -> Result<(), Error> {
-        let mut uncached_numbers: Vec<u64> = numbers.filter(|number| !self.chunks.contains_key(number)).collect();
+        let mut uncached_numbers: Vec<u64> =
+            numbers.filter(|number| !self.chunks.contains_key(number)).collect();
         uncached_numbers.sort_unstable();
         uncached_numbers.dedup();
         if uncached_numbers.is_empty() {
@@ -68,7 +69,8 @@ impl ManifestCache {
             return Ok(());
         }
 
-        let batches: Vec<&[u64]> = uncached_numbers.chunks(uncached_numbers.len().div_ceil(BATCHES_MAX).max(1)).collect();
+        let batches: Vec<&[u64]> =
+            uncached_numbers.chunks(uncached_numbers.len().div_ceil(BATCHES_MAX).max(1)).collect();
         let manifests_by_batch = map_concurrently(&batches, |numbers| {
             let mut manifests = Vec::with_capacity(numbers.len());
             match self.store.some_manifests(numbers, &mut |manifest| manifests.push(manifest))? {
@@ -144,12 +146,16 @@ impl ManifestCache {
     /// Returns the cached chunks outside `wanted` that overlap a wanted chunk. They have been replaced, because live
     /// chunks never overlap.
     pub(crate) fn replaced_by_any(&self, wanted: &HashSet<ChunkId>) -> Vec<ChunkId> {
-        let (wanted_chunks, unwanted_chunks): (Vec<_>, Vec<_>) = self.chunks.values().partition(|(id, _)| wanted.contains(id));
+        let (wanted_chunks, unwanted_chunks): (Vec<_>, Vec<_>) =
+            self.chunks.values().partition(|(id, _)| wanted.contains(id));
         let last_block_by_first: BTreeMap<u64, u64> =
             wanted_chunks.iter().map(|(_, chunk)| (chunk.first_block, chunk.last_block)).collect();
         // Wanted chunks are disjoint, so it is enough to check the last one that starts before the chunk ends.
         let is_replaced = |chunk: &Manifest| {
-            last_block_by_first.range(..=chunk.last_block).next_back().is_some_and(|(_, last)| *last >= chunk.first_block)
+            last_block_by_first
+                .range(..=chunk.last_block)
+                .next_back()
+                .is_some_and(|(_, last)| *last >= chunk.first_block)
         };
         unwanted_chunks.into_iter().filter(|(_, chunk)| is_replaced(chunk)).map(|(id, _)| *id).collect()
     }

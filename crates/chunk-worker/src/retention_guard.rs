@@ -60,7 +60,8 @@ impl RetentionGuard {
         let position = self.log.consumer_status(self.consumer.name())?.and_then(|status| status.position);
         // A record's id in the log may differ from its id in the store, so count back from the first unsealed record.
         let records_to_keep = last_chunk.last_transid.saturating_sub(last_releasable);
-        let new_position = TransId::new(first_unsealed.get().saturating_sub(records_to_keep).saturating_sub(1));
+        let new_position =
+            TransId::new(first_unsealed.get().saturating_sub(records_to_keep).saturating_sub(1));
         if let Some(new_position) = new_position.filter(|new_position| Some(*new_position) > position) {
             // After a rollback since `log_moment`, the id may belong to another record. The next call retries.
             match self.log.expect_kept(new_position, log_moment) {
@@ -77,7 +78,10 @@ impl RetentionGuard {
 /// Returns the last record that the log may trim: the one before the first missing chunk, and at most `last_sealed`.
 /// `first_missing_records` has the first record of each chunk that is wanted, but not local.
 pub(crate) fn held_upto(last_sealed: u64, first_missing_records: impl Iterator<Item = u64>) -> u64 {
-    first_missing_records.map(|first| first.saturating_sub(1)).min().map_or(last_sealed, |last_held| last_held.min(last_sealed))
+    first_missing_records
+        .map(|first| first.saturating_sub(1))
+        .min()
+        .map_or(last_sealed, |last_held| last_held.min(last_sealed))
 }
 
 #[cfg(test)]

@@ -87,7 +87,8 @@ impl SimulatedFleet {
             drain_delay: HEARTBEAT_INTERVAL * 4,
         };
         let worker_store = store.clone();
-        let worker = FleetWorker::new(&hold, FleetStore::new(&store), config, move |_| Ok(worker_store.clone()));
+        let worker =
+            FleetWorker::new(&hold, FleetStore::new(&store), config, move |_| Ok(worker_store.clone()));
 
         let rules = vec![ReplicationRule { dataset: None, range: ReplicaRange::all(COPIES) }];
         let stores = std::slice::from_ref(&store);

@@ -121,12 +121,14 @@ impl PresenceChecker {
         self.verification = None;
         let now = self.clock.monotonic();
         let check_duration = now.saturating_sub(self.check_started_at);
-        self.next_check_at = self.next_check_at.max(now.saturating_add(check_duration.saturating_mul(CHECK_PAUSE_FACTOR)));
+        self.next_check_at =
+            self.next_check_at.max(now.saturating_add(check_duration.saturating_mul(CHECK_PAUSE_FACTOR)));
 
         // `Away` means that a chunk's files have vanished from the disk.
         let unready = hold.statuses_unready().into_iter();
         let missing = unready.filter(|status| status.state == ChunkState::Away && !status.is_wanted);
-        let previously_missing = std::mem::replace(&mut self.missing, missing.map(|status| status.id).collect());
+        let previously_missing =
+            std::mem::replace(&mut self.missing, missing.map(|status| status.id).collect());
         self.missing.difference(&previously_missing).copied().collect()
     }
 }

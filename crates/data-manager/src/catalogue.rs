@@ -154,7 +154,9 @@ impl DataCatalogue {
 
     pub(crate) fn watch(&self) -> Watch {
         let closed_receiver = || broadcast::channel(1).1;
-        Watch { receiver: lock(&self.events).as_ref().map_or_else(closed_receiver, broadcast::Sender::subscribe) }
+        Watch {
+            receiver: lock(&self.events).as_ref().map_or_else(closed_receiver, broadcast::Sender::subscribe),
+        }
     }
 
     /// Rejects all further calls, and ends all waits and watchers. Running tasks can still report their results.
@@ -283,7 +285,8 @@ impl DataCatalogue {
 
             // The wait ends at once if anything has changed since `changes_seen` was read.
             let state = self.lock();
-            let waited = self.changed.wait_timeout_while(state, time_left, |state| state.changes == changes_seen);
+            let waited =
+                self.changed.wait_timeout_while(state, time_left, |state| state.changes == changes_seen);
             drop(waited.unwrap_or_else(PoisonError::into_inner));
         }
     }
@@ -385,7 +388,8 @@ impl DataCatalogue {
     /// count.
     pub(crate) fn is_present_or_pending(&self, id: &ChunkId) -> bool {
         let state = self.lock();
-        let is_present_or_pending = |entry: &Entry| entry.wanted.is_some() || !matches!(entry.actual, ActualState::Away);
+        let is_present_or_pending =
+            |entry: &Entry| entry.wanted.is_some() || !matches!(entry.actual, ActualState::Away);
         state.ready_chunks.get(id).is_some() || state.entries.get(id).is_some_and(is_present_or_pending)
     }
 

@@ -256,7 +256,8 @@ impl OpenDir {
         let mut sequence = startup.last_sequence();
         self.has_scanned_all = true;
 
-        for candidate in scan::Walk::begin(&self.disk)?.filter(|candidate| !known_ids.contains(&candidate.id)) {
+        for candidate in scan::Walk::begin(&self.disk)?.filter(|candidate| !known_ids.contains(&candidate.id))
+        {
             let scan::Inspection::Chunk(mut record) = scan::inspect(&self.disk, self.dir, &candidate) else {
                 self.has_scanned_all = false;
                 continue;

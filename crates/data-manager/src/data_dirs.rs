@@ -79,7 +79,8 @@ impl DataDirs {
             let bytes_max = options.data_dirs.get(position).and_then(|data_dir| data_dir.bytes_max);
             let space = disk.space().map_err(|error| Error::io("reading the free disk space", error))?;
             opened.spaces.push(DirSpace::new(disk.root().to_path_buf(), bytes_max, space.free, space.total));
-            let (data_dir, index, contents) = OpenDir::open(disk.clone(), dir, access, &mut opened.locations)?;
+            let (data_dir, index, contents) =
+                OpenDir::open(disk.clone(), dir, access, &mut opened.locations)?;
             opened.dirs.push((data_dir, index));
             opened.found.ready.extend(contents.ready);
             opened.found.hidden.extend(contents.hidden);

@@ -94,12 +94,19 @@ fn neighbours(letters: &[char]) -> impl Iterator<Item = String> + '_ {
     let cases = [name.to_lowercase(), name.to_uppercase(), name.replace('_', "-"), name.replace('-', "_")];
     // Replaces `removed_count` letters at position `position` with `inserted`.
     let edited = move |position: usize, removed_count: usize, inserted: &[char]| -> String {
-        letters.iter().take(position).chain(inserted).chain(letters.iter().skip(position + removed_count)).collect()
+        letters
+            .iter()
+            .take(position)
+            .chain(inserted)
+            .chain(letters.iter().skip(position + removed_count))
+            .collect()
     };
 
     let edits = (0..=letters.len()).flat_map(move |position| {
         let swapped: Vec<char> = letters.iter().skip(position).take(2).rev().copied().collect();
-        let added_or_replaced = ALPHABET.chars().flat_map(move |letter| [0, 1].map(|removed_count| edited(position, removed_count, &[letter])));
+        let added_or_replaced = ALPHABET
+            .chars()
+            .flat_map(move |letter| [0, 1].map(|removed_count| edited(position, removed_count, &[letter])));
         [edited(position, 1, &[]), edited(position, 2, &swapped)].into_iter().chain(added_or_replaced)
     });
     cases.into_iter().chain(edits)

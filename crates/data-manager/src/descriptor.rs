@@ -231,7 +231,9 @@ fn required<T, E: de::Error>(value: Option<T>, key: &str) -> Result<T, E> {
 
 /// Returns the error for an unknown key, with the key that was probably meant.
 fn unknown_key<E: de::Error>(key: &str, valid_keys: &[&'static str]) -> E {
-    let synonym = SYNONYMS.iter().find(|(intended_key, words)| valid_keys.contains(intended_key) && words.contains(&key));
+    let synonym = SYNONYMS
+        .iter()
+        .find(|(intended_key, words)| valid_keys.contains(intended_key) && words.contains(&key));
     let advice = match synonym.map(|(intended_key, _)| *intended_key).or_else(|| nearest(key, valid_keys)) {
         Some(intended_key) => format!("did you mean {intended_key:?}?"),
         None => format!("known are {}", valid_keys.join(", ")),
@@ -323,7 +325,8 @@ impl<'de> Deserialize<'de> for FilesField {
                     check_file_name(&name).map_err(de::Error::custom)?;
                     let quoted_name = quoted(&name);
                     let url: String = read_value(&quoted_name, &mut map)?;
-                    check_url(&url).map_err(|problem| de::Error::custom(format!("{quoted_name}: {problem}")))?;
+                    check_url(&url)
+                        .map_err(|problem| de::Error::custom(format!("{quoted_name}: {problem}")))?;
                     if files.insert(name, url).is_some() {
                         return Err(de::Error::custom(format!("{quoted_name} is given twice")));
                     }

@@ -19,7 +19,9 @@ pub(crate) fn check_file_names<'a>(names: impl Iterator<Item = &'a str>) -> Resu
     let mut earlier_names: arrayvec::ArrayVec<&str, FILES_MAX> = arrayvec::ArrayVec::new();
     for name in names {
         check_file_name(name)?;
-        if let Some(earlier_name) = earlier_names.iter().find(|earlier_name| earlier_name.eq_ignore_ascii_case(name)) {
+        if let Some(earlier_name) =
+            earlier_names.iter().find(|earlier_name| earlier_name.eq_ignore_ascii_case(name))
+        {
             let rule = "is the same file on a case-insensitive file system";
             return Err(format!("file name {} {rule} as {}", quoted(name), quoted(earlier_name)));
         }
@@ -67,7 +69,8 @@ fn matches_reserved(name: &str, reserved: &str) -> bool {
 
 /// Returns whether Windows reserves this name (without its extension) for a device, like `NUL` or `COM1`.
 fn is_windows_device(stem: &str) -> bool {
-    let is_one_of = |name: &str, devices: &[&str]| devices.iter().any(|device| name.eq_ignore_ascii_case(device));
+    let is_one_of =
+        |name: &str, devices: &[&str]| devices.iter().any(|device| name.eq_ignore_ascii_case(device));
     let without_port_number = stem.strip_suffix(|last| matches!(last, '1'..='9'));
     is_one_of(stem, &["CON", "PRN", "AUX", "NUL"])
         || without_port_number.is_some_and(|kind| is_one_of(kind, &["COM", "LPT"]))

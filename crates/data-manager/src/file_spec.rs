@@ -118,7 +118,9 @@ impl FileSpec {
             (parse_location(location.unwrap_or(url_text)).map_err(with_file_name)?, fragment)
         };
         if url.as_str().len() > URL_BYTES_MAX {
-            return Err(with_file_name(format!("its URL has more than {URL_BYTES_MAX} bytes when it is encoded")));
+            return Err(with_file_name(format!(
+                "its URL has more than {URL_BYTES_MAX} bytes when it is encoded"
+            )));
         }
 
         let mut spec = FileSpec { name: name.to_string(), url, size: None, sha256: None, sum: None };
@@ -179,7 +181,9 @@ fn set_once<T>(slot: &mut Option<T>, key: &str, value: Option<T>) -> std::result
 fn is_path(text: &str) -> bool {
     let is_scheme = |scheme: &str| {
         scheme.starts_with(|first: char| first.is_ascii_alphabetic())
-            && scheme.chars().all(|character| character.is_ascii_alphanumeric() || matches!(character, '+' | '-' | '.'))
+            && scheme
+                .chars()
+                .all(|character| character.is_ascii_alphanumeric() || matches!(character, '+' | '-' | '.'))
     };
     // The URL parser ignores leading whitespace.
     !text.is_empty() && !text.trim_start().split_once("://").is_some_and(|(scheme, _)| is_scheme(scheme))

@@ -37,7 +37,8 @@ pub fn away_dirs(options: &Options) -> Vec<AwayDir> {
         let disk = Disk::open_existing(dir);
         disk.is_ok_and(|disk| disk.stat(Path::new(layout::CATALOGUE)).is_ok())
     };
-    let candidates = dirs().filter_map(|dir| Some(AwayDir { mount: recorded_mounts.get(&dir)?.clone(), dir }));
+    let candidates =
+        dirs().filter_map(|dir| Some(AwayDir { mount: recorded_mounts.get(&dir)?.clone(), dir }));
     let is_mounted = |mount: &Path| mount_point(mount).is_ok_and(|point| point == mount);
     // A directory with a catalogue has its data, even if the mount point has changed.
     candidates.filter(|away| !has_catalogue(&away.dir) && !is_mounted(&away.mount)).collect()
@@ -51,7 +52,8 @@ pub(crate) fn record_mounts(disks: &[Disk]) {
     }
 
     let root = Path::new("/");
-    let current_mounts = disks.iter().filter_map(|disk| Some((disk.root().to_owned(), mount_point(disk.root()).ok()?)));
+    let current_mounts =
+        disks.iter().filter_map(|disk| Some((disk.root().to_owned(), mount_point(disk.root()).ok()?)));
     let current_mounts: Mounts = current_mounts.collect();
     for disk in disks {
         let recorded_mounts = read_mounts(disk);
@@ -61,7 +63,8 @@ pub(crate) fn record_mounts(disks: &[Disk]) {
         updated_mounts.retain(|_, mount| mount != root);
         if updated_mounts != recorded_mounts {
             // If this fails, the next startup tries again.
-            let _unwritten = disk.publish_file(Path::new(layout::MOUNTS), mounts_text(&updated_mounts).as_bytes());
+            let _unwritten =
+                disk.publish_file(Path::new(layout::MOUNTS), mounts_text(&updated_mounts).as_bytes());
         }
     }
 }

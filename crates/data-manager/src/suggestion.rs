@@ -27,7 +27,8 @@ pub fn nearest<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
 pub(crate) fn near_scheme<'a>(scheme: &str, known: &[&'a str]) -> Option<&'a str> {
     let edits_max = if scheme.len() >= 5 { 2 } else { 1 };
     let distances = known.iter().map(|&candidate| (levenshtein(scheme, candidate), candidate));
-    distances.filter(|&(edits, candidate)| edits <= edits_max && edits < candidate.len())
+    distances
+        .filter(|&(edits, candidate)| edits <= edits_max && edits < candidate.len())
         .min_by_key(|&(edits, _)| edits)
         .map(|(_, candidate)| candidate)
 }

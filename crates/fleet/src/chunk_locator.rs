@@ -84,10 +84,13 @@ impl ChunkLocator {
 
         let mut chunks = Vec::new();
         for (store_index, planned_store) in plan.stores.iter().enumerate() {
-            let previous_store = previous_plan.as_ref().and_then(|previous_plan| previous_plan.stores.get(store_index));
+            let previous_store =
+                previous_plan.as_ref().and_then(|previous_plan| previous_plan.stores.get(store_index));
             let last_indexed = previous_store.map_or(0, |previous_store| previous_store.manifests);
             let added_chunks = new_chunks(planned_store, last_indexed, &mut changes, &open)?;
-            chunks.extend(added_chunks.into_iter().map(|(hash, number)| (hash, ChunkKey { store_index, number })));
+            chunks.extend(
+                added_chunks.into_iter().map(|(hash, number)| (hash, ChunkKey { store_index, number })),
+            );
         }
         let peers = peers
             .iter()
@@ -147,7 +150,8 @@ fn new_chunks(
     open: impl Fn(&str) -> Result<Store, Error>,
 ) -> Result<Vec<(u64, u64)>, Error> {
     let mut chunks = Vec::new();
-    let mut add_chunk = |path: &str, number| chunks.push((hash_of(&format!("{}/{path}", planned_store.url)), number));
+    let mut add_chunk =
+        |path: &str, number| chunks.push((hash_of(&format!("{}/{path}", planned_store.url)), number));
     match changes.chunks.remove(&planned_store.url).filter(|added| added.after <= last_indexed) {
         Some(added) => {
             for (path, number) in added.paths.iter().zip(added.after + 1..) {
@@ -164,7 +168,8 @@ fn new_chunks(
                 }
             } else {
                 let numbers: Vec<u64> = (last_indexed + 1..=planned_store.manifests).collect();
-                store.some_manifests(&numbers, &mut |manifest| add_chunk(&manifest.path, manifest.sequence))?;
+                store
+                    .some_manifests(&numbers, &mut |manifest| add_chunk(&manifest.path, manifest.sequence))?;
             }
         }
         None => {}

@@ -284,7 +284,8 @@ impl Share {
         let missing = lists.map(|(store, (keeps, hands_over))| {
             let holds = heartbeat.holds.get(&store.url);
             let assigned_numbers = keeps.iter().chain(hands_over.iter());
-            assigned_numbers.filter(|number| holds.is_none_or(|holds| !holds.contains(*number))).count() as u64
+            assigned_numbers.filter(|number| holds.is_none_or(|holds| !holds.contains(*number))).count()
+                as u64
         });
         missing.sum()
     }

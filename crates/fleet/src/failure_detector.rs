@@ -84,16 +84,19 @@ impl FailureDetector {
             let previous = previous_state(&heartbeat.name);
             // No worker becomes lost when it is first seen, because the whole fleet may be starting.
             let age = (*age).min(timeouts.silent);
-            let first_observation = Observation { id: id.clone(), first_seen_at: now, age, is_known_alive: previous.is_none() };
+            let first_observation =
+                Observation { id: id.clone(), first_seen_at: now, age, is_known_alive: previous.is_none() };
             let observation = self.observations.entry(heartbeat.name.clone()).or_insert(first_observation);
             if observation.id != id {
-                *observation = Observation { id, first_seen_at: now, age: Duration::ZERO, is_known_alive: true };
+                *observation =
+                    Observation { id, first_seen_at: now, age: Duration::ZERO, is_known_alive: true };
             }
 
             let silent_for = now.saturating_sub(observation.first_seen_at).saturating_add(observation.age);
             // A worker that was silent in the last plan stays silent until it sends a new heartbeat.
             let is_silent = silent_for >= timeouts.silent
-                || (!observation.is_known_alive && matches!(previous, Some(WorkerState::Silent | WorkerState::Lost)));
+                || (!observation.is_known_alive
+                    && matches!(previous, Some(WorkerState::Silent | WorkerState::Lost)));
             match previous {
                 Some(WorkerState::Lost) if is_silent => Silence::Lost,
                 _ if silent_for >= timeouts.lost => Silence::Long,
@@ -105,7 +108,8 @@ impl FailureDetector {
 
         // Drained and paused workers are expected to go down, so they do not count towards a freeze.
         let is_exempt = |name: &String| leaving.contains(name) || paused.contains(name);
-        let non_exempt = statuses.iter().zip(&silences).filter(|(status, _)| !is_exempt(&status.heartbeat.name));
+        let non_exempt =
+            statuses.iter().zip(&silences).filter(|(status, _)| !is_exempt(&status.heartbeat.name));
         let counted_silences: Vec<&Silence> =
             non_exempt.map(|(_, silence)| silence).filter(|silence| **silence != Silence::Lost).collect();
         let silent_count = counted_silences.iter().filter(|silence| ***silence != Silence::None).count();
@@ -115,8 +119,8 @@ impl FailureDetector {
         }
 
         // After a store outage, the workers return one by one. The last ones get a grace period.
-        let may_declare_lost =
-            !is_frozen && self.frozen_at.is_none_or(|frozen_at| now.saturating_sub(frozen_at) >= timeouts.silent);
+        let may_declare_lost = !is_frozen
+            && self.frozen_at.is_none_or(|frozen_at| now.saturating_sub(frozen_at) >= timeouts.silent);
         let state = |(status, silence): (&WorkerStatus, &Silence)| match silence {
             Silence::Lost => WorkerState::Lost,
             Silence::Long if may_declare_lost && !paused.contains(&status.heartbeat.name) => {
@@ -181,9 +185,9 @@ impl StallDetector {
         progress.bytes = heartbeat.stored;
         progress.chunks = chunks;
 
-        let is_backoff_over = progress
-            .stalled_at
-            .is_some_and(|stalled_at| now.saturating_sub(stalled_at) >= timeout.saturating_mul(STALL_BACKOFF_FACTOR));
+        let is_backoff_over = progress.stalled_at.is_some_and(|stalled_at| {
+            now.saturating_sub(stalled_at) >= timeout.saturating_mul(STALL_BACKOFF_FACTOR)
+        });
         if has_progressed || is_backoff_over || (!has_pending && progress.stalled_at.is_none()) {
             progress.waiting_since = now;
             progress.stalled_at = None;

@@ -43,8 +43,10 @@ impl FleetHealth {
 
     /// Returns whether the planner status is so old that no planner seems to be running.
     pub fn is_planner_stopped(&self) -> bool {
-        let missed_polls_time = Duration::from_millis(self.planner_status.every_ms).saturating_mul(MISSED_POLLS_MAX);
-        self.planner_idle_for > missed_polls_time.max(Duration::from_millis(self.planner_status.silent_after_ms))
+        let missed_polls_time =
+            Duration::from_millis(self.planner_status.every_ms).saturating_mul(MISSED_POLLS_MAX);
+        self.planner_idle_for
+            > missed_polls_time.max(Duration::from_millis(self.planner_status.silent_after_ms))
     }
 
     /// Recomputes the worker counts from the ages of all heartbeats.

@@ -262,7 +262,8 @@ impl FleetStore {
         let mut next_number = after + 1;
         if after == 0 {
             // Old plans are deleted, so the first numbers may be missing.
-            let Some(newest_number) = self.backend().list(PLANS, "")?.iter().filter_map(|name| number_of(name)).max()
+            let Some(newest_number) =
+                self.backend().list(PLANS, "")?.iter().filter_map(|name| number_of(name)).max()
             else {
                 return Ok(None);
             };
@@ -399,7 +400,11 @@ impl FleetStore {
     /// Deletes the plan that has just left the retention window, and the shares that no later plan refers to. Errors
     /// are ignored, because leftover objects are never read.
     fn remove_old_plan(&self, newest: u64) {
-        let Some(expired_number) = newest.checked_sub(PLANS_KEPT).filter(|expired_number| *expired_number > 0) else { return };
+        let Some(expired_number) =
+            newest.checked_sub(PLANS_KEPT).filter(|expired_number| *expired_number > 0)
+        else {
+            return;
+        };
         let plans = [expired_number, expired_number + 1].map(|number| self.read::<Plan>(&plan_name(number)));
         let [Ok(Some(expired_plan)), Ok(Some(oldest_kept_plan))] = plans else { return };
 

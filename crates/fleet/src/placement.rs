@@ -188,7 +188,11 @@ impl Placer<'_> {
             self.copies_sharing += u64::from(self.loads.count_rack_conflicts(replicas, chunk.copies));
             *is_replicated = held >= chunk.copies;
             if staying_count < chunk.copies {
-                under_replicated.push(UnderReplicated { held, chunk: chunk_index, count: chunk.copies - staying_count });
+                under_replicated.push(UnderReplicated {
+                    held,
+                    chunk: chunk_index,
+                    count: chunk.copies - staying_count,
+                });
             }
         }
         under_replicated.sort_unstable();

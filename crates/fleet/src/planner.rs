@@ -278,7 +278,8 @@ impl Planner {
         let rules = self.rules.iter();
         let rules = rules.filter(|rule| rule.dataset.is_none() || rule.dataset.as_ref() == dataset);
         let previous_store = self.last.plan.stores.iter().find(|store| store.url == chain.store().url());
-        let previous_ranges = previous_store.map_or_else(|| vec![ReplicaRange::all(1)], |store| store.copies.clone());
+        let previous_ranges =
+            previous_store.map_or_else(|| vec![ReplicaRange::all(1)], |store| store.copies.clone());
         PlannedStore {
             url: chain.store().url().to_owned(),
             manifests: chain.next_sequence() - 1,
@@ -321,7 +322,10 @@ impl Planner {
             workers.push(PlannedWorker { name, state, address, share, is_paused });
         }
 
-        if last_plan.stores == stores && last_plan.workers == workers && last_plan.copies_short == copies_short {
+        if last_plan.stores == stores
+            && last_plan.workers == workers
+            && last_plan.copies_short == copies_short
+        {
             return Ok(None);
         }
         changes.chunks = self.new_chunks(&stores);
@@ -334,7 +338,8 @@ impl Planner {
     /// omitted, because reading a checkpoint of its manifests is cheaper.
     fn new_chunks(&self, stores: &[PlannedStore]) -> BTreeMap<String, NewChunks> {
         let last_stores = self.last.plan.stores.iter();
-        let last_planned_numbers: HashMap<&str, u64> = last_stores.map(|store| (&*store.url, store.manifests)).collect();
+        let last_planned_numbers: HashMap<&str, u64> =
+            last_stores.map(|store| (&*store.url, store.manifests)).collect();
         let chunks_by_store = stores.iter().filter_map(|store| {
             let after = last_planned_numbers.get(&*store.url).copied().unwrap_or_default();
             let chain = self.stores.iter().find(|chain| chain.store().url() == store.url)?;
@@ -394,7 +399,8 @@ impl Planner {
             workers_silent: count(WorkerState::Silent),
             workers_lost: count(WorkerState::Lost),
             copies_missing: round.copies_missing,
-            copies_overdue: plan.copies_short + copies_missing(&stores_with_due_chunks, shares, &alive_or_paused_workers),
+            copies_overdue: plan.copies_short
+                + copies_missing(&stores_with_due_chunks, shares, &alive_or_paused_workers),
             copies_sharing: self.copies_sharing,
             stalled: self.stalled.iter().cloned().collect(),
         })

@@ -282,7 +282,8 @@ impl Cache {
         }
 
         let mut opened_entry = self.shared.open_or_create(&mut entries, identity, &name)?;
-        opened_entry.verified = entries.by_name.get(&name).map(|info| info.verified.clone()).unwrap_or_default();
+        opened_entry.verified =
+            entries.by_name.get(&name).map(|info| info.verified.clone()).unwrap_or_default();
         let info = read_entry_info(&opened_entry).ok()?;
         let entry = Arc::new(opened_entry);
         let blocks = entries.remove(&name).map(|old_info| old_info.blocks).unwrap_or_default();
@@ -318,8 +319,10 @@ impl Cache {
             disk_usage_of(entry.identity.size, bytes.len() as u64) - disk_usage_of(entry.identity.size, 0);
         let mut entries = self.shared.entries();
         let object_bytes_max = self.shared.bytes_max.load(Ordering::Relaxed) / 2;
-        let is_too_large =
-            entries.by_name.get(&entry.name).is_none_or(|info| info.bytes + bytes.len() as u64 > object_bytes_max);
+        let is_too_large = entries
+            .by_name
+            .get(&entry.name)
+            .is_none_or(|info| info.bytes + bytes.len() as u64 > object_bytes_max);
         if entry.is_retired()
             || is_too_large
             || !self.shared.make_space(&mut entries, &entry.name, disk_bytes)
@@ -379,7 +382,8 @@ impl Shared {
         let shortfall = |entries: &mut Entries| {
             let used_bytes = entries.disk_bytes + entries.removed_but_open_bytes();
             let incoming_bytes = entries.reserved_bytes + bytes;
-            let bytes_over_limit = (used_bytes + incoming_bytes + journal_bytes_max(bytes_max)).saturating_sub(bytes_max);
+            let bytes_over_limit =
+                (used_bytes + incoming_bytes + journal_bytes_max(bytes_max)).saturating_sub(bytes_max);
             bytes_over_limit.max(self.disk_shortfall(incoming_bytes, MARGIN_BYTES))
         };
         let missing_bytes = shortfall(entries);
@@ -389,9 +393,12 @@ impl Shared {
 
         // Free an extra 5%, because selecting the victims has to examine all entries.
         let other_entries = entries.by_name.iter().filter(|(other_name, _)| *other_name != name);
-        for (name, eviction) in
-            victims(other_entries, missing_bytes + entries.disk_bytes / 20, entries.disk_bytes, unix_s(&self.clock))
-        {
+        for (name, eviction) in victims(
+            other_entries,
+            missing_bytes + entries.disk_bytes / 20,
+            entries.disk_bytes,
+            unix_s(&self.clock),
+        ) {
             if eviction == Eviction::Whole || self.evict_cold_blocks(entries, &name).is_err() {
                 // If the file cannot be removed, the next start finds it again.
                 let _stays = self.remove(entries, &name);
@@ -467,8 +474,14 @@ impl Shared {
         let Ok(space) = self.disk.space() else { return 0 };
         let free_bytes_min = self.options.free_bytes_min;
         // The default is too large for a small disk, where nothing would ever be cached.
-        let free_bytes_min = if free_bytes_min == FREE_BYTES_MIN { free_bytes_min.min(space.total / SMALL_DISK_DIVISOR) } else { free_bytes_min };
-        free_bytes_min.saturating_add(bytes + margin.min(space.total / MARGIN_DIVISOR)).saturating_sub(space.free)
+        let free_bytes_min = if free_bytes_min == FREE_BYTES_MIN {
+            free_bytes_min.min(space.total / SMALL_DISK_DIVISOR)
+        } else {
+            free_bytes_min
+        };
+        free_bytes_min
+            .saturating_add(bytes + margin.min(space.total / MARGIN_DIVISOR))
+            .saturating_sub(space.free)
     }
 }
 

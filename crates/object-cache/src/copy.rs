@@ -47,7 +47,10 @@ impl LocalCopy {
     /// Creates a copy from a file that may be overwritten in place. The file is trusted while it has the size and
     /// modification time of `meta`. Both are checked after each read, so it is never sent zero-copy.
     pub fn changeable(file: File, meta: &ObjectMeta) -> LocalCopy {
-        LocalCopy { expected_len_and_time: Some((meta.size, meta.last_modified.into())), ..LocalCopy::new(file, ()) }
+        LocalCopy {
+            expected_len_and_time: Some((meta.size, meta.last_modified.into())),
+            ..LocalCopy::new(file, ())
+        }
     }
 
     /// Returns true if a [`changeable`](LocalCopy::changeable) file no longer has the expected length and time.
@@ -115,7 +118,9 @@ impl VersionCopy {
             VersionCopy::Entry(entry) => {
                 Some(Bytes::from_owner(PinnedBytes(entry.mapped_bytes(range)?, Arc::clone(entry))))
             }
-            VersionCopy::File(copy) if copy.expected_len_and_time.is_none() => copy.map.part(&copy.file, size, range).ok()?,
+            VersionCopy::File(copy) if copy.expected_len_and_time.is_none() => {
+                copy.map.part(&copy.file, size, range).ok()?
+            }
             _ => None,
         }
     }

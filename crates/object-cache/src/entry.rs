@@ -124,7 +124,9 @@ impl FileMap {
         let Some(map) = self.0.get_or_init(|| file.sendable(len).map(Bytes::from_owner)) else {
             return Ok(None);
         };
-        [range.start, range.end - 1].into_iter().try_for_each(|offset| file.read_cached_at(&mut [0], offset))?;
+        [range.start, range.end - 1]
+            .into_iter()
+            .try_for_each(|offset| file.read_cached_at(&mut [0], offset))?;
         Ok(Some(map.slice(to_usize(range.start)..to_usize(range.end))))
     }
 }
@@ -188,14 +190,16 @@ impl Entry {
         let read_start = first_block * BLOCK_BYTES;
         let end = end.min(read_start + PIECE_BYTES);
         let checksums = self.checksums(read, first_block..end.div_ceil(BLOCK_BYTES))?;
-        let present_blocks = checksums.iter().take_while(|checksum| **checksum & PRESENT_BIT != 0).count() as u64;
+        let present_blocks =
+            checksums.iter().take_while(|checksum| **checksum & PRESENT_BIT != 0).count() as u64;
         let read_end = (read_start + present_blocks * BLOCK_BYTES).min(self.identity.size);
         if read_end <= start {
             return Ok(None);
         }
 
-        let bytes =
-            buffers.fill(to_usize(read_end - read_start), |buffer| read(&self.file, buffer, self.data_offset() + read_start))?;
+        let bytes = buffers.fill(to_usize(read_end - read_start), |buffer| {
+            read(&self.file, buffer, self.data_offset() + read_start)
+        })?;
         let mut valid_bytes = 0;
         for (index, (block, checksum)) in bytes.chunks(to_usize(BLOCK_BYTES)).zip(&checksums).enumerate() {
             if u64::from(crc32fast::hash(block)) | PRESENT_BIT != *checksum {
@@ -205,7 +209,8 @@ impl Entry {
             }
             valid_bytes += block.len();
         }
-        self.verified.add(to_usize(first_block)..to_usize(first_block) + valid_bytes.div_ceil(to_usize(BLOCK_BYTES)));
+        self.verified
+            .add(to_usize(first_block)..to_usize(first_block) + valid_bytes.div_ceil(to_usize(BLOCK_BYTES)));
 
         let slice_start = to_usize(start - read_start);
         let slice_end = valid_bytes.min(to_usize(end - read_start));
@@ -247,8 +252,10 @@ impl Entry {
             blocks.iter().map(|block| u64::from(crc32fast::hash(block)) | PRESENT_BIT).collect();
 
         let _write_guard = locked(&self.write_lock);
-        let stored_checksums = self.checksums(File::read_exact_at, first_block..first_block + blocks.len() as u64)?;
-        let new_blocks = blocks.iter().zip(&stored_checksums).filter(|(_, checksum)| **checksum & PRESENT_BIT == 0);
+        let stored_checksums =
+            self.checksums(File::read_exact_at, first_block..first_block + blocks.len() as u64)?;
+        let new_blocks =
+            blocks.iter().zip(&stored_checksums).filter(|(_, checksum)| **checksum & PRESENT_BIT == 0);
         let new_bytes = new_blocks.map(|(block, _)| block.len() as u64).sum();
         self.file.write_all_at(bytes, self.data_offset() + start)?;
         self.write_checksums(first_block, &checksums)?;
@@ -262,7 +269,8 @@ impl Entry {
         let blocks = self.identity.size.div_ceil(BLOCK_BYTES);
         let mut present_blocks = 0;
         for first_block in (0..blocks).step_by(8192) {
-            let checksums = self.checksums(File::read_exact_at, first_block..blocks.min(first_block + 8192))?;
+            let checksums =
+                self.checksums(File::read_exact_at, first_block..blocks.min(first_block + 8192))?;
             present_blocks +=
                 checksums.iter().filter(|checksum| **checksum & PRESENT_BIT != 0).count() as u64;
         }

@@ -229,8 +229,8 @@ impl History {
             // The response is outdated. But if a later listing has shown the same version, it still supplies the
             // headers.
             let without_headers = self.visible.as_mut().filter(|tracked| !tracked.has_headers && has_headers);
-            if let Some(tracked) =
-                without_headers.filter(|tracked| has_same_bytes_and_time(&tracked.version.meta, &reported.meta))
+            if let Some(tracked) = without_headers
+                .filter(|tracked| has_same_bytes_and_time(&tracked.version.meta, &reported.meta))
             {
                 tracked.version = Arc::new(reported.with_content_of(&tracked.version));
                 tracked.has_headers = true;
@@ -256,12 +256,15 @@ impl History {
         self.earlier.truncate(EARLIER_COUNT_MAX);
 
         let tracked = match existing {
-            Some(tracked) if !has_headers && has_same_bytes_and_time(&tracked.version.meta, &reported.meta) => {
+            Some(tracked)
+                if !has_headers && has_same_bytes_and_time(&tracked.version.meta, &reported.meta) =>
+            {
                 tracked
             }
             Some(tracked) => {
                 let headers = if has_headers { reported.headers } else { tracked.version.headers.clone() };
-                let version = Arc::new(Version::new(reported.meta, headers).with_content_of(&tracked.version));
+                let version =
+                    Arc::new(Version::new(reported.meta, headers).with_content_of(&tracked.version));
                 TrackedVersion { version, has_headers, ..tracked }
             }
             None => {
@@ -332,7 +335,9 @@ impl History {
             return;
         }
         let mut servable_versions = self.visible.iter_mut().chain(&mut self.earlier);
-        if let Some(tracked) = servable_versions.find(|tracked| Arc::ptr_eq(&tracked.version.content, &version.content)) {
+        if let Some(tracked) =
+            servable_versions.find(|tracked| Arc::ptr_eq(&tracked.version.content, &version.content))
+        {
             tracked.last_read = now;
             tracked.is_restored = false;
         }
@@ -381,7 +386,8 @@ impl History {
 
         let exact_matches = self.earlier.iter().rev().filter(|tracked| tracked.matches_exactly(range));
         let best_earlier = exact_matches.max_by_key(|tracked| tracked.score(range));
-        let best = best_earlier.filter(|tracked| tracked.score(range) > visible.score(range)).unwrap_or(visible);
+        let best =
+            best_earlier.filter(|tracked| tracked.score(range) > visible.score(range)).unwrap_or(visible);
 
         let Some(PendingVersion { tracked: pending, .. }) = self.pending.as_deref() else {
             return Choice::Version(Arc::clone(&best.version));
@@ -403,7 +409,8 @@ impl History {
     /// Makes the pending version visible once no conflicting version was read for a [`PAUSE`]. Until then, the
     /// request waits.
     fn publish_after_pause(&mut self, now: Duration) -> Choice {
-        let pause_left = self.conflicting(now).map(|tracked| (tracked.last_read + PAUSE).saturating_sub(now)).max();
+        let pause_left =
+            self.conflicting(now).map(|tracked| (tracked.last_read + PAUSE).saturating_sub(now)).max();
         if let Some(pause_left) = pause_left.filter(|pause_left| !pause_left.is_zero()) {
             self.query_waiting_since.get_or_insert(now);
             return Choice::Wait(pause_left);
@@ -418,7 +425,9 @@ impl History {
         // Index 0 is the visible version. Without a footer to compare, only that one can conflict.
         self.visible.iter().chain(&self.earlier).enumerate().filter_map(move |(index, tracked)| {
             let is_conflicting = match (tracked.version.parquet(), pending?.parquet()) {
-                (Some(old_bounds), Some(new_bounds)) => tracked.is_read_within(QUIET, now) && old_bounds.shares_a_range(new_bounds),
+                (Some(old_bounds), Some(new_bounds)) => {
+                    tracked.is_read_within(QUIET, now) && old_bounds.shares_a_range(new_bounds)
+                }
                 (Some(_), None) => false,
                 (None, _) => index == 0 && !tracked.is_restored && tracked.is_read_within(PAUSE, now),
             };

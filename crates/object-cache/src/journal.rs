@@ -85,7 +85,10 @@ impl JournalLine {
             size: meta.size,
             modified_unix_ms: meta.last_modified.timestamp_millis(),
             version: meta.version.clone(),
-            headers: headers.iter().map(|(name, value)| (name.to_string(), decode_latin1(value.as_bytes()))).collect(),
+            headers: headers
+                .iter()
+                .map(|(name, value)| (name.to_string(), decode_latin1(value.as_bytes())))
+                .collect(),
             ..line_with_prefix("")
         }
     }
@@ -109,7 +112,8 @@ impl JournalLine {
             e_tag: Some(e_tag),
             version: self.version,
         };
-        let encode_latin1 = |text: &str| text.chars().filter_map(|character| u8::try_from(character).ok()).collect();
+        let encode_latin1 =
+            |text: &str| text.chars().filter_map(|character| u8::try_from(character).ok()).collect();
         Some(Version::new(
             meta,
             self.headers.into_iter().map(|(name, value)| (name, encode_latin1(&value))).collect(),
@@ -144,7 +148,8 @@ impl Journal {
             host::if_exists(disk.remove_file(path))?;
             disk.create_file(path)
         })?;
-        let journal = Journal { file, append_state: Mutex::new(AppendState { next_offset: 0, buffered: None }) };
+        let journal =
+            Journal { file, append_state: Mutex::new(AppendState { next_offset: 0, buffered: None }) };
         journal.compact(bytes_max, now_s);
         Ok(journal)
     }
@@ -179,7 +184,9 @@ impl Journal {
             return true;
         }
 
-        let has_space = line_end <= append_state.next_offset.next_multiple_of(PAGE_BYTES) || record.is_denial() || may_grow();
+        let has_space = line_end <= append_state.next_offset.next_multiple_of(PAGE_BYTES)
+            || record.is_denial()
+            || may_grow();
         if has_space && self.file.write_all_at(&line, append_state.next_offset).is_ok() {
             append_state.next_offset = line_end;
         }

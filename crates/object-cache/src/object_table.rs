@@ -111,7 +111,8 @@ impl ObjectTable {
     /// Closes the files that were not read for [`QUIET`], because their owner may want to delete them. Returns true if
     /// any stay open.
     pub(crate) fn close_idle(&mut self, now: Duration) -> bool {
-        let idle = self.open_contents.extract_if(.., |content| now.saturating_sub(content.last_used()) >= QUIET);
+        let idle =
+            self.open_contents.extract_if(.., |content| now.saturating_sub(content.last_used()) >= QUIET);
         idle.for_each(|content| content.close());
         self.has_idle_closer = !self.open_contents.is_empty();
         self.has_idle_closer

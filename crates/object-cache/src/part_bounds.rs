@@ -55,7 +55,10 @@ impl PartBounds {
 
         let mut bounds = reader.finish().map(|metadata| PartBounds::of(&metadata)).unwrap_or_default();
         // The footer itself is a part too. The last 8 bytes of the file follow it: its length and the magic number.
-        let footer_len = tail.len().checked_sub(8).and_then(|len_offset| tail.get(len_offset..len_offset + 4)?.try_into().ok());
+        let footer_len = tail
+            .len()
+            .checked_sub(8)
+            .and_then(|len_offset| tail.get(len_offset..len_offset + 4)?.try_into().ok());
         if let Some(footer_len) = footer_len.filter(|_| !bounds.starts.is_empty()) {
             let footer_end = size.saturating_sub(8);
             bounds.starts.insert(footer_end.saturating_sub(u32::from_le_bytes(footer_len).into()));
@@ -79,7 +82,10 @@ impl PartBounds {
                 // Some writers store 0 if there is no dictionary.
                 let dictionary_offset = chunk.dictionary_page_offset().filter(|offset| *offset > 0);
                 let data_offset = chunk.data_page_offset();
-                add(dictionary_offset.map_or(data_offset, |offset| offset.min(data_offset)), chunk.compressed_size());
+                add(
+                    dictionary_offset.map_or(data_offset, |offset| offset.min(data_offset)),
+                    chunk.compressed_size(),
+                );
                 let column_index = chunk.column_index_offset().zip(chunk.column_index_length());
                 let offset_index = chunk.offset_index_offset().zip(chunk.offset_index_length());
                 let filter = chunk.bloom_filter_offset().zip(chunk.bloom_filter_length());

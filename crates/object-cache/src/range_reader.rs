@@ -251,7 +251,8 @@ impl RangeReader {
 
         // Another fetch may have started or finished while this reader was checking the disk.
         let may_be_cached_soon = |entry: &Arc<Entry>| {
-            entry.fetches.will_deliver(&(position..end)) || Some(entry.fetches.ended()) != ended_fetches_before_miss
+            entry.fetches.will_deliver(&(position..end))
+                || Some(entry.fetches.ended()) != ended_fetches_before_miss
         };
         if !self.has_stopped_waiting && entry.as_ref().is_some_and(may_be_cached_soon) {
             self.empty_requests -= 1;
@@ -288,7 +289,8 @@ impl RangeReader {
             cache: self.cache.clone(),
             buffer: BytesMut::new(),
             buffer_start: response_start.next_multiple_of(BLOCK_BYTES),
-            skip_bytes: usize::try_from(response_start.next_multiple_of(BLOCK_BYTES) - response_start).unwrap_or_default(),
+            skip_bytes: usize::try_from(response_start.next_multiple_of(BLOCK_BYTES) - response_start)
+                .unwrap_or_default(),
             size: response.meta.size,
             running_write: None,
             entry,
@@ -297,7 +299,8 @@ impl RangeReader {
         let body = response.into_stream();
         let cache = self.cache.clone();
         let immutable = self.read_options.immutable.clone();
-        self.download = Some(Download { body, position: response_start, end: response_end, writer, cache, immutable });
+        self.download =
+            Some(Download { body, position: response_start, end: response_end, writer, cache, immutable });
     }
 
     /// Detaches the running download, and writes its buffered blocks to the cache for the next reader. The rest of an

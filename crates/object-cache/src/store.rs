@@ -161,7 +161,8 @@ impl CachedStore {
             };
 
             // If the same version is selected again, another retry would not help.
-            let is_last_try = tried_etags.len() + 1 >= VERSION_TRIES_MAX || tried_etags.contains(&version.meta.e_tag);
+            let is_last_try =
+                tried_etags.len() + 1 >= VERSION_TRIES_MAX || tried_etags.contains(&version.meta.e_tag);
             tried_etags.push(version.meta.e_tag.clone());
             match self.serve(&version, options, revalidation).await {
                 Err(ServeError::Bytes(error)) if is_version_gone(&error) && !is_last_try => {}
@@ -178,8 +179,9 @@ impl CachedStore {
     async fn get_copy(&self, location: &Path, options: &GetOptions) -> Result<GetResult> {
         let copies = self.copies.clone();
         let owned_location = location.clone();
-        let meta =
-            spawn_blocking(move || copies?.meta(&owned_location)).await?.ok_or_else(|| not_cached(location))?;
+        let meta = spawn_blocking(move || copies?.meta(&owned_location))
+            .await?
+            .ok_or_else(|| not_cached(location))?;
         let version = {
             let mut objects = self.objects();
             let now = self.now();

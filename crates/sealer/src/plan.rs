@@ -170,7 +170,8 @@ impl Columns {
     #[expect(clippy::missing_panics_doc, reason = "the path is not empty")]
     pub fn auto_after(pins: &[Pin], past_drops: &[PastDrop]) -> Columns {
         let past_drops = past_drops.iter().map(PastDrop::to_json).collect();
-        let all_columns = Column::new("*", ColumnKind::Json, JsonPath::new("*").expect("the path is not empty"));
+        let all_columns =
+            Column::new("*", ColumnKind::Json, JsonPath::new("*").expect("the path is not empty"));
         let pins = Some(pins.iter().map(|pin| (pin.path(), pin.stored_type_text())).collect());
         Columns::Typed(vec![Column { pins, past_drops, ..all_columns }])
     }
@@ -280,8 +281,7 @@ impl Plan {
 
     /// Whether the payloads of this type are parsed as JSON for the plan's own columns and filters.
     pub(crate) fn reads_json(&self, type_no: u32) -> bool {
-        let is_typed =
-            |table: &Table| table.columns != Columns::Raw && table.columns.pin_texts().is_none();
+        let is_typed = |table: &Table| table.columns != Columns::Raw && table.columns.pin_texts().is_none();
         self.has_block_fields(type_no)
             || self
                 .tables

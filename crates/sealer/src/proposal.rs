@@ -59,7 +59,8 @@ impl Proposal {
         let is_json = |record: &Record| {
             Json::parse_leniently(Envelope::value_of(record.type_no, &record.bytes), Limits::NONE).is_some()
         };
-        let advice = if first_records.is_empty() || first_records.iter().any(is_json) { "" } else { NO_JSON_ADVICE };
+        let advice =
+            if first_records.is_empty() || first_records.iter().any(is_json) { "" } else { NO_JSON_ADVICE };
         Proposal { first_blocks: block_of(first_records.first())..=block_of(first_records.last()), advice }
     }
 
@@ -73,6 +74,9 @@ impl Proposal {
         // A TOML string has the escapes of JSON, and must also escape DEL.
         let quoted = serde_json::Value::from(store).to_string().replace('\u{7f}', "\\u007f");
         let store = format!("store = {quoted}");
-        format!("{TEXT_BEFORE_STORE}{store:<39} # or s3://bucket/prefix, gs://, az://\n{TEXT_AFTER_STORE}{}", self.advice)
+        format!(
+            "{TEXT_BEFORE_STORE}{store:<39} # or s3://bucket/prefix, gs://, az://\n{TEXT_AFTER_STORE}{}",
+            self.advice
+        )
     }
 }

@@ -389,7 +389,8 @@ fn a_salvage_keeps_the_chunks_that_a_marker_has_brought_back() {
     let mut chain = ManifestChain::of(&store);
     let originals = [seal(&mut chain), seal(&mut chain)];
     let replaces = originals.iter().map(|chunk| chunk.chunk.clone()).collect();
-    let mut merged = Manifest { replaces, ..manifest(None, originals[0].first_block, originals[1].last_block) };
+    let mut merged =
+        Manifest { replaces, ..manifest(None, originals[0].first_block, originals[1].last_block) };
     chain.link(&mut merged);
     assert!(chain.publish(&merged).unwrap());
     assert!(chain.take_back(vec![merged.chunk], &Clock::system()).unwrap());

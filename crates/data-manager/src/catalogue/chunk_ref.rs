@@ -281,7 +281,9 @@ impl Locations {
             let SharedLocation { dataset_id, dir, names, foreign, .. } = &*last.shared;
             let has_same_parent = match foreign {
                 None => record.foreign_path.is_none(),
-                Some(ForeignPath::Parent(folder)) => folder_and_hash.is_some_and(|(record_folder, _)| *record_folder == **folder),
+                Some(ForeignPath::Parent(folder)) => {
+                    folder_and_hash.is_some_and(|(record_folder, _)| *record_folder == **folder)
+                }
                 Some(ForeignPath::Full(path)) => record.foreign_path.as_ref() == Some(path),
             };
             has_same_parent && (dataset_id, *dir, names) == (&record.dataset_id, record.dir, &record.names)

@@ -308,7 +308,9 @@ impl Leases {
     fn ensure_within_limits(&self, new_chunk_count: usize) -> Result<()> {
         let reject = |what: String| Err(Error::new(ErrorKind::Invalid, what));
         if !(1..=LEASE_CHUNKS_MAX).contains(&new_chunk_count) {
-            return reject(format!("a lease must have 1 to {LEASE_CHUNKS_MAX} chunks, not {new_chunk_count}"));
+            return reject(format!(
+                "a lease must have 1 to {LEASE_CHUNKS_MAX} chunks, not {new_chunk_count}"
+            ));
         }
         if self.known.len() >= LEASES_MAX {
             return reject(format!("the limit of {LEASES_MAX} leases is reached"));

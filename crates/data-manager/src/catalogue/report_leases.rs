@@ -40,7 +40,10 @@ impl State {
         let ready_chunk = chunk.ready_chunk();
         match self.entries.get(&ready_chunk.id).and_then(|entry| entry.copy.as_ref()) {
             Some(copy) => std::ptr::eq(copy.pinned.as_ptr(), Arc::as_ptr(ready_chunk)),
-            None => self.ready_chunks.get(&ready_chunk.id).is_some_and(|visible_chunk| Arc::ptr_eq(visible_chunk, ready_chunk)),
+            None => self
+                .ready_chunks
+                .get(&ready_chunk.id)
+                .is_some_and(|visible_chunk| Arc::ptr_eq(visible_chunk, ready_chunk)),
         }
     }
 
@@ -72,9 +75,18 @@ impl State {
             // A lease with an unreadable file retains every deleted chunk in its data directories.
             let retained_sizes: Vec<u64> = if lease_entry.damage.is_some() {
                 let deleted_chunks = self.entries.keys().filter_map(deleted_dir_and_bytes);
-                deleted_chunks.filter(|(dir, _)| lease_entry.dirs.contains(dir)).map(|(_, bytes)| bytes).collect()
+                deleted_chunks
+                    .filter(|(dir, _)| lease_entry.dirs.contains(dir))
+                    .map(|(_, bytes)| bytes)
+                    .collect()
             } else {
-                lease_entry.record.chunks.iter().filter_map(deleted_dir_and_bytes).map(|(_, bytes)| bytes).collect()
+                lease_entry
+                    .record
+                    .chunks
+                    .iter()
+                    .filter_map(deleted_dir_and_bytes)
+                    .map(|(_, bytes)| bytes)
+                    .collect()
             };
             LeaseStatus {
                 lease: lease_entry.record.lease(),

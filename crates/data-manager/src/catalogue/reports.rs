@@ -102,7 +102,8 @@ impl State {
             entry.staged = staged_bytes.map(|done_bytes| {
                 // If the download resumed earlier parts, its files keep the space that they had. If fewer bytes are
                 // done than before, it restarted from zero.
-                let kept_bytes = if done_bytes >= earlier_parts.done_bytes { earlier_parts.taken_bytes } else { 0 };
+                let kept_bytes =
+                    if done_bytes >= earlier_parts.done_bytes { earlier_parts.taken_bytes } else { 0 };
                 StagedParts { done_bytes, taken_bytes: done_bytes.max(kept_bytes), ..earlier_parts }
             });
             let taken_bytes_now = entry.staged.map_or(0, |staged| staged.taken_bytes);

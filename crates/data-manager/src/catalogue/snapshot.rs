@@ -66,12 +66,15 @@ impl Snapshot {
         let mut chunks = chunks.into_iter().peekable();
         while let Some(next_chunk) = chunks.peek() {
             let key = Key::of(next_chunk.dataset_id());
-            let dataset_chunks = iter::from_fn(|| chunks.next_if(|next_chunk| Key::of(next_chunk.dataset_id()) == key));
+            let dataset_chunks =
+                iter::from_fn(|| chunks.next_if(|next_chunk| Key::of(next_chunk.dataset_id()) == key));
             match snapshot.datasets.entry(key) {
                 Entry::Vacant(index) => {
                     index.insert(BlockIndex::from_sorted(dataset_chunks));
                 }
-                Entry::Occupied(mut index) => dataset_chunks.for_each(|ready_chunk| index.get_mut().insert(ready_chunk)),
+                Entry::Occupied(mut index) => {
+                    dataset_chunks.for_each(|ready_chunk| index.get_mut().insert(ready_chunk))
+                }
             }
         }
         snapshot

@@ -110,7 +110,8 @@ impl State {
         // The index does not say whether the chunk was corrupt when it was deleted. If a lease keeps it, it counts as
         // corrupt, so that its files are verified before it becomes visible again.
         let may_be_corrupt = why == HideReason::Unwanted && self.leases.is_held(&id, record.dir);
-        let copy = HiddenCopy { record, pinned: Weak::new(), defect: may_be_corrupt.then_some(Defect::Damaged) };
+        let copy =
+            HiddenCopy { record, pinned: Weak::new(), defect: may_be_corrupt.then_some(Defect::Damaged) };
         let actual = ActualState::Retired { why, is_recorded: true };
         self.entries.insert(id, Entry::of(copy, actual, Duration::ZERO));
         self.removals.push_back(id);
@@ -211,7 +212,9 @@ impl State {
             Some(earlier_request) => wanted.with_checks_of(earlier_request),
             None => wanted,
         };
-        let is_refreshed = earlier_request.as_ref().is_some_and(|earlier_request| earlier_request.files != wanted.chunk.files);
+        let is_refreshed = earlier_request
+            .as_ref()
+            .is_some_and(|earlier_request| earlier_request.files != wanted.chunk.files);
 
         let was_waiting = entry.is_waiting();
         if was_waiting {
@@ -226,7 +229,9 @@ impl State {
             && is_refreshed
         {
             entry.is_refreshed = true;
-            if earlier_request.is_some_and(|earlier_request| wanted.chunk.has_more_checks_than(&earlier_request)) {
+            if earlier_request
+                .is_some_and(|earlier_request| wanted.chunk.has_more_checks_than(&earlier_request))
+            {
                 // The running download would not check the new sizes and digests.
                 effects.cancels.push(cancel.clone());
             }
@@ -425,7 +430,8 @@ impl State {
         self.assignment = None;
         let is_unassigned = |id: &ChunkId| !assignment.members.contains(id);
         let ready_ids = self.ready_chunks.by_id.iter().map(|ready_chunk| ready_chunk.id);
-        let unassigned_on_disk = sorted(ready_ids.chain(self.leftovers.keys().copied()).filter(is_unassigned));
+        let unassigned_on_disk =
+            sorted(ready_ids.chain(self.leftovers.keys().copied()).filter(is_unassigned));
         let wanted_entries = self.entries.iter().filter(|(_, entry)| entry.wanted.is_some());
         let unassigned_requests = sorted(wanted_entries.map(|(id, _)| *id).filter(is_unassigned));
 

@@ -170,8 +170,10 @@ fn read_snapshot(snapshot: &IndexSnapshot<'_>, dir: u16, locations: &mut Locatio
     snapshot.for_each(dir, |record| match record {
         Ok(record) => contents.ready.extend(locations.ready_chunk(record)),
         Err(corrupt_range) => {
-            contents.rebuild_reason =
-                Some(format!("records {} to {} of the snapshot are corrupt", corrupt_range.start, corrupt_range.end));
+            contents.rebuild_reason = Some(format!(
+                "records {} to {} of the snapshot are corrupt",
+                corrupt_range.start, corrupt_range.end
+            ));
         }
     });
     contents

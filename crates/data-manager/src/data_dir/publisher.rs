@@ -197,7 +197,9 @@ impl Publisher {
         });
         match written.map(|()| self.file.journal.sync()) {
             // COMMIT POINT of a deletion: after a crash, the next startup completes it.
-            Ok(Ok(())) => self.catalogue.change(|state, effects| state.intents_written(&dir_intents, effects)),
+            Ok(Ok(())) => {
+                self.catalogue.change(|state, effects| state.intents_written(&dir_intents, effects))
+            }
             Ok(Err(error)) => drop(self.poison_dir("syncing the catalog journal", &error)),
             // The journal has no space for a record. The chunks stay hidden, and the write is retried later.
             Err(error) => {
@@ -371,7 +373,8 @@ impl Publisher {
         files.push(file);
 
         let replaced_sequence = self.catalogue.read(|state| state.replaced(&manifest.id, self.data_dir.dir));
-        let sequence = replaced_sequence.unwrap_or_else(|| self.catalogue.change(|state, _| state.next_sequence()));
+        let sequence =
+            replaced_sequence.unwrap_or_else(|| self.catalogue.change(|state, _| state.next_sequence()));
         let record = manifest.record(self.data_dir.dir, sequence);
         let target = record.path();
         create_parents(disk, &target, parents)?;

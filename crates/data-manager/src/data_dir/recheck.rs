@@ -85,7 +85,11 @@ async fn find_missing(shared: &SharedContext, data_dir: &OpenDir) {
 }
 
 /// Checks whether unavailable chunks are back.
-pub(crate) async fn recheck_away(shared: Arc<SharedContext>, targets: Vec<TargetDir>, copies: Vec<HiddenCopy>) {
+pub(crate) async fn recheck_away(
+    shared: Arc<SharedContext>,
+    targets: Vec<TargetDir>,
+    copies: Vec<HiddenCopy>,
+) {
     let started_at = shared.catalogue.now();
     for batch in copies.chunks(STEP_DIRECTORIES) {
         for copy in batch {

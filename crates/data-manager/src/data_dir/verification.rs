@@ -50,7 +50,8 @@ pub(crate) async fn verify(
     for (id, bytes) in sizes {
         if let Some(pin) = shared.catalogue.get(&id)
             && let Some(data_dir) = data_dirs.get(usize::from(pin.ready_chunk().dir()))
-            && let Err(error) = verify_chunk(data_dir, &pin.ready_chunk().record(), context, &mut report).await
+            && let Err(error) =
+                verify_chunk(data_dir, &pin.ready_chunk().record(), context, &mut report).await
         {
             recheck::report(&shared, data_dir, pin.ready_chunk(), &error);
             // This is also reported if the startup scan has found the corruption first.
@@ -74,8 +75,9 @@ pub(crate) async fn verify(
     }
 
     // Add the damage that earlier checks found, and list each chunk only once.
-    let recorded_damage =
-        data_dirs.iter().flat_map(|data_dir| data_dir.take_damage(|id| checks_all_chunks || requested.contains(id)));
+    let recorded_damage = data_dirs
+        .iter()
+        .flat_map(|data_dir| data_dir.take_damage(|id| checks_all_chunks || requested.contains(id)));
     let unrepaired = shared
         .catalogue
         .read(State::unrepaired_ids)

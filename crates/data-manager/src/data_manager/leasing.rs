@@ -55,7 +55,9 @@ impl DataManagerImpl {
         let invalid = |reason| Error::new(ErrorKind::Invalid, reason);
         check_name(name).and_then(|()| check_owner(owner)).map_err(invalid)?;
         check_lifetime(lifetime).map_err(invalid)?;
-        self.inner.catalogue.change_lease(|state, moment| state.take_lease(name, owner, chunks, lifetime, moment))
+        self.inner
+            .catalogue
+            .change_lease(|state, moment| state.take_lease(name, owner, chunks, lifetime, moment))
     }
 
     /// Sets the remaining lifetime of a lease, which may be shorter than before. Blocks until the change is durable.

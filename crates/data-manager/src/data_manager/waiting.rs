@@ -27,7 +27,8 @@ impl DataManagerImpl {
         let poll = range_condition(dataset_id, range.clone());
         self.wait_for(time, poll).unwrap_or_else(|| {
             let gaps = self.find_range(dataset_id, range).gaps;
-            let gap_texts: Vec<String> = gaps.iter().map(|gap| format!("{}..{}", gap.start, gap.end)).collect();
+            let gap_texts: Vec<String> =
+                gaps.iter().map(|gap| format!("{}..{}", gap.start, gap.end)).collect();
             let message = format!(
                 "blocks {} are not available after {:.1} s{}",
                 gap_texts.join(", "),
@@ -94,7 +95,8 @@ impl DataManagerImpl {
     pub fn wait_chunk(&self, chunk_id: ChunkId, time: Duration) -> Result<ChunkRef> {
         self.wait_for(time, chunk_condition(chunk_id)).unwrap_or_else(|| {
             let last_failure = self.status(chunk_id).and_then(|status| status.last_error);
-            let last_failure = last_failure.map_or(String::new(), |error| format!("; its last failure: {error}"));
+            let last_failure =
+                last_failure.map_or(String::new(), |error| format!("; its last failure: {error}"));
             let message = format!(
                 "chunk {} is not available after {:.1} s{last_failure}",
                 hex_id(&chunk_id),
@@ -234,7 +236,11 @@ fn poll_removal(catalogue: &DataCatalogue, chunk_id: &ChunkId) -> Option<Result<
 }
 
 /// Returns the chunks that are wanted and have blocks in these gaps.
-fn wanted_chunks_in_gaps(catalogue: &DataCatalogue, dataset_id: &DatasetId, gaps: &[BlockRange]) -> Vec<ChunkStatus> {
+fn wanted_chunks_in_gaps(
+    catalogue: &DataCatalogue,
+    dataset_id: &DatasetId,
+    gaps: &[BlockRange],
+) -> Vec<ChunkStatus> {
     let is_in_gap = |blocks: &BlockRange| gaps.iter().any(|gap| overlap(gap, blocks));
     let mut chunks = catalogue.statuses(|dataset, blocks| dataset == dataset_id && is_in_gap(blocks));
     chunks.retain(|status| status.is_wanted);

@@ -261,7 +261,8 @@ impl OpenRequest<'_> {
 
         let mut segment_boundary = None;
         loop {
-            let is_response_exhausted = writer.rest().is_some() && response_end == Some(writer.received_end());
+            let is_response_exhausted =
+                writer.rest().is_some() && response_end == Some(writer.received_end());
             if writer.has_all_bytes() || is_response_exhausted {
                 let (bytes, waited) = writer.throughput.body();
                 self.permit.delivered(bytes, waited);
@@ -270,7 +271,8 @@ impl OpenRequest<'_> {
             if self.job.failing.is_cancelled() {
                 // The attempt has failed because of another run. Only the segment that has begun is
                 // completed, because its bytes would be lost.
-                let stop_position = *segment_boundary.get_or_insert(writer.received_end().next_multiple_of(SEGMENT_BYTES));
+                let stop_position =
+                    *segment_boundary.get_or_insert(writer.received_end().next_multiple_of(SEGMENT_BYTES));
                 if writer.received_end() >= stop_position {
                     writer.flush()?;
                     return Err(DownloadError::cancelled());
@@ -321,7 +323,11 @@ impl OpenRequest<'_> {
     ///
     /// If the stall lasts long enough for the body to be outpaced, returns an empty piece. The caller then compares
     /// the body's rate with that of other requests.
-    async fn wait_out_stall(&mut self, writer: &mut RangeWriter<'_>, body: &mut Body) -> Result<Option<Bytes>> {
+    async fn wait_out_stall(
+        &mut self,
+        writer: &mut RangeWriter<'_>,
+        body: &mut Body,
+    ) -> Result<Option<Bytes>> {
         writer.flush()?;
         let too_slow = |why: String| Err(writer.file.error(DownloadErrorKind::TooSlow, why));
 
@@ -408,7 +414,11 @@ async fn send_hedge(job: &Job, file: &StagedFile, stalled_request: &FetchRequest
         (_, None) => SEGMENT_BYTES,
     };
     let source_name = source_of(&url);
-    let mut permit = job.shared.scheduler.try_acquire_hedge(&source_name, bytes, source_name == source_of(&stalled_request.url))?;
+    let mut permit = job.shared.scheduler.try_acquire_hedge(
+        &source_name,
+        bytes,
+        source_name == source_of(&stalled_request.url),
+    )?;
 
     // A hedge does not count against the concurrency limit.
     permit.overdue();
@@ -419,7 +429,8 @@ async fn send_hedge(job: &Job, file: &StagedFile, stalled_request: &FetchRequest
         result = fetch(&*source, file, request) => result,
         () = permit.wait_preempted() => return None,
     };
-    let report_failure = |error: &DownloadError| permit.failed(error, job.order.attempts == 0, retry_jitter(job));
+    let report_failure =
+        |error: &DownloadError| permit.failed(error, job.order.attempts == 0, retry_jitter(job));
     let response = result.map_err(DownloadError::from).inspect_err(report_failure).ok()?;
     permit.on_response();
     Some(HedgeResponse { url, permit, response })

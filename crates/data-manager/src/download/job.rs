@@ -90,7 +90,8 @@ impl Job {
         plans: Vec<FilePlan>,
     ) -> Job {
         let specs = order.wanted.chunk.files.iter().cloned().enumerate();
-        let staged_file = |((number, spec), plan)| Arc::new(StagedFile { number, spec, plan: Mutex::new(plan) });
+        let staged_file =
+            |((number, spec), plan)| Arc::new(StagedFile { number, spec, plan: Mutex::new(plan) });
         Job {
             files: specs.zip(plans).map(staged_file).collect(),
             began: shared.clock.monotonic(),
@@ -137,7 +138,8 @@ impl Job {
         let allocated_before = catalogue.read(|state| state.disks.allocated_total(self.order.dir));
         let measured_free_bytes = self.staging.disk.space()?.free;
         let space_check = catalogue.change(|state, effects| {
-            let free_bytes = state.disks.corrected_free(self.order.dir, measured_free_bytes, allocated_before);
+            let free_bytes =
+                state.disks.corrected_free(self.order.dir, measured_free_bytes, allocated_before);
             state.disks.ensure_space(self.order.task, free_bytes, bytes, effects)
         });
         space_check.map_err(|reason| DownloadError::new(DownloadErrorKind::NoRoom, reason))
@@ -168,7 +170,11 @@ impl Job {
     /// others, and likewise the URLs of sources that the scheduler avoids.
     fn urls(&self, file: &FileSpec) -> Vec<Url> {
         let usable_urls = self.usable_urls(file);
-        self.shared.without_avoided(if usable_urls.is_empty() { self.shared.urls_of(file) } else { usable_urls })
+        self.shared.without_avoided(if usable_urls.is_empty() {
+            self.shared.urls_of(file)
+        } else {
+            usable_urls
+        })
     }
 
     /// Counts a request as being in `phase`, until the returned guard is dropped.

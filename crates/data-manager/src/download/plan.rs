@@ -70,7 +70,10 @@ impl FilePlan {
     pub(crate) fn claim(&mut self) -> Option<Range<u64>> {
         // While the length is unknown, only one request runs. Its response reveals the length.
         let needs_single_request = self.total.is_none() || self.is_whole_only;
-        if self.untrimmed_start.is_some() || self.is_complete() || (needs_single_request && !self.claimed.is_empty()) {
+        if self.untrimmed_start.is_some()
+            || self.is_complete()
+            || (needs_single_request && !self.claimed.is_empty())
+        {
             return None;
         }
 
@@ -89,7 +92,8 @@ impl FilePlan {
         let first_free_segment = (0..segment_total).find(|index| self.is_free(*index))?;
         let start = first_free_segment * SEGMENT_BYTES;
         let next_claim_start = self.claimed.range(start..).next().map(|(claim_start, _)| *claim_start);
-        let next_done_start = self.done.range(first_free_segment..).next().map(|(index, _)| index * SEGMENT_BYTES);
+        let next_done_start =
+            self.done.range(first_free_segment..).next().map(|(index, _)| index * SEGMENT_BYTES);
         let end = [next_claim_start, next_done_start].into_iter().flatten().fold(total, u64::min);
         let range = start..end;
         self.insert_claim(range.start, range.end);
@@ -118,7 +122,8 @@ impl FilePlan {
     /// Returns whether a segment is neither claimed nor done.
     fn is_free(&self, index: u64) -> bool {
         let segment_start = index * SEGMENT_BYTES;
-        let is_claimed = self.claimed.range(..=segment_start).next_back().is_some_and(|(_, end)| *end > segment_start);
+        let is_claimed =
+            self.claimed.range(..=segment_start).next_back().is_some_and(|(_, end)| *end > segment_start);
         !is_claimed && !self.done.contains_key(&index)
     }
 

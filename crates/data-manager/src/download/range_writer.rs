@@ -129,7 +129,9 @@ impl<'a> RangeWriter<'a> {
     pub(crate) fn next_range(&mut self) -> Result<Option<Range<u64>>> {
         if self.file.is_whole_only() {
             if self.start > 0 {
-                return Err(self.fall_back_to_whole("the source returned the whole object for a range request"));
+                return Err(
+                    self.fall_back_to_whole("the source returned the whole object for a range request")
+                );
             }
             if self.request_kind == RequestKind::Part {
                 self.request_kind = RequestKind::Whole;
@@ -239,8 +241,10 @@ impl<'a> RangeWriter<'a> {
     /// Checks that a response starts at the expected offset, and sets the end of the run.
     fn check_offset(&mut self, offset: u64, total: Option<u64>) -> Result<()> {
         if offset != self.received_end() {
-            let why =
-                format!("bytes from {} were requested, but the response starts at {offset}", self.received_end());
+            let why = format!(
+                "bytes from {} were requested, but the response starts at {offset}",
+                self.received_end()
+            );
             return Err(self.fall_back_to_whole(&why));
         }
         if !self.is_resumable {
@@ -269,7 +273,8 @@ impl<'a> RangeWriter<'a> {
 
         let mut rest = bytes.as_ref();
         while !rest.is_empty() {
-            let new_buffer = || Blocks::new(usize::try_from(buffer_bytes_max).unwrap_or_default(), self.written_end);
+            let new_buffer =
+                || Blocks::new(usize::try_from(buffer_bytes_max).unwrap_or_default(), self.written_end);
             let buffer = self.buffer.get_or_insert_with(new_buffer);
             let copied_bytes = buffer.take(rest);
             let is_full = buffer.is_full();
@@ -353,7 +358,8 @@ impl<'a> RangeWriter<'a> {
             let new_hasher = || SegmentHasher::new(file.spec.algorithm(), index, total);
             let hasher = self.hasher.get_or_insert_with(new_hasher);
             let segment_end = index * SEGMENT_BYTES + segment_len(index, total);
-            let missing_bytes = usize::try_from(segment_end.saturating_sub(self.written_end)).unwrap_or(usize::MAX);
+            let missing_bytes =
+                usize::try_from(segment_end.saturating_sub(self.written_end)).unwrap_or(usize::MAX);
             let (in_segment, after_segment) = rest.split_at(missing_bytes.min(rest.len()));
             if in_segment.is_empty() {
                 return Err(file.error(TRANSIENT, "bytes after the end"));

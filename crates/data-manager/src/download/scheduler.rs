@@ -214,7 +214,12 @@ impl RequestScheduler {
 
     /// Returns a permit for a hedged request, if there is spare capacity and the hedge budget allows it. A hedge to the
     /// same source is denied if most requests to it are overdue, because the hedge would not be faster.
-    pub(crate) fn try_acquire_hedge(&self, source: &str, bytes: u64, is_same_source: bool) -> Option<RequestPermit> {
+    pub(crate) fn try_acquire_hedge(
+        &self,
+        source: &str,
+        bytes: u64,
+        is_same_source: bool,
+    ) -> Option<RequestPermit> {
         let now = self.clock.monotonic();
         let mut inner = self.lock();
         if !inner.waiting.is_empty()
@@ -251,7 +256,8 @@ impl RequestScheduler {
         drop(inner);
 
         let default_overdue = if has_overdue { OVERDUE_UNKNOWN_STALLED } else { OVERDUE_UNKNOWN };
-        let overdue = usual_latency.map_or(default_overdue, |latency| latency.saturating_mul(4).clamp(OVERDUE_MIN, OVERDUE_MAX));
+        let overdue = usual_latency
+            .map_or(default_overdue, |latency| latency.saturating_mul(4).clamp(OVERDUE_MIN, OVERDUE_MAX));
         let first_byte = p95.map_or(FIRST_BYTE_UNKNOWN, |p95| p95.saturating_mul(16));
         let doubled_first_byte = first_byte.max(FIRST_BYTE_MIN).saturating_mul(1 << attempts.min(5));
         // This doubles too, so that a slow source eventually gets enough time, even if many other requests wait.
@@ -276,7 +282,8 @@ impl RequestScheduler {
     pub(crate) fn expected_rate(&self, source: &str) -> Option<u64> {
         let inner = self.lock();
         let median_rate = inner.sources.get(source)?.health.body_rate()?;
-        let link_share = inner.concurrency.best_rate().map(|rate| rate / u64::from(inner.counted_requests.max(1)));
+        let link_share =
+            inner.concurrency.best_rate().map(|rate| rate / u64::from(inner.counted_requests.max(1)));
         Some(link_share.map_or(median_rate, |share| median_rate.min(share)))
     }
 

@@ -43,7 +43,10 @@ impl SharedContext {
         for mirror in &self.mirrors {
             if let Some(rest) = strip_url_prefix(own_url.as_str(), &mirror.prefix) {
                 urls.extend(
-                    mirror.others.iter().filter_map(|mirror_prefix| Url::parse(&format!("{mirror_prefix}{rest}")).ok()),
+                    mirror
+                        .others
+                        .iter()
+                        .filter_map(|mirror_prefix| Url::parse(&format!("{mirror_prefix}{rest}")).ok()),
                 );
             }
         }

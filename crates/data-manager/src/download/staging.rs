@@ -117,7 +117,13 @@ impl Staging {
         let map = map.unwrap_or_default();
         let part_map_len = map.valid_len() as u64;
         let pending_lines = if part_map_file.is_some() { Vec::new() } else { PartMap::header(chunk) };
-        let open_files = OpenFiles { files: vec![None; names.len()], part_map_file, part_map_len, pending_lines, unrecorded_bytes: 0 };
+        let open_files = OpenFiles {
+            files: vec![None; names.len()],
+            part_map_file,
+            part_map_len,
+            pending_lines,
+            unrecorded_bytes: 0,
+        };
         let staging = Staging { disk: disk.clone(), path, names, open_files: Mutex::new(open_files) };
         let plans = chunk.files.iter().enumerate();
         let plans = plans.map(|(file, spec)| staging.resume(file, spec, &map, cancel)).collect();
@@ -152,7 +158,8 @@ impl Staging {
             }
             // Older versions recorded BLAKE3 checksums for every file. Such a segment is hashed again if it needs XXH3.
             let has_wanted_algorithm = recorded_sum.algorithm() == spec.algorithm();
-            let sum = if has_wanted_algorithm { Some(*recorded_sum) } else { sum_of(spec.algorithm(), index) };
+            let sum =
+                if has_wanted_algorithm { Some(*recorded_sum) } else { sum_of(spec.algorithm(), index) };
             if let Some(sum) = sum {
                 verified_segments.insert(index, sum);
             }
@@ -237,7 +244,11 @@ impl Staging {
         let mut open_files = lock(&self.open_files);
         open_files.pending_lines.extend_from_slice(&line);
         open_files.unrecorded_bytes += covered_bytes;
-        if open_files.unrecorded_bytes >= UNRECORDED_BYTES_MAX { self.write_pending(&mut open_files) } else { Ok(()) }
+        if open_files.unrecorded_bytes >= UNRECORDED_BYTES_MAX {
+            self.write_pending(&mut open_files)
+        } else {
+            Ok(())
+        }
     }
 
     /// Writes the buffered lines of the part map, so that a later attempt can resume the staged files.
@@ -253,7 +264,10 @@ impl Staging {
             Some(part_map_file) => part_map_file,
             None => self.disk.create_file(&self.path.join(layout::PARTS))?,
         };
-        open_files.part_map_file.insert(part_map_file).write_all_at(&open_files.pending_lines, open_files.part_map_len)?;
+        open_files
+            .part_map_file
+            .insert(part_map_file)
+            .write_all_at(&open_files.pending_lines, open_files.part_map_len)?;
         open_files.part_map_len += open_files.pending_lines.len() as u64;
         open_files.pending_lines.clear();
         open_files.unrecorded_bytes = 0;
@@ -303,7 +317,12 @@ impl Staging {
     }
 
     /// Reads a range of a file, and passes it to `on_piece` in pieces.
-    pub(crate) fn read(&self, file: usize, range: Range<u64>, mut on_piece: impl FnMut(&[u8])) -> io::Result<()> {
+    pub(crate) fn read(
+        &self,
+        file: usize,
+        range: Range<u64>,
+        mut on_piece: impl FnMut(&[u8]),
+    ) -> io::Result<()> {
         let staged = self.file(file)?;
         let mut buffer = vec![0; READ_BYTES];
         let mut position = range.start;
@@ -332,7 +351,9 @@ impl Staging {
 /// belongs to another descriptor.
 fn open_part_map(disk: &Disk, path: &Path, chunk: &CheckedChunk) -> io::Result<Option<(PartMap, File)>> {
     let Some(part_map_file) = if_exists(disk.edit_file(&path.join(layout::PARTS)))? else { return Ok(None) };
-    let Some(map) = read_part_map(&part_map_file)?.filter(|map| map.is_resumable_for(chunk)) else { return Ok(None) };
+    let Some(map) = read_part_map(&part_map_file)?.filter(|map| map.is_resumable_for(chunk)) else {
+        return Ok(None);
+    };
     part_map_file.set_len(map.valid_len() as u64)?;
     Ok(Some((map, part_map_file)))
 }

@@ -82,7 +82,8 @@ impl ThroughputCheck {
             return Speed::Crawling;
         }
 
-        let Some(window) = self.comparison_window().filter(|window| self.since_comparison.waited >= *window) else {
+        let Some(window) = self.comparison_window().filter(|window| self.since_comparison.waited >= *window)
+        else {
             return Speed::Normal;
         };
         let sample = std::mem::take(&mut self.since_comparison);

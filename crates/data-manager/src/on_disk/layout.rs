@@ -164,7 +164,8 @@ pub(crate) fn foreign_path(folder: &str, range: &BlockRange, hash: &str) -> Stri
 /// Splits a path into its folder and its hash. This is the inverse of [`foreign_path`].
 pub(crate) fn split_foreign_path<'a>(path: &'a str, range: &BlockRange) -> Option<(&'a str, &'a str)> {
     let (folder, name) = path.rsplit_once('/')?;
-    let (parsed_range, hash) = seed_blocks(name).map(|parsed_range| (parsed_range, "")).or_else(|| sqd_blocks_and_hash(name))?;
+    let (parsed_range, hash) =
+        seed_blocks(name).map(|parsed_range| (parsed_range, "")).or_else(|| sqd_blocks_and_hash(name))?;
     (parsed_range == *range).then_some((folder, hash))
 }
 

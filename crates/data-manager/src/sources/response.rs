@@ -75,7 +75,8 @@ pub(super) fn validate(
         (Extent::Part(sent_range, total), Some(range)) => {
             check_part(range, &sent_range, total)?;
             check_version(request.validator.as_ref(), validator.as_ref())?;
-            lead_bytes = Some(range.start - sent_range.start).filter(|lead| *lead <= LEAD_BYTES_MAX).unwrap_or(0);
+            lead_bytes =
+                Some(range.start - sent_range.start).filter(|lead| *lead <= LEAD_BYTES_MAX).unwrap_or(0);
             offset = sent_range.start + lead_bytes;
             (Some(sent_range.end - offset), total)
         }
@@ -99,11 +100,13 @@ pub(super) fn validate(
 pub(super) fn may_be_part(request: &FetchRequest, status: StatusCode, headers: &HeaderMap) -> bool {
     let requested_length = requested_bytes(request);
     let declared_length = content_length(headers);
-    let claims_whole_object = status == StatusCode::OK && content_range(content_range_text(headers), declared_length).is_none();
+    let claims_whole_object =
+        status == StatusCode::OK && content_range(content_range_text(headers), declared_length).is_none();
     // Some servers are off by one in the length of a range.
     let is_round = |length: u64| ROUND_BYTES.iter().any(|round| length.saturating_add(1) % round <= 2);
     let may_be_cut = |length| length == requested_length || (length < requested_length && is_round(length));
-    claims_whole_object && declared_length.is_some_and(|length| length >= PART_BYTES_MIN && may_be_cut(length))
+    claims_whole_object
+        && declared_length.is_some_and(|length| length >= PART_BYTES_MIN && may_be_cut(length))
 }
 
 /// Returns whether a status may reject only the range of a request, and not the object. Firewalls and proxies use these
@@ -197,8 +200,12 @@ fn extent(status: StatusCode, declared_length: Option<u64>, headers: &HeaderMap)
         }
         // Status 200, and no `Content-Length` confirms the `Content-Range`, so the body counts as the whole object.
         // If it is only a part after all, the download notices that it ends before the total.
-        (false, Some(false) | None) => Ok(Extent::Whole { length: declared_length, total: total.or(declared_length) }),
-        _ if sent_range.start == 0 && Some(sent_range.end) == total => Ok(Extent::Whole { length: total, total }),
+        (false, Some(false) | None) => {
+            Ok(Extent::Whole { length: declared_length, total: total.or(declared_length) })
+        }
+        _ if sent_range.start == 0 && Some(sent_range.end) == total => {
+            Ok(Extent::Whole { length: total, total })
+        }
         _ => Ok(Extent::Part(sent_range, total)),
     }
 }
@@ -207,11 +214,14 @@ fn extent(status: StatusCode, declared_length: Option<u64>, headers: &HeaderMap)
 /// beyond the range on either side.
 fn check_part(range: &Range<u64>, sent_range: &Range<u64>, total: Option<u64>) -> SourceResult<()> {
     let wanted_end = total.map_or(range.end, |total| total.min(range.end));
-    let is_enough = || sent_range.end >= wanted_end || total.is_none() || sent_range.end - range.start >= PART_BYTES_MIN;
+    let is_enough =
+        || sent_range.end >= wanted_end || total.is_none() || sent_range.end - range.start >= PART_BYTES_MIN;
     if sent_range.contains(&range.start) && is_enough() {
         return Ok(());
     }
-    Err(SourceError::transient(format!("bytes {range:?} were requested, but Content-Range is {sent_range:?}")))
+    Err(SourceError::transient(format!(
+        "bytes {range:?} were requested, but Content-Range is {sent_range:?}"
+    )))
 }
 
 /// Parses `bytes FIRST-LAST/TOTAL`. Returns a half-open range that is not empty, and the total, or `None` for
@@ -306,7 +316,8 @@ fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
         Duration::from_secs(text.parse().unwrap_or(u64::MAX))
     } else {
         let until = httpdate::parse_http_date(text).ok()?;
-        let server_now = headers.get(DATE).and_then(|date| httpdate::parse_http_date(date.to_str().ok()?).ok());
+        let server_now =
+            headers.get(DATE).and_then(|date| httpdate::parse_http_date(date.to_str().ok()?).ok());
         until.duration_since(server_now.unwrap_or(now)).unwrap_or_default()
     };
     Some(wait.min(RETRY_AFTER_MAX))

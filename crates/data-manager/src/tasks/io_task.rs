@@ -47,7 +47,9 @@ pub(crate) async fn download_chunk(shared: Arc<SharedContext>, target: TargetDir
     if catch_panic("download", run_download(&shared, &target, order)).await {
         let staged_bytes = Some(progress.done_bytes());
         let error = DownloadError::panicked();
-        shared.catalogue.change(|state, effects| state.not_published(id, task, staged_bytes, error, 0, effects));
+        shared
+            .catalogue
+            .change(|state, effects| state.not_published(id, task, staged_bytes, error, 0, effects));
     }
 }
 
@@ -231,7 +233,8 @@ async fn remove_from(
     if let Some(moved_path) = moved_path
         && is_durable
         && why == HideReason::Unwanted
-        && let Err(error) = with_removal_permit(shared, || target.data_dir.disk.remove_tree(&moved_path)).await
+        && let Err(error) =
+            with_removal_permit(shared, || target.data_dir.disk.remove_tree(&moved_path)).await
     {
         tracing::warn!(%error, "a removed chunk's files stay in the trash until the next start");
     }

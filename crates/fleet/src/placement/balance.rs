@@ -76,7 +76,8 @@ impl Placer<'_> {
                 continue;
             };
             let replicas_during_move = with_leaving(replicas, index);
-            let can_take_in_new_rack = |worker| self.loads.can_take(worker, bytes, &replicas_during_move, false);
+            let can_take_in_new_rack =
+                |worker| self.loads.can_take(worker, bytes, &replicas_during_move, false);
             if let Some(receiver) = self.loads.choose_where(mix(chunk as u64), can_take_in_new_rack) {
                 self.move_to(chunk, index, receiver);
             }
@@ -137,7 +138,9 @@ impl Placer<'_> {
 
         let bytes = self.bytes_of(chunk);
         let Some(giver) = replicas.get(index).map(|replica| replica.worker()) else { return };
-        let Some(quota) = quotas.workers.get(giver).filter(|quota| quota.bytes_to_give >= bytes / 2) else { return };
+        let Some(quota) = quotas.workers.get(giver).filter(|quota| quota.bytes_to_give >= bytes / 2) else {
+            return;
+        };
 
         // The old replica is marked as leaving, so that the new one may be in the same rack.
         let replicas_during_move = with_leaving(replicas, index);
@@ -193,14 +196,16 @@ impl Placer<'_> {
             let Some(mean) = self.mean(group) else { continue };
             let workers: Vec<(u32, Load)> =
                 group.iter().filter_map(|worker| Some((*worker, self.load_of(*worker)?))).collect();
-            let bytes_above = |level: Level| workers.iter().map(|(_, load)| excess(*load, level)).sum::<u64>();
-            let bytes_below = |level: Level| workers.iter().map(|(_, load)| deficit(*load, level)).sum::<u64>();
+            let bytes_above =
+                |level: Level| workers.iter().map(|(_, load)| excess(*load, level)).sum::<u64>();
+            let bytes_below =
+                |level: Level| workers.iter().map(|(_, load)| deficit(*load, level)).sum::<u64>();
             if budget == 0 || !workers.iter().any(|(_, load)| is_unbalanced(*load, mean)) {
                 continue;
             }
 
-            let bytes_to_move =
-                bytes_above(scale(mean, 1000 + TARGET_PER_MILLE)).max(bytes_below(scale(mean, 1000 - TARGET_PER_MILLE)));
+            let bytes_to_move = bytes_above(scale(mean, 1000 + TARGET_PER_MILLE))
+                .max(bytes_below(scale(mean, 1000 - TARGET_PER_MILLE)));
             let bytes_to_move = bytes_to_move.min(budget);
             budget -= bytes_to_move;
 

@@ -106,7 +106,11 @@ impl<'a> Loads<'a> {
 
     /// Releases a replica: a present one is marked as leaving, and a pending one is cancelled.
     pub(super) fn release(&mut self, replica: &mut Replica, bytes: u64) {
-        self.change(replica, bytes, |replica| if replica.is_held() { replica.leaving() } else { Replica::NONE });
+        self.change(
+            replica,
+            bytes,
+            |replica| if replica.is_held() { replica.leaving() } else { Replica::NONE },
+        );
     }
 
     /// Releases one surplus replica of a chunk, and returns whether it found one. Prefers a replica that is not
@@ -119,7 +123,8 @@ impl<'a> Loads<'a> {
                 .then_with(|| self.compare(one.worker(), other.worker()))
         };
         let staying = replicas.iter().enumerate().filter(|(_, replica)| is_staying(**replica));
-        let surplus_index = staying.max_by(|(_, one), (_, other)| order(**one, **other)).map(|(index, _)| index);
+        let surplus_index =
+            staying.max_by(|(_, one), (_, other)| order(**one, **other)).map(|(index, _)| index);
         let Some(replica) = surplus_index.and_then(|index| replicas.get_mut(index)) else { return false };
         self.release(replica, bytes);
         true
@@ -187,7 +192,8 @@ impl<'a> Loads<'a> {
     pub(super) fn choose(&self, salt: u64, bytes: u64, existing: &[Replica]) -> Option<u32> {
         // Once every rack has a replica, racks may be shared.
         let may_share_rack = !self.has_unused_rack(existing);
-        let preferred_worker = self.choose_where(salt, |worker| self.can_take(worker, bytes, existing, may_share_rack));
+        let preferred_worker =
+            self.choose_where(salt, |worker| self.can_take(worker, bytes, existing, may_share_rack));
         preferred_worker.or_else(|| {
             self.least_loaded(0..self.workers.len(), |worker| self.can_take(worker, bytes, existing, true))
         })
@@ -202,7 +208,8 @@ impl<'a> Loads<'a> {
             let hash = u128::from(mix(salt.wrapping_add(number.wrapping_mul(0x9e37_79b9_7f4a_7c15))));
             usize::try_from((hash * u128::from(worker_count)) >> 64).ok()
         });
-        self.least_loaded(sampled, &is_eligible).or_else(|| self.least_loaded(0..self.workers.len(), &is_eligible))
+        self.least_loaded(sampled, &is_eligible)
+            .or_else(|| self.least_loaded(0..self.workers.len(), &is_eligible))
     }
 
     fn least_loaded(
@@ -216,7 +223,13 @@ impl<'a> Loads<'a> {
 
     /// Returns whether a worker can take a new replica of a chunk: it is available, has the capacity, and has no
     /// replica of the chunk yet. Unless `may_share_rack` is set, its rack must have no staying replica either.
-    pub(super) fn can_take(&self, worker: usize, bytes: u64, existing: &[Replica], may_share_rack: bool) -> bool {
+    pub(super) fn can_take(
+        &self,
+        worker: usize,
+        bytes: u64,
+        existing: &[Replica],
+        may_share_rack: bool,
+    ) -> bool {
         let Some(spec) = self.workers.get(worker).filter(|spec| spec.availability == Availability::Available)
         else {
             return false;
@@ -230,7 +243,8 @@ impl<'a> Loads<'a> {
             let is_same_rack = || self.rack(replica.worker()) == Some(spec.rack);
             replica.worker() != worker && (may_share_rack || replica.is_leaving() || !is_same_rack())
         };
-        stored.saturating_add(bytes) <= spec.capacity / 100 * FULL_PERCENT && existing.iter().all(allows_worker)
+        stored.saturating_add(bytes) <= spec.capacity / 100 * FULL_PERCENT
+            && existing.iter().all(allows_worker)
     }
 
     /// Returns whether some rack has no staying replica of the chunk.
@@ -252,7 +266,8 @@ impl<'a> Loads<'a> {
     /// Returns whether a chunk spans at least as many racks after a replica moves from `giver` to `receiver`. In
     /// `replicas`, the giver's replica must already be marked as leaving.
     pub(super) fn keeps_rack_spread(&self, replicas: &[Replica], giver: usize, receiver: u32) -> bool {
-        let has_staying_replica = |rack| replicas.iter().any(|other| is_staying(*other) && self.rack(other.worker()) == rack);
+        let has_staying_replica =
+            |rack| replicas.iter().any(|other| is_staying(*other) && self.rack(other.worker()) == rack);
         !has_staying_replica(self.rack(receiver as usize)) || has_staying_replica(self.rack(giver))
     }
 }

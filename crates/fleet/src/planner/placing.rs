@@ -103,7 +103,9 @@ impl Planner {
                     copies = 0;
                     let candidate_index = live.partition_point(|live| live.last_block < manifest.first_block);
                     // An expired chunk has no successor.
-                    if let Some(overlapping) = live.get(candidate_index).filter(|overlapping| overlapping.first_block <= manifest.last_block)
+                    if let Some(overlapping) = live
+                        .get(candidate_index)
+                        .filter(|overlapping| overlapping.first_block <= manifest.last_block)
                     {
                         let [replaced, successor] = [manifest, overlapping]
                             .map(|manifest| u32::try_from(index_of(manifest)).unwrap_or(u32::MAX));
@@ -178,7 +180,8 @@ impl Planner {
             for (manifest_index, manifest) in chain.manifests().iter().enumerate() {
                 let chunk_replicas = replicas.of(start + manifest_index);
                 let is_new = !chunk_replicas.iter().any(|replica| replica.is_held() || replica.is_leaving());
-                let first_downloader = chunk_replicas.iter().position(can_serve).filter(|_| is_new && chunk_replicas.len() > 1);
+                let first_downloader =
+                    chunk_replicas.iter().position(can_serve).filter(|_| is_new && chunk_replicas.len() > 1);
                 for (position, replica) in chunk_replicas.iter().enumerate() {
                     let Some(share) = shares.get_mut(replica.worker()) else { continue };
                     let lists = if replica.is_leaving() { &mut share.hands_over } else { &mut share.keeps };

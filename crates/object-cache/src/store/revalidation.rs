@@ -195,10 +195,14 @@ impl CachedStore {
                 let mut reported_version = Version::of(&response);
                 let mut response = has_bytes.then_some(response);
                 let is_untagged = reported_version.meta.e_tag.is_none();
-                let untagged =
-                    is_untagged.then(|| Arc::new(Version::new(reported_version.meta.clone(), reported_version.headers.clone())));
+                let untagged = is_untagged.then(|| {
+                    Arc::new(Version::new(reported_version.meta.clone(), reported_version.headers.clone()))
+                });
                 if self.should_prefetch(&reported_version.meta, is_head) {
-                    reported_version = self.prefetch(&reported_version.meta, response.take()).await.unwrap_or(reported_version);
+                    reported_version = self
+                        .prefetch(&reported_version.meta, response.take())
+                        .await
+                        .unwrap_or(reported_version);
                 }
 
                 let mut objects = self.objects();

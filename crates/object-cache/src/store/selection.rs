@@ -55,7 +55,9 @@ impl CachedStore {
                     match history {
                         // Another version has arrived meanwhile. This can repeat forever if the object changes faster
                         // than its footer downloads, so there is a deadline.
-                        Some(history) if content_address(history.newest()) != content_address(newest.as_ref()) => {
+                        Some(history)
+                            if content_address(history.newest()) != content_address(newest.as_ref()) =>
+                        {
                             if now < deadline {
                                 continue;
                             }
@@ -140,7 +142,9 @@ impl CachedStore {
         }
 
         let is_newest_footer_needed = older.iter().any(|version| version.parquet().is_some());
-        if let Some(newest) = newest.filter(|newest| is_newest_footer_needed && newest.content.bounds.get().is_none()) {
+        if let Some(newest) =
+            newest.filter(|newest| is_newest_footer_needed && newest.content.bounds.get().is_none())
+        {
             let bounds = PartBounds::read(newest.meta.size, |len| self.fetch_last(newest, len)).await?;
             self.store_bounds(newest, bounds);
         }

@@ -165,8 +165,12 @@ impl FieldIds {
     /// Checks that the lists have every column of the newest `chunk_count` chunks. If not, a list is lost, and the next
     /// one could give its field ids to other columns.
     fn ensure_complete(&self, chain: &ManifestChain, chunk_count: usize) -> Result<(), Error> {
-        for chunk in
-            chain.live().into_iter().rev().take(chunk_count).filter(|chunk| chunk.version < stored_shape::VERSION)
+        for chunk in chain
+            .live()
+            .into_iter()
+            .rev()
+            .take(chunk_count)
+            .filter(|chunk| chunk.version < stored_shape::VERSION)
         {
             for file in chunk.files.keys() {
                 match stored_schema(chain.store(), chunk, file) {
@@ -189,7 +193,10 @@ impl FieldIds {
         match last_number.filter(|last_number| *last_number > self.lists_read + 1) {
             // Other sealers may have written both lists since the last refresh.
             Some(last_number) if store.place().get(&next_name, OBJECT_BYTES_MAX)?.is_none() => {
-                Err(Error::damaged(next_name, format!("it is missing, although {} exists", object_name(last_number))))
+                Err(Error::damaged(
+                    next_name,
+                    format!("it is missing, although {} exists", object_name(last_number)),
+                ))
             }
             _ => Ok(()),
         }
@@ -204,7 +211,8 @@ impl FieldIds {
         schema: &Schema,
     ) -> Result<(), Error> {
         // A footer has no checksum, so the list is blamed only if the file matches its digest.
-        self.compare_with_list(chunk, file, schema).or_else(|error| store.read_file(chunk, file).and(Err(error)))
+        self.compare_with_list(chunk, file, schema)
+            .or_else(|error| store.read_file(chunk, file).and(Err(error)))
     }
 
     fn compare_with_list(&self, chunk: &Manifest, file: &str, schema: &Schema) -> Result<(), Error> {
@@ -290,7 +298,9 @@ impl FieldIds {
             let Some(bytes) = store.place().get(&name, OBJECT_BYTES_MAX)? else { return Ok(()) };
             let (types, tables) = decode(&bytes).map_err(|what| Error::damaged(&name, what))?;
             let has_same_types = self.lists_read == 0 || types == self.types;
-            if !has_same_types || !self.tables.iter().all(|(table, columns)| extends(columns, tables.get(table))) {
+            if !has_same_types
+                || !self.tables.iter().all(|(table, columns)| extends(columns, tables.get(table)))
+            {
                 return Err(Error::damaged(name, "it does not follow the one before"));
             }
             self.lists_read += 1;
@@ -329,7 +339,11 @@ impl FieldIds {
     }
 
     /// Returns the tables with these columns added; `None` if there is no new column.
-    fn with_columns(&mut self, chain: &ManifestChain, wanted: &FileSchemas) -> Result<Option<TableColumns>, Error> {
+    fn with_columns(
+        &mut self,
+        chain: &ManifestChain,
+        wanted: &FileSchemas,
+    ) -> Result<Option<TableColumns>, Error> {
         let is_wanted = |table: &str, column: &str| {
             wanted.iter().any(|(file, schema)| file == table && schema.column_with_name(column).is_some())
         };
@@ -341,8 +355,9 @@ impl FieldIds {
             let columns = tables.entry(table.clone()).or_default();
             for field in schema.fields() {
                 let kind = type_name(field.data_type());
-                if let Some(column) =
-                    columns.iter_mut().find(|column| column.name.to_lowercase() == field.name().to_lowercase())
+                if let Some(column) = columns
+                    .iter_mut()
+                    .find(|column| column.name.to_lowercase() == field.name().to_lowercase())
                 {
                     column.check_same(table, field.name(), &kind)?;
                     continue;
@@ -383,7 +398,8 @@ impl FieldIds {
     fn encode(&self, tables: TableColumns) -> Vec<u8> {
         let bytes = match self.types {
             TypeSet::First => {
-                let names = |columns: Vec<TableColumn>| columns.into_iter().map(|column| column.name).collect();
+                let names =
+                    |columns: Vec<TableColumn>| columns.into_iter().map(|column| column.name).collect();
                 let tables: BTreeMap<String, Vec<String>> =
                     tables.into_iter().map(|(table, columns)| (table, names(columns))).collect();
                 serde_json::to_vec(&Columns { tables, version: 1 })
@@ -448,7 +464,9 @@ fn extends(earlier_columns: &[TableColumn], later_columns: Option<&Vec<TableColu
     let is_same = |(one, other): (&TableColumn, &TableColumn)| {
         (one.id, one.element, &one.name) == (other.id, other.element, &other.name)
     };
-    later_columns.is_some_and(|later_columns| later_columns.len() >= earlier_columns.len() && earlier_columns.iter().zip(later_columns).all(is_same))
+    later_columns.is_some_and(|later_columns| {
+        later_columns.len() >= earlier_columns.len() && earlier_columns.iter().zip(later_columns).all(is_same)
+    })
 }
 
 /// Parses a column list of either version.
@@ -460,7 +478,10 @@ fn decode(bytes: &[u8]) -> Result<(TypeSet, TableColumns), String> {
             let Columns::<String> { tables, .. } = serde_json::from_slice(bytes).map_err(parse_error)?;
             let column = |(id, name)| TableColumn { element: None, id, name, kind: String::new() };
             let to_columns = |names: Vec<String>| (1..).zip(names).map(column).collect();
-            Ok((TypeSet::First, tables.into_iter().map(|(table, names)| (table, to_columns(names))).collect()))
+            Ok((
+                TypeSet::First,
+                tables.into_iter().map(|(table, names)| (table, to_columns(names))).collect(),
+            ))
         }
         2 => {
             let Columns { tables, .. } = serde_json::from_slice(bytes).map_err(parse_error)?;

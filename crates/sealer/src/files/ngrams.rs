@@ -46,7 +46,12 @@ pub(super) fn add_rows(filter: &mut Builder, rows: &RecordBatch, file_bytes: u64
 type OnValues<'a> = dyn FnMut(&mut Builder, &[i32], &[u8]) + 'a;
 
 /// Calls `on_values` for each string or binary column, with its values in these rows.
-fn for_each_text(filter: &mut Builder, batch: &RecordBatch, rows: Range<usize>, on_values: &mut OnValues<'_>) {
+fn for_each_text(
+    filter: &mut Builder,
+    batch: &RecordBatch,
+    rows: Range<usize>,
+    on_values: &mut OnValues<'_>,
+) {
     for column in batch.columns() {
         visit(filter, column, rows.clone(), on_values);
     }

@@ -83,7 +83,11 @@ impl Column {
             (DataType::List(_), nulls) => {
                 let list = array.as_list::<i32>();
                 *total_bytes += list.len() * size_of::<i32>();
-                Column::List(nulls, list.offsets().clone(), Column::of(list.values(), total_bytes)?.map(Box::new))
+                Column::List(
+                    nulls,
+                    list.offsets().clone(),
+                    Column::of(list.values(), total_bytes)?.map(Box::new),
+                )
             }
             // More than three quarters of the values are null.
             (_, Some(nulls)) if nulls.null_count() > nulls.len() / 4 * 3 => {

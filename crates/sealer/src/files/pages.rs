@@ -92,7 +92,8 @@ impl<R: ChunkReader + 'static> ColumnPages<R> {
         if !matches!(column.compression(), Compression::ZSTD(_)) {
             return Ok(Box::new(SerializedPageReader::new(file, column, rows, None)?));
         }
-        let as_uncompressed = column.clone().into_builder().set_compression(Compression::UNCOMPRESSED).build()?;
+        let as_uncompressed =
+            column.clone().into_builder().set_compression(Compression::UNCOMPRESSED).build()?;
         Ok(Box::new(DecompressedPages {
             inner: SerializedPageReader::new(file, &as_uncompressed, rows, None)?,
             decompressor: Arc::clone(&groups.decompressor),

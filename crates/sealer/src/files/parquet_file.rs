@@ -125,7 +125,8 @@ impl Encoder {
 
     /// Estimates the encoder's peak memory until it is finished, if no more rows are added.
     pub(crate) fn memory_bytes(&mut self) -> usize {
-        let writer_bytes = self.writer.as_mut().map_or(0, |writer| writer.memory_bytes() + writer.bytes_mut().len());
+        let writer_bytes =
+            self.writer.as_mut().map_or(0, |writer| writer.memory_bytes() + writer.bytes_mut().len());
         let filter_bytes = self.filter.as_ref().map_or(0, ngram_filter::Builder::memory_bytes);
         writer_bytes + filter_bytes + Writer::overhead_bytes(&self.schema)
     }
@@ -214,7 +215,11 @@ impl Portions {
             // Take as many rows as the portion's row limit allows, or fewer if they reach its byte limit first.
             let end_max = batch.num_rows().min(start + PORTION_ROWS - self.rows);
             let reaches_byte_limit = |end: &usize| self.bytes + bytes(start..*end) >= PORTION_BYTES;
-            let end = if reaches_byte_limit(&end_max) { (start..end_max).find(reaches_byte_limit).unwrap_or(end_max) } else { end_max };
+            let end = if reaches_byte_limit(&end_max) {
+                (start..end_max).find(reaches_byte_limit).unwrap_or(end_max)
+            } else {
+                end_max
+            };
             self.rows += end - start;
             self.bytes += bytes(start..end);
             self.buffered.push(batch.slice(start, end - start));
@@ -393,7 +398,9 @@ pub(crate) fn footer(store: &Store, chunk: &Manifest, file: &str) -> Result<Parq
         let tail: Bytes = tail.ok_or_else(|| Error::damaged(&name, "it is missing"))?;
         let mut reader = ParquetMetaDataReader::new();
         match reader.try_parse_sized(&tail, len) {
-            Err(ParquetError::NeedMoreData(needed_len)) if needed_len as u64 > tail_len && needed_len as u64 <= len => {
+            Err(ParquetError::NeedMoreData(needed_len))
+                if needed_len as u64 > tail_len && needed_len as u64 <= len =>
+            {
                 tail_len = needed_len as u64;
             }
             parsed => return parsed.and_then(|()| reader.finish()).map_err(|error| read_error(&name, error)),

@@ -124,7 +124,8 @@ pub(super) fn properties_of_shape(
     let fast_compression = Compression::ZSTD(ZstdLevel::try_new(SHAPED_ZSTD_LEVEL)?);
     // High-cardinality columns lose their dictionary, except for numbers that are likely to repeat within a row group.
     // To estimate that, the sample is encoded once more, as two row groups.
-    let two_groups = WriterProperties::builder().set_max_row_group_row_count(Some(sample.num_rows().div_ceil(2)));
+    let two_groups =
+        WriterProperties::builder().set_max_row_group_row_count(Some(sample.num_rows().div_ceil(2)));
     let high_cardinality = high_cardinality_columns(&sample)?;
     let has_numbers = high_cardinality.iter().any(|column| !is_text(&column.plain));
     let halves = has_numbers.then(|| trial_encoding(&sample, two_groups)).transpose()?;
@@ -133,8 +134,11 @@ pub(super) fn properties_of_shape(
         let dictionary_bytes_of_half = |half_index: usize| {
             dictionary_bytes_of(halves.as_ref()?.row_groups().get(half_index)?.columns().get(index)?)
         };
-        let is_low_cardinality = |(first_half, second_half)| has_few_distinct_values([first_half, second_half, dictionary_bytes]);
-        if is_text(&plain) || !dictionary_bytes_of_half(0).zip(dictionary_bytes_of_half(1)).is_some_and(is_low_cardinality) {
+        let is_low_cardinality =
+            |(first_half, second_half)| has_few_distinct_values([first_half, second_half, dictionary_bytes]);
+        if is_text(&plain)
+            || !dictionary_bytes_of_half(0).zip(dictionary_bytes_of_half(1)).is_some_and(is_low_cardinality)
+        {
             properties = properties
                 .set_column_dictionary_enabled(plain.column_path().clone(), false)
                 .set_column_compression(plain.column_path().clone(), fast_compression);
@@ -258,7 +262,8 @@ fn compressions(
 
     let schema = first_portion.schema();
     let names = texts.iter().filter_map(|text| text.column_path().parts().first());
-    let rows = first_portion.project(&names.map(|name| schema.index_of(name)).collect::<Result<Vec<_>, _>>()?)?;
+    let rows =
+        first_portion.project(&names.map(|name| schema.index_of(name)).collect::<Result<Vec<_>, _>>()?)?;
     let page = rows.slice(0, rows.num_rows().min(TEXT_PAGE_ROWS));
 
     let mut trials = Vec::new();
@@ -274,7 +279,8 @@ fn compressions(
     let choices = texts.iter().enumerate().filter_map(|(index, text)| {
         let size = |trial| columns(trial).nth(index).map(ColumnChunkMetaData::compressed_size);
         let best_size = trials.iter().filter_map(|(_, trial)| size(trial)).min()?;
-        let (compression, _) = trials.iter().find(|(_, trial)| size(trial) <= Some(best_size + best_size / 100))?;
+        let (compression, _) =
+            trials.iter().find(|(_, trial)| size(trial) <= Some(best_size + best_size / 100))?;
         Some((text.column_path().clone(), *compression))
     });
     Ok(choices.collect())

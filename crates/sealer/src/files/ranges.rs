@@ -66,7 +66,8 @@ fn column_range(metadata: &ParquetMetaData, column: &TableColumn) -> Option<Colu
             continue;
         }
 
-        let to_iceberg = |value: Option<&[u8]>| single_value(&column.kind, statistics.physical_type(), value?);
+        let to_iceberg =
+            |value: Option<&[u8]>| single_value(&column.kind, statistics.physical_type(), value?);
         let group_min = to_iceberg(statistics.min_bytes_opt())?;
         let group_max = to_iceberg(statistics.max_bytes_opt())?;
         let (least, greatest) = range.unwrap_or_else(|| (group_min.clone(), group_max.clone()));
@@ -114,7 +115,10 @@ fn decimal(value: &[u8]) -> Option<i128> {
 
 /// Compares two values in Iceberg's serialization. Returns `None` for the unsigned integers of the first releases.
 fn compare(kind: &str, one: &[u8], other: &[u8]) -> Option<Ordering> {
-    fn compare_as<const N: usize, T: PartialOrd>(decode: fn([u8; N]) -> T, values: [&[u8]; 2]) -> Option<Ordering> {
+    fn compare_as<const N: usize, T: PartialOrd>(
+        decode: fn([u8; N]) -> T,
+        values: [&[u8]; 2],
+    ) -> Option<Ordering> {
         let [one, other] = values;
         decode(one.try_into().ok()?).partial_cmp(&decode(other.try_into().ok()?))
     }

@@ -177,7 +177,8 @@ impl FileBuilder<'_, '_> {
         chunk_shape: &StoredShape,
     ) -> Result<(), Error> {
         self.reserve(usize::try_from(chunk.bytes()).unwrap_or(0))?;
-        let (reader, memory) = reader_of_shape(&chunk_shape.file, store.read_file(chunk, &chunk_shape.file)?)?;
+        let (reader, memory) =
+            reader_of_shape(&chunk_shape.file, store.read_file(chunk, &chunk_shape.file)?)?;
         self.reserve(memory)?;
         self.rows.rewrite_from(&chunk_shape.shape);
 
@@ -244,7 +245,8 @@ pub(crate) fn tables_of(chunk: &Manifest) -> impl Iterator<Item = &String> {
 /// because readers still need the replaced chunks.
 pub(crate) fn is_pin_under_way(chain: &ManifestChain) -> bool {
     let visible_generation = chain.last_live().and_then(generation);
-    visible_generation.is_some() && chain.live().into_iter().any(|chunk| generation(chunk) > visible_generation)
+    visible_generation.is_some()
+        && chain.live().into_iter().any(|chunk| generation(chunk) > visible_generation)
 }
 
 /// Returns the chunks that readers see. These are the live chunks, except during a pin's rewrite. That replaces the

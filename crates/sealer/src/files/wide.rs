@@ -130,11 +130,9 @@ impl WideWriter {
 fn leaves_of(field: &FieldRef) -> Vec<FieldRef> {
     let wrap = |data_type| Arc::new(Field::clone(field).with_data_type(data_type));
     match field.data_type() {
-        DataType::Struct(fields) => fields
-            .iter()
-            .flat_map(leaves_of)
-            .map(|leaf| wrap(DataType::Struct(vec![leaf].into())))
-            .collect(),
+        DataType::Struct(fields) => {
+            fields.iter().flat_map(leaves_of).map(|leaf| wrap(DataType::Struct(vec![leaf].into()))).collect()
+        }
         DataType::List(items) => {
             leaves_of(items).into_iter().map(|leaf| wrap(DataType::List(leaf))).collect()
         }

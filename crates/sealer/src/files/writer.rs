@@ -55,7 +55,10 @@ impl Writer {
 
     /// Returns a writer for a table with an inferred schema. `first_portion` is `None` for a file with only one
     /// portion, which is not sampled.
-    pub(super) fn of_shape(schema: &SchemaRef, first_portion: Option<&RecordBatch>) -> Result<Writer, ParquetError> {
+    pub(super) fn of_shape(
+        schema: &SchemaRef,
+        first_portion: Option<&RecordBatch>,
+    ) -> Result<Writer, ParquetError> {
         if is_wide(schema) {
             return Ok(Writer::Wide(Box::new(WideWriter::new(schema, first_portion.is_none())?)));
         }

@@ -209,7 +209,8 @@ impl SealedTables {
                 .insert(known_ids.refreshed(chain).map_err(|error| unless_removed(chain, error))?);
 
             let chunks = visible_chunks(chain)?;
-            let summary_entry = |chunk: &&Manifest| Some((chunk.path.clone(), Arc::clone(chain.summary(chunk)?)));
+            let summary_entry =
+                |chunk: &&Manifest| Some((chunk.path.clone(), Arc::clone(chain.summary(chunk)?)));
             self.last_snapshot = Dataset {
                 name: chain.last().map(|last| last.dataset.as_str().into()),
                 tables: Arc::new(field_ids.tables.clone()),

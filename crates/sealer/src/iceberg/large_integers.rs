@@ -31,8 +31,9 @@ impl Dataset {
         };
         let schema_columns = shape.columns();
         // A user has pinned the type of such a column, or a producer has declared it (`is_guessed`).
-        let is_pinned_or_declared =
-            |name: &str| schema_columns.iter().any(|column| (column.is_pinned || column.is_guessed) && column.name == name);
+        let is_pinned_or_declared = |name: &str| {
+            schema_columns.iter().any(|column| (column.is_pinned || column.is_guessed) && column.name == name)
+        };
         let is_inferred = |column: &&TableColumn| {
             column.kind == LARGE_INTEGER && !column.name.contains('.') && !is_pinned_or_declared(&column.name)
         };

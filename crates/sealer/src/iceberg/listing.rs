@@ -45,7 +45,11 @@ impl Dataset {
                 chunk: chunk.chunk.clone(),
                 bytes: entry.bytes,
                 rows: entry.rows,
-                ranges: known_ranges.iter().filter(|range| columns.contains(&range.column)).cloned().collect(),
+                ranges: known_ranges
+                    .iter()
+                    .filter(|range| columns.contains(&range.column))
+                    .cloned()
+                    .collect(),
             })
         };
         self.manifests().filter_map(to_table_file).collect()

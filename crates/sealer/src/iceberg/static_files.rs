@@ -138,7 +138,8 @@ pub(crate) fn remove_old_iceberg(store: &Store, mark: u64) -> Result<(), Error> 
 
         for (name, time) in &dated_files {
             // A newer manifest or manifest list may belong to metadata that is still being written.
-            let is_unused = snapshot_id_of(name).is_some_and(|id| !kept_snapshots.contains(&id)) && Some(*time) <= newest_metadata_time;
+            let is_unused = snapshot_id_of(name).is_some_and(|id| !kept_snapshots.contains(&id))
+                && Some(*time) <= newest_metadata_time;
             if is_unused || version_of(name).is_some_and(|version| version <= mark) {
                 store.place().remove(&format!("{dir}/{name}"))?;
             }

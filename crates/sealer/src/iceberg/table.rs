@@ -125,7 +125,8 @@ impl Dataset {
             .max(PLACEHOLDER_SNAPSHOT_ID + 1);
 
         let seen_at = self.seen_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-        let seen_ms = seen_at.and_then(|since_epoch| i64::try_from(since_epoch.as_millis()).ok()).unwrap_or(0);
+        let seen_ms =
+            seen_at.and_then(|since_epoch| i64::try_from(since_epoch.as_millis()).ok()).unwrap_or(0);
         let backdated_ms = (seen_ms - BACKDATING_MS).max(LAST_UPDATED_MS + 1);
         let time_ms = match manifests.last_snapshot {
             // The same snapshot keeps its timestamp, unless the clock has been set back to before it.
@@ -137,8 +138,10 @@ impl Dataset {
         let dir = format!("iceberg/{table}/metadata");
         // Engines cache, by a manifest's name, which snapshot added it. So the name includes the snapshot id.
         let manifest_name = |manifest: &EncodedManifest| format!("{dir}/m-{}.{id}.avro", manifest.digest);
-        let urls: Vec<_> =
-            encoded_manifests.iter().map(|manifest| (format!("{location}/{}", manifest_name(manifest)), manifest)).collect();
+        let urls: Vec<_> = encoded_manifests
+            .iter()
+            .map(|manifest| (format!("{location}/{}", manifest_name(manifest)), manifest))
+            .collect();
         let list_name = format!("{dir}/snap-{id}.avro");
         let files = encoded_manifests.iter().map(|manifest| manifest.files).sum();
         let rows = encoded_manifests.iter().map(|manifest| manifest.rows).sum();
@@ -148,8 +151,10 @@ impl Dataset {
         let text = metadata.to_string();
         let metadata_name = format!("{dir}/{sequence:05}-{}.metadata.json", uuid(&text));
 
-        let mut objects: Vec<(String, Bytes)> =
-            encoded_manifests.iter().map(|manifest| (manifest_name(manifest), manifest.bytes.clone())).collect();
+        let mut objects: Vec<(String, Bytes)> = encoded_manifests
+            .iter()
+            .map(|manifest| (manifest_name(manifest), manifest.bytes.clone()))
+            .collect();
         objects.push((list_name.clone(), manifest_list(&urls, id, sequence).into()));
         objects.push((format!("{dir}/{PLACEHOLDER_LIST_NAME}"), placeholder_list().into()));
         objects.push((metadata_name.clone(), text.into()));
@@ -180,8 +185,11 @@ impl IcebergManifests {
                 mem::take(&mut self.sealed).into_iter().map(|manifest| (manifest.digest.clone(), manifest));
             let mut cache: HashMap<String, EncodedManifest> = cache.collect();
             let chunks: Vec<&Manifest> = dataset.chunks.iter().collect();
-            let (in_large_groups, in_small_groups) = chunks.split_at(chunks.len() / LARGE_GROUP_CHUNKS * LARGE_GROUP_CHUNKS);
-            for group in in_large_groups.chunks(LARGE_GROUP_CHUNKS).chain(in_small_groups.chunks(SMALL_GROUP_CHUNKS)) {
+            let (in_large_groups, in_small_groups) =
+                chunks.split_at(chunks.len() / LARGE_GROUP_CHUNKS * LARGE_GROUP_CHUNKS);
+            for group in
+                in_large_groups.chunks(LARGE_GROUP_CHUNKS).chain(in_small_groups.chunks(SMALL_GROUP_CHUNKS))
+            {
                 let digest = writer.digest(group);
                 self.sealed.push(cache.remove(&digest).unwrap_or_else(|| writer.manifest(group, digest)));
             }

@@ -16,7 +16,8 @@ pub(crate) fn conform(rows: &RecordBatch, later_schema: &SchemaRef) -> Result<Re
     if rows.schema_ref() == later_schema {
         return Ok(rows.clone());
     }
-    let columns = columns_by_id(rows.schema_ref().fields(), rows.columns(), later_schema.fields(), rows.num_rows())?;
+    let columns =
+        columns_by_id(rows.schema_ref().fields(), rows.columns(), later_schema.fields(), rows.num_rows())?;
     RecordBatch::try_new(SchemaRef::clone(later_schema), columns)
 }
 
@@ -57,6 +58,8 @@ pub(crate) fn converted(column: &ArrayRef, target: &DataType) -> Result<ArrayRef
         (DataType::Int64, DataType::Float64) => {
             Arc::new(column.as_primitive::<Int64Type>().unary::<_, Float64Type>(|long| long as f64))
         }
-        (source, target) => return Err(ArrowError::SchemaError(format!("a column is {source}, and not {target}"))),
+        (source, target) => {
+            return Err(ArrowError::SchemaError(format!("a column is {source}, and not {target}")));
+        }
     })
 }

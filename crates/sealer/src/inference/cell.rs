@@ -27,7 +27,9 @@ pub(super) fn infer_kind(key: &str, depth: usize, fields_max: usize, value: &Jso
     let kind = match (value, Time::of(value).map(|time| time.form)) {
         (Json::Unparsed(_), _) => Kind::Json,
         (Json::Map(_) | Json::List(_), _) if depth >= DEPTH_MAX => Kind::Json,
-        (Json::Map(entries), _) if entries.len() > fields_max || entries.iter().any(|(key, _)| looks_like_data(key)) => {
+        (Json::Map(entries), _)
+            if entries.len() > fields_max || entries.iter().any(|(key, _)| looks_like_data(key)) =>
+        {
             Kind::Json
         }
         (Json::Map(_), _) => Kind::Struct,
@@ -135,7 +137,8 @@ impl Node {
     fn formatted_cell(&mut self, value: &Json<'_>) -> Option<(Cell<'static>, bool)> {
         let format = self.format.as_ref()?;
         let as_rfc_3339 = || Some(Timestamp { micros: Time::of(value)?.micros, offset_minutes: 0 });
-        let read = format.read(&value.comparison_text()?).or_else(|| value.text().and_then(|_| as_rfc_3339()));
+        let read =
+            format.read(&value.comparison_text()?).or_else(|| value.text().and_then(|_| as_rfc_3339()));
         let Timestamp { micros, offset_minutes } = read.filter(|read| MICROS.contains(&read.micros))?;
         let micros_per_unit = if self.kind == Kind::Date { MICROS_IN_DAY } else { 1 };
 
@@ -147,7 +150,8 @@ impl Node {
         }
 
         let cell = micros.div_euclid(micros_per_unit);
-        let is_exact = value.text().is_some_and(|text| format.writes(self.timestamp(cell * micros_per_unit), text));
+        let is_exact =
+            value.text().is_some_and(|text| format.writes(self.timestamp(cell * micros_per_unit), text));
         Some((Cell::Integer(cell.into()), is_exact))
     }
 

@@ -60,7 +60,8 @@ impl Shape {
         let shape = shape.unwrap_or(&empty);
         let mut pins = shape.effective_pins(requested);
         // Pins are exempt from the limit on columns, so declarations have to check it themselves.
-        let unused_pin_count = pins.iter().filter(|pin| matches!(find_column(&shape.root, &pin.path), Ok(None))).count();
+        let unused_pin_count =
+            pins.iter().filter(|pin| matches!(find_column(&shape.root, &pin.path), Ok(None))).count();
         let mut column_count = shape.root.leaves() + unused_pin_count;
 
         let mut states = Vec::new();
@@ -121,7 +122,8 @@ impl Shape {
         // later declaration replaces only an untyped guess.
         let is_unused = matches!(find_column(&self.root, &pin.path), Ok(None));
         if let Some(existing_pin) = pins.iter().find(|existing_pin| existing_pin.path == pin.path)
-            && (!existing_pin.is_guess() || (is_unused && (!existing_pin.is_untyped() || *existing_pin == pin)))
+            && (!existing_pin.is_guess()
+                || (is_unused && (!existing_pin.is_untyped() || *existing_pin == pin)))
         {
             return Declared::Pinned(Pin::clone(existing_pin));
         }
@@ -132,7 +134,9 @@ impl Shape {
         }
 
         let is_in_the_way = |existing_pin: &&&Pin| {
-            existing_pin.path != pin.path && !existing_pin.is_untyped() && are_in_conflict(&existing_pin.path, &pin.path)
+            existing_pin.path != pin.path
+                && !existing_pin.is_untyped()
+                && are_in_conflict(&existing_pin.path, &pin.path)
         };
         if let Some(existing_pin) = pins.iter().find(is_in_the_way) {
             return Declared::Blocked(format!("the stream has the pin of {existing_pin}"));

@@ -26,9 +26,13 @@ pub(super) fn parse(bytes: &[u8], limits: Limits) -> Option<(Json<'_>, bool)> {
 fn deduplicate_keys(value: &mut Json<'_>) -> bool {
     match value {
         // `|` does not short-circuit, so every nested value is deduplicated.
-        Json::List(items) => items.iter_mut().fold(false, |has_duplicates, item| deduplicate_keys(item) | has_duplicates),
+        Json::List(items) => {
+            items.iter_mut().fold(false, |has_duplicates, item| deduplicate_keys(item) | has_duplicates)
+        }
         Json::Map(entries) => {
-            let has_duplicates = entries.iter_mut().fold(false, |has_duplicates, (_, item)| deduplicate_keys(item) | has_duplicates);
+            let has_duplicates = entries
+                .iter_mut()
+                .fold(false, |has_duplicates, (_, item)| deduplicate_keys(item) | has_duplicates);
             if entries.len() <= FEW_KEYS && !has_duplicate_keys(entries) {
                 return has_duplicates;
             }
@@ -48,7 +52,10 @@ fn deduplicate_keys(value: &mut Json<'_>) -> bool {
 }
 
 fn has_duplicate_keys(entries: &[(Cow<'_, str>, Json<'_>)]) -> bool {
-    entries.iter().enumerate().any(|(index, (key, _))| entries.iter().take(index).any(|(earlier_key, _)| earlier_key == key))
+    entries
+        .iter()
+        .enumerate()
+        .any(|(index, (key, _))| entries.iter().take(index).any(|(earlier_key, _)| earlier_key == key))
 }
 
 /// Returns whether a value is empty, and so implies no type: null, `[]`, `{}`, or any nesting of those.

@@ -33,14 +33,17 @@ pub struct DropEffect {
 impl Shape {
     /// Returns what a pin from [`Pin::dropped`] would do to this table.
     pub fn effect_of_drop(&self, pin: &Pin) -> DropEffect {
-        let columns: Vec<String> = self.columns_dropped_by(pin).iter().map(|path| display_path(path)).collect();
+        let columns: Vec<String> =
+            self.columns_dropped_by(pin).iter().map(|path| display_path(path)).collect();
         let path = pin.path();
         let json_columns = self.json_columns_above(pin);
         let old_values = match self.pin_on(&pin.path) {
             _ if !columns.is_empty() => {
                 format!("removed with the column {}", columns.join(" and the column "))
             }
-            Some(existing_pin) if existing_pin.is_dropped() => format!("none, because {path} was dropped before"),
+            Some(existing_pin) if existing_pin.is_dropped() => {
+                format!("none, because {path} was dropped before")
+            }
             _ if !json_columns.is_empty() => format!(
                 "no column has this path; removed from {} if exactly this key is there, which a query can confirm",
                 json_columns.join(" and ")
@@ -81,14 +84,17 @@ impl Shape {
         let longer_keys: Vec<String> =
             self.column_paths().iter().filter(has_longer_key).map(|path| display_path(path)).collect();
         if !longer_keys.is_empty() {
-            descriptions.push(format!("longer keys, each of which needs its own drop: {}", longer_keys.join(", ")));
+            descriptions
+                .push(format!("longer keys, each of which needs its own drop: {}", longer_keys.join(", ")));
         }
 
         let copies = self.likely_copies(pin);
         if !copies.is_empty() {
-            descriptions.push(format!("possible copies, each of which needs its own drop: {}", copies.join(", ")));
+            descriptions
+                .push(format!("possible copies, each of which needs its own drop: {}", copies.join(", ")));
         }
-        descriptions.extend(self.pins.iter().flat_map(|parsing_pin| self.unreached_in_strings(pin, parsing_pin)));
+        descriptions
+            .extend(self.pins.iter().flat_map(|parsing_pin| self.unreached_in_strings(pin, parsing_pin)));
         descriptions
     }
 
@@ -117,9 +123,12 @@ impl Shape {
     /// events have no `before` yet.
     fn present_and_expected_columns(&self, pin: &Pin) -> Vec<Vec<String>> {
         let mut paths = self.column_paths();
-        for path in self.pins.iter().map(|table_pin| table_pin.path.clone()).chain(self.other_image(&pin.path)) {
-            let is_dropped = Pin::dropped(&display_path(&path))
-                .is_ok_and(|path_as_pin| self.pins.iter().chain([pin]).any(|table_pin| table_pin.drops(&path_as_pin)));
+        for path in
+            self.pins.iter().map(|table_pin| table_pin.path.clone()).chain(self.other_image(&pin.path))
+        {
+            let is_dropped = Pin::dropped(&display_path(&path)).is_ok_and(|path_as_pin| {
+                self.pins.iter().chain([pin]).any(|table_pin| table_pin.drops(&path_as_pin))
+            });
             if !is_dropped && !paths.contains(&path) {
                 paths.push(path);
             }
@@ -144,7 +153,8 @@ impl Shape {
         let (Some(one), Some(other)) = (self.root.find(one), self.root.find(other)) else { return false };
         let fields = &one.items().fields;
         let other_fields = &other.items().fields;
-        let shared_keys = fields.iter().filter(|field| other_fields.iter().any(|other| other.key == field.key)).count();
+        let shared_keys =
+            fields.iter().filter(|field| other_fields.iter().any(|other| other.key == field.key)).count();
         shared_keys > 0 && shared_keys == fields.len().min(other_fields.len())
     }
 

@@ -97,7 +97,8 @@ impl Drops {
     /// Returns the filters of a schema's past drops, and of its current drops, which apply to all records.
     pub(super) fn of(shape: &Shape) -> Drops {
         let past = shape.past_drops.iter().map(|past| (past.last_record, &past.pins));
-        let filters = past.chain([(u64::MAX, &shape.pins)]).map(|(last_record, pins)| (last_record, Filter::of(pins)));
+        let filters =
+            past.chain([(u64::MAX, &shape.pins)]).map(|(last_record, pins)| (last_record, Filter::of(pins)));
         Drops(filters.filter(|(_, filter)| !filter.fields.is_empty()).collect())
     }
 
@@ -105,7 +106,9 @@ impl Drops {
     pub(super) fn apply(&self, record: u64, value: &[u8], has_envelope: bool) -> Option<Vec<u8>> {
         let mut stripped_value: Option<Vec<u8>> = None;
         for (_, filter) in self.0.iter().filter(|(last_record, _)| record <= *last_record) {
-            stripped_value = filter.strip_value(stripped_value.as_deref().unwrap_or(value), has_envelope).or(stripped_value);
+            stripped_value = filter
+                .strip_value(stripped_value.as_deref().unwrap_or(value), has_envelope)
+                .or(stripped_value);
         }
         stripped_value
     }
@@ -224,7 +227,9 @@ impl Filter {
                 return;
             }
             // If all entries before this one are dropped, it becomes the first, and must lose its comma.
-            if !has_kept_entry && let Some(entry) = document.split_at(start).1.trim_ascii_start().strip_prefix(',') {
+            if !has_kept_entry
+                && let Some(entry) = document.split_at(start).1.trim_ascii_start().strip_prefix(',')
+            {
                 splices.push(Splice { range: start..offset_in(document, entry), text: "" });
             }
             has_kept_entry = true;

@@ -42,7 +42,11 @@ fn headers_as_json(envelope: &Envelope<'_>) -> String {
 
 /// Serializes an envelope. Its key and headers come from the cells of `_key` and `_headers`, and everything else from
 /// `partial_envelope`. Returns `None` for invalid cells.
-pub(super) fn rebuilt(key: Option<&str>, headers: Option<&str>, partial_envelope: &Envelope<'_>) -> Option<Vec<u8>> {
+pub(super) fn rebuilt(
+    key: Option<&str>,
+    headers: Option<&str>,
+    partial_envelope: &Envelope<'_>,
+) -> Option<Vec<u8>> {
     let key = match key {
         Some(key) => Some(bytes_of(key)?),
         None => None,

@@ -111,8 +111,9 @@ impl Kind {
             exact => exact.digits()?,
         };
         // A decimal holds all numbers with its integer digits, but a long holds only some with 19.
-        let is_wide_enough =
-            self == wanted || (wanted_integer_digits < integer_digits + u8::from(self != Kind::Long) && wanted_scale <= scale);
+        let is_wide_enough = self == wanted
+            || (wanted_integer_digits < integer_digits + u8::from(self != Kind::Long)
+                && wanted_scale <= scale);
         // Use the maximum precision at once, because each widening rewrites the table.
         let wider = Kind::Decimal(DIGITS_MAX, wanted_scale.clamp(scale, DIGITS_MAX - integer_digits));
         (!is_wide_enough && wider != self).then_some(wider)
@@ -147,12 +148,16 @@ impl Shape {
         let column = self.root.find(&wanted.path);
         let pins = self.effective_pins(requested);
         let existing_pin = pins.iter().copied().find(|existing_pin| existing_pin.path == wanted.path);
-        let has_format = |existing_pin: &Pin| column.map_or(!existing_pin.is_plain(), Node::has_pinned_time_syntax);
-        if let Some(pin) = existing_pin.filter(|existing_pin| !existing_pin.is_guess() || has_format(existing_pin)) {
+        let has_format =
+            |existing_pin: &Pin| column.map_or(!existing_pin.is_plain(), Node::has_pinned_time_syntax);
+        if let Some(pin) =
+            existing_pin.filter(|existing_pin| !existing_pin.is_guess() || has_format(existing_pin))
+        {
             return Err(format!("the stream has the pin of {pin}"));
         }
-        let current_kind =
-            column.map(|column| column.kind).or(existing_pin.filter(|existing_pin| !existing_pin.is_untyped()).map(Pin::kind));
+        let current_kind = column
+            .map(|column| column.kind)
+            .or(existing_pin.filter(|existing_pin| !existing_pin.is_untyped()).map(Pin::kind));
         let current_kind = current_kind.ok_or_else(|| format!("the table has no column {path}"))?;
 
         match wanted.choice {
@@ -161,7 +166,8 @@ impl Shape {
             Choice::Type(kind @ (Kind::LocalTime | Kind::Decimal(DIGITS_MAX, _)))
                 if kind.has_all_values_of(current_kind) =>
             {
-                let guess = existing_pin.and_then(|existing_pin| existing_pin.guess.clone()).unwrap_or_default();
+                let guess =
+                    existing_pin.and_then(|existing_pin| existing_pin.guess.clone()).unwrap_or_default();
                 Ok(Some(Pin { guess: Some(guess), ..wanted.clone() }))
             }
             _ => Err(format!("{path} is {current_kind}, which does not widen to {}", wanted.type_text())),
@@ -180,7 +186,10 @@ impl Shape {
             if let Some((index, position)) =
                 pin.path.first().and_then(|key| indexes.get(key.as_str())).zip(pin.position())
             {
-                positions.entry(*index).and_modify(|lowest| *lowest = position.min(*lowest)).or_insert(position);
+                positions
+                    .entry(*index)
+                    .and_modify(|lowest| *lowest = position.min(*lowest))
+                    .or_insert(position);
             }
         }
 

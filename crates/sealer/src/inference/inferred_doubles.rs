@@ -27,7 +27,8 @@ impl Node {
     pub(super) fn inherit_doubles(&mut self, before_rewrite: &Node) {
         self.set_inferred_double(before_rewrite.is_inferred_double());
         for field in self.fields.iter_mut().filter(|field| field.is_pinned || field.kind.is_nested()) {
-            if let Some(before_rewrite) = before_rewrite.fields.iter().find(|column| column.key == field.key) {
+            if let Some(before_rewrite) = before_rewrite.fields.iter().find(|column| column.key == field.key)
+            {
                 field.inherit_doubles(before_rewrite);
             }
         }

@@ -50,7 +50,10 @@ pub(super) fn relocate_to_record(splices: &mut [Splice], record: &[u8]) {
     let pieces = record.utf8_chunks().flat_map(|chunk| {
         let valid_len = chunk.valid().len();
         let invalid_len = chunk.invalid().len();
-        [(valid_len, valid_len), (if invalid_len == 0 { 0 } else { char::REPLACEMENT_CHARACTER.len_utf8() }, invalid_len)]
+        [
+            (valid_len, valid_len),
+            (if invalid_len == 0 { 0 } else { char::REPLACEMENT_CHARACTER.len_utf8() }, invalid_len),
+        ]
     });
     Splice::relocate(splices, 0, pieces);
 }

@@ -71,7 +71,8 @@ pub(super) fn new_name<'a>(
     // ClickHouse rejects a whole table that has a struct field `null`. SQL still finds `Null` by that name.
     let plain = if plain == "null" && !is_at_top && has_rule_2 { "Null".to_owned() } else { plain };
     let numbered = (2..=taken_names.len() + 2).map(|number| format!("{plain}_{number}"));
-    let free_name = [plain.clone()].into_iter().chain(numbered).find(|name| !taken_names.contains(&name.to_lowercase()));
+    let free_name =
+        [plain.clone()].into_iter().chain(numbered).find(|name| !taken_names.contains(&name.to_lowercase()));
     free_name.expect("there are more names than taken ones")
 }
 

@@ -48,8 +48,9 @@ impl<'a> Number<'a> {
         for digit in mantissa.bytes().filter(u8::is_ascii_digit).map(|digit| i128::from(digit - b'0')) {
             pending_zeros = pending_zeros.saturating_add(1);
             if digit != 0 {
-                let shifted =
-                    |digits: i128| if digits == 0 { Some(0) } else { digits.checked_mul(ten_to(pending_zeros)?) };
+                let shifted = |digits: i128| {
+                    if digits == 0 { Some(0) } else { digits.checked_mul(ten_to(pending_zeros)?) }
+                };
                 digits = digits.and_then(shifted).and_then(|digits| digits.checked_add(digit));
                 pending_zeros = 0;
             }
@@ -109,7 +110,8 @@ impl<'a> Number<'a> {
         let round_trip = Number::read(&shortest);
         Some((
             double,
-            self.scaled(-round_trip.exponent).is_some_and(|scaled| Some(scaled) == round_trip.digits.zip(Some(true))),
+            self.scaled(-round_trip.exponent)
+                .is_some_and(|scaled| Some(scaled) == round_trip.digits.zip(Some(true))),
         ))
     }
 }

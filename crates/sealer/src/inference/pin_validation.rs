@@ -105,7 +105,11 @@ impl Shape {
             let remark = if has_pin { "; to remove only the pin, pin it as auto" } else { "" };
             return Some(format!("the table has no column {path}, but it has {similar_column}{remark}"));
         }
-        if has_pin { None } else { self.system_column_rejection(pin).or_else(|| self.unparsed_string_rejection(pin)) }
+        if has_pin {
+            None
+        } else {
+            self.system_column_rejection(pin).or_else(|| self.unparsed_string_rejection(pin))
+        }
     }
 
     /// Rejects dropping a system column, because a drop only removes keys from a record's value.
@@ -137,7 +141,8 @@ impl Shape {
                 "the table has no column {path}: once {TEXT} is pinned as fields(FORMAT), drop its field as {field}"
             ));
         }
-        let (text_column, _) = self.columns_above(pin).into_iter().find(|(_, node)| node.kind == Kind::Text)?;
+        let (text_column, _) =
+            self.columns_above(pin).into_iter().find(|(_, node)| node.kind == Kind::Text)?;
         let text_column = path_text(text_column.iter().map(String::as_str));
         Some(format!(
             "{text_column} is text, so {path} would stay in its strings: first pin {text_column} as fields(FORMAT), \

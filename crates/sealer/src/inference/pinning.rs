@@ -34,8 +34,10 @@ impl Shape {
         // A dropped path has no column to take its keys from, so `auto` takes them from a similar drop.
         if pin.is_auto()
             && self.root.find(&pin.path).is_none()
-            && let Some(table_pin) =
-                self.pins.iter().find(|table_pin| table_pin.is_dropped() && is_similar(&table_pin.path, &pin.path))
+            && let Some(table_pin) = self
+                .pins
+                .iter()
+                .find(|table_pin| table_pin.is_dropped() && is_similar(&table_pin.path, &pin.path))
         {
             pin.path.clone_from(&table_pin.path);
         }
@@ -80,7 +82,8 @@ impl Shape {
     /// and its rows no longer have the dropped values.
     pub(crate) fn inherit_drops(&mut self, chunk_shape: &Shape, last_record: u64) {
         for dropped in chunk_shape.pins.iter().filter(|pin| pin.is_dropped()) {
-            let covers_chunk = |past: &PastDrop| past.last_record >= last_record && past.pins.contains(dropped);
+            let covers_chunk =
+                |past: &PastDrop| past.last_record >= last_record && past.pins.contains(dropped);
             if !self.has_pin(dropped) && !self.past_drops.iter().any(covers_chunk) {
                 let inherited = chunk_shape.past_drop(dropped, last_record);
                 self.past_drops.retain(|past| past.pins != inherited.pins);
@@ -181,11 +184,12 @@ impl Shape {
         for step in &pin.path {
             // If the key has no column, earlier rows may have its values in `_rest`, and then need a rewrite. Since
             // rule 2, a key that does not look like data can only be there if the struct or the table was full.
-            let may_have_values_in_rest = if pin.is_guess() && counts_crowded_separately && !looks_like_data(step) {
-                node.tally.crowded.times > 0
-            } else {
-                node.tally.without_column() > 0
-            };
+            let may_have_values_in_rest =
+                if pin.is_guess() && counts_crowded_separately && !looks_like_data(step) {
+                    node.tally.crowded.times > 0
+                } else {
+                    node.tally.without_column() > 0
+                };
             let Some(field) = node.fields.iter_mut().find(|field| field.key == *step) else {
                 return may_have_values_in_rest;
             };

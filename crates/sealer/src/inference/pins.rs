@@ -65,8 +65,9 @@ impl Pin {
     /// Those of [`Pin::new`].
     pub fn newest(path: &str, kind: &str, stored: &[Pin]) -> Result<Pin, String> {
         let pin = Pin::new(path, kind)?;
-        let is_stored =
-            stored.iter().any(|stored_pin| stored_pin.choice == pin.choice && is_similar(&stored_pin.path, &pin.path));
+        let is_stored = stored
+            .iter()
+            .any(|stored_pin| stored_pin.choice == pin.choice && is_similar(&stored_pin.path, &pin.path));
         if is_stored || kind.trim_start().to_ascii_lowercase().starts_with("fields_v1") {
             return Ok(pin);
         }

@@ -13,11 +13,14 @@ impl Kind {
     /// Returns the common supertype of this type and `other`.
     fn common_with(self, other: Kind) -> Kind {
         let is_number = |kind: Kind| kind == Kind::Double || kind.digits().is_some();
-        let time_rank = |kind| [Kind::Date, Kind::LocalTime, Kind::Time].iter().position(|time| *time == kind);
+        let time_rank =
+            |kind| [Kind::Date, Kind::LocalTime, Kind::Time].iter().position(|time| *time == kind);
         if self == other || matches!(self, Kind::Text | Kind::Json) {
             return self;
         }
-        if let Some(((integer_digits, scale), (other_integer_digits, other_scale))) = self.digits().zip(other.digits()) {
+        if let Some(((integer_digits, scale), (other_integer_digits, other_scale))) =
+            self.digits().zip(other.digits())
+        {
             let integer_digits = integer_digits.max(other_integer_digits);
             let scale = scale.max(other_scale);
             return match integer_digits + scale {
@@ -50,12 +53,16 @@ impl Shape {
         // A column that only has a pin so far, and no value, may need a promotion too.
         let with_placeholders = pinned_shape.with_unused_pins();
         let mut promotions: Vec<Pin> = Vec::new();
-        for (path, kind) in declared.iter().filter_map(|pin| find_narrow_column(&with_placeholders.root, pin)) {
+        for (path, kind) in declared.iter().filter_map(|pin| find_narrow_column(&with_placeholders.root, pin))
+        {
             let is_user_pin = |pin: &Pin| !pin.is_guess() && !pin.is_dropped() && pin.path.starts_with(path);
             if pinned_shape.pins.iter().any(is_user_pin) || promotions.iter().any(|pin| pin.path == path) {
                 continue;
             }
-            let existing_guess = pinned_shape.pin_on(path).and_then(|existing_pin| existing_pin.guess.clone()).unwrap_or_default();
+            let existing_guess = pinned_shape
+                .pin_on(path)
+                .and_then(|existing_pin| existing_pin.guess.clone())
+                .unwrap_or_default();
             let guess = Some(Guess { is_promotion: true, ..existing_guess });
             promotions.push(Pin { path: path.to_vec(), choice: Choice::Type(kind), guess });
         }
@@ -104,7 +111,11 @@ mod tests {
             let [stored, declared] = [stored, declared].map(|text| text.split_once(' ').unwrap());
             let guess = |(path, kind)| Pin::guess(path, Some(kind), None).unwrap();
             let promotions = Shape::empty().promotions(&[guess(stored)], &[guess(declared)]);
-            assert_eq!(promotions.first().map(Pin::to_string).as_deref(), promoted, "{stored:?} {declared:?}");
+            assert_eq!(
+                promotions.first().map(Pin::to_string).as_deref(),
+                promoted,
+                "{stored:?} {declared:?}"
+            );
             let user_pin = Pin::new(stored.0, stored.1).unwrap();
             assert_eq!(Shape::empty().promotions(&[user_pin], &[guess(declared)]), []);
         }

@@ -94,7 +94,10 @@ impl<'s> Rebuilder<'s> {
                     };
                     // A stamp stores a count, from which `Stamp::offset` computes the Kafka offset. That function is
                     // its own inverse, so it also computes the count from the offset.
-                    Some(Stamp { count: stamp_with_offset.offset(long(RECORD)?.cast_unsigned()), ..stamp_with_offset })
+                    Some(Stamp {
+                        count: stamp_with_offset.offset(long(RECORD)?.cast_unsigned()),
+                        ..stamp_with_offset
+                    })
                 });
 
                 let shape = self.shape;
@@ -171,11 +174,17 @@ fn value_json(node: &Node, column: &ArrayRef, cell_index: usize, remainder: Rema
 }
 
 /// Rebuilds a struct as a JSON object, from its columns and from the keys that only the remainder has.
-fn object_json(node: &Node, columns: &[ArrayRef], cell_index: usize, remainder: Remainder<'_>) -> Option<String> {
+fn object_json(
+    node: &Node,
+    columns: &[ArrayRef],
+    cell_index: usize,
+    remainder: Remainder<'_>,
+) -> Option<String> {
     let mut parts = split_by_key(remainder)?;
     let mut entries = Vec::new();
     for (field, column) in node.fields.iter().zip(columns) {
-        let field_json = value_json(field, column, cell_index, parts.remove(field.key.as_str()).unwrap_or_default());
+        let field_json =
+            value_json(field, column, cell_index, parts.remove(field.key.as_str()).unwrap_or_default());
         entries.extend(field_json.map(|field_json| format!("{}:{field_json}", quoted(&field.key))));
     }
     for (key, remainder) in parts {
@@ -216,9 +225,10 @@ fn scalar_json(node: &Node, column: &ArrayRef, cell_index: usize) -> Option<Stri
         Kind::Decimal(_, scale) => {
             Some(decimal_text(column.as_primitive::<Decimal128Type>().value(cell_index), scale.into()))
         }
-        Kind::Date => {
-            time_json(node, i64::from(column.as_primitive::<Date32Type>().value(cell_index)).checked_mul(MICROS_IN_DAY)?)
-        }
+        Kind::Date => time_json(
+            node,
+            i64::from(column.as_primitive::<Date32Type>().value(cell_index)).checked_mul(MICROS_IN_DAY)?,
+        ),
         Kind::Time | Kind::LocalTime => {
             time_json(node, column.as_primitive::<TimestampMicrosecondType>().value(cell_index))
         }

@@ -129,7 +129,8 @@ impl<'k> CellEstimate<'k> {
 
     /// Returns the total number of cells in all lists within this value.
     fn cells(&self) -> usize {
-        let list_cells = self.element.as_ref().map_or(0, |element| self.items * element.width() + element.cells());
+        let list_cells =
+            self.element.as_ref().map_or(0, |element| self.items * element.width() + element.cells());
         list_cells + self.fields.values().map(CellEstimate::cells).sum::<usize>()
     }
 }

@@ -263,7 +263,9 @@ pub(super) fn pin_command(stream: &str, path: &str) -> String {
 }
 
 fn count_note(count: Count, noun: &str, outcome: &str) -> Option<String> {
-    count.first.map(|first| format!("{} {outcome}; the first is in record {first}", counted(count.times, noun)))
+    count
+        .first
+        .map(|first| format!("{} {outcome}; the first is in record {first}", counted(count.times, noun)))
 }
 
 /// Calls `visitor` for every descendant of `node`, with the chain of columns that leads to it, itself included.

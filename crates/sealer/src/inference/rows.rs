@@ -166,7 +166,8 @@ impl RowBuilder {
         if self.appended_at != record.appended_at {
             let since_epoch = record.appended_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
             self.appended_at = record.appended_at;
-            self.appended_micros = since_epoch.and_then(|since_epoch| since_epoch.as_micros().try_into().ok());
+            self.appended_micros =
+                since_epoch.and_then(|since_epoch| since_epoch.as_micros().try_into().ok());
         }
 
         self.add_optional_cells(record.type_no, envelope.as_ref());
@@ -303,7 +304,8 @@ impl RowBuilder {
             }
             Some((non_object, needs_raw)) => {
                 // A line such as `404` is JSON only by chance.
-                let line = if matches!(non_object, Json::List(_) | Json::Unparsed(_)) { None } else { line() };
+                let line =
+                    if matches!(non_object, Json::List(_) | Json::Unparsed(_)) { None } else { line() };
                 if !line.is_some_and(|line| splitter.line(root, &mut self.root, self.len, &line)) {
                     root.tally.misfits.add(id);
                 }

@@ -39,9 +39,14 @@ const FALLBACK_SCHEMA_ID: &str = "kafka$schema_id";
 /// Returns whether a table can have a system column with this name, now or after some later record.
 pub(super) fn is_system_name(name: &str) -> bool {
     let in_every_table = [RECORD, APPENDED_AT, REST, EXACT, RAW];
-    let optional_names = [TYPE, KEY, HEADERS, SENT_AT, TOMBSTONE, PARTITION, OFFSET, SCHEMA_ID, KEY_JSON, ENCODED];
+    let optional_names =
+        [TYPE, KEY, HEADERS, SENT_AT, TOMBSTONE, PARTITION, OFFSET, SCHEMA_ID, KEY_JSON, ENCODED];
     let fallback_names = [FALLBACK_OFFSET, FALLBACK_SCHEMA_ID, FALLBACK_KEY_JSON, FALLBACK_ENCODED];
-    in_every_table.iter().chain(&optional_names).chain(&fallback_names).any(|system| system.eq_ignore_ascii_case(name))
+    in_every_table
+        .iter()
+        .chain(&optional_names)
+        .chain(&fallback_names)
+        .any(|system| system.eq_ignore_ascii_case(name))
 }
 
 /// Whether twins are among the columns.
@@ -132,7 +137,11 @@ impl Shape {
     /// Returns `name`, or `fallback` if a user's column has that name. `fallback` has a dollar sign, which no user's
     /// column name can have.
     fn unless_taken(&self, name: &'static str, fallback: &'static str) -> &'static str {
-        if self.root.fields.iter().any(|field| field.name.eq_ignore_ascii_case(name)) { fallback } else { name }
+        if self.root.fields.iter().any(|field| field.name.eq_ignore_ascii_case(name)) {
+            fallback
+        } else {
+            name
+        }
     }
 }
 

@@ -182,7 +182,9 @@ impl LastDay {
         let (day, rest) = text.as_bytes().split_first_chunk()?;
         let (clock, text_zone) = time_of_day(rest, *digits)?;
         let midnight = match self.0 {
-            Some((cached_day, midnight)) if cached_day == *day && text_zone.iter().eq(zone.as_bytes()) => midnight,
+            Some((cached_day, midnight)) if cached_day == *day && text_zone.iter().eq(zone.as_bytes()) => {
+                midnight
+            }
             _ => {
                 let midnight = Time::of_text(text).filter(|time| time.form == *form)?.micros - clock;
                 self.0 = Some((*day, midnight));

@@ -334,7 +334,9 @@ impl Shape {
             None => other_records = other_records.max(stamp.count),
             Some(index) if index < PARTITIONS_MAX => {
                 offsets.resize(offsets.len().max(index + 1), 0);
-                if let Some(next_offset) = offsets.get_mut(index).filter(|next_offset| **next_offset <= stamp.count) {
+                if let Some(next_offset) =
+                    offsets.get_mut(index).filter(|next_offset| **next_offset <= stamp.count)
+                {
                     *next_offset = stamp.count.saturating_add(1);
                     other_records = other_records.saturating_add(1);
                 }

@@ -76,7 +76,8 @@ fn add_placeholders(parent: &mut Node, pin: &Pin, path: &[String], is_crowded: b
 
     let kind = rest.first().map_or(pin.kind(), |next| if next == ITEMS { Kind::List } else { Kind::Struct });
     let sibling_names = parent.fields.iter().map(|field| field.name.as_str());
-    let name = if step == ITEMS { "element".to_owned() } else { new_name(step, sibling_names, is_at_top, true) };
+    let name =
+        if step == ITEMS { "element".to_owned() } else { new_name(step, sibling_names, is_at_top, true) };
     // Field ids come in pairs, because the odd one is reserved for the twin.
     *last_id += 2;
     let mut column = Node::new(*last_id, step, name, kind, 0);

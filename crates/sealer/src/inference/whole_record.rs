@@ -75,15 +75,21 @@ fn are_equal(recorded: &Json<'_>, from_cells: &Json<'_>) -> bool {
                 last_values.len() < entries.len() && last_values.values().any(|value| is_empty_value(value));
             !may_hide_value
                 && last_values.len() == from_cells.len()
-                && from_cells.iter().all(|(key, from_cells)| last_values.get(&**key).is_some_and(|recorded| are_equal(recorded, from_cells)))
+                && from_cells.iter().all(|(key, from_cells)| {
+                    last_values.get(&**key).is_some_and(|recorded| are_equal(recorded, from_cells))
+                })
         }
         (Json::List(recorded), Json::List(from_cells)) => {
-            recorded.len() == from_cells.len() && recorded.iter().zip(from_cells).all(|(recorded, from_cells)| are_equal(recorded, from_cells))
+            recorded.len() == from_cells.len()
+                && recorded
+                    .iter()
+                    .zip(from_cells)
+                    .all(|(recorded, from_cells)| are_equal(recorded, from_cells))
         }
         _ if recorded == from_cells => true,
-        (_, Json::Text(_)) => {
-            Time::of(recorded).zip(Time::of(from_cells)).is_some_and(|(recorded, from_cells)| recorded.micros == from_cells.micros)
-        }
+        (_, Json::Text(_)) => Time::of(recorded)
+            .zip(Time::of(from_cells))
+            .is_some_and(|(recorded, from_cells)| recorded.micros == from_cells.micros),
         _ => exact_double(recorded).is_some_and(|recorded| Some(recorded) == exact_double(from_cells)),
     }
 }

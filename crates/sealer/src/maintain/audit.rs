@@ -70,7 +70,8 @@ pub fn audit(store: &Store, depth: Depth, progress: &mut dyn FnMut(u64, u64)) ->
 
     // Ignore problems in chunks that were replaced during the audit, because their files may have been deleted.
     if inspection.chain.epoch() > 0 && inspection.chain.refresh().is_ok() {
-        let live_folders: HashSet<&str> = inspection.chain.live().into_iter().map(|chunk| chunk.path.as_str()).collect();
+        let live_folders: HashSet<&str> =
+            inspection.chain.live().into_iter().map(|chunk| chunk.path.as_str()).collect();
         problems.retain(|name| chunk_folder(name).is_none_or(|folder| live_folders.contains(folder)));
     }
 
@@ -87,7 +88,11 @@ pub fn audit(store: &Store, depth: Depth, progress: &mut dyn FnMut(u64, u64)) ->
 fn check_digests(store: &Store, chunk: &Manifest, file: &str) -> Result<(), Error> {
     let sha256 = hex::encode(digest(&SHA256, &store.read_file(chunk, file)?));
     let matches_manifest = chunk.files.get(file).is_some_and(|entry| entry.sha256 == sha256);
-    if matches_manifest { Ok(()) } else { Err(wrong_manifest_error(chunk, file, &format!("the SHA-256 {sha256}"))) }
+    if matches_manifest {
+        Ok(())
+    } else {
+        Err(wrong_manifest_error(chunk, file, &format!("the SHA-256 {sha256}")))
+    }
 }
 
 /// Checks a file's row count against its manifest, and its columns against `field_ids`, if given.

@@ -72,11 +72,14 @@ impl Expirer {
         for chunk in live.iter().take(live.len() - usize::from(is_last_empty)) {
             let last_append_ms = append_times.of(chain, chunk)?.map(|[_, last_append_ms]| last_append_ms);
             // An append time in the future is wrong. Such a chunk expires with the next one that has a plausible time.
-            if last_append_ms.is_some_and(|last_append_ms| last_append_ms > wall_ms.saturating_add(millis(CLOCK_SKEW_MAX))) {
+            if last_append_ms
+                .is_some_and(|last_append_ms| last_append_ms > wall_ms.saturating_add(millis(CLOCK_SKEW_MAX)))
+            {
                 future_chunks += 1;
                 continue;
             }
-            let expires_ms = last_append_ms.map_or(u64::MAX, |last_append_ms| last_append_ms.saturating_add(millis(age_max)));
+            let expires_ms = last_append_ms
+                .map_or(u64::MAX, |last_append_ms| last_append_ms.saturating_add(millis(age_max)));
             expiry_times.extend(std::iter::repeat_n(expires_ms, 1 + std::mem::take(&mut future_chunks)));
             if expires_ms > wall_ms {
                 break;
@@ -89,16 +92,22 @@ impl Expirer {
             .retention_clock
             .advanced_at()
             .is_some_and(|advanced_at| now.saturating_sub(advanced_at) < CLOCK_STORE_INTERVAL);
-        let must_advance = !is_recently_stored || expiry_times.first().is_some_and(|expires_ms| *expires_ms <= wall_ms);
+        let must_advance =
+            !is_recently_stored || expiry_times.first().is_some_and(|expires_ms| *expires_ms <= wall_ms);
         let retention_ms =
             if must_advance { self.retention_clock.advance(chain.store(), clock, downtime_max)? } else { 0 };
-        let expired_by_age = expiry_times.iter().take_while(|expires_ms| **expires_ms <= retention_ms).count();
+        let expired_by_age =
+            expiry_times.iter().take_while(|expires_ms| **expires_ms <= retention_ms).count();
 
-        let next_expiry_in = expiry_times.get(expired_by_age).map(|expires_ms| Duration::from_millis(expires_ms.saturating_sub(wall_ms)));
+        let next_expiry_in = expiry_times
+            .get(expired_by_age)
+            .map(|expires_ms| Duration::from_millis(expires_ms.saturating_sub(wall_ms)));
         let late_by = Duration::from_millis(wall_ms.saturating_sub(retention_ms));
-        self.late_by = (next_expiry_in == Some(Duration::ZERO) && late_by > DOWNTIME_ALLOWANCE_MIN).then_some(late_by);
+        self.late_by =
+            (next_expiry_in == Some(Duration::ZERO) && late_by > DOWNTIME_ALLOWANCE_MIN).then_some(late_by);
         self.has_no_clock_file = false;
-        self.next_check_at = Some(now + next_expiry_in.unwrap_or(CLOCK_STORE_INTERVAL).min(CLOCK_STORE_INTERVAL));
+        self.next_check_at =
+            Some(now + next_expiry_in.unwrap_or(CLOCK_STORE_INTERVAL).min(CLOCK_STORE_INTERVAL));
         Ok(expired_by_size.max(expired_by_age))
     }
 

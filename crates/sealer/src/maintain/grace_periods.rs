@@ -64,7 +64,8 @@ impl GracePeriods {
                     Ok(None) | Err(Error::Damaged { .. }) => break,
                     Err(error) => return Err(error),
                 };
-                let age = Duration::from_millis(unix_ms(clock.wall()).saturating_sub(stored_epoch.began_ms()));
+                let age =
+                    Duration::from_millis(unix_ms(clock.wall()).saturating_sub(stored_epoch.began_ms()));
                 epoch_starts.push_front(EpochStart { epoch, seen_at: clock.monotonic(), age_when_seen: age });
                 if age >= grace {
                     break;
@@ -73,7 +74,11 @@ impl GracePeriods {
         }
 
         if epoch_starts.is_empty() {
-            epoch_starts.push_back(EpochStart { epoch, seen_at: clock.monotonic(), age_when_seen: Duration::ZERO });
+            epoch_starts.push_back(EpochStart {
+                epoch,
+                seen_at: clock.monotonic(),
+                age_when_seen: Duration::ZERO,
+            });
         }
         self.newest = epoch_starts.back().copied();
         self.waiting.extend(epoch_starts);

@@ -245,8 +245,9 @@ impl Keeper {
     /// Returns the time until the files that were obsolete at the start of `epoch` are deleted. `None` once they are.
     pub fn files_stay_for(&self, epoch: u64) -> Option<Duration> {
         let time_until = |end: Duration| end.saturating_sub(self.clock.monotonic());
-        (self.grace_periods.swept_epoch < epoch)
-            .then(|| self.grace_periods.deadline_of(epoch, self.upkeep.grace).map_or(self.upkeep.grace, time_until))
+        (self.grace_periods.swept_epoch < epoch).then(|| {
+            self.grace_periods.deadline_of(epoch, self.upkeep.grace).map_or(self.upkeep.grace, time_until)
+        })
     }
 
     /// Returns the [version](crate::Dataset::version) of the store, as far as the keeper has read it.
@@ -279,9 +280,15 @@ impl Keeper {
         self.sharing.finish(&self.chain, result.is_ok());
 
         if matches!(result, Err(Error::Damaged { .. })) && !self.chain.is_intact().unwrap_or(true) {
-            let fresh_keeper = Keeper::new(self.plan.clone(), self.upkeep.clone(), self.chain.store(), &self.clock);
+            let fresh_keeper =
+                Keeper::new(self.plan.clone(), self.upkeep.clone(), self.chain.store(), &self.clock);
             let sharing = std::mem::take(&mut self.sharing);
-            *self = Keeper { sharing, scratch: self.scratch.clone(), write_budget: self.write_budget, ..fresh_keeper };
+            *self = Keeper {
+                sharing,
+                scratch: self.scratch.clone(),
+                write_budget: self.write_budget,
+                ..fresh_keeper
+            };
         }
         result
     }
@@ -338,7 +345,8 @@ impl Keeper {
         }
 
         // A pin writes its chunks in the highest generation, so the newest of those shows its progress.
-        let last_rewritten = self.chain.live().into_iter().map(|chunk| (generation(chunk), chunk.sequence)).max();
+        let last_rewritten =
+            self.chain.live().into_iter().map(|chunk| (generation(chunk), chunk.sequence)).max();
         let sequence = last_rewritten.map(|(_, sequence)| sequence);
         let progress = match previous {
             Some(previous) if previous.sequence == sequence => previous,
@@ -362,7 +370,9 @@ impl Keeper {
     /// manifests were added.
     fn next_epoch_at(&self) -> Option<Duration> {
         let retention_due_at = match self.retention_ran_at {
-            Some(ran_at) => self.expirer.next_check_at.map(|check_at| check_at.max(ran_at + self.epoch_interval())),
+            Some(ran_at) => {
+                self.expirer.next_check_at.map(|check_at| check_at.max(ran_at + self.epoch_interval()))
+            }
             None => Some(Duration::ZERO),
         };
         // The number of manifests since the last mark decides.
@@ -381,7 +391,8 @@ impl Keeper {
             return Ok(0);
         }
 
-        let expired_count = self.expirer.count(&self.chain, &self.upkeep, &self.clock, &mut self.append_times)?;
+        let expired_count =
+            self.expirer.count(&self.chain, &self.upkeep, &self.clock, &mut self.append_times)?;
         let mut expired: Vec<Manifest> = self.chain.live().into_iter().take(expired_count).cloned().collect();
         let mut rows = 0;
         // The last chunk carries the table's schema, so it is emptied instead of dropped.
@@ -501,10 +512,15 @@ impl Keeper {
         let mut remaining_records = records;
         let mut rows = 0;
         let mut races = 0;
-        while let Some(chunk) = remaining_records.first().and_then(|first| self.chain.live_from(*first, 0)).cloned() {
-            let (chunk_records, later_records) =
-                remaining_records.split_at(remaining_records.partition_point(|record| *record <= chunk.last_transid));
-            let is_erased = self.confirmed_erased.get(&chunk.chunk).is_some_and(|confirmed_records| confirmed_records == chunk_records);
+        while let Some(chunk) =
+            remaining_records.first().and_then(|first| self.chain.live_from(*first, 0)).cloned()
+        {
+            let (chunk_records, later_records) = remaining_records
+                .split_at(remaining_records.partition_point(|record| *record <= chunk.last_transid));
+            let is_erased = self
+                .confirmed_erased
+                .get(&chunk.chunk)
+                .is_some_and(|confirmed_records| confirmed_records == chunk_records);
             let needs_rewrite = chunk_records.last() >= Some(&chunk.first_transid) && !is_erased;
             let erased_rows = if needs_rewrite {
                 self.ensure_budget_for(&chunk)?;
@@ -581,11 +597,14 @@ impl Keeper {
         let summary = self.append_times.merged_summary(&self.chain, &chunks)?;
         let Some(run) = Run::split(&self.chain, chunks)?.pop() else { return Ok(None) };
 
-        let (id, removed_rows) = match run.rewrite(&self.plan, &self.scratch, &mut self.chain, exclude, summary)? {
-            RewriteOutcome::Published(new_chunk) => (new_chunk.chunk.clone(), rows.saturating_sub(rows_in([&*new_chunk]))),
-            RewriteOutcome::Unchanged => (id, 0),
-            RewriteOutcome::Overtaken | RewriteOutcome::FooterFull(_) => return Ok(None),
-        };
+        let (id, removed_rows) =
+            match run.rewrite(&self.plan, &self.scratch, &mut self.chain, exclude, summary)? {
+                RewriteOutcome::Published(new_chunk) => {
+                    (new_chunk.chunk.clone(), rows.saturating_sub(rows_in([&*new_chunk])))
+                }
+                RewriteOutcome::Unchanged => (id, 0),
+                RewriteOutcome::Overtaken | RewriteOutcome::FooterFull(_) => return Ok(None),
+            };
         if let Exclude::Records(records) = exclude {
             self.confirmed_erased.insert(id, records.to_vec());
         }

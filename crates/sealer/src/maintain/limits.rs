@@ -32,7 +32,8 @@ pub(crate) struct Limits {
 /// [`Error::Store`], [`Error::Damaged`].
 pub fn last_bounds(store: &Store) -> Result<Vec<Expiry>, Error> {
     let Limits { bytes_max, span_ms_max } = Limits::read(store)?;
-    let table_limit = |chunk_limit: u64| chunk_limit.checked_mul(RETENTION_DIVISOR.into()).filter(|limit| *limit > 0);
+    let table_limit =
+        |chunk_limit: u64| chunk_limit.checked_mul(RETENTION_DIVISOR.into()).filter(|limit| *limit > 0);
     let age = table_limit(span_ms_max).map(|ms| Expiry::Age(Duration::from_millis(ms)));
     Ok(age.into_iter().chain(table_limit(bytes_max).map(Expiry::Bytes)).collect())
 }

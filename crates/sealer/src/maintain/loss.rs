@@ -90,10 +90,13 @@ impl Loss {
 
             // A schema file that matches its digest is not lost. If it cannot be decoded, a later version wrote it.
             let mut has_intact_schema_file = false;
-            let read_file = |name: &str| store.read_file(chunk, name).inspect(|_| has_intact_schema_file = true);
+            let read_file =
+                |name: &str| store.read_file(chunk, name).inspect(|_| has_intact_schema_file = true);
             match check_result.and_then(|()| StoredShape::read_with(chunk, read_file)) {
                 Ok(_) => loss.chunks_left += 1,
-                Err(Error::Damaged { name, .. }) if !has_intact_schema_file => loss.chunks.push((chunk.clone(), name)),
+                Err(Error::Damaged { name, .. }) if !has_intact_schema_file => {
+                    loss.chunks.push((chunk.clone(), name))
+                }
                 Err(error) => return Err(error),
             }
         }

@@ -27,8 +27,10 @@ pub fn skip_lost_numbers(plan: &Plan, log: &Reader, store: &Store, clock: &Clock
     for _ in 0..RACES_MAX {
         chain.refresh()?;
         let origin = Origin::of(&mut chain)?;
-        let head_and_last_trimmed =
-            chain.head().zip(log.first_id().previous()).filter(|(head, last_trimmed)| head.last_transid < last_trimmed.get());
+        let head_and_last_trimmed = chain
+            .head()
+            .zip(log.first_id().previous())
+            .filter(|(head, last_trimmed)| head.last_transid < last_trimmed.get());
         let Some((head, last_trimmed)) = head_and_last_trimmed else { return Ok(()) };
         let mut field_ids = FieldIds::default();
         field_ids.begin_shape(&chain, plan)?;

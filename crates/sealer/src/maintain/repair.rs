@@ -130,7 +130,8 @@ impl<'a> Mender<'a> {
             search_start = next_chunk.first_transid;
             let gap = previous_chunk.last_transid + 1..=next_chunk.first_transid - 1;
             let gap_rows = self.count_records(gap.clone())?;
-            let sources = [RowSource::Chunk(&previous_chunk), RowSource::Log(gap), RowSource::Chunk(&next_chunk)];
+            let sources =
+                [RowSource::Chunk(&previous_chunk), RowSource::Log(gap), RowSource::Chunk(&next_chunk)];
             if gap_rows > 0 && self.replace(&[previous_chunk.clone(), next_chunk.clone()], &sources)? {
                 rows += gap_rows;
             }
@@ -225,7 +226,12 @@ impl<'a> Mender<'a> {
     /// Returns an earlier schema whose Kafka partition offsets are advanced past the chunks from `first` to `last`.
     /// The offsets are counted in the log, because erased records get no row, but their offsets must not be used
     /// again. The count starts after the last earlier chunk with rows, because chunks without rows are not repaired.
-    fn count_offsets(&self, earlier_schema: &Shape, first: &Manifest, last: &Manifest) -> Result<Shape, Error> {
+    fn count_offsets(
+        &self,
+        earlier_schema: &Shape,
+        first: &Manifest,
+        last: &Manifest,
+    ) -> Result<Shape, Error> {
         let mut shape = earlier_schema.clone();
         let previous_chunk = self
             .chain
@@ -268,8 +274,10 @@ impl<'a> Mender<'a> {
         let live = self.chain.live();
         let (earlier_chunks, later_chunks) =
             live.split_at(live.partition_point(|candidate| candidate.last_transid < chunk.first_transid));
-        let candidates =
-            later_chunks.iter().map(|candidate| (candidate, true)).chain(earlier_chunks.iter().rev().map(|candidate| (candidate, false)));
+        let candidates = later_chunks
+            .iter()
+            .map(|candidate| (candidate, true))
+            .chain(earlier_chunks.iter().rev().map(|candidate| (candidate, false)));
         for (candidate, covers_rows) in candidates {
             match StoredShape::of(self.chain.store(), candidate) {
                 Err(Error::Damaged { .. }) => {}

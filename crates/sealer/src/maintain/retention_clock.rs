@@ -63,19 +63,20 @@ impl RetentionClock {
         let wall_ms = unix_ms(clock.wall());
         let now = clock.monotonic();
         let stored_bytes = store.place().get(CLOCK_FILE, CLOCK_FILE_BYTES_MAX)?;
-        let steady_ms = match stored_bytes.and_then(|bytes| serde_json::from_slice::<StoredClock>(&bytes).ok()) {
-            None => wall_ms,
-            Some(stored_clock) => {
-                let limit_ms = match self.last {
-                    Some(last) => last.steady_ms.saturating_add(2 * millis(now.saturating_sub(last.at))),
-                    // A process that restarts repeatedly must not advance faster than one that keeps running.
-                    None => stored_clock
-                        .steady_ms
-                        .saturating_add(millis(downtime_max).min(wall_ms.saturating_sub(stored_clock.wall_ms) * 2)),
-                };
-                wall_ms.min(limit_ms).max(stored_clock.steady_ms)
-            }
-        };
+        let steady_ms =
+            match stored_bytes.and_then(|bytes| serde_json::from_slice::<StoredClock>(&bytes).ok()) {
+                None => wall_ms,
+                Some(stored_clock) => {
+                    let limit_ms = match self.last {
+                        Some(last) => last.steady_ms.saturating_add(2 * millis(now.saturating_sub(last.at))),
+                        // A process that restarts repeatedly must not advance faster than one that keeps running.
+                        None => stored_clock.steady_ms.saturating_add(
+                            millis(downtime_max).min(wall_ms.saturating_sub(stored_clock.wall_ms) * 2),
+                        ),
+                    };
+                    wall_ms.min(limit_ms).max(stored_clock.steady_ms)
+                }
+            };
 
         let json = serde_json::to_vec(&StoredClock { steady_ms, wall_ms }).expect("numbers become JSON");
         store.place().put(CLOCK_FILE, json.into())?;

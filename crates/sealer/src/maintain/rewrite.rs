@@ -184,7 +184,9 @@ impl Run {
                 return Ok(RewriteOutcome::Overtaken);
             }
             Err(error) => return Err(error),
-            Ok((EncodeOutcome::FooterFull(fitting_chunks), _)) => return Ok(RewriteOutcome::FooterFull(fitting_chunks)),
+            Ok((EncodeOutcome::FooterFull(fitting_chunks), _)) => {
+                return Ok(RewriteOutcome::FooterFull(fitting_chunks));
+            }
             Ok((EncodeOutcome::Files(prefix, files), reservation)) => (prefix, files, reservation),
         };
         prefix.keep_reservation(reservation, files.iter().map(|(_, bytes)| bytes.len()).sum());
@@ -200,7 +202,8 @@ impl Run {
 
         // In SQD's layout (that of its blockchain archives), chunks are grouped in numbered top-level directories.
         // The new chunk goes into that of the first chunk.
-        let top_block = first.path.split('/').next().and_then(|folder| folder.parse().ok()).unwrap_or(first_block);
+        let top_block =
+            first.path.split('/').next().and_then(|folder| folder.parse().ok()).unwrap_or(first_block);
         set_id_and_path(plan, &mut manifest, top_block)?;
         let published =
             Draft::new(manifest, files, summary).with_prefix(prefix).replace(plan, chain, &self.chunks)?;
@@ -384,7 +387,8 @@ fn union_columns(one: &Columns, other: &Columns) -> Option<Columns> {
 
         let both_schemas = [Schema::clone(existing_schema), Schema::clone(schema)];
         let merged = Schema::try_merge(both_schemas.clone()).ok()?;
-        let is_in_both = |field: &Field| both_schemas.iter().all(|side| side.field_with_name(field.name()).is_ok());
+        let is_in_both =
+            |field: &Field| both_schemas.iter().all(|side| side.field_with_name(field.name()).is_ok());
         let fields = merged
             .fields()
             .iter()

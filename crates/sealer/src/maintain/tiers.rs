@@ -44,8 +44,10 @@ pub(crate) fn next_merge(chunks: impl Iterator<Item = ChunkInfo>, limits: Limits
     let mut group_bytes = 0_u64;
     for (index, chunk) in chunks.enumerate() {
         let needs_no_merge = chunk.tier >= LAST_TIER || chunk.bytes > limits.bytes_max / 2;
-        let span_ms = group.first().map_or(0, |first| chunk.appended_ms[1].saturating_sub(first.appended_ms[0]));
-        let fits = group_bytes.saturating_add(chunk.bytes) <= limits.bytes_max && span_ms <= limits.span_ms_max;
+        let span_ms =
+            group.first().map_or(0, |first| chunk.appended_ms[1].saturating_sub(first.appended_ms[0]));
+        let fits =
+            group_bytes.saturating_add(chunk.bytes) <= limits.bytes_max && span_ms <= limits.span_ms_max;
         if needs_no_merge || !fits || !chunk.can_join_previous {
             if group.len() > 1 {
                 return Some(Merge { indices: group_start..index, is_final: true });

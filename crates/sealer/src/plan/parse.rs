@@ -172,7 +172,8 @@ impl WrittenPlan {
         let layout = parse_choice("layout", self.layout.as_deref(), layouts)?;
         let retains = [("all", Retain::All), ("unsealed", Retain::Unsealed)];
         let retain = parse_choice("retain", self.retain.as_deref(), retains)?;
-        let late = parse_choice("late", self.late.as_deref(), [("stop", Late::Stop), ("reject", Late::Reject)])?;
+        let late =
+            parse_choice("late", self.late.as_deref(), [("stop", Late::Stop), ("reject", Late::Reject)])?;
 
         let consumer = self.consumer.unwrap_or_else(|| "sealer".to_owned());
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
@@ -194,8 +195,16 @@ impl WrittenPlan {
             store: self.store,
             cut: self.cut.validate()?,
             first_block: self.first_block,
-            numbering: self.numbering.map(parse_numbering).or(default_numbering).ok_or_else(|| missing_key_error("numbering"))??,
-            finality: self.finality.map(parse_finality).or(default_finality).ok_or_else(|| missing_key_error("finality"))??,
+            numbering: self
+                .numbering
+                .map(parse_numbering)
+                .or(default_numbering)
+                .ok_or_else(|| missing_key_error("numbering"))??,
+            finality: self
+                .finality
+                .map(parse_finality)
+                .or(default_finality)
+                .ok_or_else(|| missing_key_error("finality"))??,
             late,
             parent: self.parent.as_ref().map(parse_parent).transpose()?,
             layout,
@@ -493,7 +502,8 @@ fn suggested_key(reason: &str) -> Option<&str> {
     let valid_keys: Vec<&str> = quoted_names.collect();
 
     let distances = valid_keys.iter().copied().map(|key| (levenshtein(&unknown_key, key), key));
-    let similar_keys = distances.filter(|(edits, key)| *edits <= key.len() / 3 + 1 && *edits < unknown_key.len());
+    let similar_keys =
+        distances.filter(|(edits, key)| *edits <= key.len() / 3 + 1 && *edits < unknown_key.len());
     let is_alias = |(key, aliases): &&(&str, &str)| {
         aliases.split(' ').any(|alias| alias == unknown_key) && valid_keys.contains(key)
     };

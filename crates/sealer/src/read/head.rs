@@ -95,7 +95,8 @@ impl Head {
         // between, the inferred schema must be the same too.
         let is_compatible = |previous: &Head| {
             let previous = &previous.context;
-            (previous.resume.shift(), &previous.field_ids.tables) == (context.resume.shift(), &context.field_ids.tables)
+            (previous.resume.shift(), &previous.field_ids.tables)
+                == (context.resume.shift(), &context.field_ids.tables)
                 && (previous.resume != context.resume
                     || previous.field_ids.stored_shape == context.field_ids.stored_shape)
         };
@@ -166,8 +167,10 @@ impl Head {
 
     /// Adds a part, followed by the carried-over parts if they continue it.
     fn push(&mut self, part: Arc<Part>) {
-        let carried_part = self.carried_over.first().filter(|carried_part| carried_part.first == part.last.id.next());
-        let has_same_cursor = carried_part.map(|carried_part| carried_part.cursor_before.as_ref() == Some(&part.cursor));
+        let carried_part =
+            self.carried_over.first().filter(|carried_part| carried_part.first == part.last.id.next());
+        let has_same_cursor =
+            carried_part.map(|carried_part| carried_part.cursor_before.as_ref() == Some(&part.cursor));
         self.parts.push(part);
         match has_same_cursor {
             Some(true) => self.parts.append(&mut self.carried_over),
@@ -199,7 +202,8 @@ impl Head {
 
     /// Replaces a run of parts with their merged part, if the head still has that run.
     pub(crate) fn replace(&mut self, run: &[Arc<Part>], merged: Part) {
-        let is_run = |parts: &[Arc<Part>]| parts.iter().zip(run).all(|(part, run_part)| Arc::ptr_eq(part, run_part));
+        let is_run =
+            |parts: &[Arc<Part>]| parts.iter().zip(run).all(|(part, run_part)| Arc::ptr_eq(part, run_part));
         if let Some(start) = self.parts.windows(run.len()).position(is_run) {
             self.parts.splice(start..start + run.len(), [Arc::new(merged)]);
         }
@@ -222,8 +226,14 @@ impl HeadContext {
     ) -> Result<Option<Part>, Error> {
         let Some((first_part, last_part)) = run.first().zip(run.last()) else { return Ok(None) };
         let bytes = run.iter().map(|part| part.bytes).sum();
-        let merged =
-            self.build_part(log, first_part.first, last_part.last.id, bytes, first_part.cursor_before.clone(), scratch)?;
+        let merged = self.build_part(
+            log,
+            first_part.first,
+            last_part.last.id,
+            bytes,
+            first_part.cursor_before.clone(),
+            scratch,
+        )?;
         // The next part was built from the run's final cursor, so the merged part must end with the same one.
         Ok(Some(merged).filter(|merged| (&merged.cursor, merged.last) == (&last_part.cursor, last_part.last)))
     }

@@ -225,7 +225,8 @@ impl ObjectStore for LiveStore {
         let mut objects = Vec::new();
         let mut all_objects = self.list(prefix);
         while let Some(meta) = all_objects.try_next().await? {
-            let parts: Vec<_> = meta.location.prefix_match(&listed_path).into_iter().flatten().take(2).collect();
+            let parts: Vec<_> =
+                meta.location.prefix_match(&listed_path).into_iter().flatten().take(2).collect();
             if let [folder, _] = parts.as_slice() {
                 folders.insert(listed_path.clone().join(folder.clone()));
             } else {

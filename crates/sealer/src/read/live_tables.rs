@@ -216,7 +216,8 @@ impl LiveTables {
         })?;
 
         // Rebuild the first part without holding the view's lock, so that queries continue meanwhile.
-        let current_head = View::if_valid(&mut locked(&self.view), log).and_then(|valid_view| valid_view.head.clone());
+        let current_head =
+            View::if_valid(&mut locked(&self.view), log).and_then(|valid_view| valid_view.head.clone());
         let context = context.map(Arc::new);
         let remainder = current_head
             .zip(context.as_ref())
@@ -315,7 +316,8 @@ impl LiveTables {
     fn merge(&self, log: &Reader, choose: fn(&Head) -> Option<Vec<Arc<Part>>>) -> Result<(), Error> {
         for _ in 0..MERGES_MAX {
             let pick_run = |head: &Head| Some((Arc::clone(&head.context), choose(head)?));
-            let picked_run = locked(&self.view).as_ref().and_then(|valid_view| pick_run(valid_view.head.as_ref()?));
+            let picked_run =
+                locked(&self.view).as_ref().and_then(|valid_view| pick_run(valid_view.head.as_ref()?));
             let Some((context, run)) = picked_run else { break };
             let Some(merged) = context.merge(log, &run, &self.scratch)? else { break };
             if let Some(head) =
@@ -347,9 +349,11 @@ impl LiveTables {
 
     /// Returns whether a sealer would seal a chunk of the unsealed records now. Never reads the store.
     pub fn is_due(&self, log: &Reader) -> bool {
-        let take_finder =
-            |valid_view: &mut View| Some((Arc::clone(&valid_view.head.as_ref()?.context), valid_view.finder.take()));
-        let Some((context, finder)) = View::if_valid(&mut locked(&self.view), log).and_then(take_finder) else {
+        let take_finder = |valid_view: &mut View| {
+            Some((Arc::clone(&valid_view.head.as_ref()?.context), valid_view.finder.take()))
+        };
+        let Some((context, finder)) = View::if_valid(&mut locked(&self.view), log).and_then(take_finder)
+        else {
             return false;
         };
 

@@ -81,7 +81,9 @@ impl Dataset {
         let mut chunks = self.chunks.iter().rev().filter(has_rows);
 
         let mut newest = NewestRows::default();
-        while let Some(missing_rows) = count.checked_sub(newest.rows.len()).filter(|missing_rows| *missing_rows > 0) {
+        while let Some(missing_rows) =
+            count.checked_sub(newest.rows.len()).filter(|missing_rows| *missing_rows > 0)
+        {
             let mut earlier_rows = if let Some((_, blob)) = unsealed_files.next() {
                 work.reserve(usize::try_from(blob.len()).unwrap_or(0))?;
                 let bytes = blob.read(0..blob.len()).map_err(|error| scratch_error(&error))?;
@@ -136,9 +138,15 @@ fn last_rows(
             footer.memory_size() + usize::try_from(end - start).unwrap_or(0) + 2 * pages_bytes(group);
         work.reserve(reader_bytes)?;
 
-        let selection = RowSelection::from(vec![RowSelector::skip(group_rows - count), RowSelector::select(count)]);
-        let reader =
-            pages::reader(read(start..end)?, Arc::clone(&footer), group_index..group_index + 1, batch_size, Some(selection));
+        let selection =
+            RowSelection::from(vec![RowSelector::skip(group_rows - count), RowSelector::select(count)]);
+        let reader = pages::reader(
+            read(start..end)?,
+            Arc::clone(&footer),
+            group_index..group_index + 1,
+            batch_size,
+            Some(selection),
+        );
         // A row group yields its batches oldest first. Inserting each at the same index puts the newest first.
         let insert_index = newest.rows.len();
         for rows in reader.map_err(|error| read_error(name, error))? {
@@ -173,7 +181,9 @@ impl NewestRows {
 /// Returns the largest total number of list items at any nesting level of a column.
 fn max_list_items(column: &dyn Array) -> usize {
     match (column.as_struct_opt(), column.as_list_opt::<i32>()) {
-        (Some(structs), _) => structs.columns().iter().map(|field| max_list_items(field.as_ref())).max().unwrap_or(0),
+        (Some(structs), _) => {
+            structs.columns().iter().map(|field| max_list_items(field.as_ref())).max().unwrap_or(0)
+        }
         (_, Some(list)) => list.values().len().max(max_list_items(list.values().as_ref())),
         _ => 0,
     }

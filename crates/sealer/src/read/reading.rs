@@ -273,7 +273,8 @@ impl Reading {
         };
         if plan.numbering == Numbering::OnePerBlock {
             // The number of the first requested record follows from its block number.
-            let first_requested = self.requested_blocks.start.saturating_sub(plan.first_block).saturating_add(1);
+            let first_requested =
+                self.requested_blocks.start.saturating_sub(plan.first_block).saturating_add(1);
             self.next = self.next.max(TransId::new(first_requested).unwrap_or(TransId::FIRST));
         }
 
@@ -303,7 +304,8 @@ impl Reading {
         };
         let follow = log.follow(resume.to_log(self.next));
         // `follow` reports only later rollbacks, so start over if one has just happened.
-        if let Err(rtrans::Error::RolledBack { .. }) = log.expect_kept(resume.to_log(self.next), before_join) {
+        if let Err(rtrans::Error::RolledBack { .. }) = log.expect_kept(resume.to_log(self.next), before_join)
+        {
             return Ok(true);
         }
         let tail = LogTail { resume, follow, cursor, types, rows: VecDeque::new() };

@@ -83,7 +83,8 @@ impl ChunkRows {
 
     /// Reads rows that were just built in memory.
     pub(crate) fn of(tables: Vec<TableBatch>) -> ChunkRows {
-        let to_file_rows = |TableBatch { file, kind, batch }| FileRows::new(file, kind, iter::once(Ok(batch)));
+        let to_file_rows =
+            |TableBatch { file, kind, batch }| FileRows::new(file, kind, iter::once(Ok(batch)));
         ChunkRows { files: tables.into_iter().map(to_file_rows).collect(), rebuilt_records: None }
     }
 

@@ -219,8 +219,10 @@ impl RecordCursor {
             let text_at = |field: &JsonPath| field.find(value).and_then(Json::text);
             // A block's other records, such as transactions, may have its hash too. The block's own record names a
             // parent.
-            let is_block_record = parent.type_no.map_or(text_at(&parent.parent).is_some(), |block_type| block_type == type_no);
-            let repeats_last_hash = text_at(&parent.hash).is_some_and(|hash| self.last_hash.as_deref() == Some(hash));
+            let is_block_record =
+                parent.type_no.map_or(text_at(&parent.parent).is_some(), |block_type| block_type == type_no);
+            let repeats_last_hash =
+                text_at(&parent.hash).is_some_and(|hash| self.last_hash.as_deref() == Some(hash));
             if plan.late == Late::Reject && is_block_record && repeats_last_hash {
                 self.is_repeated = true;
             } else {
@@ -248,7 +250,8 @@ impl RecordCursor {
             },
             Numbering::Fields(fields) => match named_block(fields, document) {
                 Ok(block) if block < self.current_block && plan.late == Late::Reject => {
-                    let misfit = format!("it names block {block}, and {} was reached before it", self.current_block);
+                    let misfit =
+                        format!("it names block {block}, and {} was reached before it", self.current_block);
                     AssignedBlock { block: self.current_block, misfit: Some(misfit) }
                 }
                 Ok(block) => AssignedBlock { block, misfit: None },

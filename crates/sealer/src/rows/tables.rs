@@ -209,7 +209,10 @@ pub(crate) fn schemas(plan: &Plan, types: TypeSet) -> Vec<(String, SchemaRef)> {
         return Vec::new();
     }
     let mut tables = TableBuilders::new(plan, types, &Keys::All);
-    tables.all_builders().map(|builder| (builder.file.to_owned(), SchemaRef::clone(&builder.schema))).collect()
+    tables
+        .all_builders()
+        .map(|builder| (builder.file.to_owned(), SchemaRef::clone(&builder.schema)))
+        .collect()
 }
 
 /// The columns for unchanged records.
@@ -266,7 +269,9 @@ impl<'a> TableBuilder<'a> {
     fn push(&mut self, columns: &[Column], row: Row<'_>) -> Result<(), String> {
         let document = row.document.as_ref().map_err(String::clone)?;
         let (id_columns, value_columns) = self.columns.split_at_mut(2);
-        for (column_index, ((column, key), cells)) in columns.iter().zip(&self.keys).zip(&mut *value_columns).enumerate() {
+        for (column_index, ((column, key), cells)) in
+            columns.iter().zip(&self.keys).zip(&mut *value_columns).enumerate()
+        {
             let mut cell = Cell::Null;
             if let Err(reason) = column.fill(&mut cell, document, *key, self.types) {
                 value_columns.iter_mut().take(column_index).for_each(|cells| cells.truncate(self.rows));

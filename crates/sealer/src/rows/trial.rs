@@ -85,7 +85,8 @@ impl EarlyTimestamps {
 fn is_all_in_1970(column: &ArrayRef) -> Option<bool> {
     let DataType::Timestamp(TimeUnit::Microsecond, _) = column.data_type() else { return None };
     let times = column.as_primitive_opt::<TimestampMicrosecondType>()?;
-    (times.null_count() < times.len()).then(|| times.iter().flatten().all(|time| MICROS_IN_1970.contains(&time)))
+    (times.null_count() < times.len())
+        .then(|| times.iter().flatten().all(|time| MICROS_IN_1970.contains(&time)))
 }
 
 /// The records that were rejected because they do not fit the plan, and the reasons.
@@ -134,7 +135,11 @@ impl Misfits {
             kinds: Vec::new(),
         });
         misfits.records += 1;
-        if let Some(same_kind) = misfits.kinds.iter_mut().find(|kind| reason_without_value(&kind.reason) == reason_without_value(&reason)) {
+        if let Some(same_kind) = misfits
+            .kinds
+            .iter_mut()
+            .find(|kind| reason_without_value(&kind.reason) == reason_without_value(&reason))
+        {
             same_kind.records += 1;
         } else if misfits.kinds.len() < KINDS_MAX {
             misfits.kinds.push(MisfitKind { records: 1, first: id, reason });

@@ -161,7 +161,8 @@ impl MappedPaths {
         for (index, table) in plan.tables.iter().enumerate() {
             table.stored_paths().for_each(|path| root.add(path, TableSet::default().with(index)));
         }
-        let whole_tables_of = |key: &String| root.find(key, &mut 0).map(|node| node.whole_tables).unwrap_or_default();
+        let whole_tables_of =
+            |key: &String| root.find(key, &mut 0).map(|node| node.whole_tables).unwrap_or_default();
         MappedPaths { whole_tables: keys.named().iter().map(whole_tables_of).collect(), root }
     }
 
@@ -217,7 +218,9 @@ impl Traversal<'_> {
     fn visit_children(&mut self, node: &PathNode, value: &Json<'_>) -> bool {
         let search_start = &mut 0;
         match value {
-            Json::Map(entries) => entries.iter().for_each(|(key, value)| self.visit(node, key, value, search_start)),
+            Json::Map(entries) => {
+                entries.iter().for_each(|(key, value)| self.visit(node, key, value, search_start))
+            }
             Json::List(items) => {
                 let mut key = String::new();
                 for (index, item) in items.iter().enumerate() {

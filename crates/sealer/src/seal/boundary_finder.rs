@@ -204,7 +204,8 @@ impl BoundaryFinder {
             && plan.finality == Finality::Lag(0)
             && plan.parent.is_none();
 
-        let mut batches = record_runs(plan, log, log.batches(self.next_to_scan..).in_passing(), log.next_id());
+        let mut batches =
+            record_runs(plan, log, log.batches(self.next_to_scan..).in_passing(), log.next_id());
         while !self.should_stop(plan, mark)
             && let Some(batch) = batches.next()
         {

@@ -185,7 +185,15 @@ impl ChunkBuilder<'_> {
         let files = add_inferred_files(&mut manifest, &prefix, bytes, rows, &stored_shape);
         cursor.shape = Some(stored_shape.shape);
         set_id_and_path(plan, &mut manifest, 0)?;
-        Ok(EncodedChunk { manifest, last: last_place, files, prefix, trial, untaken: Untaken::default(), cursor })
+        Ok(EncodedChunk {
+            manifest,
+            last: last_place,
+            files,
+            prefix,
+            trial,
+            untaken: Untaken::default(),
+            cursor,
+        })
     }
 
     /// Builds the chunk of tables whose columns the plan defines.

@@ -173,8 +173,8 @@ fn find_copy_of_last_sealed(head: &Manifest, log: &Reader) -> Result<Option<Tran
             batch => batch?,
         };
         let mut records = batch.records();
-        if let Some(copy) =
-            records.find(|record| record_digest(last_sealed, record.type_no, record.bytes) == head.last_record)
+        if let Some(copy) = records
+            .find(|record| record_digest(last_sealed, record.type_no, record.bytes) == head.last_record)
         {
             return Ok(Some(copy.id));
         }

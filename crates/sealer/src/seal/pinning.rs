@@ -220,7 +220,8 @@ fn last_rewritten(chain: &ManifestChain) -> Option<&Manifest> {
     let newest_generation = live.iter().copied().filter_map(generation).max();
     let rewritten_count = live.iter().take_while(|chunk| generation(chunk) == newest_generation).count();
     let (rewritten, remaining) = live.split_at(rewritten_count);
-    let is_interrupted = !remaining.is_empty() && remaining.iter().all(|chunk| generation(chunk) < newest_generation);
+    let is_interrupted =
+        !remaining.is_empty() && remaining.iter().all(|chunk| generation(chunk) < newest_generation);
     rewritten
         .last()
         .copied()

@@ -105,7 +105,9 @@ impl Draft {
     ) -> Result<Option<Manifest>, Error> {
         self.manifest.replaces = chunks.iter().map(|chunk| chunk.chunk.clone()).collect();
         for _ in 0..RACES_MAX {
-            if !is_still_live(chain, chunks)? || self.only_in_epoch.is_some_and(|epoch| epoch != chain.epoch()) {
+            if !is_still_live(chain, chunks)?
+                || self.only_in_epoch.is_some_and(|epoch| epoch != chain.epoch())
+            {
                 return Ok(None);
             }
             if self.write_files(plan, chain)? && self.publish(chain)? {

@@ -161,7 +161,8 @@ fn linked_head<'a>(plan: &Plan, head: Option<&'a Manifest>) -> Option<(&'a Manif
 /// Checks that a store is empty, or has the plan's dataset.
 pub(crate) fn ensure_same_dataset(plan: &Plan, chain: &ManifestChain) -> Result<(), Error> {
     let Some(foreign_chunk) = chain.last().filter(|last| last.dataset != plan.dataset) else { return Ok(()) };
-    let what = format!("the store holds {:?}, but the plan specifies {:?}", foreign_chunk.dataset, plan.dataset);
+    let what =
+        format!("the store holds {:?}, but the plan specifies {:?}", foreign_chunk.dataset, plan.dataset);
     Err(Error::plan("dataset", what))
 }
 

@@ -285,7 +285,8 @@ impl Sealer {
     /// Returns whether a step may have something to do. This reads only the log, and not the store, so it can be called
     /// after every append.
     pub fn is_due(&mut self) -> bool {
-        let valid_finder = self.finder.take().filter(|finder| finder.can_continue(finder.first, &self.reader));
+        let valid_finder =
+            self.finder.take().filter(|finder| finder.can_continue(finder.first, &self.reader));
         let Some(mut finder) = valid_finder.filter(|_| !self.was_rolled_back()) else { return true };
         let chunk_end = self
             .finalization_mark()
@@ -574,7 +575,8 @@ impl Sealer {
         }
 
         if let (Source::Writer(log), Retain::Unsealed) = (&self.source, self.plan.retain) {
-            let other_consumers = log.consumers()?.into_iter().filter(|consumer| consumer.name != self.plan.consumer);
+            let other_consumers =
+                log.consumers()?.into_iter().filter(|consumer| consumer.name != self.plan.consumer);
             let slowest = other_consumers.map(|consumer| TransId::after(consumer.position)).min();
             let first_kept = slowest.map_or(last.next(), |slowest| slowest.min(last.next()));
             log.trim_before(first_kept)?;
@@ -590,7 +592,8 @@ impl Sealer {
         // Retention needs the chunk's latest append time. Recovered records keep their original time, so time can go
         // backwards where a timeline begins. Therefore the last record before each such start counts too.
         let timeline_starts = self.reader.timelines();
-        let starts_in_chunk = timeline_starts.iter().filter(|start| resume.in_log < start.id && start.id <= last.id);
+        let starts_in_chunk =
+            timeline_starts.iter().filter(|start| resume.in_log < start.id && start.id <= last.id);
         let latest_ms = starts_in_chunk
             .filter_map(|start| append_time(start.id.previous()?))
             .map(unix_ms)

@@ -136,7 +136,8 @@ pub fn trial_with_untaken(
         return Ok(None);
     };
 
-    let last_allowed = TransId::new(resume.in_log.get().saturating_add(TRIAL_RECORDS_MAX - 1)).unwrap_or(last);
+    let last_allowed =
+        TransId::new(resume.in_log.get().saturating_add(TRIAL_RECORDS_MAX - 1)).unwrap_or(last);
     let types = FieldIds::of(&chain)?.types;
     let base = ChunkBase::of(&chain, resume);
     let last = last.min(last_allowed);

@@ -113,8 +113,10 @@ impl Cells {
         children: Vec<ArrayData>,
     ) -> Result<ArrayData, ArrowError> {
         let nulls = NullBuffer::from(self.is_valid.as_slice());
-        let column =
-            ArrayData::builder(data_type.clone()).len(self.numbers.len()).nulls(Some(nulls)).child_data(children);
+        let column = ArrayData::builder(data_type.clone())
+            .len(self.numbers.len())
+            .nulls(Some(nulls))
+            .child_data(children);
         let column =
             if let DataType::List(_) = data_type { column.add_buffer(self.offsets::<i32>()) } else { column };
         *self = Cells::default();
@@ -190,9 +192,15 @@ impl Cells {
     fn nulls(&self) -> Option<NullBuffer> {
         // Unlike `contains`, a fold has no early exit, so the compiler can vectorize it.
         let (are_all_valid, is_any_valid) =
-            self.is_valid.iter().fold((true, false), |(are_all_valid, is_any_valid), is_valid| (are_all_valid & is_valid, is_any_valid | is_valid));
+            self.is_valid.iter().fold((true, false), |(are_all_valid, is_any_valid), is_valid| {
+                (are_all_valid & is_valid, is_any_valid | is_valid)
+            });
         (!are_all_valid).then(|| {
-            if is_any_valid { self.is_valid.as_slice().into() } else { NullBuffer::new_null(self.is_valid.len()) }
+            if is_any_valid {
+                self.is_valid.as_slice().into()
+            } else {
+                NullBuffer::new_null(self.is_valid.len())
+            }
         })
     }
 

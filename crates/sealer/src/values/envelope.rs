@@ -193,7 +193,8 @@ impl<'a> Envelope<'a> {
     /// So does text that begins with `\x`, so that no two keys look the same.
     pub fn text_of(bytes: &[u8]) -> std::borrow::Cow<'_, str> {
         let is_plain = |text: &&str| {
-            !text.starts_with(HEX_PREFIX) && !text.bytes().any(|byte| byte < b' ' && !b"\t\n\r".contains(&byte))
+            !text.starts_with(HEX_PREFIX)
+                && !text.bytes().any(|byte| byte < b' ' && !b"\t\n\r".contains(&byte))
         };
         str::from_utf8(bytes)
             .ok()

@@ -222,7 +222,15 @@ impl<'a> Scanner<'a> {
         let unescaped = None;
         let has_non_finite = Some(false);
         let remaining = Limits::NONE;
-        Scanner { text, depth: 0, unescaped, has_non_finite, remaining, is_over_limit: false, is_in_list: false }
+        Scanner {
+            text,
+            depth: 0,
+            unescaped,
+            has_non_finite,
+            remaining,
+            is_over_limit: false,
+            is_in_list: false,
+        }
     }
 
     /// Counts a value against the limits, before it is built. Returns `None` if its limit is used up.
@@ -244,7 +252,8 @@ impl<'a> Scanner<'a> {
         let remaining = self.remaining;
         let depth = self.depth;
         self.is_in_list = first == b'[';
-        let parsed_end = if first == b'[' { self.list(at, Some(target)) } else { self.object(at, Some(target)) };
+        let parsed_end =
+            if first == b'[' { self.list(at, Some(target)) } else { self.object(at, Some(target)) };
         self.is_in_list = false;
         // Only a failure for exceeding a limit is retried, and not for the top-level object, which is rejected.
         if parsed_end.is_some() || !std::mem::take(&mut self.is_over_limit) || (depth == 0 && first == b'{') {
@@ -286,7 +295,9 @@ impl<'a> Scanner<'a> {
             b'-' | b'0'..=b'9' => self.number(at - 1, target),
             b'N' => self.non_finite("aN", at, target),
             b'I' => self.non_finite("nfinity", at, target),
-            b'{' | b'[' if !self.is_in_list && target.is_some() => self.container_within_limits(first, at, target?),
+            b'{' | b'[' if !self.is_in_list && target.is_some() => {
+                self.container_within_limits(first, at, target?)
+            }
             b'{' => self.object(at, target),
             b'[' => self.list(at, target),
             b't' => self.word("rue", at, Json::Bool(true), target),
@@ -409,7 +420,8 @@ impl<'a> Scanner<'a> {
     fn number(&self, start: usize, target: Option<&mut Json<'a>>) -> Option<usize> {
         let digits_start = if self.byte(start) == Some(b'-') { start + 1 } else { start };
         // No digit may follow a leading zero. If there is one, the caller rejects it.
-        let integer_end = if self.byte(digits_start) == Some(b'0') { digits_start + 1 } else { self.digits(digits_start)? };
+        let integer_end =
+            if self.byte(digits_start) == Some(b'0') { digits_start + 1 } else { self.digits(digits_start)? };
         let mut end = integer_end;
         if self.byte(end) == Some(b'.') {
             end = self.digits(end + 1)?;

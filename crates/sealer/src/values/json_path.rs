@@ -67,7 +67,9 @@ fn find<'a, 'b>(value: &'a Json<'b>, path: &str) -> Option<&'a Json<'b>> {
 fn child<'a, 'b>(value: &'a Json<'b>, key_or_index: &str) -> Option<&'a Json<'b>> {
     match value {
         // If a key occurs twice, the last one counts.
-        Json::Map(map) => map.iter().rev().find(|(key, _)| is_same(key, key_or_index)).map(|(_, value)| value),
+        Json::Map(map) => {
+            map.iter().rev().find(|(key, _)| is_same(key, key_or_index)).map(|(_, value)| value)
+        }
         Json::Fields(keys, values) => values.get(index_of(keys, key_or_index, &mut 0)?),
         Json::List(list) => list.get(key_or_index.parse::<usize>().ok()?),
         _ => None,

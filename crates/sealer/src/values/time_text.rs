@@ -153,7 +153,8 @@ fn nanos_of_any_format(text: &str) -> Option<i128> {
 
     // chrono ignores fractional digits after the ninth, so count them here.
     let after_point = text.split_once('.').map_or("", |(_, rest)| rest);
-    let fraction_digits = after_point.split(|letter: char| !letter.is_ascii_digit()).next()?.trim_end_matches('0');
+    let fraction_digits =
+        after_point.split(|letter: char| !letter.is_ascii_digit()).next()?.trim_end_matches('0');
     let is_leap_second = time.timestamp_subsec_nanos() >= 1_000_000_000;
     (fraction_digits.len() <= 9 && !is_leap_second).then(|| nanos_of(&time))
 }

@@ -260,14 +260,18 @@ fn timestamp(value: &Json<'_>, unit: TimeUnit, options: ParseOptions) -> Result<
     let units = match parsed_text {
         TextTime::Nanos(nanos) => {
             let nanos_per_unit = power_of_ten(9 - stored_places);
-            (truncated_digits_max > 0 || nanos % nanos_per_unit == 0).then(|| nanos.div_euclid(nanos_per_unit))
+            (truncated_digits_max > 0 || nanos % nanos_per_unit == 0)
+                .then(|| nanos.div_euclid(nanos_per_unit))
         }
         TextTime::None => {
             // The value is a number. Scale it until it is an integer, and then drop the digits that the table lacks.
             let missing_places = stored_places.saturating_sub(input_places);
             let excess_places = input_places.saturating_sub(stored_places);
-            let truncate = |digits| Some(unscaled(value, missing_places + digits)?.div_euclid(power_of_ten(digits)));
-            (0..=truncated_digits_max).find_map(truncate).map(|units| units.div_euclid(power_of_ten(excess_places)))
+            let truncate =
+                |digits| Some(unscaled(value, missing_places + digits)?.div_euclid(power_of_ten(digits)));
+            (0..=truncated_digits_max)
+                .find_map(truncate)
+                .map(|units| units.div_euclid(power_of_ten(excess_places)))
         }
         TextTime::NoZone => {
             return Err("it names no zone: `zone = \"UTC\"` in the plan says which one is meant");
@@ -314,8 +318,9 @@ fn parse_unscaled(text: &str, places: i64) -> Option<i128> {
     };
 
     // The result is `digits` times 10^`power`. A negative power means that it is not an integer.
-    let power =
-        i64::try_from(integer_part.len() - trimmed_integer.len()).ok()?.checked_sub(i64::try_from(fraction.len()).ok()?)?;
+    let power = i64::try_from(integer_part.len() - trimmed_integer.len())
+        .ok()?
+        .checked_sub(i64::try_from(fraction.len()).ok()?)?;
     let power = u32::try_from(power.checked_add(exponent)?.checked_add(places)?).ok()?;
     let value = digits.checked_mul(10i128.checked_pow(power)?)?;
     Some(if is_negative { -value } else { value })
@@ -560,7 +565,11 @@ mod tests {
             let exponent = i128::from(moved) - i128::from(zeros) - i128::from(places);
             let text = format!("{text}e{exponent}");
             let expected = i128::try_from(digits).unwrap();
-            assert_eq!(parse_unscaled(&text, i64::try_from(places).unwrap()), Some(expected), "seed {seed}: {text}");
+            assert_eq!(
+                parse_unscaled(&text, i64::try_from(places).unwrap()),
+                Some(expected),
+                "seed {seed}: {text}"
+            );
             let is_whole = digits.is_multiple_of(10);
             assert_eq!(
                 parse_unscaled(&text, i64::try_from(places).unwrap() - 1).is_some(),

@@ -36,7 +36,8 @@ impl<'a> Iterator for Overlapping<'a> {
             match self.stack.pop()? {
                 Node::Leaf { longest, chunks } => {
                     // `longest` is the length of the leaf's longest chunk, so earlier chunks cannot reach the range.
-                    let first_candidate = chunks.partition_point(|slot| slot.first.saturating_add(*longest) <= start);
+                    let first_candidate =
+                        chunks.partition_point(|slot| slot.first.saturating_add(*longest) <= start);
                     let candidates_end = chunks.partition_point(|slot| slot.first < end);
                     self.leaf = chunks.get(first_candidate..candidates_end).unwrap_or_default().iter();
                 }

@@ -33,7 +33,8 @@ pub(crate) fn read_text<'a>(text: &'a [u8], valid_names: Option<&str>) -> Option
     };
     let are_names_valid = valid_names == Some(names)
         || (check_file_names(names.split('/')).is_ok() && names.split('/').is_sorted());
-    (are_names_valid && foreign_path.is_none_or(is_safe_relative_path)).then_some(NameSet { names, foreign_path })
+    (are_names_valid && foreign_path.is_none_or(is_safe_relative_path))
+        .then_some(NameSet { names, foreign_path })
 }
 
 fn is_safe_relative_path(path: &str) -> bool {

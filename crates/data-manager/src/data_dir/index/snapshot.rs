@@ -46,10 +46,15 @@ pub(crate) fn write_snapshot(
     let names_len = first_pass.names_offset;
     let names_offset = to_u64(HEADER_BYTES + first_pass.datasets.len() * DATASET_BYTES);
     let sums_offset = names_offset + names_len;
-    let records_offset = (sums_offset + to_u64(first_pass.page_sums.len())).next_multiple_of(to_u64(RECORD_BYTES));
+    let records_offset =
+        (sums_offset + to_u64(first_pass.page_sums.len())).next_multiple_of(to_u64(RECORD_BYTES));
 
-    let mut writer =
-        SnapshotWriter { write: Some(write), names_offset, page_offset: records_offset, ..SnapshotWriter::default() };
+    let mut writer = SnapshotWriter {
+        write: Some(write),
+        names_offset,
+        page_offset: records_offset,
+        ..SnapshotWriter::default()
+    };
     push_all(&mut writer)?;
     writer.write_names()?;
     writer.write_page()?;
@@ -69,7 +74,8 @@ pub(crate) fn write_snapshot(
     let mut header_and_datasets = Vec::with_capacity(HEADER_BYTES + datasets.len());
     header_and_datasets.extend_from_slice(&SNAPSHOT_MAGIC);
     header_and_datasets.extend_from_slice(&generation.to_le_bytes());
-    header_and_datasets.extend_from_slice(&writer.datasets.iter().map(|(_, records)| records).sum::<u64>().to_le_bytes());
+    header_and_datasets
+        .extend_from_slice(&writer.datasets.iter().map(|(_, records)| records).sum::<u64>().to_le_bytes());
     header_and_datasets.extend_from_slice(&to_u32(writer.datasets.len()).to_le_bytes());
     header_and_datasets.extend_from_slice(&writer.name_set_count.to_le_bytes());
     header_and_datasets.extend_from_slice(&names_len.to_le_bytes());
@@ -255,7 +261,9 @@ impl<'a> IndexSnapshot<'a> {
         let sequence = fields.six_bytes()?;
         let NameSet { names, foreign_path } = *self.name_sets.get(usize::try_from(fields.u32()?).ok()?)?;
         let order = (dataset_id, block_range.start, sequence);
-        if previous.is_some_and(|previous| (previous.dataset_id, previous.block_range.start, previous.sequence) >= order) {
+        if previous.is_some_and(|previous| {
+            (previous.dataset_id, previous.block_range.start, previous.sequence) >= order
+        }) {
             return None;
         }
         // There may be a million records with the same names.

@@ -122,15 +122,19 @@ impl ConcurrencyLimit {
 
     /// Records bytes that arrived while `receiving` requests were active. Returns whether the limit has changed.
     pub(crate) fn on_bytes(&mut self, now: Duration, bytes: u64, receiving: u32) -> bool {
-        let elapsed =
-            self.step.started_at.map(|started_at| now.saturating_sub(started_at)).filter(|elapsed| *elapsed < GAP_MAX);
+        let elapsed = self
+            .step
+            .started_at
+            .map(|started_at| now.saturating_sub(started_at))
+            .filter(|elapsed| *elapsed < GAP_MAX);
         let Some(elapsed) = elapsed else {
             // No rate was measured yet, so these are the first requests.
             if self.decayed_best_rate == 0 {
                 self.increase_not_before = now.saturating_add(WARM_UP);
             }
             // The time before the first bytes says nothing about the link.
-            self.step = Step { started_at: Some(now), was_saturated: self.step.was_saturated, ..Step::default() };
+            self.step =
+                Step { started_at: Some(now), was_saturated: self.step.was_saturated, ..Step::default() };
             return false;
         };
 
@@ -144,7 +148,8 @@ impl ConcurrencyLimit {
         let step = std::mem::replace(&mut self.step, Step { started_at: Some(now), ..Step::default() });
         self.recent_rates.rotate_right(1);
         self.recent_rates[0] = rate;
-        self.decayed_best_rate = rate.max(self.decayed_best_rate / BEST_DECAY_DIVISOR * (BEST_DECAY_DIVISOR - 1));
+        self.decayed_best_rate =
+            rate.max(self.decayed_best_rate / BEST_DECAY_DIVISOR * (BEST_DECAY_DIVISOR - 1));
 
         let limit_before = self.limit;
         match self.trial {
@@ -161,7 +166,8 @@ impl ConcurrencyLimit {
             // If many requests ended within this step, they are short, and the new limit has already taken effect. A
             // gain then justifies the next increase without waiting for another step.
             let are_requests_short = step.ended_requests >= trial.previous_limit / 2;
-            if is_increase && are_requests_short && rate >= percent(trial.rate_before, 100 + GAIN_PERCENT_MIN) {
+            if is_increase && are_requests_short && rate >= percent(trial.rate_before, 100 + GAIN_PERCENT_MIN)
+            {
                 self.trial = None;
                 self.start_trial(now, rate, step, self.limit);
             } else if receiving <= self.limit {

@@ -64,13 +64,9 @@ enum State {
     #[default]
     Closed,
     /// No request may start until the backoff ends.
-    Open {
-        until: Duration,
-    },
+    Open { until: Duration },
     /// Half-open: one request checks whether the source has recovered. At `until`, that probe counts as lost.
-    Probing {
-        until: Duration,
-    },
+    Probing { until: Duration },
 }
 
 impl Health {
@@ -130,7 +126,8 @@ impl Health {
         if let Some(doublings) = self.timeouts_in_row.checked_sub(FAILURES_TO_OPEN)
             && self.avoided_until <= now
         {
-            self.avoided_until = now.saturating_add(jitter(doubled(BACKOFF_MIN, doublings, BACKOFF_MAX), random));
+            self.avoided_until =
+                now.saturating_add(jitter(doubled(BACKOFF_MIN, doublings, BACKOFF_MAX), random));
         }
     }
 

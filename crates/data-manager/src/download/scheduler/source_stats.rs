@@ -74,8 +74,11 @@ impl SourceStats {
         let wait_ms = self.wait_ms(rest).unwrap_or(0);
         let bytes_in = |ms: u64| self.bytes_in(ms).unwrap_or(RUN_BYTES_MAX);
         let is_distant = self.long_body_first_byte.is_some_and(|wait| wait >= DISTANT_LATENCY_MIN);
-        let base_bytes =
-            if is_distant { bytes_in(RUN_TIME_MS).clamp(RUN_BYTES_MIN, RUN_BYTES_MAX) } else { RUN_BYTES_MAX };
+        let base_bytes = if is_distant {
+            bytes_in(RUN_TIME_MS).clamp(RUN_BYTES_MIN, RUN_BYTES_MAX)
+        } else {
+            RUN_BYTES_MAX
+        };
         let bytes_min = base_bytes.max(bytes_in(RUN_WAITS_IDLE * wait_ms));
         let bytes_max = bytes_min.max(bytes_in(RUN_WAITS * wait_ms.saturating_sub(NETWORK_LATENCY_MS)));
         let bytes = (rest / u64::from(idle_connections.max(1))).clamp(bytes_min, bytes_max);
@@ -147,7 +150,8 @@ mod tests {
 
     #[test]
     fn long_requests_are_judged_by_long_ones() {
-        let usual = SourceStats { long_body_first_byte: Some(Duration::from_millis(1_050)), ..usual(10, 100) };
+        let usual =
+            SourceStats { long_body_first_byte: Some(Duration::from_millis(1_050)), ..usual(10, 100) };
         assert_eq!(usual.run_bytes(1_000 * MIB, 1), 100 * MIB);
         assert!(usual.load(MIB) < usual.load(MIB - 1));
     }
@@ -165,7 +169,10 @@ mod tests {
     #[test]
     fn a_source_of_which_not_both_are_known_is_asked_for_no_more_than_the_window_holds() {
         let first_byte = Some(Duration::from_millis(1));
-        for usual in [SourceStats::default(), SourceStats { first_byte, long_body_first_byte: first_byte, per_mib: None }] {
+        for usual in [
+            SourceStats::default(),
+            SourceStats { first_byte, long_body_first_byte: first_byte, per_mib: None },
+        ] {
             assert_eq!(usual.load(1), FULL_LOAD);
         }
     }

@@ -50,9 +50,13 @@ impl CompactScanner {
             let colon = string_end(bytes, position + 1)?;
             let key = bytes.get(start..colon)?;
             let sibling_keys = self.keys.get(first_key_index..)?;
-            let is_duplicate =
-                |(key_start, len): &(usize, usize)| *len == key.len() && bytes.get(*key_start..key_start + len) == Some(key);
-            if *bytes.get(colon)? != b':' || sibling_keys.len() == KEYS_MAX || sibling_keys.iter().any(is_duplicate) {
+            let is_duplicate = |(key_start, len): &(usize, usize)| {
+                *len == key.len() && bytes.get(*key_start..key_start + len) == Some(key)
+            };
+            if *bytes.get(colon)? != b':'
+                || sibling_keys.len() == KEYS_MAX
+                || sibling_keys.iter().any(is_duplicate)
+            {
                 return None;
             }
             self.keys.push((start, key.len()));
@@ -93,11 +97,12 @@ fn string_end(bytes: &[u8], start: usize) -> Option<usize> {
 fn number_end(bytes: &[u8], start: usize) -> Option<usize> {
     let digits_end = |digits_start: usize| {
         Some(
-            digits_start + bytes
-                .get(digits_start..)?
-                .iter()
-                .position(|byte| !byte.is_ascii_digit())
-                .filter(|count| *count > 0)?,
+            digits_start
+                + bytes
+                    .get(digits_start..)?
+                    .iter()
+                    .position(|byte| !byte.is_ascii_digit())
+                    .filter(|count| *count > 0)?,
         )
     };
     let integer_start = start + usize::from(*bytes.get(start)? == b'-');

@@ -173,7 +173,8 @@ impl FastPath {
         loop {
             // Most records have their keys in the same order as the first record.
             let rest = text.as_bytes().get(start..)?;
-            let expected_field = builder.fields.get(expected_index).filter(|field| field.key.is_prefix_of(rest));
+            let expected_field =
+                builder.fields.get(expected_index).filter(|field| field.key.is_prefix_of(rest));
             let (key_end, column_index) = if let Some(field) = expected_field {
                 (start + field.key.text.len(), Some(expected_index))
             } else {
@@ -194,7 +195,8 @@ impl FastPath {
                 if matches!(first, b'n' | b'{' | b'[') {
                     let key_start_in_exact = self.exact.len();
                     self.exact.extend([child.key.text.as_str(), ":"]);
-                    let (end, field_has_value) = self.read_nested(text, value_start, field, child, cell_index, key_start_in_exact)?;
+                    let (end, field_has_value) =
+                        self.read_nested(text, value_start, field, child, cell_index, key_start_in_exact)?;
                     has_value |= field_has_value;
                     end
                 } else {
@@ -310,7 +312,9 @@ impl FastPath {
         let end = if first == b'{' {
             // A struct's cell only marks it as non-null.
             builder.put(cell_index, Cell::Integer(0));
-            self.read_object(text, start + 1, node, builder, cell_index).filter(|(_, has_value)| *has_value)?.0
+            self.read_object(text, start + 1, node, builder, cell_index)
+                .filter(|(_, has_value)| *has_value)?
+                .0
         } else {
             self.read_list(text, start + 1, node, builder, cell_index)?
         };
@@ -427,10 +431,14 @@ fn read_scalar(
             if node.kind == Kind::Double {
                 #[expect(clippy::cast_precision_loss, reason = "a short number has less than 53 bits")]
                 let double = digits as f64 / POWERS.get(scale)?;
-                builder.cells.put_number(cell_index, if is_negative { -double } else { double }.to_bits().into());
+                builder
+                    .cells
+                    .put_number(cell_index, if is_negative { -double } else { double }.to_bits().into());
                 return Some(end);
             } else if scale == 0 {
-                builder.cells.put_number(cell_index, if is_negative { -i128::from(digits) } else { digits.into() });
+                builder
+                    .cells
+                    .put_number(cell_index, if is_negative { -i128::from(digits) } else { digits.into() });
                 return Some(end);
             }
         }
@@ -480,7 +488,8 @@ fn short_number(bytes: &[u8], start: usize) -> Option<ShortNumber> {
     let digits_start = start + usize::from(is_negative);
     let mut digits = 0_u64;
     let mut read_digits = |mut position: usize| {
-        while let Some(digit) = bytes.get(position).map(|byte| byte.wrapping_sub(b'0')).filter(|digit| *digit < 10)
+        while let Some(digit) =
+            bytes.get(position).map(|byte| byte.wrapping_sub(b'0')).filter(|digit| *digit < 10)
         {
             digits = digits.wrapping_mul(10).wrapping_add(digit.into());
             position += 1;

@@ -175,7 +175,8 @@ impl<'s> RecordSplitter<'s> {
             let is_expected = node.fields.get(expected_index).is_some_and(|field| field.key == key);
             let index = if is_expected { Some(expected_index) } else { builder.indexes.get(&*key).copied() };
             expected_index = index.map_or(expected_index, |index| index + 1);
-            let child_remainder = self.field(node, builder, index, cell_index, &Path { step: &key, parent_path }, value);
+            let child_remainder =
+                self.field(node, builder, index, cell_index, &Path { step: &key, parent_path }, value);
             remainder.add(child_remainder, || key.clone());
         }
         remainder
@@ -255,15 +256,16 @@ impl<'s> RecordSplitter<'s> {
         if *value == Json::Null {
             return None;
         }
-        let inner_steps = self.pins.iter().filter(|pin| pin.is_guess() && !pin.is_untyped()).find_map(|pin| {
-            let (prefix, inner_steps) = pin.path.split_at_checked(path.steps().count())?;
-            let declares_value = match inner_steps.first() {
-                Some(step) => step == ITEMS && matches!(value, Json::List(items) if items.is_empty()),
-                None => pin.kind() == Kind::Json,
-            };
-            let is_reachable = !inner_steps.iter().rev().skip(1).any(|step| looks_like_data(step));
-            (declares_value && is_reachable && path.is(prefix)).then_some(inner_steps)
-        })?;
+        let inner_steps =
+            self.pins.iter().filter(|pin| pin.is_guess() && !pin.is_untyped()).find_map(|pin| {
+                let (prefix, inner_steps) = pin.path.split_at_checked(path.steps().count())?;
+                let declares_value = match inner_steps.first() {
+                    Some(step) => step == ITEMS && matches!(value, Json::List(items) if items.is_empty()),
+                    None => pin.kind() == Kind::Json,
+                };
+                let is_reachable = !inner_steps.iter().rev().skip(1).any(|step| looks_like_data(step));
+                (declares_value && is_reachable && path.is(prefix)).then_some(inner_steps)
+            })?;
         self.columns_down_to(parent, builder, path, inner_steps)
     }
 
@@ -323,7 +325,8 @@ impl<'s> RecordSplitter<'s> {
         // Choose the type: the pinned one, or else the inferred one with some exceptions.
         let pin = pin.filter(|pin| !pin.is_untyped());
         let key = path.steps().find(|step| *step != ITEMS).unwrap_or_default();
-        let has_too_many_objects = matches!(value, Json::List(items) if objects_in(items) > self.objects_left);
+        let has_too_many_objects =
+            matches!(value, Json::List(items) if objects_in(items) > self.objects_left);
         let is_table_crowded = *self.leaves >= NESTED_LEAVES_MAX && (is_at_top || is_shallow);
         let may_be_struct =
             self.has_rule_2 && matches!(value, Json::Map(_)) && depth < DEPTH_MAX && !is_table_crowded;
@@ -340,7 +343,9 @@ impl<'s> RecordSplitter<'s> {
             (None, _) if self.has_rule_2 && is_at_top && key == TEXT => (Kind::Text, false),
             (None, _) if key_towards_pin.is_some() => (Kind::Struct, false),
             (None, (Kind::Struct, _)) if self.has_rule_2 && is_labels_key(path.step) => (Kind::Json, false),
-            (None, (kind, _)) if kind.is_nested() && (has_too_many_objects || is_table_crowded) => (Kind::Json, false),
+            (None, (kind, _)) if kind.is_nested() && (has_too_many_objects || is_table_crowded) => {
+                (Kind::Json, false)
+            }
             (None, chosen) => chosen,
         };
 
@@ -381,9 +386,8 @@ impl<'s> RecordSplitter<'s> {
         // data, or a string may not match its parser. So create one field now.
         let first_field = match pin {
             Some(_) => Some((TEXT, Json::Text("".into()))),
-            None => {
-                key_towards_pin.map(|step| (step, self.first_value(&Path { step, parent_path: Some(path) }, value)))
-            }
+            None => key_towards_pin
+                .map(|step| (step, self.first_value(&Path { step, parent_path: Some(path) }, value))),
         };
         if let Some((step, value)) = first_field.filter(|_| kind == Kind::Struct)
             && let Some((node, builder)) = parent.fields.last_mut().zip(builder.fields.last_mut())
@@ -463,7 +467,9 @@ impl<'a> Remainder<'a> {
         if child_remainder.rest.is_none() && child_remainder.exact.is_none() {
             return;
         }
-        for (parent_part, part) in [(&mut self.rest, child_remainder.rest), (&mut self.exact, child_remainder.exact)] {
+        for (parent_part, part) in
+            [(&mut self.rest, child_remainder.rest), (&mut self.exact, child_remainder.exact)]
+        {
             if let Some(part) = part
                 && let Json::Map(entries) = parent_part.get_or_insert(Json::Map(Vec::new()))
             {

@@ -52,10 +52,11 @@ impl<'s> RecordSplitter<'s> {
     ) -> Remainder<'a> {
         // A struct's cell only marks it as non-null.
         builder.put(cell_index, Cell::Integer(0));
-        let remainder = self.parse_fields(node, builder, cell_index, Some(path), parser, &text).unwrap_or_else(|| {
-            let unmatched = vec![(Cow::Borrowed(TEXT), Json::Text(Cow::Borrowed(&text)))];
-            owned_misfits(&self.object(node, builder, cell_index, Some(path), unmatched))
-        });
+        let remainder =
+            self.parse_fields(node, builder, cell_index, Some(path), parser, &text).unwrap_or_else(|| {
+                let unmatched = vec![(Cow::Borrowed(TEXT), Json::Text(Cow::Borrowed(&text)))];
+                owned_misfits(&self.object(node, builder, cell_index, Some(path), unmatched))
+            });
         Remainder { rest: remainder.rest, exact: Some(Json::Text(text)) }
     }
 
@@ -74,14 +75,27 @@ impl<'s> RecordSplitter<'s> {
                 if let Some((mut object, _)) = parse(text.as_bytes(), VALUES_MAX) {
                     unparse_long_lists(node, &mut object);
                     if let Json::Map(entries) = object {
-                        return Some(owned_misfits(&self.object(node, builder, cell_index, parent_path, entries)));
+                        return Some(owned_misfits(&self.object(
+                            node,
+                            builder,
+                            cell_index,
+                            parent_path,
+                            entries,
+                        )));
                     }
                 }
             }
             Parser::Line(format) => {
                 if let Some(fields) = format.parse(text, self.appended_micros) {
                     let may_repeat_keys = *format == LineFormat::Logfmt;
-                    return Some(self.store_line_fields(node, builder, cell_index, parent_path, &fields, may_repeat_keys));
+                    return Some(self.store_line_fields(
+                        node,
+                        builder,
+                        cell_index,
+                        parent_path,
+                        &fields,
+                        may_repeat_keys,
+                    ));
                 }
             }
         }
