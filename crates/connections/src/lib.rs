@@ -17,6 +17,7 @@ use std::io::{Error, ErrorKind, Read, Result};
 use std::path::Path;
 use std::sync::Arc;
 
+use hyper_util::client::proxy::matcher::Matcher;
 use reqwest::{ClientBuilder, NoProxy, Proxy};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
@@ -231,6 +232,8 @@ pub struct Proxies {
     proxies: Vec<Proxy>,
     /// Host names of the proxies. The operator configured them, so private addresses are allowed.
     hosts: Arc<[String]>,
+    /// Matches the `http://` URLs that are requested through a proxy. `None` if no proxy is set for them.
+    plain_http: Option<Arc<Matcher>>,
 }
 
 /// The debug output omits the proxy URLs, because they may contain passwords.
@@ -260,6 +263,7 @@ impl Proxies {
         };
         let mut hosts = Vec::new();
         let mut proxies = Vec::new();
+        let mut plain_http = None;
         let excluded = variable("NO_PROXY").unwrap_or_default() + ",localhost,127.0.0.0/8,::1";
         // Under CGI, `HTTP_PROXY` is set from the request's `Proxy` header, so a remote client controls it (httpoxy).
         // The variable is ignored in that case.
@@ -276,16 +280,25 @@ impl Proxies {
                 Error::new(ErrorKind::InvalidData, format!("the variable {name} is not a valid proxy URL"))
             };
             let url = parse_proxy(&text).ok_or_else(invalid_url)?;
+            if name != "HTTPS_PROXY" && plain_http.is_none() {
+                plain_http = Some(Arc::new(Matcher::builder().http(url.as_str()).no(&excluded).build()));
+            }
             hosts.extend(url.host_str().map(str::to_ascii_lowercase));
             proxies
                 .push(new_proxy(url).map_err(|_| invalid_url())?.no_proxy(NoProxy::from_string(&excluded)));
         }
-        Ok(Proxies { proxies, hosts: hosts.into() })
+        Ok(Proxies { proxies, hosts: hosts.into(), plain_http })
     }
 
     /// Returns whether there are no proxies.
     pub fn is_empty(&self) -> bool {
         self.proxies.is_empty()
+    }
+
+    /// Returns whether a proxy could read a request for this URL. It cannot read HTTPS, which it only tunnels.
+    pub fn can_read(&self, url: &Url) -> bool {
+        let Some(matcher) = &self.plain_http else { return false };
+        url.as_str().parse().is_ok_and(|uri| matcher.intercept(&uri).is_some())
     }
 
     /// Returns the host names of the proxies, in lower case.
@@ -335,6 +348,22 @@ mod tests {
         assert!(proxies(&[("HTTP_PROXY", " ")]).expect("none").hosts.is_empty());
         let as_cgi = proxies(&[("HTTP_PROXY", "http://evil.example"), ("REQUEST_METHOD", "GET")]);
         assert!(as_cgi.expect("none").hosts.is_empty());
+    }
+
+    #[test]
+    fn a_proxy_can_read_only_the_plain_http_requests_that_it_gets() {
+        for (variable, url, expected) in [
+            ("HTTP_PROXY", "http://data.example/a", true),
+            ("ALL_PROXY", "http://data.example/a", true),
+            ("HTTPS_PROXY", "http://data.example/a", false),
+            ("ALL_PROXY", "https://data.example/a", false),
+            ("HTTP_PROXY", "http://a.inner.example/a", false),
+            ("HTTP_PROXY", "http://127.0.0.1:8080/a", false),
+        ] {
+            let proxies =
+                proxies(&[(variable, "proxy.example:3128"), ("NO_PROXY", "inner.example")]).unwrap();
+            assert_eq!(proxies.can_read(&Url::parse(url).unwrap()), expected, "{variable}: {url}");
+        }
     }
 
     #[test]

@@ -31,6 +31,7 @@ use crate::download::shared::SharedContext;
 use crate::error::{Error, ErrorKind, Result};
 use crate::event::Watch;
 use crate::file_spec::{CheckedChunk, checked_chunk};
+use crate::headers::RequestHeaders;
 use crate::options::{Limits, Network, Options};
 use crate::sorted::sorted;
 use crate::sources::Sources;
@@ -536,7 +537,7 @@ impl DataManagerImpl {
         Ok(verification)
     }
 
-    // ---- limits ----
+    // ---- limits and headers ----
 
     /// Returns the current limits.
     pub fn limits(&self) -> Limits {
@@ -554,6 +555,23 @@ impl DataManagerImpl {
         self.inner.shared.bandwidth.set_rate(limits.bytes_per_second_max);
         self.inner.shared.scheduler.set_limits(limits);
         Ok(())
+    }
+
+    /// Returns the current request headers.
+    pub fn headers(&self) -> RequestHeaders {
+        self.inner.shared.sources.headers()
+    }
+
+    /// Replaces all request headers of HTTP sources, for example to renew a token. Equal headers change nothing.
+    ///
+    /// Open requests continue, and every later one has the new headers. Downloads that a source has rejected are
+    /// retried at once, and resume where they stopped. A source in [`Parts::sources`] keeps its own headers.
+    pub fn set_headers(&self, headers: RequestHeaders) {
+        if headers != self.headers() {
+            // In this order, every attempt either starts with the new headers or is marked for a retry.
+            self.inner.shared.sources.set_headers(headers);
+            self.inner.catalogue.change(State::headers_replaced);
+        }
     }
 }
 

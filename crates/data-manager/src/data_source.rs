@@ -209,11 +209,12 @@ pub struct Listed {
 pub enum SourceErrorKind {
     /// A temporary failure: a reset, a timeout, a gateway error, a short body. Retry soon.
     Transient,
-    /// The source failed on this object (500 and similar). Retry soon; other objects may be fine.
+    /// The source failed on this object (500 and similar), or rejected the configured request headers (401, 403), which
+    /// may be renewed. Retry soon; other objects may be fine.
     Internal,
     /// The source is overloaded (429, 503). Retry after [`SourceError::retry_after`], or later than for `Transient`.
     Busy,
-    /// The object does not exist or may not be read (404, 410, 403, 401). Retry rarely.
+    /// The object does not exist or may not be read (404, 410; 401 and 403 without configured headers). Retry rarely.
     Permanent,
     /// The object is not the requested version. Restart the download.
     Changed,

@@ -173,6 +173,12 @@ impl DownloadError {
         matches!(self.kind, DownloadErrorKind::Source(SourceErrorKind::Permanent | SourceErrorKind::Refused))
     }
 
+    /// Returns whether other request headers may help. Some servers hide a private object behind a 404.
+    pub(crate) fn may_need_other_headers(&self) -> bool {
+        matches!(self.kind, DownloadErrorKind::Source(SourceErrorKind::Permanent | SourceErrorKind::Internal))
+            && self.retry_after.is_none()
+    }
+
     /// Converts the error for a chunk whose files are all local: a permanent failure is then not retried.
     pub(crate) fn of_local_files(self) -> DownloadError {
         match self.kind {

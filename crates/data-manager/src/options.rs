@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use crate::headers::RequestHeaders;
+
 /// The default for the disk space to keep free. On a small disk, a tenth of the disk applies instead. The extra byte
 /// distinguishes the default from an explicit setting of 1 GiB, which applies to every disk.
 pub(crate) const FREE_BYTES_MIN: u64 = (1 << 30) + 1;
@@ -26,6 +28,8 @@ pub struct Options {
     pub mirrors: Vec<Mirror>,
     /// PEM files with certificate authorities to trust in addition to the system's.
     pub ca_files: Vec<PathBuf>,
+    /// The headers that HTTP sources send, such as `Authorization`. Default: none. They can be replaced at run time.
+    pub headers: RequestHeaders,
 }
 
 impl Options {
@@ -38,6 +42,7 @@ impl Options {
             local_files: false,
             mirrors: Vec::new(),
             ca_files: Vec::new(),
+            headers: RequestHeaders::default(),
         }
     }
 }

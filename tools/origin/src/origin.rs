@@ -78,6 +78,11 @@ impl Origin {
         self.state.log.wait(|seen| seen.requests as u64 >= count).await;
     }
 
+    /// Waits until a request has come in for which `is_it` returns true.
+    pub async fn wait_for_request(&self, is_it: impl Fn(&LogEntry) -> bool) {
+        self.state.log.wait(|seen| seen.entries.iter().any(&is_it)).await;
+    }
+
     /// Waits until the kernel has taken this many body bytes since the start.
     pub async fn wait_for_bytes(&self, bytes: u64) {
         self.state.log.wait(|seen| seen.bytes_sent >= bytes).await;
@@ -105,6 +110,12 @@ impl Origin {
     /// are.
     pub fn clear_faults(&self) {
         self.state.rules().clear();
+    }
+
+    /// Responds with 401 to every request that lacks this value of `Authorization`, before any plan applies. Responses
+    /// that are being written continue.
+    pub fn require_authorization(&self, value: &str) {
+        self.state.rules().authorization = Some(value.to_owned());
     }
 
     /// Replaces the content of a file, under a new `ETag`, or adds a file. Responses that are being written

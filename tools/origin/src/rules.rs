@@ -10,6 +10,8 @@ use crate::fault::{Fault, Plan, When};
 pub(crate) struct Rules {
     /// The longest prefix first. Rules with the same prefix are in the order in which they were added.
     rules: Vec<Rule>,
+    /// The `Authorization` header that every request needs.
+    pub(crate) authorization: Option<String>,
 }
 
 #[derive(Debug)]
@@ -31,6 +33,10 @@ impl Rules {
 
     pub(crate) fn clear(&mut self) {
         self.rules.clear();
+    }
+
+    pub(crate) fn is_authorized(&self, authorization: Option<&str>) -> bool {
+        self.authorization.is_none() || self.authorization.as_deref() == authorization
     }
 
     pub(crate) fn pick(&mut self, path: &str) -> Option<Fault> {

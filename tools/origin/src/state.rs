@@ -10,6 +10,7 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use crate::content::{Content, mix};
+use crate::fault::Fault;
 use crate::injection;
 use crate::link::Wire;
 use crate::listing;
@@ -86,7 +87,8 @@ impl State {
     /// Returns the script for a request, and its entry in the log.
     pub(crate) fn respond(&self, request: Request) -> (Script, LogEntry) {
         let path = &request.entry.path;
-        let fault = self.rules().pick(path);
+        let is_authorized = self.rules().is_authorized(request.entry.header("authorization"));
+        let fault = if is_authorized { self.rules().pick(path) } else { Some(Fault::Status(401)) };
         let file = self.files().get(path).map(|(_, file)| file.clone());
         let file = file.or_else(|| self.listing(path));
         let script = if matches!(request.entry.method.as_str(), "GET" | "HEAD") {

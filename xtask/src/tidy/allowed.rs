@@ -92,8 +92,8 @@ pub(super) const ALLOWED: &[Allowed] = &[
     },
     Allowed {
         file: "crates/data-manager/src/sources/http.rs",
-        kinds: &[Clocks],
-        reason: "the bound on one page of a listing",
+        kinds: &[Locks, Clocks],
+        reason: "the request headers, which are replaced at run time; the bound on one page of a listing",
     },
     Allowed {
         file: "crates/data-manager/src/sources/object.rs",

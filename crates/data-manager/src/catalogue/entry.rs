@@ -60,6 +60,9 @@ pub(crate) struct Entry {
     /// Whether the chunk was requested with new URLs during a download. If that download fails, the new URLs are tried
     /// without a backoff.
     pub(crate) is_refreshed: bool,
+    /// Whether the request headers were replaced during a download. If the source rejects that download, the new
+    /// headers are tried without a backoff.
+    pub(crate) has_new_headers: bool,
     /// When the chunk was requested, which determines its position in the queue.
     pub(crate) arrived: Duration,
     /// The earliest time for the next attempt.

@@ -132,7 +132,8 @@ impl State {
             self.counters.panics += u64::from(error.kind == DownloadErrorKind::Panicked);
         }
 
-        let delay = if std::mem::take(&mut entry.is_refreshed) {
+        let had_old_headers = std::mem::take(&mut entry.has_new_headers) && error.may_need_other_headers();
+        let delay = if std::mem::take(&mut entry.is_refreshed) || had_old_headers {
             entry.attempts = 0;
             Some(Duration::ZERO)
         } else {
@@ -316,6 +317,20 @@ impl State {
         } else {
             self.entries.remove(&id);
         }
+    }
+
+    /// Ends the backoff of downloads that a source has rejected, because it may accept the new request headers.
+    pub(crate) fn headers_replaced(&mut self, effects: &mut Effects) {
+        for (id, entry) in &mut self.entries {
+            entry.has_new_headers = matches!(entry.actual, ActualState::Staging { .. });
+            if entry.is_waiting() && entry.error.as_ref().is_some_and(DownloadError::may_need_other_headers) {
+                self.queue.remove(entry.queue_key(*id), entry.not_before);
+                entry.attempts = 0;
+                entry.not_before = Duration::ZERO;
+                self.queue.push(entry.queue_key(*id), Duration::ZERO, effects.now);
+            }
+        }
+        effects.wakes = true;
     }
 
     /// Ends the backoff of downloads that lacked disk space, because some may have been freed.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use connections::{CertificateAuthorities, Proxies};
 use reqwest::Client;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use url::Url;
 
 use crate::data_source::{SourceError, SourceErrorKind};
 use crate::error::{Error, ErrorKind, Result};
@@ -69,6 +70,17 @@ impl Connector {
     pub(super) fn client(&self) -> SourceResult<&Client> {
         let built = self.built.get_or_init(|| self.build());
         built.as_ref().map_err(|error| SourceError::refused(format!("setting up HTTP: {error}")))
+    }
+
+    /// Returns an error if a proxy would see the configured headers of a request for this URL.
+    pub(super) fn ensure_hidden_from_proxy(&self, url: &Url) -> SourceResult<()> {
+        if self.proxies.can_read(url) {
+            return Err(SourceError::refused(
+                "the request headers are not sent over plain HTTP through a proxy, which could read them; use \
+                 https://, or add the host to NO_PROXY",
+            ));
+        }
+        Ok(())
     }
 
     /// If the servers do not use TLS, only a proxy can need certificates.

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, TryStreamExt, future, stream};
 use host::Clock;
@@ -13,8 +14,11 @@ use reqwest::header::{
 use reqwest::{Response, StatusCode};
 use url::Url;
 
-use crate::data_source::{BoxFuture, DataSource, FetchRequest, FetchResponse, Listed, Sent, SourceError};
+use crate::data_source::{
+    BoxFuture, DataSource, FetchRequest, FetchResponse, Listed, Sent, SourceError, SourceErrorKind,
+};
 use crate::error::Result;
+use crate::headers::RequestHeaders;
 use crate::options::{Network, Options};
 use crate::sources::client::{self, Connector, Versions};
 use crate::sources::failure::{SourceResult, with_url};
@@ -38,6 +42,8 @@ pub struct HttpSource {
     bulk: Arc<Connector>,
     /// For all other requests over TLS: HTTP/2 if the server offers it.
     mixed: Arc<Connector>,
+    /// Shared by all clones, and loaded anew for each fetch and each page of a listing.
+    headers: Arc<ArcSwap<RequestHeaders>>,
     network: Network,
     clock: Clock,
 }
@@ -52,9 +58,19 @@ impl HttpSource {
             plain: Connector::new(options, Versions::Plain)?,
             bulk: Connector::new(options, Versions::Http1)?,
             mixed: Connector::new(options, Versions::Any)?,
+            headers: Arc::new(ArcSwap::from_pointee(options.headers.clone())),
             network: options.network,
             clock,
         })
+    }
+
+    /// Replaces the request headers of this source and its clones, from the next request on.
+    pub fn set_headers(&self, headers: RequestHeaders) {
+        self.headers.store(Arc::new(headers));
+    }
+
+    pub(super) fn headers(&self) -> RequestHeaders {
+        RequestHeaders::clone(&self.headers.load())
     }
 
     async fn get(&self, request: FetchRequest) -> SourceResult<Sent> {
@@ -74,14 +90,17 @@ impl HttpSource {
         url: &mut Url,
     ) -> SourceResult<(AcceptedResponse, Response)> {
         let is_long = response::requested_bytes(request) >= BULK_BYTES_MIN;
-        let mut response = self.follow(is_long, url, conditions(request)?).await?;
+        // The fallback requests have the same headers. If one succeeded only because of a renewed token, the server
+        // would seem to reject ranges, and the file would start over.
+        let configured = self.headers.load_full();
+        let mut response = self.follow(is_long, url, &configured, conditions(request)?).await?;
         if response::may_be_part(request, response.status(), response.headers()) {
             drop(response);
             let whole = FetchRequest { range: None, ..request.clone() };
-            response = self.follow(is_long, url, conditions(&whole)?).await?;
+            response = self.follow(is_long, url, &configured, conditions(&whole)?).await?;
         } else if response::may_reject_range(request, response.status()) {
             for fallback in response::fallback_requests(request) {
-                let other = self.follow(is_long, url, conditions(&fallback)?).await?;
+                let other = self.follow(is_long, url, &configured, conditions(&fallback)?).await?;
                 if response::replaces_rejection(&fallback, other.status(), other.headers()) {
                     response = other;
                     break;
@@ -89,12 +108,29 @@ impl HttpSource {
             }
         }
 
+        let status = response.status();
+        let is_denied = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
+        if is_denied && configured.of(url).is_some() {
+            // The token may have expired just before its renewal, so this is not permanent. Other prefixes of the
+            // origin have other tokens, so it must not open the circuit breaker either.
+            let message = format!("the source returned {status}; are its request headers outdated?");
+            return Err(SourceError::new(SourceErrorKind::Internal, message));
+        }
+
         let accepted = response::validate(request, response.status(), response.headers(), self.clock.wall())?;
         Ok((accepted, response))
     }
 
     /// Sends a request to `url`, and follows redirects, each of which changes it.
-    async fn follow(&self, is_long: bool, url: &mut Url, headers: HeaderMap) -> SourceResult<Response> {
+    ///
+    /// The configured headers are selected for each URL separately, so a redirect cannot take them out of their prefix.
+    async fn follow(
+        &self,
+        is_long: bool,
+        url: &mut Url,
+        configured: &RequestHeaders,
+        conditions: HeaderMap,
+    ) -> SourceResult<Response> {
         let mut visited = Vec::new();
         for _ in 0..=REDIRECTS_MAX {
             address::check_host(url, self.network)?;
@@ -103,7 +139,14 @@ impl HttpSource {
                 _ if is_long => &self.bulk,
                 _ => &self.mixed,
             };
-            let sent = connector.client()?.get(url.clone()).headers(headers.clone()).send().await;
+
+            let mut headers = conditions.clone();
+            if let Some(selected) = configured.of(url) {
+                connector.ensure_hidden_from_proxy(url)?;
+                headers.extend(selected.clone());
+            }
+
+            let sent = connector.client()?.get(url.clone()).headers(headers).send().await;
             let response = sent.map_err(client::failure)?;
             match redirect(url, response.status(), response.headers())? {
                 None => return Ok(response),

@@ -19,6 +19,7 @@ use url::Url;
 use crate::data_source::{DataSource, SourceError, redacted};
 use crate::error::Result;
 use crate::file_spec::Paths;
+use crate::headers::RequestHeaders;
 use crate::options::Options;
 use crate::suggestion::near_scheme;
 
@@ -31,6 +32,8 @@ pub use self::object::ObjectSource;
 #[derive(Debug, Clone, Default)]
 pub struct Sources {
     by_scheme: BTreeMap<String, Arc<dyn DataSource>>,
+    /// The built-in HTTP source, which shares its headers with its clones in `by_scheme`.
+    http: Option<HttpSource>,
     paths: Paths,
 }
 
@@ -44,8 +47,9 @@ impl Sources {
     /// # Errors
     /// Returns `Invalid` or `Io` if a certificate file or a proxy setting cannot be used.
     pub fn new(options: &Options) -> Result<Sources> {
-        let mut sources = Sources::default();
-        let http: Arc<dyn DataSource> = Arc::new(HttpSource::new(options, Clock::system())?);
+        let http = HttpSource::new(options, Clock::system())?;
+        let mut sources = Sources { http: Some(http.clone()), ..Sources::default() };
+        let http: Arc<dyn DataSource> = Arc::new(http);
         sources.register("http", Arc::clone(&http));
         sources.register("https", http);
         if options.local_files {
@@ -67,6 +71,17 @@ impl Sources {
     pub fn register(&mut self, scheme: &str, source: Arc<dyn DataSource>) {
         // The URL parser writes schemes in lower case.
         self.by_scheme.insert(scheme.to_ascii_lowercase(), source);
+    }
+
+    /// Replaces the request headers of the HTTP source that [`Sources::new`] has created, from the next request on.
+    pub fn set_headers(&self, headers: RequestHeaders) {
+        if let Some(http) = &self.http {
+            http.set_headers(headers);
+        }
+    }
+
+    pub(crate) fn headers(&self) -> RequestHeaders {
+        self.http.as_ref().map(HttpSource::headers).unwrap_or_default()
     }
 
     /// Returns how the paths in descriptors are interpreted.

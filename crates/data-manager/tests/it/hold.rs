@@ -13,6 +13,7 @@ mod faults_silence;
 mod faults_sources;
 mod faults_start;
 mod fixture;
+mod headers;
 mod leases;
 mod limits;
 mod local;

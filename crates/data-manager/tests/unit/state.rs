@@ -77,6 +77,20 @@ fn starts_download(state: &mut State) -> bool {
 }
 
 #[test]
+fn new_headers_during_a_download_spare_it_the_backoff_of_a_rejection_only() {
+    for (kind, is_retried) in [(SourceErrorKind::Permanent, true), (SourceErrorKind::Busy, false)] {
+        let mut state = state();
+        let mut effects = Effects::default();
+        state.want(wanted(10), &mut effects).unwrap();
+        let (task, _) = download_dir(&mut state).unwrap();
+
+        state.headers_replaced(&mut effects);
+        state.not_published(ID, task, None, SourceError::new(kind, "no").into(), 0, &mut effects);
+        assert_eq!(starts_download(&mut state), is_retried, "{kind:?}");
+    }
+}
+
+#[test]
 fn nothing_is_published_under_an_id_whose_directory_is_looked_at() {
     let mut state = state();
     let mut effects = Effects::default();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::sources::server::{Server, answer, path_of};
+use data_manager::RequestHeaders;
 use data_manager::data_source::{
     DataSource, FetchRequest, FetchResponse, SourceError, SourceErrorKind, Validator,
 };
@@ -515,4 +516,29 @@ async fn a_certificate_file_without_certificates_is_named() {
     options.ca_files = vec![file.path().to_owned()];
     let error = HttpSource::new(&options, Clock::system()).expect_err("an empty file");
     assert!(error.to_string().contains(&file.path().display().to_string()), "{error}");
+}
+
+#[tokio::test]
+async fn a_renewal_of_headers_is_not_taken_for_a_server_that_rejects_ranges() {
+    let source = source(Network::Private);
+    let renew = |source: &HttpSource, prefix: &str, key: &str| {
+        let mut headers = RequestHeaders::default();
+        headers.insert(prefix, "Key", key).expect("a valid header");
+        source.set_headers(headers);
+    };
+    let renewed = source.clone();
+    let server = Server::start(move |head| {
+        if head.contains("key: new") {
+            return answer("200 OK", &[ETAG], "the whole object");
+        }
+        let host = head.lines().find_map(|line| line.strip_prefix("host: ")).expect("a host");
+        renew(&renewed, &format!("http://{host}"), "new");
+        answer("403 Forbidden", &[], "")
+    })
+    .await;
+    renew(&source, at(&server, "/").as_str(), "old");
+
+    let error = source.fetch(first_four(at(&server, "/a"))).await.expect_err("the old key is rejected");
+    assert_eq!(error.kind, SourceErrorKind::Internal);
+    source.fetch(whole(at(&server, "/a"))).await.expect("the new key is accepted");
 }
