@@ -5,32 +5,60 @@
 //! point is the data manager, [`DataManagerImpl`](data_manager::DataManagerImpl), which is also exported as [`Hold`].
 //! Downloads and deletions run in the background. Lookups and listings read memory, and take no lock.
 //!
+//! # A worker that follows an assignment
+//!
+//! A worker opens its data directory, applies each [`Assignment`] (the complete set of wanted chunks), and reads the
+//! chunks that it finds by block number. Missing chunks are downloaded, and omitted ones are deleted.
+//!
 //! ```
 //! # let home = tempfile::tempdir().unwrap();
 //! # std::env::set_current_dir(home.path()).unwrap();
-//! # std::fs::write("blocks.parquet", b"PAR1").unwrap();
+//! # for number in 0..3 { std::fs::write(format!("{number}.txt"), format!("chunk {number}")).unwrap(); }
 //! use std::collections::HashMap;
 //! use std::time::Duration;
-//! use data_manager::data_chunk::DataChunk;
-//! use data_manager::data_manager::DataManagerImpl;
+//! use data_manager::assignment::{Dropping, Priority};
+//! use data_manager::{Assignment, DataChunk, Hold, dataset_id};
 //!
-//! let manager = DataManagerImpl::local("data")?;
-//! let id = [1; 32];
-//! let dataset_id = [7; 32];
-//! let files = HashMap::from([("blocks.parquet".to_owned(), "./blocks.parquet".to_owned())]);
-//! manager.download_chunk(DataChunk { id, dataset_id, block_range: 0..36, files })?;
-//! manager.wait_chunk(id, Duration::from_secs(60))?;
+//! let manager = Hold::local("data")?;
+//! let dataset = dataset_id("weather");
+//! let chunk = |number: u8| DataChunk {
+//!     id: [number; 32],
+//!     dataset_id: dataset,
+//!     block_range: u64::from(number) * 100..u64::from(number + 1) * 100,
+//!     // A location is a path, or a URL such as https://… or s3://….
+//!     files: HashMap::from([("rows.txt".to_owned(), format!("./{number}.txt"))]),
+//! };
+//! let assignment = |id: &str, numbers: [u8; 2]| Assignment {
+//!     id: id.to_owned(),
+//!     chunks: numbers.map(|number| (chunk(number), Priority::default())).into(),
+//!     drop: Dropping::Now,
+//! };
 //!
-//! let chunk = manager.find_chunk(dataset_id, 35).expect("the download is complete");
-//! manager.delete_chunk(id);
-//! assert!(manager.list_chunks().is_empty());
-//! assert!(chunk.path().join("blocks.parquet").exists(), "the reference pins the files");
-//! # Ok::<(), data_manager::Error>(())
+//! manager.apply(assignment("first", [0, 1]))?;
+//! manager.wait_ready(dataset, 0..200, Duration::from_secs(60))?;
+//! let pinned = manager.find_chunk(dataset, 42).expect("its download is complete");
+//!
+//! manager.apply(assignment("second", [1, 2]))?;
+//! manager.wait_ready(dataset, 100..300, Duration::from_secs(60))?;
+//! assert!(manager.find_chunk(dataset, 42).is_none());
+//! assert_eq!(std::fs::read_to_string(pinned.path().join("rows.txt"))?, "chunk 0");
+//! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
 //! A [`ChunkRef`] *pins* its chunk: the files stay on disk until the last reference is dropped, even if the chunk is
-//! deleted meanwhile. There is no automatic eviction. A chunk stays until you delete it, or apply an [`Assignment`]
-//! (the complete set of wanted chunks) that omits it.
+//! deleted meanwhile. There is no automatic eviction. Complete chunks survive a restart; apply the assignment again to
+//! resume the other downloads.
+//!
+//! | Task | Methods of [`Hold`] |
+//! |---|---|
+//! | open | [`open`](Hold::open), [`local`](Hold::local) |
+//! | set all chunks | [`apply`](Hold::apply) |
+//! | add or delete one chunk | [`download_chunk`](Hold::download_chunk), [`delete_chunk`](Hold::delete_chunk) |
+//! | wait for blocks | [`wait_ready`](Hold::wait_ready); async: [`ready`](Hold::ready) |
+//! | read | [`find_chunk`](Hold::find_chunk), [`find_range`](Hold::find_range), [`list_chunks`](Hold::list_chunks) |
+//! | monitor | [`applied`](Hold::applied), [`watch`](Hold::watch), [`why`](Hold::why) |
+//! | renew a token | [`set_headers`](Hold::set_headers) |
+//! | close | [`close`](Hold::close); async: [`close_in_task`](Hold::close_in_task) |
 //!
 //! # Sources
 //!
@@ -55,6 +83,8 @@
 //! assert!(manager.check_chunk(chunk("/srv/blocks.parquet")).is_err());
 //! ```
 //!
+//! A web server that needs authentication gets [`RequestHeaders`].
+//!
 //! # Modules
 //!
 //! | Module | Contents |
@@ -64,6 +94,7 @@
 //! | [`assignment`] | the complete set of wanted chunks, applied in one call |
 //! | [`descriptor`], [`dataset`] | chunk descriptors in JSON; dataset names |
 //! | [`options`] | limits, allowed sources, mirrors |
+//! | [`headers`] | request headers for HTTP sources |
 //! | [`event`], [`status`] | change notifications; the current state |
 //! | [`lease`] | named pins that survive a restart |
 //! | [`verify`] | checksum verification of the files on disk |
