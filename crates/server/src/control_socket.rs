@@ -167,8 +167,15 @@ impl ControlSocket {
         let request: OperationRequest<O> =
             serde_json::from_slice(request).map_err(|error| version_mismatch_error(&error))?;
         let notes = Notes::for_client(&request, writer);
+        let config = Arc::clone(&self.server.current().config);
+        if request.header_file.is_some() && request.header_file != config.settings.canonical_header_file() {
+            notes.note(
+                "--header-file has no effect here: `loghold serve` owns the data directory, and sends only the \
+                 headers of its own --header-file",
+            );
+        }
         for name in &request.download_options {
-            if !self.server.current().config.settings.download_options().any(|option| option == name) {
+            if !config.settings.download_options().any(|option| option == name) {
                 notes.note(&format!(
                     "--{name} has no effect here: `loghold serve` owns the data directory, and downloads \
                      with its own settings"

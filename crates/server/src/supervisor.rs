@@ -7,6 +7,7 @@ use std::time::Duration;
 use api::chunk_operations::client::SOCKET;
 use budget::Budget;
 use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::process::header_file::HeaderWatcher;
 use cli::terminal::notes::Notes;
 use data_manager::away_dirs;
 use host::{Clock, Disk, locked};
@@ -46,6 +47,7 @@ pub(crate) struct Supervisor {
     jobs: Vec<Job>,
     /// The background tasks that use the data manager. `None` while it is closed.
     worker_tasks: Option<WorkerTasks>,
+    header_watcher: Option<HeaderWatcher>,
     log_socket: Option<LogSocket>,
 }
 
@@ -146,6 +148,7 @@ impl Supervisor {
             runtime: runtime.clone(),
             jobs: Vec::new(),
             worker_tasks: None,
+            header_watcher: None,
             log_socket: None,
         };
 
@@ -234,6 +237,10 @@ impl Supervisor {
             .iter()
             .map(|entry| &entry.dir));
 
+        // Only a reload has just read the header file. Otherwise the data manager has newer headers than `config`.
+        let is_reload = !Arc::ptr_eq(&config, &previous.config);
+        let headers = if is_reload { options.headers } else { previous.worker.hold.headers() };
+
         let keeps_worker =
             self.worker_tasks.is_some() && has_same_disks && Worker::is_reusable(&previous.config, &config);
         let worker = if keeps_worker {
@@ -253,6 +260,11 @@ impl Supervisor {
         if keeps_worker && options.limits != previous.config.settings.source_options().limits {
             worker.hold.set_limits(options.limits)?;
         }
+
+        // The old watcher stops first, because it may read another file.
+        self.header_watcher = None;
+        worker.hold.set_headers(headers);
+
         location::configure_streams(
             &self.server.streams,
             &config,
@@ -301,6 +313,10 @@ impl Supervisor {
             tasks.push(Task::spawn(&runtime, self.http.publish_hold_events(&worker.hold)));
             self.worker_tasks = Some(WorkerTasks { _running: running, _tasks: tasks });
         }
+
+        let hold = worker.hold.clone();
+        self.header_watcher =
+            HeaderWatcher::start(config.settings.header_file(), move |headers| hold.set_headers(headers))?;
 
         if self.log_socket.as_ref().map(|socket| &socket.log_dir) != config.log.as_ref() {
             self.log_socket = config.log.clone().and_then(|log_dir| {

@@ -62,6 +62,7 @@ impl OperationClient {
             is_quiet: context.notes.is_quiet(),
             is_verbose: context.notes.is_verbose(),
             download_options: context.settings.download_options().map(str::to_owned).collect(),
+            header_file: context.settings.canonical_header_file(),
             store_variables: store_variables(),
         };
         let request = serde_json::to_vec(&request).map_err(|error| CommandError::usage(error.to_string()))?;

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use cli::args::settings::Settings;
 use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::process::header_file::HeaderWatcher;
 use cli::process::stop_signal::Cancellation;
 use cli::terminal::notes::Notes;
 use data_manager::error::{Error, ErrorKind};
@@ -55,7 +56,11 @@ impl Context {
             health: Health::default(),
             lag: watch::Sender::default(),
         };
-        Ok(HoldAccess::Local(Box::new(work)))
+
+        let hold = work.hold.clone();
+        let watcher =
+            HeaderWatcher::start(self.settings.header_file(), move |headers| hold.set_headers(headers))?;
+        Ok(HoldAccess::Local(Box::new(work), watcher))
     }
 
     /// Opens the hold: locks the data directories and loads the catalogue.
@@ -95,12 +100,13 @@ impl Context {
     pub fn open_for_store(&self, store: &Url) -> CommandResult<Hold> {
         let is_local = store.scheme() == "file";
         let parts = if is_local { Settings::hold_parts_with_files() } else { self.settings.hold_parts() };
-        open_or_create_hold(&self.settings, self.settings.hold_options()?, parts)
+        open_or_create_hold(&self.settings, self.settings.with_headers()?.hold_options()?, parts)
     }
 
     /// Like [`Context::open_hold`], but creates data directories that do not exist.
     pub fn open_or_create(&self) -> CommandResult<Hold> {
-        open_or_create_hold(&self.settings, self.settings.hold_options()?, self.settings.hold_parts())
+        let options = self.settings.with_headers()?.hold_options()?;
+        open_or_create_hold(&self.settings, options, self.settings.hold_parts())
     }
 }
 

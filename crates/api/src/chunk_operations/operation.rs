@@ -6,6 +6,7 @@ use std::sync::Arc;
 use chunk_worker::Lag;
 use cli::args::settings::Settings;
 use cli::process::exit::CommandResult;
+use cli::process::header_file::HeaderWatcher;
 use cli::process::stop_signal::{Cancellation, StopSignal};
 use cli::terminal::notes::Notes;
 use data_manager::Hold;
@@ -81,8 +82,8 @@ impl OperationContext {
 /// Runs operations on a hold, locally or through the server.
 #[derive(Debug)]
 pub enum HoldAccess {
-    /// This process has opened the hold.
-    Local(Box<OperationContext>),
+    /// This process has opened the hold, and keeps its request headers current.
+    Local(Box<OperationContext>, Option<HeaderWatcher>),
     /// `serve` has opened the hold, and runs the operations.
     Remote(OperationClient, Box<Context>),
 }
@@ -100,14 +101,14 @@ impl HoldAccess {
         emit: &mut RowSink<'_, O::Row>,
     ) -> CommandResult<O::Report> {
         match self {
-            HoldAccess::Local(work) => operation.run(work, emit),
+            HoldAccess::Local(work, _) => operation.run(work, emit),
             HoldAccess::Remote(owner, context) => owner.run(operation, context, emit),
         }
     }
 
     /// Releases the data directory, so that other processes can open it.
     pub fn close(&self) {
-        if let HoldAccess::Local(work) = self {
+        if let HoldAccess::Local(work, _) = self {
             work.close();
         }
     }

@@ -58,7 +58,7 @@ const TOOL_GROUPS: [(&str, &[&str]); 2] = [
 ];
 
 /// Options of `serve` that users of named streams do not need. They appear in `--help`, but not in `-h`.
-const LONG_HELP_OPTIONS: [&str; 14] = [
+const LONG_HELP_OPTIONS: [&str; 15] = [
     "bucket",
     "plan",
     "log",
@@ -72,6 +72,7 @@ const LONG_HELP_OPTIONS: [&str; 14] = [
     "limit_rate",
     "connections",
     "mirror",
+    "header_file",
     "verbose",
 ];
 
@@ -143,7 +144,7 @@ fn has_effect(arg: &Arg, path: &str) -> bool {
         "data_dir" => is_in(&WITH_DATA_DIR),
         "output" | "json" => !is_in(&WITHOUT_RESULTS),
         // `chunk import` may download its input, a third-party list of chunks, over HTTP.
-        "allow_private" => is_in_or_above(&WITH_DOWNLOADS) || is_in(&["chunk import"]),
+        "allow_private" | "header_file" => is_in_or_above(&WITH_DOWNLOADS) || is_in(&["chunk import"]),
         "ca_file" => {
             is_in_or_above(&WITH_DOWNLOADS)
                 || is_in(&["chunk import"])
@@ -171,8 +172,16 @@ mod tests {
 
     #[test]
     fn an_option_is_shown_where_it_has_an_effect_and_nowhere_else() {
-        let downloads =
-            ["allow_private", "allow_files", "limit_rate", "keep_free", "connections", "ca_file", "mirror"];
+        let downloads = [
+            "allow_private",
+            "allow_files",
+            "limit_rate",
+            "keep_free",
+            "connections",
+            "ca_file",
+            "mirror",
+            "header_file",
+        ];
         for (path, has_downloads) in [
             ("chunk", true),
             ("chunk get", true),
@@ -194,9 +203,13 @@ mod tests {
             assert!(shown.iter().any(|arg| arg == "quiet"), "{path}");
         }
         let import = visible_options("chunk import");
-        for (id, is_shown) in
-            [("ca_file", true), ("allow_private", true), ("mirror", false), ("keep_free", false)]
-        {
+        for (id, is_shown) in [
+            ("ca_file", true),
+            ("allow_private", true),
+            ("header_file", true),
+            ("mirror", false),
+            ("keep_free", false),
+        ] {
             assert_eq!(import.iter().any(|arg| arg == id), is_shown, "{id}");
         }
         for (path, id, is_shown) in [

@@ -114,6 +114,13 @@ pub struct GlobalArguments {
     #[arg(long, global = true, value_name = "PREFIX=OTHER", value_parser = parse_mirror)]
     #[arg(help_heading = DOWNLOAD_HEADING)]
     pub mirror: Vec<Mirror>,
+    #[arg(
+        help = "Send the request headers in this file to HTTP sources: a line [URL_PREFIX], then one NAME: VALUE \
+            per line. The file is reread when it changes"
+    )]
+    #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    #[arg(env = "LOGHOLD_HEADER_FILE", hide_env_values = true, help_heading = DOWNLOAD_HEADING)]
+    pub header_file: Option<PathBuf>,
 }
 
 /// The values of `-o`.

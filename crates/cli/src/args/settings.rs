@@ -14,6 +14,7 @@ use data_manager::sources::FileSource;
 use crate::args::dir::path_mistake;
 use crate::args::{GlobalArguments, Output, OutputFormat};
 use crate::process::exit::{CommandError, CommandResult};
+use crate::process::header_file::read_headers;
 
 /// The environment variable that lists the data directories.
 pub const DATA_DIR_VARIABLE: &str = "LOGHOLD_DATA_DIR";
@@ -84,6 +85,27 @@ impl Settings {
             },
             global: arguments.clone(),
         }
+    }
+
+    /// Returns the settings with the current request headers of `--header-file`. Until then they have none, so that a
+    /// command that downloads nothing does not depend on the file.
+    pub fn with_headers(&self) -> CommandResult<Settings> {
+        let mut settings = self.clone();
+        if let Some(file) = self.header_file() {
+            settings.options.headers = read_headers(file)?;
+        }
+        Ok(settings)
+    }
+
+    /// Returns the path of `--header-file`.
+    pub fn header_file(&self) -> Option<&Path> {
+        self.global.header_file.as_deref()
+    }
+
+    /// Returns the canonical path of `--header-file`, by which a command and a server compare their files.
+    pub fn canonical_header_file(&self) -> Option<String> {
+        let file = self.header_file()?;
+        Some(file.canonicalize().as_deref().unwrap_or(file).display().to_string())
     }
 
     /// Returns the options for opening the hold. Fails if no data directory is given.

@@ -108,6 +108,7 @@ pub(super) struct GlobalKeys {
     connections: Option<RawSetting>,
     ca_file: OneOrMany<RawSetting>,
     mirror: OneOrMany<RawSetting>,
+    header_file: Option<RawSetting>,
 }
 
 /// Applies values from the config file over the defaults. The wrapped closure returns whether the command line or the
@@ -170,6 +171,7 @@ impl GlobalKeys {
         overlay.set("connections", &mut global.connections, self.connections, connections)?;
         overlay.set_list("ca-file", &mut global.ca_file, self.ca_file, parse_path)?;
         overlay.set_list("mirror", &mut global.mirror, self.mirror, parse_mirror)?;
+        overlay.set("header-file", &mut global.header_file, self.header_file, parse_path)?;
         if global.quiet && global.verbose {
             Err("quiet and verbose cannot be used together".to_owned())
         } else {

@@ -210,6 +210,9 @@ fn parse_job<T: serde::de::DeserializeOwned, A>(
         let (job_table, file_global): (T, GlobalKeys) = read_table(table)?;
         let mut global = GlobalArguments::default();
         file_global.merge_into(&Overlay(&|_| false), &mut global)?;
+        if global.header_file.is_some() {
+            return Err("header-file applies to the whole server: move it above the first table".to_owned());
+        }
         Ok(Job { command_line: job_command_line(name, table), arguments: read(job_table)?, global })
     };
     parse().map_err(|problem| format!("[[{name}]]: {problem}"))
@@ -296,6 +299,7 @@ mod tests {
             ("buckets = []", "did you mean bucket?"),
             ("[[aply]]\nfrom = 'x'", "did you mean apply?"),
             ("[[apply]]\nform = 'x'", "[[apply]]: there is no setting form: did you mean from?"),
+            ("[[apply]]\nfrom = 's3://a'\nheader-file = 'h'", "[[apply]]: header-file applies to the whole"),
             ("allow-private = 'yes'", "allow-private must be true or false"),
             ("s3 = true", "s3 has an invalid value"),
             ("output = 'json'", "there is no setting output"),

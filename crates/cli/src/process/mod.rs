@@ -1,6 +1,7 @@
 //! Process-level support for all commands and the server: exit codes, signals, runtimes and input.
 
 pub mod exit;
+pub mod header_file;
 pub mod input;
 pub mod interrupts;
 pub mod restart;

@@ -21,6 +21,9 @@ pub struct OperationRequest<O> {
     pub is_verbose: bool,
     /// The command-line options for chunk downloads that the CLI command was given.
     pub download_options: Vec<String>,
+    /// The canonical path of the client's `--header-file`. The headers themselves are never sent.
+    #[serde(default)]
+    pub header_file: Option<String>,
     /// The client's environment variables that locate the object store.
     pub store_variables: BTreeMap<String, String>,
 }

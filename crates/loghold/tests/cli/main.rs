@@ -11,6 +11,8 @@ mod chunks;
 #[cfg(test)]
 mod fetching;
 #[cfg(test)]
+mod headers;
+#[cfg(test)]
 mod importing;
 #[cfg(test)]
 mod leases;

@@ -104,7 +104,7 @@ impl Program {
         self.command(arguments).stdin(Stdio::null()).spawn().unwrap()
     }
 
-    fn command(&self, arguments: &[&str]) -> Command {
+    pub(crate) fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_loghold"));
         command.args(arguments).current_dir(self.dir.path()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command.env_remove("NO_COLOR").env("LOGHOLD_DATA_DIR", self.path("data"));
@@ -113,7 +113,7 @@ impl Program {
 }
 
 /// Runs a command with this input, and kills it if it hangs.
-fn finish(command: &mut Command, input: &str) -> Run {
+pub(crate) fn finish(command: &mut Command, input: &str) -> Run {
     let mut child = command.stdin(Stdio::piped()).spawn().unwrap();
     let mut stdin = child.stdin.take().unwrap();
     let process = Pid::from_child(&child);

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use cli::args::settings::Settings;
 use cli::process::exit::{CommandError, CommandResult};
+use cli::process::header_file::HeaderWatcher;
 use cli::process::runtime::current_thread_runtime;
 use data_manager::data_source::{DataSource, FetchRequest, Listed, SourceError, SourceErrorKind, redacted};
 use data_manager::sources::{FileSource, Sources};
@@ -38,10 +39,13 @@ fn with_retries<T>(
     request: &impl AsyncFn(&dyn DataSource) -> Result<T, SourceError>,
 ) -> CommandResult<T> {
     current_thread_runtime()?.block_on(async {
-        let mut sources = Sources::new(settings.source_options())?;
+        let mut sources = Sources::new(settings.with_headers()?.source_options())?;
         // Allow `file://` URLs: `url` comes from the user's command line, and not from an untrusted chunk descriptor.
         sources.register("file", Arc::new(FileSource));
         let source = sources.get(url)?;
+        let _watcher =
+            HeaderWatcher::start(settings.header_file(), move |headers| sources.set_headers(headers))?;
+
         let mut attempts = 1;
         let mut backoff = INITIAL_BACKOFF;
         loop {
