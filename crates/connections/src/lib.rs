@@ -229,7 +229,7 @@ type ProxyConstructor = fn(Url) -> reqwest::Result<Proxy>;
 /// Loopback connections never use a proxy.
 #[derive(Clone, Default)]
 pub struct Proxies {
-    proxies: Vec<Proxy>,
+    configured: Vec<Proxy>,
     /// Host names of the proxies. The operator configured them, so private addresses are allowed.
     hosts: Arc<[String]>,
     /// Matches the `http://` URLs that are requested through a proxy. `None` if no proxy is set for them.
@@ -287,12 +287,12 @@ impl Proxies {
             proxies
                 .push(new_proxy(url).map_err(|_| invalid_url())?.no_proxy(NoProxy::from_string(&excluded)));
         }
-        Ok(Proxies { proxies, hosts: hosts.into(), plain_http })
+        Ok(Proxies { configured: proxies, hosts: hosts.into(), plain_http })
     }
 
     /// Returns whether there are no proxies.
     pub fn is_empty(&self) -> bool {
-        self.proxies.is_empty()
+        self.configured.is_empty()
     }
 
     /// Returns whether a proxy could read a request for this URL. It cannot read HTTPS, which it only tunnels.
@@ -308,7 +308,7 @@ impl Proxies {
 
     /// Configures a client to use these proxies and no others.
     pub fn apply(&self, builder: ClientBuilder) -> ClientBuilder {
-        self.proxies.iter().cloned().fold(builder.no_proxy(), ClientBuilder::proxy)
+        self.configured.iter().cloned().fold(builder.no_proxy(), ClientBuilder::proxy)
     }
 }
 
