@@ -129,7 +129,7 @@ fn a_server_rereads_its_header_file_and_takes_another_one_on_a_reload() {
     };
     configure("served");
     write_token(&program, "served", &served, "hunter1");
-    let server = Server::start(&program);
+    let daemon = Server::start(&program);
     let get = program.start(&[&GET[..], &FILE].concat());
     wait_for_token("hunter1");
 
@@ -138,7 +138,7 @@ fn a_server_rereads_its_header_file_and_takes_another_one_on_a_reload() {
 
     write_token(&program, "other", &served, "hunter3");
     configure("other");
-    send_signal(&server.0, "HUP");
+    send_signal(&daemon.0, "HUP");
     let run = ended(get);
     assert!(run.code == 0 && run.stderr.contains("--header-file has no effect"), "{run:?}");
 
