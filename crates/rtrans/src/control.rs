@@ -5,12 +5,14 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use crate::append_key::{AppendKey, KeyedAppend};
 use crate::bytes::{crc32, on_disk, u32_at, u64_at};
 use crate::consumer_name::ConsumerName;
 use crate::ids::TransId;
 use crate::keys::Keys;
+use crate::skips::Skips;
 use crate::sources::{SourceKey, SourceSpan, Sources};
 use crate::timelines::{Fork, Timelines};
 
@@ -19,6 +21,10 @@ const TRAILER_BYTES: usize = 8;
 
 /// The name field of a fork control whose timeline began without a rollback, as when a writer opens the log.
 const OPENED: &[u8] = b"open";
+
+/// The name field that turns a control of lost records into one of skipped ids. Versions that do not know it take the
+/// ids for an accepted loss, and so report no damage.
+const SKIPPED: &[u8] = b"skip";
 
 /// How many bytes of a label fit into one control. Its name field has at most 255 bytes, and begins with the source
 /// key.
@@ -37,8 +43,10 @@ pub(crate) enum Control {
     Finalized(u64),
     /// The fencing epoch: batches with a lower epoch are rejected.
     Epoch(u64),
-    /// The records `first..=last` are lost, or their ids were skipped.
+    /// The records `first..=last` are lost.
     Lost { first: u64, last: u64 },
+    /// The ids `first..=last` were skipped: they never had a record in this log.
+    Skipped { first: u64, last: u64 },
     /// An append with an idempotency key.
     Keyed(KeyedAppend),
     /// A timeline began after a record, because the log was rolled back to it, or because a writer opened the
@@ -104,8 +112,10 @@ pub(crate) struct LogState {
     pub(crate) first: u64,
     pub(crate) finalized: u64,
     pub(crate) epoch: u64,
-    /// The ranges of lost records, each as its first and last id.
+    /// The known gaps, each as its first and last id: accepted losses, and skipped ids.
     pub(crate) lost: Vec<(u64, u64)>,
+    /// Those ids of `lost` that were skipped.
+    pub(crate) skips: Skips,
     pub(crate) timelines: Timelines,
     pub(crate) keys: Keys,
     pub(crate) sources: Sources,
@@ -124,11 +134,10 @@ impl LogState {
             Control::First(first) => self.first = self.first.max(*first),
             Control::Finalized(id) => self.finalized = self.finalized.max(*id),
             Control::Epoch(epoch) => self.epoch = self.epoch.max(*epoch),
-            Control::Lost { first, last } => {
-                if !self.lost.contains(&(*first, *last)) {
-                    self.lost.push((*first, *last));
-                    self.sources.mark_range_doubtful(*first, *last);
-                }
+            Control::Lost { first, last } => self.add_gap(*first, *last),
+            Control::Skipped { first, last } => {
+                self.add_gap(*first, *last);
+                self.skips.add(*first..last.saturating_add(1));
             }
 
             Control::Keyed(append) => self.keys.add(*append),
@@ -151,22 +160,53 @@ impl LogState {
         }
     }
 
+    fn add_gap(&mut self, first: u64, last: u64) {
+        if !self.lost.contains(&(first, last)) {
+            self.lost.push((first, last));
+            self.sources.mark_range_doubtful(first, last);
+        }
+    }
+
     /// Drops the state that refers to ids after `after`, because those ids will be reused.
     fn roll_back(&mut self, after: u64) {
         self.keys.roll_back(after);
         self.sources.roll_back(after);
         self.first = self.first.min(after.saturating_add(1));
         self.finalized = self.finalized.min(after);
+        self.skips.truncate(after.saturating_add(1));
         self.lost.retain(|(first, last)| *first <= after || *last <= after);
         for (_, last) in &mut self.lost {
             *last = after.min(*last);
         }
     }
 
-    /// Returns true if all records in `first..upto` are marked as lost. The range is empty for corruption that
+    /// Returns true if all untrimmed records in `first..upto` are in known gaps. The range is empty for corruption that
     /// affected no record.
     pub(crate) fn is_marked_lost(&self, first: u64, upto: u64) -> bool {
-        self.lost.iter().any(|(from, last)| *from <= first && last.saturating_add(1) >= upto)
+        let gaps = self.lost.iter().map(|(from, last)| *from..last.saturating_add(1));
+        if first >= upto {
+            return gaps.clone().any(|gap| gap.start <= first && gap.end >= upto);
+        }
+        // One corruption may span several gaps.
+        let mut unmarked = first.max(self.first);
+        while let Some(gap) = gaps.clone().find(|gap| unmarked < upto && gap.contains(&unmarked)) {
+            unmarked = gap.end;
+        }
+        unmarked >= upto
+    }
+
+    /// Returns true if the known gap `first..=last` consists of skipped ids.
+    pub(crate) fn is_skipped(&self, first: u64, last: u64) -> bool {
+        first <= last && self.skips.first_from(first) > last
+    }
+
+    /// Returns the ranges of records that the log lacks because the ids `unreadable` cannot be read from a file. Later
+    /// files supersede that file from `end` on. Corruption that affected no record is one empty range.
+    pub(crate) fn missing_records(&self, unreadable: Range<u64>, end: u64) -> Vec<Range<u64>> {
+        if unreadable.is_empty() && unreadable.start <= end {
+            return vec![unreadable];
+        }
+        self.skips.runs(unreadable.start..unreadable.end.min(end)).collect()
     }
 
     /// Prepares new positions for writing. Rebases each consumer's position onto the current timeline, and gives
@@ -198,8 +238,7 @@ impl LogState {
 
         let marks =
             [Control::First(self.first), Control::Finalized(self.finalized), Control::Epoch(self.epoch)];
-        let lost = self.lost.iter().filter(|(_, last)| *last >= self.first);
-        let lost = lost.map(|(first, last)| Control::Lost { first: *first, last: *last });
+        let lost = self.lost.iter().filter_map(|(first, last)| self.control_of_gap(*first, *last));
         let forks = self.timelines.forks.iter().map(|fork| Control::Fork(*fork));
         let keys = self.keys.all().into_iter().map(Control::Keyed);
 
@@ -222,6 +261,15 @@ impl LogState {
     pub(crate) fn marks(&self) -> Vec<Control> {
         let is_mark = |control: &Control| matches!(control, Control::Position { .. } | Control::Fork(_));
         self.controls().into_iter().filter(is_mark).collect()
+    }
+
+    /// Returns the control that stores a known gap, or `None` if a trim has made it obsolete. A skip stays as long as the
+    /// record after it, so that a consumer which waits before the skip knows that the trim took nothing from it.
+    fn control_of_gap(&self, first: u64, last: u64) -> Option<Control> {
+        if self.is_skipped(first, last) {
+            return (self.skips.first_from(first) >= self.first).then_some(Control::Skipped { first, last });
+        }
+        (last >= self.first).then_some(Control::Lost { first, last })
     }
 }
 
@@ -279,6 +327,7 @@ fn parts_of(control: &Control) -> (u8, Cow<'_, [u8]>, [u64; 2]) {
         Control::Finalized(id) => (3, &[], [*id, 0]),
         Control::Epoch(epoch) => (4, &[], [*epoch, 0]),
         Control::Lost { first, last } => (5, &[], [*first, *last]),
+        Control::Skipped { first, last } => (5, SKIPPED, [*first, *last]),
         Control::Keyed(KeyedAppend { key, first, count }) => {
             (8, &key.key, [first.get(), u64::from(*count) << 32 | u64::from(key.digest)])
         }
@@ -336,6 +385,7 @@ fn decode_one(kind: u8, name: &[u8], one: u64, two: u64) -> Option<Control> {
         2 => Some(Control::First(one)),
         3 => Some(Control::Finalized(one)),
         4 => Some(Control::Epoch(one)),
+        5 if name == SKIPPED => Some(Control::Skipped { first: one, last: two }),
         5 => Some(Control::Lost { first: one, last: two }),
         7 => Some(Control::Fork(Fork { timeline: one, after: two, is_rollback: name != OPENED })),
 
@@ -389,6 +439,7 @@ mod tests {
             Control::Fork(Fork { timeline: 9, after: 6, is_rollback: true }),
             Control::Fork(Fork { timeline: 10, after: 6, is_rollback: false }),
             Control::Lost { first: 7, last: 9 },
+            Control::Skipped { first: 11, last: 19 },
             Control::Keyed(KeyedAppend {
                 key: AppendKey { key: [8; 16], digest: u32::MAX },
                 first: TransId::FIRST,
@@ -413,6 +464,14 @@ mod tests {
         encode(&[Control::Source(a_span())], &mut bytes);
         let [start, count, first, last] = [4_u64, 2, 1, 3].map(u64::to_le_bytes);
         let fields: [&[u8]; 7] = [&[9, 57], &[7; 40], &start, &count, &[1], &first, &last];
+        assert_eq!(bytes[..bytes.len() - TRAILER_BYTES], fields.concat());
+    }
+
+    #[test]
+    fn a_skip_has_the_documented_bytes() {
+        let mut bytes = Vec::new();
+        encode(&[Control::Skipped { first: 4, last: 9 }], &mut bytes);
+        let fields: [&[u8]; 4] = [&[5, 4], b"skip", &4_u64.to_le_bytes(), &9_u64.to_le_bytes()];
         assert_eq!(bytes[..bytes.len() - TRAILER_BYTES], fields.concat());
     }
 

@@ -86,6 +86,7 @@ mod record;
 mod recovery;
 mod rewrite;
 mod size_limit;
+mod skips;
 mod snapshot;
 mod sources;
 mod store;

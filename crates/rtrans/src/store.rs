@@ -20,6 +20,7 @@ use crate::positions;
 use crate::record::{Peeked, RUN_BYTES, Record, RecordBatch, SelectedRecords};
 use crate::recovery::{Clamped, Recovery};
 use crate::size_limit::Quota;
+use crate::skips::Skips;
 use crate::tail_file::Tail;
 use crate::timelines::PublishedTimelines;
 use crate::watched_file::CheckLevel;
@@ -474,6 +475,20 @@ impl Segments {
             Segments::Format1(one) => one.bounds(),
             Segments::Format2(two) => two.visible_bounds(),
         }
+    }
+
+    /// Calls `read` with the skipped ids. Format 1 has none.
+    pub(crate) fn with_skips<T>(&self, read: impl FnOnce(&Skips) -> T) -> T {
+        match self {
+            Segments::Format1(_) => read(&Skips::default()),
+            Segments::Format2(two) => two.with_skips(read),
+        }
+    }
+
+    /// Counts the records with these ids that are in the log, intact or lost.
+    pub(crate) fn count(&self, ids: Range<u64>) -> u64 {
+        let (first, next) = self.bounds();
+        self.with_skips(|skips| skips.count(ids.start.max(first)..ids.end.min(next)))
     }
 
     pub(crate) fn read(&self, id: u64) -> Result<Record, Error> {

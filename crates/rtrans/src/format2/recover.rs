@@ -13,6 +13,7 @@ use host::{Disk, Kind};
 
 use crate::control::LogState;
 use crate::error::{Corruption, Error};
+use crate::format2::absent;
 use crate::format2::batch::Cursor;
 use crate::format2::batch_scanner::{
     BatchScanner, FoundBatch, LaterHeaders, cores, parts_of, scan_in_parallel, written_upto,
@@ -124,10 +125,12 @@ pub(crate) fn find(
     log_scan.read(&headers)?;
     log_scan.discard_orphaned_files();
     log_scan.skip_lost_ids();
+    log_scan.recognize_skips()?;
     log_scan.note_gaps()?;
     log_scan.sort_later_files();
 
     let mut found = log_scan.found;
+    found.limit_gaps(u64::MAX);
     // Trimmed files are deleted in any order, and some are kept for recycling, so missing records before `first` are
     // not corruption.
     let first = found.state.first;
@@ -148,6 +151,17 @@ pub(crate) fn find_beside_writer(disk: &Disk, parameters: &Parameters) -> Result
         }
     }
     scan()
+}
+
+impl ScannedLog {
+    /// Removes the skipped ids from the gaps, and those from `end` on.
+    fn limit_gaps(&mut self, end: u64) {
+        for gap in std::mem::take(&mut self.gaps) {
+            for ids in self.state.missing_records(gap.first..gap.upto, end) {
+                self.gaps.push(Gap::new(gap.at.clone(), ids.start, ids.end));
+            }
+        }
+    }
 }
 
 impl LogScan<'_> {
@@ -180,6 +194,7 @@ impl LogScan<'_> {
         for (index, header) in scanned.iter().enumerate() {
             // A file begins where the previous one ended, except for records that were rolled back or are
             // lost.
+            self.found.limit_gaps(header.first);
             self.scan_file(header, scanned.get(index.saturating_add(1)..).unwrap_or_default())?;
             if self.found.recovery.torn.is_some() {
                 break;
@@ -386,6 +401,47 @@ impl LogScan<'_> {
         self.found.at.seq = tail.durable_seq.saturating_add(1);
     }
 
+    /// Finds the skips that are stored as lost records, as earlier versions write them.
+    ///
+    /// The files prove a skip: one ends at the gap with all of its batches intact, and its successor begins after the gap.
+    /// Without that proof the ids stay lost. So do those before a missing file, which may have rolled the skip back.
+    fn recognize_skips(&mut self) -> Result<(), Error> {
+        let headers: Vec<SegmentHeader> = self.found.slots.iter().map(|slot| slot.header).collect();
+        let mut end = u64::MAX;
+        for (header, later) in headers.iter().zip(headers.iter().skip(1)).rev() {
+            if header.number.saturating_add(1) != later.number {
+                break;
+            }
+            end = end.min(later.first);
+
+            let state = &self.found.state;
+            let is_candidate = |(first, last): &(u64, u64)| {
+                last.saturating_add(1) == end
+                    && (header.first..end).contains(first)
+                    && *last >= state.first
+                    && !state.is_skipped(*first, *last)
+            };
+            if let Some((first, _)) = state.lost.iter().copied().find(is_candidate)
+                && self.intact_end(header, later)? == Some(first)
+            {
+                self.found.state.skips.add(first..end);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the id after the last record of a full file, or `None` unless all of its batches are local and intact.
+    fn intact_end(&self, header: &SegmentHeader, later: &SegmentHeader) -> Result<Option<u64>, Error> {
+        let segment = self.open(header)?;
+        let mut scanner = segment.scanner();
+        while scanner.at.seq < later.first_seq {
+            if scanner.next_batch()?.is_none() {
+                return Ok(None);
+            }
+        }
+        Ok(Some(scanner.at.next))
+    }
+
     /// Records the gaps that missing or corrupt files leave in the untrimmed part of the log.
     fn note_gaps(&mut self) -> Result<(), Error> {
         let trimmed = self.found.state.first.max(1);
@@ -402,6 +458,10 @@ impl LogScan<'_> {
                 continue;
             }
             let segment = self.open(&before.header)?;
+            // A stub does not say where its records end, and a copy of a log omits the files that a rollback superseded.
+            if absent::is_stand_in(&segment.map) {
+                continue;
+            }
             segment.scan(u64::MAX, before.header.first)?;
             if segment.next() < after.header.first {
                 self.note_lost(self.missing(number), segment.next().max(trimmed), after.header.first);

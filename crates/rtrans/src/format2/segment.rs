@@ -131,7 +131,10 @@ impl Segment {
             in_memory.push(&batch.header, batch.offset, &batch.offsets, &batch.types);
         }
 
-        in_memory.push_hole(next);
+        // If the file has all of its batches, the ids up to the next file were skipped.
+        if scanner.at.seq < seq {
+            in_memory.push_hole(next);
+        }
         *self.table.write().unwrap_or_else(PoisonError::into_inner) = OffsetTable::InMemory(in_memory);
         Ok(lost)
     }

@@ -20,6 +20,7 @@ use crate::control::Control;
 use crate::error::{Corruption, Error};
 use crate::parameters::Parameters;
 use crate::record::{Peeked, Record, RecordBatch, SelectedRecords};
+use crate::skips::Skips;
 use crate::timelines::PublishedTimelines;
 
 /// How many data files are opened before the unused ones are closed. Each file and each index needs a memory
@@ -57,6 +58,9 @@ pub(crate) struct SegmentSet {
     /// Files whose index was missing or invalid when they were read.
     unindexed: Mutex<Vec<Weak<Segment>>>,
     pub(crate) timelines: PublishedTimelines,
+    /// A skip is published before `next` passes it, and withdrawn after a rollback has moved `next` back. So a reader
+    /// loads the bounds first.
+    skips: ArcSwap<Skips>,
 }
 
 /// One data file in the list. It is opened when it is first read.
@@ -97,6 +101,7 @@ impl SegmentSet {
             remote: OnceLock::new(),
             unindexed: Mutex::new(Vec::new()),
             timelines: PublishedTimelines::default(),
+            skips: ArcSwap::default(),
         }
     }
 
@@ -132,6 +137,16 @@ impl SegmentSet {
     /// Makes the records before `next` visible to readers. They must already be in the tables of their files.
     pub(crate) fn publish(&self, next: u64) {
         self.next.store(next, Ordering::Release);
+    }
+
+    pub(crate) fn publish_skips(&self, skips: &Skips) {
+        if **self.skips.load() != *skips {
+            self.skips.store(Arc::new(skips.clone()));
+        }
+    }
+
+    pub(crate) fn with_skips<T>(&self, read: impl FnOnce(&Skips) -> T) -> T {
+        read(&self.skips.load())
     }
 
     /// Returns the length of a data file in bytes.
@@ -277,11 +292,11 @@ impl SegmentSet {
         std::mem::take(&mut self.unindexed.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Reads a record, which must be within the bounds.
+    /// Reads a record, which must be within the bounds and not skipped.
     pub(crate) fn read(&self, id: u64) -> Result<Record, Error> {
         let slots = self.slots.load();
         let (segment, end) = self.segment_of(&slots, id)?;
-        segment.read(id).map_err(|error| self.widen_to_gap(error, segment, id, end))
+        segment.read(id).map_err(|error| self.fit_to_gap(error, segment, id, end))
     }
 
     /// Reads a prefix of `ids`: at least one record, and about `bytes_max` bytes. Reuses the capacity of `buffer`.
@@ -294,7 +309,7 @@ impl SegmentSet {
         let slots = self.slots.load();
         let (segment, end) = self.segment_of(&slots, ids.start)?;
         let run = segment.run(ids.start..ids.end.min(end), bytes_max, buffer);
-        run.map_err(|error| self.widen_to_gap(error, segment, ids.start, end))
+        run.map_err(|error| self.fit_to_gap(error, segment, ids.start, end))
     }
 
     pub(crate) fn peek(&self, id: u64) -> Option<Peeked> {
@@ -327,7 +342,7 @@ impl SegmentSet {
             let slots = self.slots.load();
             let (segment, segment_end) = self.segment_of(&slots, from)?;
             let next = segment.select(types, from..segment_end.min(end), found);
-            from = next.map_err(|error| self.widen_to_gap(error, segment, from, segment_end))?;
+            from = next.map_err(|error| self.fit_to_gap(error, segment, from, segment_end))?;
         }
         Ok(from)
     }
@@ -337,11 +352,15 @@ impl SegmentSet {
     pub(crate) fn seek_time(&self, micros: u64, now: u64) -> Result<Option<u64>, Error> {
         let (mut from, next) = self.visible_bounds();
         let mut search = TimeSearch::new(micros, now);
-        while from < next {
+        loop {
             // The list is loaded again for each file, because an old one would keep all of its files open.
             let slots = self.slots.load();
             let Some(slot) = slots.first() else { break };
-            from = from.max(slot.header.first);
+            from = self.skips.load().first_from(from.max(slot.header.first));
+            if from >= next {
+                break;
+            }
+
             // The creation times in the headers let the search skip absent files, so that it fetches at most one.
             let after = slots.partition_point(|slot| slot.header.first <= from);
             if let Some([own, later]) = slots.get(after.saturating_sub(1)..=after)
@@ -371,7 +390,7 @@ impl SegmentSet {
     fn segment_of<'a>(&self, slots: &'a [Arc<Slot>], id: u64) -> Result<(&'a Arc<Segment>, u64), Error> {
         let after = slots.partition_point(|slot| slot.header.first <= id);
         let slot = after.checked_sub(1).and_then(|index| slots.get(index));
-        let Some(slot) = slot else { return Err(missing(id, slots, self.bounds().1)) };
+        let Some(slot) = slot else { return Err(self.missing(id, slots)) };
         let end = slots.get(after).map_or(u64::MAX, |next| next.header.first);
         Ok((self.open(slot, end)?, end))
     }
@@ -382,6 +401,7 @@ impl SegmentSet {
         if let Some(segment) = slot.segment.get() {
             return Ok(segment);
         }
+        let end = self.skips.load().end_before(end).max(slot.header.first);
         let open = || Segment::open_full(&self.disk, slot.header, &self.parameters, end);
         let segment = Arc::new(match open() {
             Err(error) if absent::is_absent_error(&error) => self.fetch(slot).and_then(|()| open()),
@@ -418,28 +438,38 @@ impl SegmentSet {
         });
     }
 
-    /// If record `id` is missing at the end of its file, widens the error to all missing records up to the next file.
+    /// Makes the error of record `id` name its whole gap, and nothing else. `end` is the first id of the next file.
+    ///
+    /// A file's table may end before the gap does. It may also list ids that a rollback has given to a later file since.
     #[cold]
-    fn widen_to_gap(&self, error: Error, segment: &Segment, id: u64, end: u64) -> Error {
-        let first = segment.next();
+    fn fit_to_gap(&self, error: Error, segment: &Segment, id: u64, end: u64) -> Error {
+        let Error::Corrupt(corruption) = error else { return error };
         let upto = end.min(self.bounds().1);
-        match error {
-            Error::Corrupt(_) if id >= first && id < upto => segment.damaged(
-                first,
-                upto.saturating_sub(1),
-                None,
-                "the records after its last one are missing",
-            ),
-            other => other,
+        if (segment.next()..upto).contains(&id) {
+            let corruption = Corruption::of(&segment.path, "the records after its last one are missing");
+            return self.with_records_around(corruption, id, segment.next()..upto);
+        }
+        let Some((first, last)) = corruption.ids else { return corruption.into() };
+        self.with_records_around(corruption, id, first.get()..last.next().get().min(end))
+    }
+
+    /// Returns the error for a record that is before the first file but not trimmed. Its file is missing, or all
+    /// files are.
+    #[cold]
+    fn missing(&self, id: u64, slots: &[Arc<Slot>]) -> Error {
+        let upto = slots.first().map_or(self.bounds().1, |slot| slot.header.first);
+        let corruption = Corruption::of(Path::new(""), "a data file is missing").with_lost_ids(id, id);
+        self.with_records_around(corruption, id, 1..upto)
+    }
+
+    /// Returns a corruption that names the records around `id` in `unreadable`, without trimmed and skipped ids.
+    fn with_records_around(&self, corruption: Corruption, id: u64, unreadable: Range<u64>) -> Error {
+        let untrimmed = unreadable.start.max(self.bounds().0)..unreadable.end;
+        match self.with_skips(|skips| skips.runs(untrimmed).find(|run| run.contains(&id))) {
+            Some(run) => corruption.with_lost_ids(run.start, run.end.saturating_sub(1)).into(),
+            None => corruption.into(),
         }
     }
-}
-
-/// Returns the error for a record that is before the first file but not trimmed. Its file is missing, or all
-/// files before `next` are.
-fn missing(id: u64, slots: &[Arc<Slot>], next: u64) -> Error {
-    let last = slots.first().map_or(next, |slot| slot.header.first).saturating_sub(1);
-    Corruption::of(Path::new(""), "a data file is missing").with_lost_ids(id, last.max(id)).into()
 }
 
 /// Drops the files that a later file has completely superseded, after a rollback.

@@ -174,6 +174,7 @@ impl TailReader {
         let next = reached.clone().unwrap_or(status.confirmed()).max(segments.bounds().1).min(found);
 
         segments.timelines.put(&self.state.timelines);
+        segments.publish_skips(&self.state.skips);
         segments.publish(next);
         segments.trim(self.state.first);
         segments.drop_before(self.state.first);

@@ -37,7 +37,7 @@ pub struct Imported {
 /// durable when this returns.
 ///
 /// The old log may have any format, including that of the original program in Ruby. The new log assigns the ids. They
-/// are the same as before if the new log was empty, and the old one began with 1 and is not corrupt. Then each record
+/// are the same as before if the new log was empty, and the old one began with 1 and has no gap. Then each record
 /// also keeps its [`Place`](crate::Place), so that a store of its chunks can continue with the new log. Records get the
 /// timestamp of the import. Consumer positions are not copied. Neither are records that are appended to the old log
 /// after the import began. After an error, the new log contains some of the first records, and [`resume_import`]
@@ -92,7 +92,11 @@ pub fn resume_import(from: &Reader, to: &Log, after: Option<TransId>) -> Result<
 
     for batch in from.batches(first..=last) {
         match batch {
-            Ok(batch) => append(&batch, timelines_from, &mut existing, to, &mut imported)?,
+            Ok(batch) => {
+                // After a gap the records get other ids, and so other places.
+                let has_same_ids = batch.first().get() == imported.found + imported.records + 1;
+                append(&batch, timelines_from.filter(|_| has_same_ids), &mut existing, to, &mut imported)?;
+            }
             Err(Error::Corrupt(corruption)) => imported.count_lost(corruption),
             Err(other) => return Err(other),
         }
@@ -137,7 +141,6 @@ fn append(
             continue;
         }
 
-        let timelines_from = timelines_from.filter(|_| imported.lost == 0);
         let record_timeline =
             timelines_from.map_or(0, |timelines_from| timelines_from.place(record.id).timeline());
         if record_timeline != timeline

@@ -73,8 +73,10 @@ impl Log {
         })
     }
 
-    /// Durably skips the ids before `next`. The skipped ids belong to `timeline`, and form a [gap](Reader::gaps). In an
-    /// empty log they count as trimmed instead. Each call starts a new data file.
+    /// Durably skips the ids before `next`. Each call starts a new data file.
+    ///
+    /// The skipped ids belong to `timeline`, and form a [gap](Reader::gaps). Readers pass them without an error, and they
+    /// count neither for the lag of a consumer nor for retention. In an empty log they count as trimmed instead.
     ///
     /// # Errors
     /// [`Error::Unsupported`] in format 1; the errors of [`Log::append`].

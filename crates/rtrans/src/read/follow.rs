@@ -1,6 +1,7 @@
 //! `Follow`: tails a log, like `tail -f`. It reports when records that it has returned are rolled back.
 
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 #[cfg(feature = "async")]
@@ -44,6 +45,8 @@ use crate::timelines::Timelines;
 /// ```
 pub struct Follow {
     reader: Reader,
+    /// Passes skipped ids only together with the record after them, so that a rollback of nothing but those ids is no
+    /// error.
     next: u64,
     /// The timelines at the last read. If the log has a later one, some of the returned records may have been
     /// rolled back.
@@ -112,7 +115,7 @@ impl Follow {
         FollowStop { is_stopped: Arc::clone(&self.is_stopped), reader: self.reader.clone() }
     }
 
-    /// Returns the id of the next record.
+    /// Returns the id at which reading continues. The next record has a later one if that id was skipped.
     pub fn position(&self) -> Option<TransId> {
         TransId::new(self.next)
     }
@@ -248,13 +251,13 @@ impl Follow {
             return Ok(Some(record));
         }
 
-        if visibility == Visibility::Appended && self.next >= self.reader.segments.bounds().1 {
+        if visibility == Visibility::Appended && unread(&self.reader, self.next).is_empty() {
             self.reader.refresh()?;
             self.check_rollback()?;
         }
         if let Some(announce) = announce {
             self.records = None;
-            let next = TransId::new(self.next).filter(|next| next.get() < self.reader.segments.bounds().1);
+            let next = unread(&self.reader, self.next).next().and_then(TransId::new);
             let Some(next) = next else { return Ok(None) };
             announce(self.reader.peek(next).map_or(0, |record| record.len).max(RUN_BYTES));
             self.check_rollback()?;
@@ -271,7 +274,7 @@ impl Follow {
             read = self.read_batch();
             // Corrupt records are skipped only after a second read has confirmed the corruption.
             if let Err(error @ Error::Corrupt(_)) = &read {
-                self.next = id_after(error, self.next);
+                self.next = id_after(error, unread(&self.reader, self.next).start);
             }
         }
         self.records = read?.map(IntoIterator::into_iter);
@@ -287,13 +290,15 @@ impl Follow {
 
     /// Reads a batch from the next record on. Returns `None` at the end of the log.
     fn read_batch(&mut self) -> Result<Option<RecordBatch>, Error> {
-        let next = self.reader.segments.bounds().1;
-        if let Err(error) = self.reader.ensure_not_trimmed(self.next) {
+        let ids = unread(&self.reader, self.next);
+        if let Err(error) = self.reader.ensure_not_trimmed(ids.start) {
             self.next = id_after(&error, self.next);
             return Err(error);
         }
-        let run = || self.reader.segments.run(self.next..next, RUN_BYTES, Vec::new());
-        (self.next < next).then(|| self.reader.while_open(run)).transpose()
+        if ids.is_empty() {
+            return Ok(None);
+        }
+        self.reader.while_open(|| self.reader.segments.run(ids, RUN_BYTES, Vec::new())).map(Some)
     }
 
     /// Checks for rollbacks. Returns an error if one has removed records that were already read.
@@ -316,9 +321,15 @@ impl Follow {
     }
 }
 
-/// Returns true if the log contains record `id`, or has left `timeline`.
+/// Returns the ids from the first one at or after `id` that is not skipped, to the end of the log.
+fn unread(reader: &Reader, id: u64) -> Range<u64> {
+    let end = reader.segments.bounds().1;
+    reader.segments.with_skips(|skips| skips.first_from(id))..end
+}
+
+/// Returns true if the log has a record from `id` on, or has left `timeline`.
 fn has_moved(reader: &Reader, id: u64, timeline: u64) -> bool {
-    reader.segments.bounds().1 > id || reader.segments.timelines().current() != timeline
+    !unread(reader, id).is_empty() || reader.segments.timelines().current() != timeline
 }
 
 impl fmt::Debug for Follow {

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, Range, RangeBounds};
 use std::path::Path;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
@@ -126,7 +126,7 @@ impl Reader {
     /// Returns the id of the first record, or `None` if there are no records.
     pub fn first(&self) -> Option<TransId> {
         let (first, next) = self.segments.bounds();
-        TransId::new(first).filter(|_| first < next)
+        TransId::new(first).map(|first| self.first_from(first)).filter(|first| first.get() < next)
     }
 
     /// Returns the id of the last readable record, or `None` if there are no records.
@@ -141,22 +141,56 @@ impl Reader {
         self.last_seen()
     }
 
-    /// Returns the id of the first remaining record, or the id of the next record if the log is empty.
+    /// Returns the first id that is not trimmed: that of the first remaining record, unless it is
+    /// [skipped](crate::Log::skip_to) or the log is empty.
     pub fn first_id(&self) -> TransId {
         TransId::new(self.segments.bounds().0).unwrap_or(TransId::FIRST)
     }
 
-    /// Returns the id after the last readable record, even if that record was trimmed. Visibility is the same as for
-    /// [`Reader::last`].
+    /// Returns the id after the last readable record, even if that record was trimmed, and after any ids that were
+    /// [skipped](crate::Log::skip_to) since. Visibility is the same as for [`Reader::last`].
     pub fn next_id(&self) -> TransId {
         // If the refresh fails, the records that are already visible are used.
         drop(self.catch_up());
         TransId::new(self.segments.bounds().1).unwrap_or(TransId::FIRST)
     }
 
+    /// Returns the last id that is not trimmed. Unlike [`Reader::last`], it may be a [skipped](crate::Log::skip_to) one.
+    pub fn last_id(&self) -> Option<TransId> {
+        self.next_id().previous().filter(|last| *last >= self.first_id())
+    }
+
+    /// Returns the first id from `id` on that is not [skipped](crate::Log::skip_to).
+    pub fn first_from(&self, id: TransId) -> TransId {
+        TransId::new(self.segments.with_skips(|skips| skips.first_from(id.get()))).unwrap_or(id)
+    }
+
+    /// Counts the records in a range without reading them. Lost records count, and trimmed or
+    /// [skipped](crate::Log::skip_to) ids do not. Does not refresh, so call [`Reader::next_id`] for the range's end.
+    pub fn count(&self, ids: Range<TransId>) -> u64 {
+        self.segments.count(ids.start.get()..ids.end.get())
+    }
+
+    /// Returns the id at which the last `count` records of a range begin, or the range's start if it has fewer. The range
+    /// must be within [`Reader::first_id`] and [`Reader::next_id`].
+    pub fn start_of_last(&self, ids: Range<TransId>, count: u64) -> TransId {
+        let start =
+            self.segments.with_skips(|skips| skips.start_of_last(ids.start.get()..ids.end.get(), count));
+        TransId::new(start).unwrap_or(ids.start)
+    }
+
     pub(crate) fn last_seen(&self) -> Option<TransId> {
         let (first, next) = self.segments.bounds();
-        TransId::new(next.saturating_sub(1)).filter(|_| first < next)
+        let end = self.segments.with_skips(|skips| skips.end_before(next));
+        TransId::new(end.saturating_sub(1)).filter(|_| first < end)
+    }
+
+    /// Converts the last record that a conditional append expects into the last id that it expects, which is higher if
+    /// skipped ids follow that record. 0 stands for a log without records.
+    pub(crate) fn with_following_skip(&self, last: u64) -> u64 {
+        let after = if last == 0 { self.segments.bounds().0 } else { last.saturating_add(1) };
+        self.segments
+            .with_skips(|skips| skips.containing(after).map_or(last, |ids| ids.end.saturating_sub(1)))
     }
 
     /// Makes all records appended so far, by any process, visible to this reader. Waits for pending tickets.
@@ -175,7 +209,7 @@ impl Reader {
         }
     }
 
-    /// Reads one record. Returns `None` if it does not exist yet.
+    /// Reads one record. Returns `None` if it does not exist yet, or if its id was [skipped](crate::Log::skip_to).
     ///
     /// # Errors
     /// [`Error::Trimmed`] if the record was trimmed, and [`Error::Corrupt`] if it is corrupt.
@@ -193,7 +227,8 @@ impl Reader {
     /// the payload, unless the log is compressed or in format 1. The length is not verified against a checksum.
     pub fn peek(&self, id: TransId) -> Option<Peeked> {
         let (first, next) = self.segments.bounds();
-        let seen = || Ok((first..next).contains(&id.get()).then(|| self.segments.peek(id.get())).flatten());
+        let exists = (first..next).contains(&id.get()) && self.first_from(id) == id;
+        let seen = || Ok(exists.then(|| self.segments.peek(id.get())).flatten());
         self.while_open(seen).ok()?.or_else(|| {
             self.read(id)
                 .ok()?
@@ -205,7 +240,7 @@ impl Reader {
     fn read_seen(&self, id: TransId) -> Result<Option<Record>, Error> {
         self.while_open(|| {
             self.ensure_not_trimmed(id.get())?;
-            if id.get() >= self.segments.bounds().1 {
+            if id.get() >= self.segments.bounds().1 || self.first_from(id) != id {
                 return Ok(None);
             }
             self.segments.read(id.get()).map(Some)
@@ -230,7 +265,7 @@ impl Reader {
     /// Reads records in order. A range without a start begins at the first record that exists.
     ///
     /// The scan ends with the last record that exists when it starts. A corrupt record is returned as an error, and the
-    /// scan continues after it.
+    /// scan continues after it. [Skipped](crate::Log::skip_to) ids are passed without an error.
     ///
     /// A range that reaches beyond the readable records waits for pending tickets. `..reader.next_id()` does not.
     pub fn scan(&self, range: impl RangeBounds<TransId>) -> Scan {
@@ -252,7 +287,8 @@ impl Reader {
     /// Reads the last `count` records, in order.
     pub fn tail(&self, count: u64) -> Scan {
         let ResolvedRange { from, end, error } = self.resolve(&(..));
-        Scan::new(Batches::new(self.clone(), end.saturating_sub(count).max(from), end, error))
+        let from = self.segments.with_skips(|skips| skips.start_of_last(from..end, count));
+        Scan::new(Batches::new(self.clone(), from, end, error))
     }
 
     /// Returns the first record that was appended at or after this timestamp, by the writer's clock, or `None` if there
@@ -308,12 +344,10 @@ impl Reader {
     }
 
     fn status(&self, name: &ConsumerName, position: Position) -> ConsumerStatus {
-        // Trimmed records do not count.
-        let done = position.transid.max(self.segments.bounds().0.saturating_sub(1));
         ConsumerStatus {
             name: name.as_str().to_owned(),
             position: TransId::new(position.transid),
-            lag: self.last_seen().map_or(0, TransId::get).saturating_sub(done),
+            lag: self.segments.count(position.transid.saturating_add(1)..u64::MAX),
         }
     }
 
@@ -468,7 +502,7 @@ impl Reader {
     }
 
     /// Returns the ranges of records that a repair has marked as lost or whose ids were skipped, each as its first and
-    /// last id. Reading such a record still returns an error.
+    /// last id. Reading a lost record still returns an error.
     pub fn gaps(&self) -> Result<Vec<(TransId, TransId)>, Error> {
         let lost = self.state()?.lost;
         let first = self.segments.bounds().0;

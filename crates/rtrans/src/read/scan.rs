@@ -1,8 +1,10 @@
 //! Iterators over records: in order, by type, backwards, and in batches. A corrupt record is returned as an error, and
-//! the iterator continues after it. If the iterator's `Log` is closed or fails, that error is the last item.
+//! the iterator continues after it. Skipped ids are passed. If the iterator's `Log` is closed or fails, that error is the
+//! last item.
 
 use std::fmt;
 use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 
 use super::reader::Reader;
@@ -24,6 +26,7 @@ pub struct Batches {
     /// The buffer of the last batch. It is reused if the caller has dropped that batch.
     buffer: Arc<Vec<u8>>,
     is_in_passing: bool,
+    reports_skips: bool,
 }
 
 impl Batches {
@@ -36,6 +39,7 @@ impl Batches {
             error,
             buffer: Arc::default(),
             is_in_passing: false,
+            reports_skips: false,
         }
     }
 
@@ -47,7 +51,14 @@ impl Batches {
         Batches { is_in_passing: true, ..self }
     }
 
-    /// Returns the first id of the next batch.
+    /// Reports [skipped](crate::Log::skip_to) ids like lost records, as [`Error::Corrupt`]. This is for programs that
+    /// must account for every id, such as one that stores ranges of ids.
+    #[must_use]
+    pub fn reporting_skips(self) -> Batches {
+        Batches { reports_skips: true, ..self }
+    }
+
+    /// Returns the id at which reading continues. The next batch begins later if that id was skipped.
     pub fn position(&self) -> Option<TransId> {
         TransId::new(self.next)
     }
@@ -62,21 +73,36 @@ impl Batches {
             return Some(self.ensure_open().and(Err(error)));
         }
 
-        let reader = &self.reader;
-        let mut read = |ids: Range<u64>| {
-            reader.while_open(|| reader.ensure_not_trimmed(ids.start).and_then(|()| read(reader, ids)))
-        };
-        let mut done = (self.next < self.end).then(|| read(self.next..self.end))?;
-        if done.as_ref().is_err_and(|error| reader.refresh_for_retry(error)) {
+        let mut done = self.read_once(&mut read)?;
+        if done.as_ref().is_err_and(|error| self.reader.refresh_for_retry(error)) {
             // The log may be shorter now.
-            self.end = self.end.min(reader.segments.bounds().1);
-            done = (self.next < self.end).then(|| read(self.next..self.end))?;
+            self.end = self.end.min(self.reader.segments.bounds().1);
+            done = self.read_once(&mut read)?;
         }
 
         if let Err(error) = &done {
             self.next = id_after(error, self.next);
         }
         Some(done)
+    }
+
+    /// Calls `read` with the next ids that are not skipped, up to the skip after them.
+    fn read_once<T>(
+        &mut self,
+        read: impl FnOnce(&Reader, Range<u64>) -> Result<T, Error>,
+    ) -> Option<Result<T, Error>> {
+        let reader = &self.reader;
+        let run = reader.segments.with_skips(|skips| skips.runs(self.next..self.end).next());
+        let start = run.as_ref().map_or(self.end, |run| run.start);
+        if self.reports_skips && self.next < start {
+            let skipped = Corruption::of(Path::new(""), "the log has skipped these ids");
+            let skipped = skipped.with_lost_ids(self.next, start.saturating_sub(1));
+            return Some(reader.while_open(|| reader.ensure_not_trimmed(self.next).and(Err(skipped.into()))));
+        }
+
+        let ids = run?;
+        self.next = start;
+        Some(reader.while_open(|| reader.ensure_not_trimmed(start).and_then(|()| read(reader, ids))))
     }
 
     /// Fails if the log was shut down, and ends the iteration then.
@@ -227,7 +253,8 @@ impl Iterator for ScanRev {
         let read = if let Some(error) = self.error.take() {
             Err(error)
         } else {
-            let id = TransId::new(self.end.saturating_sub(1)).filter(|id| id.get() >= self.from)?;
+            let end = self.reader.segments.with_skips(|skips| skips.end_before(self.end));
+            let id = TransId::new(end.saturating_sub(1)).filter(|id| id.get() >= self.from)?;
             self.end = id.get();
             self.reader.read(id)
         };
