@@ -519,7 +519,8 @@ impl Log {
     ) -> Result<Entry<'a>, Error> {
         let level = batch.level.unwrap_or(self.inner.commit.options.level);
         let entry = self.entry(&batch.records, controls, level)?;
-        Ok(Entry { expect_last: batch.expect_last, epoch: batch.epoch, ..entry })
+        let expect_last = batch.expect_last.map(|last| self.reader().with_following_skip(last));
+        Ok(Entry { expect_last, epoch: batch.epoch, ..entry })
     }
 
     /// Returns the controls that store a batch's positions, key, sources and timeline.

@@ -17,6 +17,7 @@ use super::segment_header::SegmentHeader;
 use crate::audit::Audit;
 use crate::error::{Corruption, Error};
 use crate::findings::{FindingKind, Severity};
+use crate::ids::TransId;
 use crate::options::Threads;
 use crate::parameters::Parameters;
 use crate::snapshot::Snapshot;
@@ -26,9 +27,13 @@ use crate::tail_file::{self, Tail, TailStatus};
 pub(crate) fn audit(disk: &Disk, parameters: &Parameters, audit: &mut Audit<'_>) -> Result<(), Error> {
     let status = TailStatus::read(disk);
     let found = recover::find_beside_writer(disk, parameters)?;
-    let lowest = found.slots.first().map_or(found.at.next, |slot| slot.header.first);
+    let lowest = found.slots.iter().map(|slot| slot.header.first).min().unwrap_or(found.at.next);
     let first = found.state.first.max(lowest).max(1);
     audit.set_bounds(first, found.at.next);
+    let skips = &found.state.skips;
+    let last = TransId::new(skips.end_before(found.at.next).saturating_sub(1));
+    audit.findings.ids =
+        TransId::new(skips.first_from(first)).zip(last).filter(|(first, last)| first <= last);
     audit.positions.clone_from(&found.state.positions);
     audit.timelines.clone_from(&found.state.timelines);
 
@@ -38,6 +43,9 @@ pub(crate) fn audit(disk: &Disk, parameters: &Parameters, audit: &mut Audit<'_>)
     }
 
     for (from, last) in found.state.lost.iter().filter(|(from, last)| *last >= first.max(*from)) {
+        if found.state.is_skipped(*from, *last) {
+            continue;
+        }
         let at = Corruption::of(Path::new(""), "a repair has discarded them").with_lost_ids(*from, *last);
         audit.note(Severity::Note, FindingKind::KnownGap, at);
     }
@@ -130,9 +138,6 @@ impl Files<'_, '_> {
 
         let lost = segment.scan(later.first_seq, later.first)?;
         for LostRange { position, first, upto } in lost.iter().copied() {
-            if upto.min(end) <= self.first || self.found.state.is_marked_lost(first, upto) {
-                continue;
-            }
             let missing = header.number.saturating_add(1);
             let at = if upto >= later.first && later.number > missing {
                 // The file ends with these records, because later files are missing.
@@ -142,7 +147,11 @@ impl Files<'_, '_> {
             } else {
                 Corruption::at(&path, position, recover::DAMAGED)
             };
-            self.audit.note_gap(at, first, upto);
+            for ids in self.found.state.missing_records(first..upto, end) {
+                if ids.end > self.first && !self.found.state.is_marked_lost(ids.start, ids.end) {
+                    self.audit.note_gap(at.clone(), ids.start, ids.end);
+                }
+            }
         }
 
         let lost: Vec<Range<u64>> = lost.iter().map(|lost| lost.first..lost.upto).collect();
@@ -163,15 +172,21 @@ impl Files<'_, '_> {
         }
         let from = segment.header.first.max(self.first);
         let end = segment.next().min(end);
-        let lost: u64 = lost.iter().map(|lost| lost.end.min(end).saturating_sub(lost.start.max(from))).sum();
+        let skips = &self.found.state.skips;
+        let lost: u64 = lost.iter().map(|lost| skips.count(lost.start.max(from)..lost.end.min(end))).sum();
         self.audit.findings.files += 1;
-        self.audit.count_records(end.saturating_sub(from).saturating_sub(lost), segment.map.len())
+        self.audit.count_records(skips.count(from..end).saturating_sub(lost), segment.map.len())
     }
 
     /// Compares the index of a full file with the file.
     fn compare_index(&mut self, segment: &Segment) -> Result<(), Error> {
-        let Some(table) = segment.memory_table() else { return Ok(()) };
+        let Some(mut table) = segment.memory_table() else { return Ok(()) };
         let path = &index_file::index_path(self.parameters, segment.header.number);
+        // An index that was rebuilt without the log's state lists the skipped ids after the last record as a hole.
+        if let Some(index) = IndexFile::open(self.disk, path, &segment.header) {
+            table.push_hole(segment.id(index.header.count));
+        }
+
         let file = if_exists(self.disk.open_file(path))?;
         let stored = file.map(|file| file.read_all(u64::MAX)).transpose()?;
         let expected = index_file::encode(&segment.header, &table);

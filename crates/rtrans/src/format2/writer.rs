@@ -159,6 +159,7 @@ pub(crate) fn open(
     let first = found.state.first.max(1);
     let segments = Arc::new(SegmentSet::new(disk, parameters));
     segments.replace(found.slots.clone());
+    segments.publish_skips(&found.state.skips);
     segments.publish(found.at.next);
     segments.note_written(found.at.seq);
     segments.timelines.put(&found.state.timelines);
@@ -407,6 +408,7 @@ impl Writer {
         }
         self.sync().map_err(Error::non_retryable)?;
         self.segments.untrim(after.saturating_add(1));
+        self.segments.publish_skips(&self.state.skips);
         self.publish();
         Ok(())
     }
@@ -428,7 +430,7 @@ impl Writer {
         if self.state.first >= first {
             self.state.apply(&Control::First(next));
         } else {
-            self.state.apply(&Control::Lost { first, last: next.saturating_sub(1) });
+            self.state.apply(&Control::Skipped { first, last: next.saturating_sub(1) });
         }
 
         // Files grow anew, so that a series of gaps does not allocate a full-length file each.
@@ -440,6 +442,7 @@ impl Writer {
         self.sync().map_err(Error::non_retryable)?;
         self.has_timeline = false;
         self.drop_before(self.state.first);
+        self.segments.publish_skips(&self.state.skips);
         self.publish();
         Ok(())
     }

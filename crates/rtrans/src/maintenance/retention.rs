@@ -109,7 +109,8 @@ impl Log {
         let (first, next) = self.reader().segments.bounds();
         let mut keep_from = first;
         if let Some(records_max) = policy.records_max {
-            keep_from = keep_from.max(next.saturating_sub(records_max));
+            keep_from =
+                self.reader().segments.with_skips(|skips| skips.start_of_last(first..next, records_max));
         }
         if let Some(age_max) = policy.age_max {
             let since = self.inner.commit.clock.wall().checked_sub(age_max);
@@ -137,10 +138,8 @@ impl Log {
     pub fn who_blocks(&self, first: TransId) -> Result<Vec<Blocker>, Error> {
         self.reader().refresh()?;
         let consumers = self.consumers()?;
-        // Only records that exist count: neither trimmed ones, nor those that are still to come.
-        let (left, next) = self.reader().segments.bounds();
         let blockers = consumers.into_iter().map(|consumer| Blocker {
-            records: first.get().min(next).saturating_sub(TransId::after(consumer.position).get().max(left)),
+            records: self.reader().count(TransId::after(consumer.position)..first),
             consumer: consumer.name,
             position: consumer.position,
         });
@@ -170,11 +169,8 @@ impl Log {
                 store.drop_before(first.get())?;
             }
 
-            let (new_first, new_next) = self.reader().segments.bounds();
-            Ok(Ok(Trimmed {
-                first: TransId::new(new_first).filter(|_| new_first < new_next),
-                records: new_first.saturating_sub(old_first),
-            }))
+            let removed = old_first..self.first_id().get();
+            Ok(Ok(Trimmed { first: self.first(), records: store.state().skips.count(removed) }))
         });
         trimmed.flatten()
     }
