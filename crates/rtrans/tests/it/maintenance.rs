@@ -8,4 +8,5 @@ mod joining;
 mod keeping;
 mod one_byte;
 mod parameters;
+mod skipping;
 mod times;

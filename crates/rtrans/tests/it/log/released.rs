@@ -5,7 +5,7 @@
 use std::fs;
 use std::path::Path;
 
-use rtrans::{Log, Options, Reader, TypeNo};
+use rtrans::{Error, Log, Options, Reader, TypeNo, check};
 
 use crate::log::id;
 
@@ -70,5 +70,33 @@ fn a_log_that_the_released_program_wrote_is_read_whole_and_written_on() {
         assert_eq!(log.append(TypeNo(9), b"now").unwrap(), id(61));
         log.close().unwrap();
         assert_eq!(positions(&Reader::open(dir.path()).unwrap())[0].1, 51);
+    }
+}
+
+/// Both logs have the same records. The file with 4 to 6 was lost and given up. The ids 10 to 99 were skipped, and 103 to
+/// 999 in two steps, of which a rollback has shortened the second. The first log has each skip stored as a loss.
+#[test]
+fn skips_are_told_from_losses_whichever_version_stored_them() {
+    for fixture in ["log-2-skipped-as-lost", "log-2-skipped"] {
+        let dir = tempfile::tempdir().unwrap();
+        copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(fixture), dir.path());
+        let verify = |reader: &Reader| {
+            let ids = reader.scan(..).flatten().map(|record| record.id.get());
+            assert!(ids.eq((1..4).chain(7..10).chain(100..103).chain(1000..1006)), "{fixture}");
+            let errors: Vec<Error> = reader.scan(..).filter_map(Result::err).collect();
+            let [Error::Corrupt(lost)] = errors.as_slice() else { panic!("{fixture}: {errors:?}") };
+            assert_eq!(lost.ids, Some((id(4), id(6))), "{fixture}");
+        };
+        verify(&Reader::open(dir.path()).unwrap());
+        let findings = check(dir.path()).unwrap();
+        assert_eq!((findings.records, findings.list.len()), (15, 1), "{fixture}: {findings:?}");
+
+        // The next data file stores the skips, so they outlive the files that prove them.
+        let log = Log::open(dir.path(), Options::default()).unwrap();
+        verify(log.reader());
+        log.end_file_of(id(1005)).unwrap();
+        log.close().unwrap();
+        fs::remove_file(dir.path().join("0/data.4")).unwrap();
+        verify(&Reader::open(dir.path()).unwrap());
     }
 }
