@@ -40,8 +40,8 @@ pub(crate) fn has_last_record(chunk: &Manifest, log: &Reader, id_in_log: TransId
     has_digest(log, id_in_log, id_in_store, &chunk.last_record)
 }
 
-/// Returns true if this record of a log has the digest, or cannot be compared because it was trimmed or given up as
-/// lost.
+/// Returns true if this record of a log has the digest, or cannot be compared because it was trimmed, skipped or given
+/// up as lost.
 pub(crate) fn has_record(log: &Reader, id: TransId, digest: &str) -> Result<bool, Error> {
     has_digest(log, id, id, digest)
 }
@@ -51,14 +51,14 @@ pub(crate) fn has_record(log: &Reader, id: TransId, digest: &str) -> Result<bool
 fn has_digest(log: &Reader, id_in_log: TransId, id_in_digest: TransId, digest: &str) -> Result<bool, Error> {
     match log.read(id_in_log) {
         Ok(Some(record)) => Ok(record_digest(id_in_digest, record.type_no, &record.bytes) == digest),
-        Ok(None) => Ok(false),
+        Ok(None) => Ok(log.first_from(id_in_log) != id_in_log),
         Err(rtrans::Error::Trimmed { .. }) => Ok(true),
-        Err(rtrans::Error::Corrupt(_)) if is_given_up(log, in_log..=in_log) => Ok(true),
+        Err(rtrans::Error::Corrupt(_)) if is_given_up(log, id_in_log..=id_in_log) => Ok(true),
         Err(error) => Err(error.into()),
     }
 }
 
-/// Returns true if all these records lie in the log's gaps: they were corrupt, and an operator has accepted their loss.
+/// Returns true if all these records lie in the log's gaps: their ids were skipped, or an operator has accepted their loss.
 pub fn is_given_up(log: &Reader, ids: RangeInclusive<TransId>) -> bool {
     let mut gaps = log.gaps().unwrap_or_default();
     gaps.sort_unstable();

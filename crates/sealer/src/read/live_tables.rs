@@ -293,7 +293,7 @@ impl LiveTables {
     /// # Errors
     /// Those of the log, and of the disk for the parts.
     pub fn tend(&self, log: &Reader) -> Result<(), Error> {
-        let last = log.last();
+        let last = log.last_id();
         if let Some(head) =
             View::if_valid(&mut locked(&self.view), log).and_then(|valid_view| valid_view.head.as_mut())
             && let Some(last) = last.filter(|last| head.next() <= *last)

@@ -321,8 +321,14 @@ impl Reading {
                 return Ok(Some(line));
             }
 
+            let expected = tail.follow.position();
             match tail.follow.next_within(timeout) {
                 Ok(None) => return Ok(None),
+                // A log that was behind its store has skipped the ids whose records are only in chunks.
+                Ok(Some(record)) if Some(record.id) > expected => {
+                    let first = tail.resume.to_store(record.id);
+                    return self.handle_trim(first).map(|()| None);
+                }
                 Ok(Some(record)) => {
                     let id = tail.resume.to_store(record.id);
                     match lines_of(plan, tail.types, &mut tail.cursor, record, id) {
@@ -349,7 +355,7 @@ impl Reading {
         }
     }
 
-    /// Continues after the next record was trimmed from the log: it is in a chunk by now, or it is lost.
+    /// Continues after the next record was trimmed from the log, or skipped: it is in a chunk by now, or it is lost.
     /// `first_in_log` is the store's number for the log's first remaining record.
     fn handle_trim(&mut self, first_in_log: TransId) -> Result<(), Error> {
         self.chain.refresh()?;

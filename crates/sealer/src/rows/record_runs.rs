@@ -1,5 +1,6 @@
 //! Reads a log's records for sealing. A corrupt record normally stops the sealer. Once an operator has accepted its
-//! loss, this module reports it as *lost* instead, so that sealing can continue after it.
+//! loss, this module reports it as *lost* instead, so that sealing can continue after it. Skipped ids count as
+//! lost too.
 
 use std::ops::Range;
 
@@ -12,7 +13,7 @@ use crate::plan::Plan;
 pub(crate) enum RecordRun {
     /// Records that were read successfully.
     Read(RecordBatch),
-    /// Corrupt records whose loss was accepted. They keep their numbers in the table, but get no rows.
+    /// Skipped ids, or corrupt records whose loss was accepted. They keep their numbers in the table, but get no rows.
     Lost(Range<u64>),
 }
 
@@ -31,14 +32,16 @@ impl RecordRun {
     }
 }
 
-/// Reads `batches`, which end before the id `end`, and turns accepted losses into [`RecordRun::Lost`]. Only a table
-/// with an inferred schema may lack rows, so with any other plan the corruption remains an error.
+/// Reads `batches`, which end before the id `end`, and turns known gaps into [`RecordRun::Lost`]. Only a table
+/// with an inferred schema may lack rows, so with any other plan a gap is an error.
 pub(crate) fn record_runs<'a>(
     plan: &'a Plan,
     log: &'a Reader,
-    mut batches: Batches,
+    batches: Batches,
     end: TransId,
 ) -> impl Iterator<Item = Result<RecordRun, Error>> + 'a {
+    // A manifest stores a range of ids, so each of them must be accounted for.
+    let mut batches = batches.reporting_skips();
     std::iter::from_fn(move || {
         let first_id = batches.position()?;
         let batch = batches.next()?;

@@ -78,9 +78,7 @@ struct PendingBlock {
 pub(crate) fn has_record(log: &Reader, place: Place, id: TransId, digest: &str) -> bool {
     let is_same = |record: Record| record_digest(id, record.type_no, &record.bytes) == digest;
     log.look(place).is_ok_and(|likeness| likeness == Likeness::Same)
-        && log
-            .read(place.id)
-            .map_or_else(|_| is_given_up(log, place.id..=place.id), |record| record.is_some_and(is_same))
+        && log.read(place.id).ok().flatten().map_or_else(|| is_given_up(log, place.id..=place.id), is_same)
 }
 
 impl BoundaryFinder {
@@ -159,7 +157,7 @@ impl BoundaryFinder {
     /// last skipped record was found.
     fn skip_ahead(&mut self, plan: &Plan, log: &Reader) -> Result<bool, Error> {
         let first = self.first;
-        for batch in log.batches(first..) {
+        for batch in log.batches(first..).reporting_skips() {
             let mut size_with_batch = self.scanned;
             let mut batch_end = first;
             for record in batch.map_err(|error| halt_if_trimmed(first, error))?.records() {

@@ -100,7 +100,7 @@ impl ChunkBase<'_> {
             return Ok(cursor);
         }
 
-        for batch in log.batches(first..=last) {
+        for batch in log.batches(first..=last).reporting_skips() {
             for record in batch.map_err(|error| halt_if_trimmed(first, error))?.records() {
                 let document = cursor_document(plan, &keys, record.type_no.0, record.bytes);
                 if let Some(block) = cursor.names(plan, &document) {

@@ -230,7 +230,7 @@ fn unchanged_result(head: Option<&Manifest>, log: &Reader, next: TransId) -> Con
         is_changed: false,
         first_in_log: next,
         first_in_store: head.map_or(next, |head| TransId::after(TransId::new(head.last_transid))),
-        unsealed: log.next_id().get().saturating_sub(next.get()),
+        unsealed: log.count(next..log.next_id()),
         lost: None,
         first_late: None,
     }

@@ -268,11 +268,13 @@ pub(crate) fn first_with_block_number(
     log: &Reader,
     ids: std::ops::Range<u64>,
 ) -> Result<Option<(TransId, u64)>, Error> {
-    for id in ids.filter_map(TransId::new) {
+    let mut next = TransId::new(ids.start).unwrap_or(TransId::FIRST);
+    while let Some(id) = Some(log.first_from(next)).filter(|id| id.get() < ids.end) {
         let Some(record) = log.read(id)? else { return Ok(None) };
         if let Some(block) = block_number_of(plan, &record) {
             return Ok(Some((id, block)));
         }
+        next = id.next();
     }
     Ok(None)
 }

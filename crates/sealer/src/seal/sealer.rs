@@ -219,7 +219,7 @@ impl Sealer {
     /// chunk. With the finality `mark`, records after the mark still wait.
     #[must_use]
     pub fn to_end(mut self) -> Sealer {
-        self.end = self.reader.last();
+        self.end = self.reader.last_id();
         self
     }
 
@@ -238,7 +238,7 @@ impl Sealer {
     /// Those of [`Sealer::step`].
     pub fn seal_now(&mut self) -> Result<Vec<Manifest>, Error> {
         self.reader.refresh()?;
-        let previous_end = std::mem::replace(&mut self.end, self.reader.last());
+        let previous_end = std::mem::replace(&mut self.end, self.reader.last_id());
         self.finder = None;
         let sealed = self.seal_all();
         self.end = previous_end;
@@ -686,8 +686,8 @@ impl Sealer {
         let likeness = self.reader.look(last)?;
         let digest = |record: Record| record_digest(resume.to_store(id), record.type_no, &record.bytes);
         let read_result = self.reader.read(id);
-        // An unreadable record is no error if an operator has accepted its loss.
-        if read_result.is_err() && likeness == Likeness::Same && is_given_up(&self.reader, id..=id) {
+        // An unreadable record is no error if an operator has accepted its loss, or its id was skipped.
+        if !matches!(read_result, Ok(Some(_))) && likeness == Likeness::Same && is_given_up(&self.reader, id..=id) {
             return Ok(());
         }
         match read_result?.map(digest) {

@@ -96,7 +96,7 @@ pub fn why(plan: &Plan, log: &Reader, store: &Store, clock: &Clock) -> Result<Wh
     Ok(Why {
         sealed: chain.head().cloned(),
         last: log.last(),
-        unsealed: first_unsealed.map_or(0, |first| log.next_id().get().saturating_sub(first.get())),
+        unsealed: first_unsealed.map_or(0, |first| log.count(first..log.next_id())),
         pending: finder.map_or_else(Pending::default, |finder| finder.sealable),
         state,
     })

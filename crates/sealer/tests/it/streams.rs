@@ -49,6 +49,21 @@ fn a_record_that_names_no_block_belongs_to_the_first_one_that_is_named() {
 }
 
 #[test]
+fn skipped_ids_get_no_rows_and_later_records_keep_their_numbers() {
+    let world = World::new(1);
+    let plan = plan_with("", "[[table]]\nfile = 'records.parquet'\ncolumns = 'auto'\n");
+    let log = appended(&world, &[r#"{"n":1}"#]);
+    log.skip_to(TransId::new(10).unwrap(), log.new_timeline().unwrap()).unwrap();
+    log.append(TypeNo(0), br#"{"n":10}"#).unwrap();
+    log.skip_to(TransId::new(20).unwrap(), log.new_timeline().unwrap()).unwrap();
+
+    let chunks = world.sealer(&plan, &log).to_end().seal_all().unwrap();
+    assert_eq!(chunks.last().unwrap().last_transid, 19);
+    let sealed = crate::world::records(&world.read(&plan, None, 0..u64::MAX));
+    assert!(sealed.iter().map(|(id, _, _)| *id).eq([1, 10]));
+}
+
+#[test]
 fn late_records_stop_sealing_or_are_set_aside_as_the_plan_says() {
     let payloads = [r#"{"n":5}"#, r#"{"n":6}"#, r#"{"n":5}"#, r#"{"n":6}"#, r#"{"n":7}"#];
     let stopping = plan_with(BY_N, NUMBERS);

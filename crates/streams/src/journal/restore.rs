@@ -88,7 +88,7 @@ fn is_readable_up_to(dir: &StreamsDir, table: &str, next: u64) -> bool {
         None => reader.first_id(),
     };
     reader.next_id().get() >= next
-        && reader.scan(first_present(&reader, first)..).all(|record| record.is_ok())
+        && reader.batches(first_present(&reader, first)..).reporting_skips().all(|batch| batch.is_ok())
 }
 
 /// Returns the table and the folder of each replicated stream that is not being removed.

@@ -38,7 +38,7 @@ impl ConsumerState {
         now: SystemTime,
         stalled_for: Duration,
     ) -> ConsumerState {
-        let next = TransId::after(status.position).max(log.first_id());
+        let next = log.first_from(TransId::after(status.position).max(log.first_id()));
         let waits = if status.lag == 0 {
             None
         } else if log.is_absent(next) {

@@ -563,7 +563,7 @@ impl OpenLog {
             if let Some(last_trimmed) = self.reader.first_id().previous()
                 && last.is_none()
             {
-                let found = self.reader.last().or(Some(last_trimmed));
+                let found = self.reader.last_id().or(Some(last_trimmed));
                 return Err(rtrans::Error::Conflict { expected: None, found }.into());
             }
             batch = batch.expect_last(last);

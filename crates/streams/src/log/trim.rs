@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
-use rtrans::{Consumers, Log, Retention, TransId};
+use rtrans::{ConsumerStatus, Consumers, Log, Retention, TransId};
 
 use crate::error::{Error, Unconsumed};
+use crate::log::group_name::is_group_consumer;
 
 /// Selects the oldest records to remove. Every limit that is set applies.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -65,13 +66,13 @@ pub fn trim(log: &Log, params: &Trim) -> Result<Trimmed, Error> {
 
     // Check for lagging consumers only if the trim removes records. A consumer whose position is before the log start
     // would otherwise block even a trim that removes nothing.
-    let blockers = if first > log.first_id() { log.who_blocks(first)? } else { Vec::new() };
+    let blockers = if first > log.first_id() { blocking_consumers(log, first)? } else { Vec::new() };
     if !blockers.is_empty() {
         let behind: Vec<String> = blockers
             .iter()
             .map(|blocker| match blocker.position {
-                Some(position) => format!("{} (at {position})", blocker.consumer),
-                None => format!("{} (has seen nothing)", blocker.consumer),
+                Some(position) => format!("{} (at {position})", blocker.name),
+                None => format!("{} (has seen nothing)", blocker.name),
             })
             .collect();
         let message = format!("not all records before {first} were seen by {}", behind.join(", "));
@@ -95,6 +96,23 @@ pub fn trim(log: &Log, params: &Trim) -> Result<Trimmed, Error> {
         notes.push("nothing was removed (--dry-run): this shows what would remain".to_owned());
     }
     Ok(Trimmed { notes, ..trimmed })
+}
+
+/// Returns the consumers that would miss something if the log began at `first`.
+///
+/// Unlike [`Log::who_blocks`], this includes a sealer or a Kafka group that has only skipped ids left. A sealer must seal
+/// every id, and a client whose offset is before the start of the log would skip to its end.
+pub(crate) fn blocking_consumers(log: &Log, first: TransId) -> Result<Vec<ConsumerStatus>, Error> {
+    let reader = log.reader();
+    reader.refresh()?;
+    let mut consumers = log.consumers()?;
+    consumers.retain(|consumer| {
+        let unread = TransId::after(consumer.position).max(log.first_id())..first.min(log.next_id());
+        let needs_every_id =
+            || is_group_consumer(&consumer.name) || chunk_store::is_sealer(reader, &consumer.name);
+        !unread.is_empty() && (reader.count(unread) > 0 || needs_every_id())
+    });
+    Ok(consumers)
 }
 
 /// Returns the first record that is within all the given limits.
@@ -123,11 +141,11 @@ fn preview_trim(log: &Log, first: TransId) -> Result<Trimmed, Error> {
         return Err(rtrans::Error::BeyondEnd { id: first, last: next.previous() }.into());
     }
     let kept = oldest.max(first);
-    let has_records = kept < next;
+    let has_records = log.reader().count(kept..next) > 0;
     Ok(Trimmed {
-        first: has_records.then_some(kept.get()),
-        last: if has_records { next.previous().map(TransId::get) } else { None },
-        records_removed: kept.get() - oldest.get(),
+        first: has_records.then(|| log.reader().first_from(kept).get()),
+        last: log.last().filter(|_| has_records).map(TransId::get),
+        records_removed: log.reader().count(oldest..kept),
         notes: Vec::new(),
     })
 }
@@ -149,9 +167,9 @@ pub fn truncate(log: &Log, params: Truncate) -> Result<Trimmed, Error> {
              sealing. For a named stream, restart the server with --take-over instead"
         ));
     }
-    let next = log.next_id();
+    let removed = log.reader().count(TransId::after(last)..log.next_id());
     log.truncate_after(last)?;
-    Ok(Trimmed { notes, ..trim_result(log, next.get().saturating_sub(log.next_id().get())) })
+    Ok(Trimmed { notes, ..trim_result(log, removed) })
 }
 
 /// Returns a message that lists the sealers which have sealed records after `last`, if there are any. If `last` is

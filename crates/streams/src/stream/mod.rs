@@ -340,7 +340,7 @@ impl Stream {
             let plan = output.known_plan()?;
             let log = self.reader().ok()?;
             // A sealer that has not started yet is not a consumer, and its backlog is the whole log.
-            let lag = log.next_id().get().saturating_sub(log.first_id().get());
+            let lag = log.count(log.first_id()..log.next_id());
             let not_started = || ConsumerStatus { name: plan.consumer.clone(), position: None, lag };
             let status = log.consumer_status(&plan.consumer).ok()?.unwrap_or_else(not_started);
             let sealer = self.state_with(&log, [status]).consumers.pop()?;

@@ -63,7 +63,7 @@ impl NamedStream {
     /// cannot be read, or that a restore has left in the bucket, are skipped. Blocks on the disk.
     pub fn notes_on_formats(&self, schema: &Shape) -> Vec<String> {
         let Ok(log) = self.reader() else { return Vec::new() };
-        let next = log.next_id().get();
+        let next = TransId::after(log.last()).get();
         let first = next.saturating_sub(SAMPLE_RECORDS).max(log.first_id().get());
         let ids = (first..next).filter_map(TransId::new).filter(|id| !log.is_absent(*id));
         let is_short =

@@ -42,10 +42,10 @@ pub(crate) fn commit(context: &LogContext, name: &str, id: u64) -> CommandResult
             similar_name(name, &others).map_or_else(String::new, |name| format!("; did you mean {name}?"));
         context.notes.note(&format!("{name} is a new consumer{suggestion}"));
     }
-    // Trimmed records do not count towards the lag.
+    // Trimmed records and skipped ids do not count towards the lag.
     let next_id = reader.next_id();
     let first_unread = TransId::after(consumer.position()).max(reader.first_id());
-    let lag = next_id.get().saturating_sub(first_unread.get());
+    let lag = reader.count(first_unread..next_id);
     print_consumers(context, &[ConsumerStatus { name: name.to_owned(), position: consumer.position(), lag }])
 }
 

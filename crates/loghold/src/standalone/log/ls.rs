@@ -32,7 +32,7 @@ struct Overview {
     #[serde(flatten)]
     parameters: Parameters,
     consumers: usize,
-    /// The inclusive id ranges of records that a repair has discarded.
+    /// The inclusive id ranges of skipped ids, and of records that a repair has discarded.
     gaps: Vec<(TransId, TransId)>,
 }
 
@@ -52,9 +52,9 @@ pub(crate) fn run(context: &LogContext) -> CommandResult<Exit> {
     let overview = Overview {
         path: PathReport::new(disk.root()),
         first,
-        last: first.and(next.previous()),
+        last: first.and(reader.last()),
         next,
-        records: first.map_or(0, |first| next.get() - first.get()),
+        records: reader.count(reader.first_id()..next),
         data_files: data_files.count,
         bytes: data_files.bytes,
         parameters: reader.parameters(),

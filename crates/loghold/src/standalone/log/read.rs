@@ -182,8 +182,8 @@ impl RecordPrinter<'_> {
                 format!("no record exists in {}", ranges.join(", "))
             }
         };
-        let last = self.reader.next_id().previous();
-        let first = self.reader.first_id();
+        let last = self.reader.last().or(self.reader.next_id().previous());
+        let first = self.reader.first_from(self.reader.first_id());
         let hint = match last {
             Some(last) if first <= last => format!("the log contains records {first} to {last}"),
             Some(_) => format!("the log is empty: the records before {first} were trimmed"),
@@ -220,7 +220,7 @@ pub(crate) fn last_records_range(
     let end = ids.end.min(reader.next_id().get());
     let start = reader.first_id().get().max(ids.start).min(end);
     if types.is_empty() || count == 0 {
-        return end.saturating_sub(count).max(start)..end;
+        return reader.start_of_last(id_or_first(start)..id_or_first(end), count).get()..end;
     }
 
     // Scan id ranges of doubling size, moving back from the end of the log. The first range has only `count` ids,

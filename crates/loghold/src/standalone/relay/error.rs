@@ -24,7 +24,7 @@ pub(crate) enum Error {
     /// A range of records cannot be replicated, because neither the JetStream stream nor the local log has it any more.
     #[error("records {first} to {last} are no longer in the stream or in the log")]
     Gone { first: u64, last: u64 },
-    /// The NATS servers permanently reject a record, because it is too large.
+    /// A record can never be sent: it is too large for the NATS servers, or its id was skipped.
     #[error("record {id} cannot be sent: {what}")]
     Rejected { id: u64, what: String },
     /// A transient error, which is retried and never ends a command.

@@ -175,6 +175,9 @@ impl Replica {
         {
             return Ok(false);
         }
+        if reader.first_from(id) != id {
+            return Ok(false);
+        }
         let local = match self.log.read(id) {
             Err(rtrans::Error::Trimmed { .. }) => None,
             local => local?,

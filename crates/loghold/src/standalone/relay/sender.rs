@@ -258,8 +258,14 @@ fn follow(log: &Reader, from: u64) -> mpsc::Receiver<Result<(Record, Place), Err
     let mut follow = log.follow(TransId::new(from).unwrap_or(TransId::FIRST));
     tokio::task::spawn_blocking(move || {
         while !sender.is_closed() {
+            let expected = follow.position().map_or(from, TransId::get);
             let read = match follow.next_within(POLL_INTERVAL) {
                 Ok(None) => continue,
+                Ok(Some(record)) if record.id.get() != expected => {
+                    let what =
+                        "the log has skipped this id, and a JetStream stream cannot skip a sequence number";
+                    Err(Error::Rejected { id: expected, what: what.to_owned() })
+                }
                 Ok(Some(record)) => {
                     let place = follow.place(record.id);
                     Ok((record, place))

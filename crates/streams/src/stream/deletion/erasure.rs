@@ -12,7 +12,7 @@ use rtrans::{Likeness, Log, Place, TransId};
 
 use crate::error::{Error, Limit, WrongLog};
 use crate::id_set::IdSet;
-use crate::log::trim::{Trim, trim};
+use crate::log::trim::{Trim, blocking_consumers, trim};
 use crate::metadata::deletions::Deletions;
 use crate::output::NextStep;
 use crate::panic_guard::catch_panic;
@@ -260,13 +260,15 @@ impl NamedStream {
             state.node.flush_journal(&state.table)?;
         }
 
-        if log.who_blocks(end)?.iter().any(|blocker| chunk_store::is_sealer(log.reader(), &blocker.consumer))
+        if blocking_consumers(&log, end)?
+            .iter()
+            .any(|blocker| chunk_store::is_sealer(log.reader(), &blocker.name))
         {
             self.seal_all()?;
         }
 
         let mut blockers: Vec<String> =
-            log.who_blocks(end)?.into_iter().map(|blocker| blocker.consumer).collect();
+            blocking_consumers(&log, end)?.into_iter().map(|blocker| blocker.name).collect();
         let is_read = end > log.first_id()
             && self.has_reader_before(end, state.erasures.all()?.iter().any(|request| request.is_read));
         state.erasures.update(|pending| {

@@ -142,8 +142,12 @@ impl NamedStream {
             return self.count_unread_of_group(&consumer.name);
         }
         let log = self.reader()?;
-        let ids = TransId::after(consumer.position).max(log.first_id()).get()..log.next_id().get();
-        let unreadable = self.unreadable_records()?.all.count_in(ids);
+        let first = TransId::after(consumer.position).max(log.first_id());
+        let end = log.next_id();
+        // The lag already excludes skipped ids.
+        let skipped = end.get().saturating_sub(first.get()).saturating_sub(log.count(first..end));
+        let unreadable =
+            self.unreadable_records()?.all.count_in(first.get()..end.get()).saturating_sub(skipped);
         if unreadable > 0 && self.is_internal_consumer(&consumer.name) {
             return Ok(consumer.lag);
         }

@@ -98,7 +98,8 @@ impl NamedStream {
             return Ok(incomplete.saturating_add(1));
         }
         let has_consumers = log.consumers()?.iter().any(|consumer| !is_sealer(log.reader(), &consumer.name));
-        let is_near = log.last().is_some() && table.end.get() - log.next_id().get() <= UNCONSUMED_MAX;
+        let is_near =
+            log.reader().last_id().is_some() && table.end.get() - log.next_id().get() <= UNCONSUMED_MAX;
         let first = if has_consumers || is_near { log.next_id() } else { table.end };
         Ok(table.shifted(prefix, prefix.end.get()).unwrap_or(first.get()))
     }

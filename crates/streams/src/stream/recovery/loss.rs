@@ -272,7 +272,8 @@ impl NamedStream {
 pub(super) fn corrupt_ranges(log: &Reader, from: TransId) -> Result<Vec<RangeInclusive<TransId>>, Error> {
     let end = log.next_id();
     let mut damaged = Vec::new();
-    let mut batches = log.batches(from..end).in_passing();
+    // Each error must begin at the position before it, and not after a skip.
+    let mut batches = log.batches(from..end).in_passing().reporting_skips();
     while let Some(first) = batches.position()
         && let Some(batch) = batches.next()
     {

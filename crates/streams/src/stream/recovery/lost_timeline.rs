@@ -84,6 +84,7 @@ impl NamedStream {
             Ok(Some(last)) if record_digest(sealed, last.type_no, &last.bytes) == head.last_record => true,
             // A record that was refilled from its row has other bytes. Without notes, only the rows can tell.
             Ok(Some(_)) if origin.sealed_timelines().is_empty() => false,
+            Ok(None) if log.first_from(sealed) != sealed => false,
             Ok(_) => return Ok(Evidence::Differs),
             Err(rtrans::Error::Corrupt(_)) => false,
             Err(error) => return Err(error.into()),

@@ -115,7 +115,7 @@ impl NamedStream {
         sources.finish(log, incomplete.is_some() || has_lost_sealed)?;
         legacy::move_shifted_consumers(old, log, table, prefix)?;
         if current.deletions.purged_upto != own.purged_upto {
-            self.purge_log_upto(log.last().map(TransId::get))?;
+            self.purge_log_upto(log.reader().last_id().map(TransId::get))?;
         }
         Ok(incomplete.or(remainder.report()))
     }

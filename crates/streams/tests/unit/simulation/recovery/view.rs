@@ -86,6 +86,7 @@ fn read_log(stream: &NamedStream) -> View {
         let is_lost = gaps.iter().any(|(first, last)| (*first..=*last).contains(&id));
         let stored = match topic.log.read(id) {
             Err(rtrans::Error::Corrupt(_)) if is_lost => continue,
+            Ok(None) if topic.log.first_from(id) != id => continue,
             read => read.unwrap().unwrap(),
         };
         let envelope = Envelope::read(stored.type_no, &stored.bytes);
