@@ -687,7 +687,10 @@ impl Sealer {
         let digest = |record: Record| record_digest(resume.to_store(id), record.type_no, &record.bytes);
         let read_result = self.reader.read(id);
         // An unreadable record is no error if an operator has accepted its loss, or its id was skipped.
-        if !matches!(read_result, Ok(Some(_))) && likeness == Likeness::Same && is_given_up(&self.reader, id..=id) {
+        if !matches!(read_result, Ok(Some(_)))
+            && likeness == Likeness::Same
+            && is_given_up(&self.reader, id..=id)
+        {
             return Ok(());
         }
         match read_result?.map(digest) {

@@ -130,7 +130,7 @@ impl Writer {
         // The last file can be deleted only after the next one exists.
         let first = needed_first.max(unread);
         if is_blocked {
-            let records = needed_first - unread;
+            let records = self.state.skips.count(unread..needed_first);
             self.commit_trim(needed_first)?;
             self.report_dropped(unread..needed_first, records, slowest);
         }
@@ -222,7 +222,8 @@ impl Writer {
 
     /// Returns the first record that some consumer has not processed. Without a consumer, that is every record.
     fn first_unread(&self, slowest: Option<&Slowest>) -> u64 {
-        slowest.map_or(0, |slowest| slowest.next.get()).max(self.state.first).min(self.at.next)
+        let next = slowest.map_or(0, |slowest| slowest.next.get()).max(self.state.first);
+        self.state.skips.first_from(next).min(self.at.next)
     }
 
     /// Returns by how much a rotation for `len` bytes may grow the log: by the new file, and the index of the last one.

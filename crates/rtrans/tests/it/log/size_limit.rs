@@ -214,6 +214,16 @@ fn a_larger_log_shrinks_to_a_new_limit_once_it_is_consumed() {
 }
 
 #[test]
+fn skipped_ids_do_not_count_as_dropped() {
+    let log = open_with(&SimDisk::new(1).disk(), &inline());
+    log.limit_size(LIMIT, AtLimit::DropOldest).unwrap();
+    fill(&log, 3);
+    log.skip_to(id(1000), log.new_timeline().unwrap()).unwrap();
+    (0..200).for_each(|_| assert!(log.append(TypeNo(1), MESSAGE).is_ok()));
+    assert_eq!(log.take_dropped().unwrap().records + log.scan(..).count() as u64, 203);
+}
+
+#[test]
 fn what_no_limit_can_hold_is_rejected_at_once() {
     let log = open_with(&SimDisk::new(1).disk(), &inline());
     assert!(matches!(log.limit_size(LIMIT - 1, AtLimit::Wait), Err(Error::BadParameters { .. })));
