@@ -96,7 +96,7 @@ fn skips_are_told_from_losses_whichever_version_stored_them() {
         verify(log.reader());
         log.end_file_of(id(1005)).unwrap();
         log.close().unwrap();
-        fs::remove_file(dir.path().join("0/data.4")).unwrap();
+        host::Disk::open(dir.path()).unwrap().remove_file(Path::new("0/data.4")).unwrap();
         verify(&Reader::open(dir.path()).unwrap());
     }
 }
