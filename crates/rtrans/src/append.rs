@@ -1,4 +1,4 @@
-//! What is appended to a log: a [`Batch`] of records, and the results of appends.
+//! The public types of an append: a [`Batch`] of records with its conditions and metadata, and the results.
 
 use std::ops::Range;
 
@@ -24,8 +24,10 @@ use crate::sources::{SourceKey, SourceSpan};
 #[derive(Clone, Debug, Default)]
 pub struct Batch<'a> {
     pub(crate) records: Vec<UnframedRecord<'a>>,
+    /// Positions in other logs, by name, that are committed with the records.
     pub(crate) positions: Vec<(String, TransId)>,
     pub(crate) level: Option<Level>,
+    /// The id of the record that the log must end with; 0 if it must have no records.
     pub(crate) expect_last: Option<u64>,
     pub(crate) epoch: Option<u64>,
     pub(crate) key: Option<AppendKey>,
@@ -77,14 +79,16 @@ impl<'a> Batch<'a> {
         Batch { key: Some(key), ..self }
     }
 
-    /// Records ingestion progress: the batch contains the source's records with these `numbers`, counted from 0.
+    /// Records ingestion progress of a *source*, an input such as a file, so that an interrupted load can resume.
     /// [`Reader::sources`](crate::Reader::sources) returns the progress, even after a restart or a trim. A rollback
     /// reverts it along with the records.
     ///
-    /// `indexes` locates those records in the batch. They must already have been pushed, and nothing is stored if there
-    /// are none. The log itself does not deduplicate: it accepts the same numbers again. Format 1 stores no sources.
+    /// `numbers` says which records of the source the batch contains, and `indexes` says where they are in the batch.
+    /// Both count from 0. The records must already have been pushed, and nothing is stored if there are none. The log
+    /// itself does not deduplicate: it accepts the same numbers again. Format 1 stores no sources.
     #[must_use]
     pub fn source(mut self, key: SourceKey, numbers: Range<u64>, indexes: Range<usize>) -> Batch<'a> {
+        // Batch-relative ids count from 1, so the indexes `start..end` are the ids `start + 1..=end`.
         let first = TransId::after(TransId::new(indexes.start as u64));
         if let Some(last) = TransId::new(indexes.end.min(self.records.len()) as u64)
             && first <= last

@@ -1,4 +1,6 @@
-//! Idempotency keys, by which a caller recognises the retry of an append.
+//! Idempotency keys, by which a caller recognises the retry of an append. The log stores the keys of recent appends
+//! with their records. A key may belong to a *series*: the numbered appends of one producer, as in Kafka's idempotent
+//! producer.
 
 use crate::ids::TransId;
 
@@ -29,8 +31,9 @@ impl AppendKey {
 
     /// Returns the arguments of [`AppendKey::in_series`], or `None` if the key is not part of a series.
     pub fn series(&self) -> Option<(u64, [u8; 6])> {
-        let marked = self.key.strip_suffix(&SERIES_MARK).filter(|_| self.digest == SERIES_DIGEST)?;
-        let (series, number) = marked.split_first_chunk()?;
+        let series_and_number =
+            self.key.strip_suffix(&SERIES_MARK).filter(|_| self.digest == SERIES_DIGEST)?;
+        let (series, number) = series_and_number.split_first_chunk()?;
         Some((u64::from_le_bytes(*series), number.try_into().ok()?))
     }
 }

@@ -1,4 +1,7 @@
 //! `Audit`: collects the findings of an integrity check. Each format checks its own files, and reports them here.
+//!
+//! A writer may change the log during a check, which can look like damage. So a second pass, the *recheck*, confirms
+//! the findings of the first.
 
 use std::collections::BTreeMap;
 
@@ -24,6 +27,7 @@ pub(crate) struct Audit<'a> {
     pub(crate) timelines: Timelines,
     /// In a recheck, the findings to confirm. Only the files and records that they name need to be read.
     pub(crate) suspects: Option<Vec<Finding>>,
+    /// The progress callback. An error from it aborts the check.
     watch: &'a mut dyn FnMut(CheckProgress) -> Result<(), Error>,
 }
 
@@ -42,10 +46,10 @@ impl<'a> Audit<'a> {
         pass: impl FnOnce(&mut Audit<'_>) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let watch = &mut |_| (self.watch)(self.progress);
-        let mut again = Audit { suspects: Some(self.findings.list.clone()), ..Audit::new(watch) };
-        pass(&mut again)?;
+        let mut second_pass = Audit { suspects: Some(self.findings.list.clone()), ..Audit::new(watch) };
+        pass(&mut second_pass)?;
 
-        let mut repeated = again.findings.list;
+        let mut repeated = second_pass.findings.list;
         repeated.retain(|finding| self.findings.list.iter().any(|earlier| finding.repeats(earlier)));
         self.findings.list = repeated;
         Ok(())
@@ -63,16 +67,17 @@ impl<'a> Audit<'a> {
         self.push(Finding { severity, kind, at, gap: None });
     }
 
-    /// Adds a finding for the lost records `first..upto`. Adjacent gaps in one file are merged into one finding.
-    pub(crate) fn note_gap(&mut self, at: Corruption, first: u64, upto: u64) {
-        let follows =
-            |last: &mut Finding| last.at.path == at.path && last.gap.is_some_and(|(_, after)| after == first);
-        let (at, first) = match self.findings.list.pop_if(follows) {
-            Some(last) => (last.at, last.gap.map_or(first, |(first, _)| first)),
+    /// Adds a finding for the lost records `first..end`. Adjacent gaps in one file are merged into one finding.
+    pub(crate) fn note_gap(&mut self, at: Corruption, first: u64, end: u64) {
+        let is_adjacent = |previous: &mut Finding| {
+            previous.at.path == at.path && previous.gap.is_some_and(|(_, previous_end)| previous_end == first)
+        };
+        let (at, first) = match self.findings.list.pop_if(is_adjacent) {
+            Some(previous) => (previous.at, previous.gap.map_or(first, |(first, _)| first)),
             None => (at, first),
         };
-        let at = at.with_lost_ids(first, upto.saturating_sub(1));
-        let gap = Some((first, upto));
+        let at = at.with_lost_ids(first, end.saturating_sub(1));
+        let gap = Some((first, end));
         self.push(Finding { severity: Severity::Damage, kind: FindingKind::Records, at, gap });
     }
 
@@ -84,6 +89,7 @@ impl<'a> Audit<'a> {
         (self.watch)(self.progress)
     }
 
+    /// Adds a finding for damage to the log's parameters.
     pub(crate) fn note_metadata(&mut self, at: Corruption) {
         self.note(Severity::Damage, FindingKind::Metadata, at);
     }

@@ -16,6 +16,7 @@ pub(crate) struct BlockingTask<T> {
     shared: Arc<Shared<T>>,
 }
 
+/// What the future and the worker thread share.
 struct Shared<T> {
     state: Mutex<State<T>>,
     done: Condvar,
@@ -43,6 +44,7 @@ pub(crate) fn run<T: Send + 'static>(
 }
 
 impl<T: Send + 'static> BlockingTask<T> {
+    /// Queues `work` on `worker`. A panic is caught, and resumed in the caller that takes the result.
     pub(crate) fn start(worker: &Worker, work: impl FnOnce() -> T + Send + 'static) -> BlockingTask<T> {
         let state = Mutex::new(State { result: None, waker: None });
         let shared = Arc::new(Shared { state, done: Condvar::new() });

@@ -50,8 +50,8 @@ pub(crate) fn time_of(micros: u64) -> SystemTime {
 
 /// Converts a `SystemTime` to a stored timestamp: microseconds since 1970, or 0 for earlier times.
 pub(crate) fn micros_of(time: SystemTime) -> u64 {
-    let since = host::unix_time(time);
-    u64::try_from(since.as_micros()).unwrap_or(u64::MAX)
+    let since_epoch = host::unix_time(time);
+    u64::try_from(since_epoch.as_micros()).unwrap_or(u64::MAX)
 }
 
 /// Encodes a fixed-size block: `magic`, the fields that `put_fields` writes, and a CRC-32 of all preceding bytes.
@@ -59,21 +59,21 @@ pub(crate) fn with_crc<const LEN: usize>(magic: &[u8], put_fields: impl FnOnce(&
     let mut bytes = [0; LEN];
     put(&mut bytes, 0, magic);
     put_fields(&mut bytes);
-    if let Some((checked, crc)) = bytes.split_last_chunk_mut() {
-        *crc = crc32(checked).to_le_bytes();
+    if let Some((contents, crc)) = bytes.split_last_chunk_mut() {
+        *crc = crc32(contents).to_le_bytes();
     }
     bytes
 }
 
 /// Returns true if the last four bytes are the checksum of the others.
 pub(crate) fn has_crc(bytes: &[u8]) -> bool {
-    bytes.split_last_chunk().is_some_and(|(checked, crc)| *crc == crc32(checked).to_le_bytes())
+    bytes.split_last_chunk().is_some_and(|(contents, crc)| *crc == crc32(contents).to_le_bytes())
 }
 
 /// Declares a struct of integers and booleans, each stored at a fixed offset. A boolean takes four bytes.
 ///
-/// `put_into` writes all of them into a buffer, and `read_from` reads them back. It returns `None` if the buffer is too
-/// short.
+/// The struct gets two methods. `put_into` writes all fields into a buffer. `read_from` reads them back, and returns
+/// `None` if the buffer is too short.
 macro_rules! on_disk {
     ($(#[$about:meta])* $visibility:vis struct $name:ident {
         $($(#[$about_field:meta])* $field_visibility:vis $field:ident: $kind:ident at $offset:literal,)*
@@ -97,7 +97,7 @@ macro_rules! on_disk {
     };
 }
 
-/// Converts a field of an `on_disk!` struct to its bytes, and back.
+/// Converts a field of an `on_disk!` struct: `of value` gives its bytes, and `from bytes` gives its value.
 macro_rules! field {
     (bool, of $flag:expr) => {
         u32::from($flag).to_le_bytes()

@@ -1,4 +1,5 @@
-//! Compression and decompression in memory. Corrupt input must not cause large allocations.
+//! The compression of record payloads, in memory, for both log formats. Every decompression has a size limit, so that
+//! corrupt input cannot cause large allocations.
 
 use std::io::{Read, Write};
 
@@ -30,30 +31,30 @@ fn deflate(bytes: &[u8]) -> Option<Vec<u8>> {
 
 /// Decompresses to exactly `raw_len` bytes, and returns `None` for any other result. The caller must have
 /// limited `raw_len`.
-pub(crate) fn decompress(codec: Codec, packed: &[u8], raw_len: usize) -> Option<Vec<u8>> {
+pub(crate) fn decompress(codec: Codec, compressed: &[u8], raw_len: usize) -> Option<Vec<u8>> {
     let raw = match codec {
-        Codec::None => packed.to_vec(),
-        Codec::Zlib => inflate(packed, raw_len)?,
-        Codec::Lz4 => lz4_flex::block::decompress(packed, raw_len).ok()?,
-        Codec::Zstd => zstd::bulk::decompress(packed, raw_len).ok()?,
+        Codec::None => compressed.to_vec(),
+        Codec::Zlib => inflate(compressed, raw_len)?,
+        Codec::Lz4 => lz4_flex::block::decompress(compressed, raw_len).ok()?,
+        Codec::Zstd => zstd::bulk::decompress(compressed, raw_len).ok()?,
     };
     (raw.len() == raw_len).then_some(raw)
 }
 
 /// Decompresses corrupt bytes as far as possible, to at most `bytes_max` bytes. The result may be wrong from any point
 /// on.
-pub(crate) fn decompress_leniently(codec: Codec, packed: &[u8], bytes_max: usize) -> Vec<u8> {
+pub(crate) fn decompress_leniently(codec: Codec, compressed: &[u8], bytes_max: usize) -> Vec<u8> {
     let mut raw = vec![0; bytes_max];
     let len = match codec {
-        Codec::None => return packed.to_vec(),
+        Codec::None => return compressed.to_vec(),
         Codec::Zlib => {
             raw.clear();
             // The output before the error is kept.
-            drop(ZlibDecoder::new(packed).take(bytes_max as u64).read_to_end(&mut raw));
+            drop(ZlibDecoder::new(compressed).take(bytes_max as u64).read_to_end(&mut raw));
             return raw;
         }
-        Codec::Lz4 => lz4_flex::block::decompress_into(packed, &mut raw).ok(),
-        Codec::Zstd => zstd::bulk::decompress_to_buffer(packed, &mut raw).ok(),
+        Codec::Lz4 => lz4_flex::block::decompress_into(compressed, &mut raw).ok(),
+        Codec::Zstd => zstd::bulk::decompress_to_buffer(compressed, &mut raw).ok(),
     };
     // After an error the codec does not report how much it wrote. Trailing zeros are dropped, because they cannot be a
     // record.
@@ -65,10 +66,10 @@ pub(crate) fn decompress_leniently(codec: Codec, packed: &[u8], bytes_max: usize
 /// Inflates zlib data to at most `bytes_max` bytes. Returns `None` if there is more, or if the data is corrupt. Not
 /// inlined, because its stack frame is nearly as large as that of [`deflate`].
 #[inline(never)]
-pub(crate) fn inflate(packed: &[u8], bytes_max: usize) -> Option<Vec<u8>> {
+pub(crate) fn inflate(compressed: &[u8], bytes_max: usize) -> Option<Vec<u8>> {
     let mut raw = Vec::new();
     let limit = u64::try_from(bytes_max).ok()?.checked_add(1)?;
-    ZlibDecoder::new(packed).take(limit).read_to_end(&mut raw).ok()?;
+    ZlibDecoder::new(compressed).take(limit).read_to_end(&mut raw).ok()?;
     (raw.len() <= bytes_max).then_some(raw)
 }
 
@@ -87,12 +88,12 @@ pub enum Codec {
 }
 
 impl Codec {
-    /// Returns the codec with this number, as in `need_compress`.
+    /// Returns the codec with this number in the log parameter `need_compress`.
     pub fn from_number(number: u16) -> Option<Codec> {
         [Codec::None, Codec::Zlib, Codec::Lz4, Codec::Zstd].into_iter().find(|codec| codec.number() == number)
     }
 
-    /// Returns the number of the codec, as in `need_compress`.
+    /// Returns the codec's number in the log parameter `need_compress`.
     pub fn number(self) -> u16 {
         self as u16
     }

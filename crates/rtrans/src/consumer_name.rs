@@ -12,9 +12,9 @@ pub(crate) struct ConsumerName(Arc<str>);
 
 impl ConsumerName {
     pub(crate) fn new(name: &str) -> Result<ConsumerName, Error> {
-        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
-        let is_name = (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_plain);
-        if is_name && name != "." && name != ".." {
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
+        let is_well_formed = (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed);
+        if is_well_formed && name != "." && name != ".." {
             Ok(ConsumerName(name.into()))
         } else {
             Err(Error::BadName { name: name.to_owned() })

@@ -1,5 +1,5 @@
-//! Disk diagnostics: measures fsync latency in a directory, and checks whether fsync makes data durable. A disk with
-//! slow fsyncs may still lose data, and a disk whose fsyncs take no time certainly does.
+//! Disk diagnostics: measures fsync latency in a directory, and warns if the directory is unsuitable for a log. An
+//! fsync that is implausibly fast cannot have made data durable. A slow one proves nothing.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,8 +12,7 @@ use crate::read::read_only::open_dir;
 /// The name of the temporary file that is measured.
 const TEST_FILE: &str = ".doctor-trial";
 
-/// How many writes of each kind are measured. The slowest of a hundred is the 99th percentile, and a slow
-/// disk needs about a second for them.
+/// How many small writes of each kind are measured: enough for a 99th percentile, and about a second on a slow disk.
 const TRIALS: u64 = 100;
 
 /// The size of a small write: a group commit with one small record.
@@ -25,8 +24,8 @@ const LARGE_BYTES: usize = 4 << 20;
 /// The shortest time in which a device can make a write durable. The fastest known ones take 10 microseconds.
 const FLUSH_MIN: Duration = Duration::from_micros(8);
 
-/// How much longer a write of 4 MiB must take than one of 4 KiB. The fastest bus needs 400 microseconds for
-/// it.
+/// How much longer a write of 4 MiB must take than one of 4 KiB, if it really reaches the device. The fastest bus needs
+/// 400 microseconds for 4 MiB.
 const LARGE_EXTRA_MIN: Duration = Duration::from_micros(20);
 
 /// File systems that lose everything in a power failure, by their names in the kernel.
@@ -67,13 +66,13 @@ pub struct Sample {
 /// [`Error::Io`], [`Error::DiskFull`].
 pub fn measure(dir: impl AsRef<Path>) -> Result<Report, Error> {
     let disk = open_dir(dir.as_ref())?;
-    let trial = Path::new(TEST_FILE);
+    let test_path = Path::new(TEST_FILE);
     // A run that was killed may have left the file behind.
-    if_exists(disk.remove_file(trial))?;
-    let file = disk.create_file(trial)?;
+    if_exists(disk.remove_file(test_path))?;
+    let file = disk.create_file(test_path)?;
     let measured = measure_file(&file, &Clock::system());
     drop(file);
-    if_exists(disk.remove_file(trial))?;
+    if_exists(disk.remove_file(test_path))?;
     let Latencies { overwrite, extend, large } = measured?;
 
     let file_system = disk.file_system()?.to_owned();
@@ -99,25 +98,29 @@ fn measure_file(file: &File, clock: &Clock) -> Result<Latencies, Error> {
     let numbers = (0..LARGE_BYTES as u64 / 8).map(|number| number.wrapping_mul(0x9E37_79B9_7F4A_7C15));
     let bytes: Vec<u8> = numbers.flat_map(u64::to_le_bytes).collect();
     let small = bytes.get(..SMALL_BYTES).unwrap_or_default();
-    let time = |bytes: &[u8], offset: u64| -> Result<Duration, Error> {
+    let time_write = |bytes: &[u8], offset: u64| -> Result<Duration, Error> {
         let began = clock.monotonic();
         file.write_all_at(bytes, offset)?;
         file.sync()?;
         Ok(clock.monotonic().saturating_sub(began))
     };
 
-    let extend = sample((0..TRIALS).map(|number| time(small, number.saturating_mul(SMALL_BYTES as u64))))?;
-    let overwrite = sample((0..TRIALS).map(|number| time(small, number.saturating_mul(SMALL_BYTES as u64))))?;
-    time(&bytes, 0)?;
-    let large = sample((0..TRIALS / 10).map(|_| time(&bytes, 0)))?;
+    // The same writes run twice: first they extend the empty file, and then they overwrite it.
+    let extend =
+        sample((0..TRIALS).map(|number| time_write(small, number.saturating_mul(SMALL_BYTES as u64))))?;
+    let overwrite =
+        sample((0..TRIALS).map(|number| time_write(small, number.saturating_mul(SMALL_BYTES as u64))))?;
+    // This write is not counted. It extends the file, so that the large writes below only overwrite.
+    time_write(&bytes, 0)?;
+    let large = sample((0..TRIALS / 10).map(|_| time_write(&bytes, 0)))?;
     Ok(Latencies { overwrite, extend, large })
 }
 
 fn sample(times: impl Iterator<Item = Result<Duration, Error>>) -> Result<Sample, Error> {
     let mut times = times.collect::<Result<Vec<_>, _>>()?;
     times.sort_unstable();
-    let at = |part: usize| times.get(times.len().saturating_sub(1).saturating_mul(part) / 100);
-    let [min, p50, p99] = [0, 50, 99].map(|part| at(part).copied().unwrap_or_default());
+    let percentile = |percent: usize| times.get(times.len().saturating_sub(1).saturating_mul(percent) / 100);
+    let [min, p50, p99] = [0, 50, 99].map(|percent| percentile(percent).copied().unwrap_or_default());
     Ok(Sample { p50, p99, min })
 }
 

@@ -1,5 +1,6 @@
-//! `Error`: why a call on a log failed. There is one kind for each case that a caller would handle
-//! differently.
+//! `Error`: why a call on a log failed. There is one variant for each case that a caller would handle differently.
+//!
+//! Inside the crate, a *retryable* error has left the log unchanged, and a *fatal* one shuts the writer down.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -33,7 +34,7 @@ pub enum Error {
     ///
     /// A writer also gets this error after it has lost the log to another writer, or after a handover. That case is
     /// permanent, and [`Error::is_transient`] returns false.
-    #[error("{}", of_lock(*pid, path))]
+    #[error("{}", lock_message(*pid, path))]
     Locked {
         /// The writer's process id, if known. `None` for a writer in another container.
         pid: Option<u32>,
@@ -229,13 +230,14 @@ impl fmt::Display for Corruption {
 
 /// Which lock an [`Error::Locked`] refers to.
 ///
-/// That variant is released and cannot get another field, so the spelling of its path encodes the lock. Paths compare
-/// equal whether or not they end with `/` or `/.`, and the root of a disk never ends with `/.`.
+/// That variant is released and cannot get another field, so the kind of lock is encoded in the spelling of its path.
+/// Callers do not notice, because paths compare equal whether or not they end with `/` or `/.`. The path of a log's
+/// directory never ends with `/.` otherwise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Lock {
     /// A log that currently has another writer. Its path gets a trailing `/` if it would look like that of a consumer.
     Log,
-    /// A consumer: `transid/NAME`.
+    /// A consumer that is open elsewhere. Its path is that of its position file, and ends with `transid/NAME`.
     Consumer,
     /// A log that another writer has taken over from this one. Its path ends with `/.`.
     Lost,
@@ -254,8 +256,10 @@ impl Lock {
     }
 }
 
-fn of_lock(pid: Option<u32>, path: &Path) -> String {
+/// Returns the message of an [`Error::Locked`].
+fn lock_message(pid: Option<u32>, path: &Path) -> String {
     let owner = host::name_of_owner(pid);
+    // `components` removes the trailing `/` or `/.` that encodes the kind of lock.
     let shown = path.components().as_path().display();
     match Lock::of(path) {
         Lock::Log => format!("{owner} writes to the log in {shown}: one writer at a time"),
@@ -308,7 +312,8 @@ impl Error {
         matches!(self, Error::Poisoned(_)) || self.is_ownership_lost()
     }
 
-    /// Returns true if the files may now belong to another writer, so that even `tail` must not be written.
+    /// Returns true if the files may now belong to another writer, so that even the progress file `tail` must not be
+    /// written.
     pub(crate) fn is_ownership_lost(&self) -> bool {
         matches!(self, Error::Replaced { .. } | Error::Locked { .. })
     }

@@ -94,7 +94,9 @@ impl Finding {
     /// and changed which file is the first missing one.
     pub(crate) fn repeats(&self, earlier: &Finding) -> bool {
         let shares_ids = match (self.gap, earlier.gap) {
-            (Some((first, upto)), Some((from, end))) => first.max(from) < upto.min(end),
+            (Some((first, end)), Some((earlier_first, earlier_end))) => {
+                first.max(earlier_first) < end.min(earlier_end)
+            }
             _ => false,
         };
         let is_same_place = || self.at.offset == earlier.at.offset && self.at.path == earlier.at.path;

@@ -1,5 +1,9 @@
 //! A *frame* is a record with its header: checksum, length and type. The write queue and the data files of format 2
-//! use the same encoding. A [`PendingBatch`] collects frames and controls until they are written.
+//! use the same encoding. A [`PendingBatch`] collects frames and *controls* (metadata entries, such as consumer
+//! positions) until they are written.
+//!
+//! A frame does not store its record's id. The id is mixed into the checksum (`check`), so a frame is valid only under
+//! its own id. For speed, short frames are verified *joined*: many of them with a single CRC-32.
 
 use std::ops::Range;
 
@@ -29,7 +33,7 @@ impl FrameHeader {
 
     /// Returns true if the checksum matches this id and payload.
     pub(crate) fn matches(&self, id: u64, payload: &[u8]) -> bool {
-        sum_of(self.len, self.type_no, payload) ^ id_hash(id) == self.check
+        checksum_without_id(self.len, self.type_no, payload) ^ id_hash(id) == self.check
     }
 }
 
@@ -50,6 +54,7 @@ pub(crate) struct UnframedRecord<'a> {
     type_no: u32,
     /// The payload's length. It fits into 32 bits, because an append limits it.
     len: u32,
+    /// The CRC-32 of length, type and payload.
     sum: u32,
 }
 
@@ -57,7 +62,7 @@ impl<'a> UnframedRecord<'a> {
     #[inline]
     pub(crate) fn new(type_no: u32, payload: &'a [u8]) -> UnframedRecord<'a> {
         let len = u32::try_from(payload.len()).unwrap_or(u32::MAX);
-        UnframedRecord { payload, type_no, len, sum: sum_of(len, type_no, payload) }
+        UnframedRecord { payload, type_no, len, sum: checksum_without_id(len, type_no, payload) }
     }
 
     /// Appends the record to `buffer` as a frame with this id. Returns the frame's checksum.
@@ -75,7 +80,7 @@ impl<'a> UnframedRecord<'a> {
 
 /// Returns the checksum of a record without its id.
 #[inline]
-fn sum_of(len: u32, type_no: u32, payload: &[u8]) -> u32 {
+fn checksum_without_id(len: u32, type_no: u32, payload: &[u8]) -> u32 {
     let fields = u64::from(len) | u64::from(type_no) << 32;
     crc32_of(&[&fields.to_le_bytes(), payload])
 }
@@ -93,24 +98,25 @@ pub(crate) fn read_frame(bytes: &[u8], id: u64) -> Option<(Frame<'_>, &[u8])> {
 }
 
 /// Verifies the frames at the start of `bytes` as the records `ids`, up to the first incomplete or invalid frame.
-/// Returns the length of the valid frames, and the id after the last one. `joined` is a scratch buffer.
+/// Returns the length of the valid frames, and the id after the last one. `scratch` is a reusable buffer.
 #[inline]
-pub(crate) fn verify_frames(bytes: &[u8], ids: Range<u64>, joined: &mut Vec<u8>) -> (usize, u64) {
+pub(crate) fn verify_frames(bytes: &[u8], ids: Range<u64>, scratch: &mut Vec<u8>) -> (usize, u64) {
     let mut rest = bytes;
     let mut id = ids.start;
     let mut may_join = true;
     while id < ids.end {
         let is_short = FrameHeader::read(rest).is_some_and(|header| header.len < JOINED_PAYLOAD_MAX);
         if may_join && is_short && ids.end - id >= JOINED_FRAMES_MIN {
-            if let Some((len, next)) = verify_joined(rest, id..ids.end, joined) {
+            if let Some((len, next)) = verify_joined(rest, id..ids.end, scratch) {
                 rest = rest.split_at(len).1;
                 id = next;
                 continue;
             }
+            // One of these frames is invalid or incomplete. Verifying them one by one finds it.
             may_join = false;
         }
-        let Some((_, after)) = read_frame(rest, id) else { break };
-        rest = after;
+        let Some((_, later_frames)) = read_frame(rest, id) else { break };
+        rest = later_frames;
         id += 1;
     }
     (bytes.len() - rest.len(), id)
@@ -118,10 +124,11 @@ pub(crate) fn verify_frames(bytes: &[u8], ids: Range<u64>, joined: &mut Vec<u8>)
 
 /// How many bytes are verified by one CRC-32. They and their copy fit into the L1 cache.
 const JOINED_BYTES: usize = 8 << 10;
-/// Longer payloads, and fewer frames, are verified as quickly one by one.
+/// Frames are joined only if the first payload is shorter than this. Longer ones are as quick to verify one by one.
 const JOINED_PAYLOAD_MAX: u32 = 512;
+/// The fewest frames that are worth joining.
 const JOINED_FRAMES_MIN: u64 = 4;
-/// Any bytes, followed by their CRC-32 XOR this, have the CRC-32 of no bytes.
+/// The constant that resets the CRC state: any bytes, followed by their CRC-32 XOR this, have the CRC-32 of no bytes.
 const RESTART: u32 = 0x6DD9_0A9D;
 
 /// Verifies the complete frames in the first [`JOINED_BYTES`] with a single CRC-32, which is three times as fast as one
@@ -130,30 +137,30 @@ const RESTART: u32 = 0x6DD9_0A9D;
 /// In a copy of the bytes, each frame's checksum is replaced by the word that resets the CRC state after the previous
 /// frame. The CRC of the whole copy then equals that of the last frame. A corrupt frame leaves a difference that later
 /// bytes never cancel, unless they are corrupt too, and then with a probability of 2^-32.
-fn verify_joined(bytes: &[u8], ids: Range<u64>, joined: &mut Vec<u8>) -> Option<(usize, u64)> {
+fn verify_joined(bytes: &[u8], ids: Range<u64>, scratch: &mut Vec<u8>) -> Option<(usize, u64)> {
     let bytes = bytes.get(..JOINED_BYTES).unwrap_or(bytes);
-    joined.clear();
-    joined.extend_from_slice(bytes);
-    let mut at = 0;
+    scratch.clear();
+    scratch.extend_from_slice(bytes);
+    let mut offset = 0;
     let mut id = ids.start;
-    let mut sum = 0;
+    let mut last_checksum = 0;
     while id < ids.end
-        && let Some(header) = FrameHeader::read(bytes.get(at..)?)
-        && header.len as usize <= bytes.len() - at - FRAME_HEADER_BYTES
+        && let Some(header) = FrameHeader::read(bytes.get(offset..)?)
+        && header.len as usize <= bytes.len() - offset - FRAME_HEADER_BYTES
     {
-        *joined.get_mut(at..)?.first_chunk_mut()? = (sum ^ RESTART).to_le_bytes();
-        sum = header.check ^ id_hash(id);
-        at += FRAME_HEADER_BYTES + header.len as usize;
+        *scratch.get_mut(offset..)?.first_chunk_mut()? = (last_checksum ^ RESTART).to_le_bytes();
+        last_checksum = header.check ^ id_hash(id);
+        offset += FRAME_HEADER_BYTES + header.len as usize;
         id += 1;
     }
-    (at > 0 && crc32(joined.get(..at)?) == sum).then_some((at, id))
+    (offset > 0 && crc32(scratch.get(..offset)?) == last_checksum).then_some((offset, id))
 }
 
 /// Folds the checksum of one record into the digest of its batch. The digest detects a torn batch that mixes new
 /// frames with valid old ones.
 #[inline]
-pub(crate) fn digest(sum: u32, check: u32) -> u32 {
-    (sum.rotate_left(5) ^ check).wrapping_mul(0x9E37_79B1)
+pub(crate) fn digest(digest_so_far: u32, check: u32) -> u32 {
+    (digest_so_far.rotate_left(5) ^ check).wrapping_mul(0x9E37_79B1)
 }
 
 /// Hashes an id for its record's checksum, so that a valid frame is rejected if it is read as another record.
@@ -184,7 +191,7 @@ pub(crate) struct PendingBatch {
     pub(crate) appended_at: u64,
     /// The original timestamp of replicated records, which is stored instead of the current time.
     pub(crate) original_time: Option<u64>,
-    /// The total length of the frames.
+    /// The total length of the frames that were pushed, in bytes.
     pub(crate) pushed: usize,
 }
 
@@ -232,6 +239,7 @@ impl PendingBatch {
         self.controls.iter().filter_map(position).max()
     }
 
+    /// Whether the batch has no records, and no controls other than consumer positions.
     pub(crate) fn has_only_positions(&self) -> bool {
         self.offsets.is_empty()
             && self.controls.iter().all(|control| matches!(control, Control::Position { .. }))
@@ -243,16 +251,16 @@ impl PendingBatch {
     }
 
     /// The length of the frame for a payload of this length.
-    pub(crate) fn bytes_of(payload: usize) -> usize {
-        payload.saturating_add(FRAME_HEADER_BYTES)
+    pub(crate) fn bytes_of(payload_len: usize) -> usize {
+        payload_len.saturating_add(FRAME_HEADER_BYTES)
     }
 
-    /// The records, in order.
+    /// Returns the records in order, and verifies each. Ends early at one that was corrupted in memory.
     pub(crate) fn frames(&self) -> impl Iterator<Item = Frame<'_>> {
         let mut rest = self.buffer.get(BATCH_HEADER_BYTES..).unwrap_or_default();
         (self.first..self.next()).map_while(move |id| {
-            let (frame, after) = read_frame(rest, id)?;
-            rest = after;
+            let (frame, later_frames) = read_frame(rest, id)?;
+            rest = later_frames;
             Some(frame)
         })
     }

@@ -1,5 +1,9 @@
 //! Group commit: many callers add records to one buffer, and one of them, the *leader*, writes and fsyncs it for all.
 //!
+//! An *entry* is one caller's request: records, *controls* (metadata such as consumer positions), or nothing if it only
+//! waits for earlier entries. The *store* is the writer of the log's files here, not a bucket. The file `tail` tells
+//! readers in other processes what is committed.
+//!
 //! A *round* is one group commit. It goes through four states:
 //!
 //! 1. *Open*: callers add their entries to the queue, and wait.
@@ -14,12 +18,14 @@
 //!
 //! | Module | Purpose |
 //! |---|---|
+//! | [`queue`], [`round`] | the state under the mutex; how the waiters of a round get its outcome |
 //! | [`admission`] | adds an entry to the open round, with backpressure |
 //! | [`size_limit`] | makes space for an entry under a size limit |
 //! | [`reservation`] | exclusive access to the store: trims, rollbacks, suspending and closing |
 //! | [`commit_thread`] | the on-demand thread that leads the rounds of tickets |
 //! | [`shutdown`] | why the log was shut down, which every later call returns |
 //! | [`committed_positions`] | a copy of the consumer positions, for callers that must not wait for a round |
+//! | [`unreported`] | failures of tickets that no caller has seen |
 
 mod admission;
 mod commit_thread;
@@ -68,7 +74,7 @@ pub(crate) struct GroupCommit {
     /// Signalled when the queue may admit more entries.
     admission_ready: Condvar,
     /// The number of threads and futures that wait for admission. It grows only under the queue's lock, so a thread
-    /// that frees space sees all waiters. It spares each round a system call that would wake nobody.
+    /// that frees space sees all waiters. While it is 0, a round skips the system call that would wake them.
     admission_waiters: AtomicUsize,
     /// Signalled when all callers that the gathering leader expects have arrived.
     gathered: Condvar,
@@ -80,7 +86,7 @@ pub(crate) struct GroupCommit {
     pub(crate) clock: Clock,
     tail: TailFile,
     jobs: BackgroundJobs,
-    /// Makes space for the appends of futures.
+    /// Makes space under the size limit for the appends of futures, which must not block.
     #[cfg(feature = "async")]
     space_worker: crate::worker::Worker,
     syncs: LatencyHistogram,
@@ -134,14 +140,14 @@ impl GroupCommit {
             drop(queue);
             return queued.round.wait().result_for(queued.needed);
         }
-        self.wait_in(queue, queued)
+        self.wait_in_open_round(queue, queued)
     }
 
     /// Waits for the round of a ticket. A failure is marked as reported, so that no later sync returns it again.
     pub(crate) fn wait_and_report(&self, queued: &QueuedEntry) -> Result<Level, Error> {
         self.wait_for(queued).inspect_err(|_| {
-            if let Some(number) = queued.round.outcome.get().and_then(|outcome| outcome.failure_id) {
-                self.queue().unreported.mark_reported(number);
+            if let Some(failure_id) = queued.round.outcome.get().and_then(|outcome| outcome.failure_id) {
+                self.queue().unreported.mark_reported(failure_id);
             }
         })
     }
@@ -154,9 +160,9 @@ impl GroupCommit {
 
     /// Completes a sync, given the result of the empty entry that it has queued.
     pub(crate) fn after_sync(&self, synced: Result<QueuedEntry, Error>) -> Result<Option<TransId>, Error> {
-        let all_written = self.ensure_failures_reported();
+        let earlier_failures = self.ensure_failures_reported();
         let next = synced?.next;
-        all_written.map(|()| TransId::new(next.saturating_sub(1)))
+        earlier_failures.map(|()| TransId::new(next.saturating_sub(1)))
     }
 
     /// Fails, once, if an append has failed and no ticket has reported that.
@@ -186,7 +192,11 @@ impl GroupCommit {
     }
 
     /// Waits for the open round, which contains the entry. If the round has no leader, this thread leads it.
-    fn wait_in(&self, mut queue: MutexGuard<'_, Queue>, queued: &QueuedEntry) -> Result<Level, Error> {
+    fn wait_in_open_round(
+        &self,
+        mut queue: MutexGuard<'_, Queue>,
+        queued: &QueuedEntry,
+    ) -> Result<Level, Error> {
         queue.waiters.push(thread::current());
         self.lead_or_join(queue);
 
@@ -224,13 +234,15 @@ impl GroupCommit {
     /// it is durable.
     pub(crate) fn hold_back(&self, entry: Entry<'_>) -> Result<(), Error> {
         self.queue().holding_back += 1;
-        let done = self.put_and_wait(entry);
+        let result = self.put_and_wait(entry);
         self.queue().holding_back -= 1;
-        done.map(drop)
+        result.map(drop)
     }
 
-    /// Calls `read` with the positions and timelines as of the last completed round. Waits for the current round only
-    /// during [`GroupCommit::hold_back`], because the caller may compute a trim point from the positions.
+    /// Calls `read` with the positions and timelines as of the last completed round, normally without waiting.
+    ///
+    /// While a [`GroupCommit::hold_back`] is in progress, this waits for the current round. The caller may compute a
+    /// trim point from the positions, and must not miss the lower one.
     pub(crate) fn with_positions<T>(&self, read: impl FnOnce(&LogState) -> T) -> Result<T, Error> {
         let queue = self.queue();
         if queue.holding_back > 0 {
@@ -243,8 +255,8 @@ impl GroupCommit {
     }
 
     pub(crate) fn metrics(&self) -> Metrics {
-        let counted = self.queue().metrics;
-        counted.with_latencies(&self.syncs, &self.wakes)
+        let counters = self.queue().metrics;
+        counters.with_latencies(&self.syncs, &self.wakes)
     }
 
     /// Returns why the log was shut down; `None` while it is open.
@@ -300,35 +312,38 @@ impl GroupCommit {
         let is_open = failure.is_none();
         let mut error = failure
             .or_else(|| self.resume(&mut store).and_then(|()| self.ensure_intact(&store, level)).err());
-        let mut synced = None;
+        let mut sync_latency = None;
         let first_before = store.state().first;
         let next_before = store.next();
-        let mut committed = None;
+        let mut highest_position = None;
         for mut batch in batches {
             if error.is_none() {
                 error = store.write(&mut batch).err();
-                committed = committed.max(batch.highest_position());
+                highest_position = highest_position.max(batch.highest_position());
             }
             self.recycle_batch(batch, error.is_none());
         }
 
-        let is_clean = error.as_ref().is_none_or(Error::is_retryable);
-        if level == Level::Disk && is_clean {
+        // After a retryable error, such as a full disk, the batches before the failed one are still committed.
+        let can_continue = error.as_ref().is_none_or(Error::is_retryable);
+        if level == Level::Disk && can_continue {
             let began = self.clock.monotonic();
             error = store.sync().err().or(error);
             let took = self.clock.monotonic().saturating_sub(began);
             self.syncs.record(took);
-            synced = Some(took);
-        } else if is_clean {
+            sync_latency = Some(took);
+        } else if can_continue {
             store.publish();
         }
 
-        let upto = if error.as_ref().is_none_or(Error::is_retryable) { store.next() } else { 0 };
-        if let Some(committed) = committed.filter(|_| error.is_none()) {
-            // After a retryable error, a later commit or append trims the files.
-            error = store.trim_processed_files(committed).err().filter(|error| !error.is_retryable());
+        // After any other error, no record of the round counts as committed.
+        let committed_end = if error.as_ref().is_none_or(Error::is_retryable) { store.next() } else { 0 };
+        if let Some(highest_position) = highest_position.filter(|_| error.is_none()) {
+            // Consumers have advanced, so a size limit may trim files. After a retryable error, a later commit or
+            // append does.
+            error = store.trim_processed_files(highest_position).err().filter(|error| !error.is_retryable());
         }
-        let has_moved = store.next() != next_before || store.state().first != first_before;
+        let have_bounds_changed = store.next() != next_before || store.state().first != first_before;
         if is_open {
             // `tail` is written after the fsync, so that it never claims more than is durable.
             self.write_tail(&store.tail_after_round(), error.as_ref());
@@ -342,36 +357,37 @@ impl GroupCommit {
         }
 
         let mut queue = self.queue();
-        if synced.is_some() {
+        if sync_latency.is_some() {
             queue.metrics.sync_waiters += waiters.len() as u64;
         }
         queue.delay.record(
             waiters.len(),
             store.next().saturating_sub(next_before),
-            synced.unwrap_or_default(),
+            sync_latency.unwrap_or_default(),
         );
         queue.first = store.state().first;
         queue.store = Some(store);
         queue.committed.end_round();
-        let failed_next = error.as_ref().map(|error| queue.fail(error, tickets_need > upto));
+        let failed_next_round = error.as_ref().map(|error| queue.fail(error, tickets_need > committed_end));
         queue.renumber();
         if self.is_pending.load(Ordering::Relaxed) {
             // Cleared only once the records are visible, because their producers expect to read their own writes.
             self.is_pending.store(!queue.is_empty(), Ordering::Release);
         }
-        let has_ended = queue.failure.is_some();
+        let is_shut_down = queue.failure.is_some();
         drop(queue);
 
-        if has_ended {
+        if is_shut_down {
             self.changed.end();
         }
-        let failure_id = failed_next.as_ref().and_then(|failed| failed.failure_id);
-        let outcome = Outcome { level, upto, error, failure_id, ended_at: self.clock.monotonic() };
-        if let Some(FailedRound { round, waiters, .. }) = failed_next {
+        let failure_id = failed_next_round.as_ref().and_then(|failed| failed.failure_id);
+        let outcome =
+            Outcome { level, upto: committed_end, error, failure_id, ended_at: self.clock.monotonic() };
+        if let Some(FailedRound { round, waiters, .. }) = failed_next_round {
             round.end(Outcome { upto: 0, ..outcome.clone() }, &waiters);
         }
         round.end(outcome, &waiters);
-        if has_moved {
+        if have_bounds_changed {
             self.changed.notify_all();
         }
         self.wake_admission_waiters();
@@ -398,8 +414,8 @@ impl GroupCommit {
     fn gather<'a>(&self, mut queue: MutexGuard<'a, Queue>) -> MutexGuard<'a, Queue> {
         let Some(delay_max) = queue.delay_max() else { return queue };
         queue.access = StoreAccess::Gathering;
-        let is_few = |queue: &mut Queue| !queue.is_gathered() && queue.failure.is_none();
-        let waited = self.gathered.wait_timeout_while(queue, delay_max, is_few);
+        let must_keep_waiting = |queue: &mut Queue| !queue.is_gathered() && queue.failure.is_none();
+        let waited = self.gathered.wait_timeout_while(queue, delay_max, must_keep_waiting);
         let (mut queue, _) = waited.unwrap_or_else(PoisonError::into_inner);
         queue.access = StoreAccess::Free;
         queue

@@ -98,11 +98,11 @@ impl FromStr for Place {
     }
 }
 
-/// Returns a pseudo-random number that is never 0 and is very unlikely to repeat. `other` must differ between callers
+/// Returns a pseudo-random number that is never 0 and is very unlikely to repeat. `salt` must differ between callers
 /// that may have the same timestamp.
-pub(crate) fn unique_number(micros: u64, other: u64) -> u64 {
-    let mixed = micros.wrapping_mul(0x9E37_79B9_7F4A_7C15)
-        ^ other.wrapping_add(1).wrapping_mul(0xD1B5_4A32_D192_ED03);
+pub(crate) fn unique_number(micros: u64, salt: u64) -> u64 {
+    let mixed =
+        micros.wrapping_mul(0x9E37_79B9_7F4A_7C15) ^ salt.wrapping_add(1).wrapping_mul(0xD1B5_4A32_D192_ED03);
     (mixed ^ (mixed >> 29)).wrapping_mul(0xBF58_476D_1CE4_E5B9) | 1
 }
 

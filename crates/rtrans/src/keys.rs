@@ -1,4 +1,8 @@
-//! `Keys`: the most recent appends that had an idempotency key. Pure.
+//! `Keys`: the most recent appends that had an idempotency key, so that a caller can recognise a retry. They are part
+//! of a log's state, and this module does no I/O.
+//!
+//! A key either stands alone or belongs to a *series*, the numbered appends of one producer. Each series has a capacity
+//! of its own, so that a busy producer evicts no other keys.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -17,27 +21,28 @@ const APPENDS_PER_SERIES_MAX: usize = 8;
 /// The retained keyed appends. Each list has the oldest append first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Keys {
-    single: VecDeque<KeyedAppend>,
-    /// Shared, because readers clone the state of a log without needing its keys.
+    /// The appends whose keys belong to no series.
+    standalone: VecDeque<KeyedAppend>,
+    /// The appends of each series. Behind an `Arc`, because readers clone the state of a log without needing its keys.
     in_series: Arc<BTreeMap<u64, VecDeque<KeyedAppend>>>,
 }
 
 impl Keys {
     pub(crate) fn add(&mut self, append: KeyedAppend) {
         let Some((series, _)) = append.key.series() else {
-            if self.single.len() == KEYS_MAX {
-                self.single.pop_front();
+            if self.standalone.len() == KEYS_MAX {
+                self.standalone.pop_front();
             }
-            return self.single.push_back(append);
+            return self.standalone.push_back(append);
         };
 
         let in_series = Arc::make_mut(&mut self.in_series);
         if in_series.len() == SERIES_MAX
             && !in_series.contains_key(&series)
-            && let Some((&oldest, _)) =
+            && let Some((&oldest_series, _)) =
                 in_series.iter().min_by_key(|(_, appends)| appends.back().map(|last| last.first))
         {
-            in_series.remove(&oldest);
+            in_series.remove(&oldest_series);
         }
 
         let appends = in_series.entry(series).or_default();
@@ -47,12 +52,13 @@ impl Keys {
         appends.push_back(append);
     }
 
-    /// Forgets each append that loses a record, because its retry must not be acknowledged without that record.
-    pub(crate) fn roll_back(&mut self, after: u64) {
+    /// Forgets each append that has a record after `last_kept`. Its retry must append that record again, instead of
+    /// being acknowledged as a duplicate.
+    pub(crate) fn roll_back(&mut self, last_kept: u64) {
         let is_kept = |append: &KeyedAppend| {
-            append.first.get().saturating_add(append.count.saturating_sub(1).into()) <= after
+            append.first.get().saturating_add(append.count.saturating_sub(1).into()) <= last_kept
         };
-        self.single.retain(is_kept);
+        self.standalone.retain(is_kept);
         Arc::make_mut(&mut self.in_series).retain(|_, appends| {
             appends.retain(is_kept);
             !appends.is_empty()
@@ -61,8 +67,8 @@ impl Keys {
 
     /// Returns all appends in the order of their records.
     pub(crate) fn all(&self) -> Vec<KeyedAppend> {
-        let of_series = self.in_series.values().flatten();
-        let mut all: Vec<KeyedAppend> = self.single.iter().chain(of_series).copied().collect();
+        let series_appends = self.in_series.values().flatten();
+        let mut all: Vec<KeyedAppend> = self.standalone.iter().chain(series_appends).copied().collect();
         all.sort_by_key(|append| append.first);
         all
     }

@@ -37,7 +37,7 @@ pub struct Metrics {
     pub wake_micros_max: u64,
     /// The number of wake-ups included in `wake_micros`.
     pub wakes: u64,
-    /// Always 0: callers lead the group commits that they wait for.
+    /// Always 0, because callers lead the group commits that they wait for. The field exists for compatibility.
     pub handed_over: u64,
     /// A histogram of fsync latency. Bucket 0 counts fsyncs below 1 microsecond, bucket `i` those from 2^(i-1) to below
     /// 2^i microseconds, and the last bucket all longer ones.

@@ -1,6 +1,6 @@
-//! The file locks that give each consumer exclusive use of its name. On most file systems they keep no file descriptor
-//! open. Shutting down a log releases the locks of its consumers, even of live ones, so that the names can be reused
-//! immediately.
+//! The file locks that ensure that only one consumer of a log uses a name at a time, across processes. On most file
+//! systems they keep no file descriptor open. Shutting down a log releases the locks of its consumers, even of those
+//! that still exist, so that the names can be reused immediately.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -32,7 +32,8 @@ struct LockTable {
 #[derive(Debug)]
 pub(crate) struct NameLock {
     name: ConsumerName,
-    /// The mutex stays locked while the consumer's files are written, so that no write comes after a release.
+    /// `None` once released. The mutex stays locked while the consumer's files are written, so that no write comes
+    /// after a release.
     lock: Mutex<Option<DirLock>>,
     /// The consumer was dropped, and the lock will be released as soon as its last position is written.
     is_releasing: Mutex<bool>,
@@ -40,7 +41,7 @@ pub(crate) struct NameLock {
 }
 
 impl NameLocks {
-    /// Locks a name. Waits if a dropped consumer of that name is still writing its last position. `similar` lists the
+    /// Locks a name. Waits if a dropped consumer of that name is still writing its last position. `similar_names` lists the
     /// existing consumers whose names may collide with this one, as on a case-insensitive file system.
     ///
     /// # Errors
@@ -49,13 +50,17 @@ impl NameLocks {
         &self,
         disk: &Disk,
         name: &ConsumerName,
-        similar: &[ConsumerName],
+        similar_names: &[ConsumerName],
     ) -> Result<Arc<NameLock>, Error> {
-        for earlier in self.all().iter().filter(|earlier| earlier.name == *name) {
-            drop(earlier.released.wait_while(locked(&earlier.is_releasing), |is_releasing| *is_releasing));
+        for earlier_lock in self.all().iter().filter(|earlier_lock| earlier_lock.name == *name) {
+            drop(
+                earlier_lock
+                    .released
+                    .wait_while(locked(&earlier_lock.is_releasing), |is_releasing| *is_releasing),
+            );
         }
 
-        // This is held until the lock is in the list, so that closing the log cannot miss it.
+        // The table stays locked until the new lock is in it, so that closing the log cannot miss that lock.
         let mut table = locked(&self.table);
         if table.is_closed {
             return Err(Error::Closed);
@@ -63,11 +68,11 @@ impl NameLocks {
 
         disk.ensure_dir(Path::new(LOCKS))?;
         let path = Path::new(LOCKS).join(name.as_str());
-        // The first lock file decides which spelling of a name is accepted. A backup has no lock files, so those of
-        // existing consumers are created first.
+        // Where the file system ignores case, the first lock file decides which spelling of a name is accepted. A
+        // restored backup has no lock files, so those of existing consumers are created first.
         disk.ensure_exact_name(&positions::path_of(name))?;
-        for other in similar {
-            match disk.create_file(&Path::new(LOCKS).join(other.as_str())) {
+        for similar_name in similar_names {
+            match disk.create_file(&Path::new(LOCKS).join(similar_name.as_str())) {
                 Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error.into()),
                 _ => {}
             }
@@ -80,6 +85,7 @@ impl NameLocks {
         })?;
         // The file system may have created the file under another spelling.
         disk.ensure_exact_name(&path)?;
+        // Closes the file descriptor, and keeps the lock.
         lock.rest();
 
         let lock = Arc::new(NameLock {

@@ -119,16 +119,16 @@ impl Default for Options {
 
 impl Options {
     pub(crate) fn validate(&self) -> Result<(), Error> {
-        let bound = |name, given: u64, min: u64, max: u64| {
+        let ensure_in_range = |name, given: u64, min: u64, max: u64| {
             if (min..=max).contains(&given) {
                 return Ok(());
             }
             Err(Error::BadParameters { name, given, wanted: format!("it must be {min} to {max}") })
         };
-        bound("record_bytes_max", u64::from(self.record_bytes_max), 1, 1 << 30)?;
-        bound("batch_bytes_max", u64::from(self.batch_bytes_max), 4 << 10, 16 << 20)?;
-        let least = u64::from(self.batch_bytes_max).saturating_mul(2);
-        bound("in_flight_bytes_max", self.in_flight_bytes_max as u64, least, u64::MAX)?;
+        ensure_in_range("record_bytes_max", u64::from(self.record_bytes_max), 1, 1 << 30)?;
+        ensure_in_range("batch_bytes_max", u64::from(self.batch_bytes_max), 4 << 10, 16 << 20)?;
+        let in_flight_min = u64::from(self.batch_bytes_max).saturating_mul(2);
+        ensure_in_range("in_flight_bytes_max", self.in_flight_bytes_max as u64, in_flight_min, u64::MAX)?;
         if let Some(parameters) = &self.parameters {
             parameters.validate()?;
         }

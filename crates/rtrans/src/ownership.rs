@@ -1,5 +1,8 @@
-//! The single-writer rule: only the process that holds the directory lock may write a log. A follower (replica) is
-//! marked by a file, which keeps ordinary writers out.
+//! The single-writer rule: only the process that holds the directory lock may write a log. The writer checks before
+//! each commit that it still has the lock, because the directory can be moved, or taken over by another writer.
+//!
+//! An idle log can be *suspended*: it closes its file descriptors, but stays locked. A log that was handed over to
+//! another machine is a *follower* (replica). A marker file then keeps ordinary writers out.
 
 use std::path::Path;
 
@@ -23,7 +26,8 @@ impl Ownership {
         Ownership { lock: Some(lock), is_suspended: false, disk: disk.clone() }
     }
 
-    /// Returns whether the log's files can be recognized again after they were closed.
+    /// Returns whether the log may be suspended. That needs stable inode numbers, by which its files are recognized
+    /// when they are reopened.
     pub(crate) fn can_suspend(&self) -> bool {
         self.is_suspended || self.disk.has_stable_inodes()
     }
@@ -37,7 +41,8 @@ impl Ownership {
         self.disk.rest();
     }
 
-    /// Reopens those file descriptors. The log stays suspended until the caller has reopened its files too.
+    /// Reopens the file descriptors of the lock and the directory. The log stays suspended until the caller has
+    /// reopened its files too.
     ///
     /// # Errors
     /// Those of [`Ownership::ensure_owner`]. After [`Error::NoHandles`] the call can be repeated.
@@ -65,13 +70,15 @@ impl Ownership {
     /// # Errors
     /// [`Error::Replaced`] and [`Error::Locked`]: nothing may be written or acknowledged any more.
     pub(crate) fn ensure_owner(&self) -> Result<CheckLevel, Error> {
-        if !self.check(DirLock::look)? {
+        let may_files_have_changed = self.check(DirLock::look)?;
+        if !may_files_have_changed {
             return Ok(CheckLevel::Length);
         }
-        // No record can be read without the parameters.
+        // No record can be read without the parameters, so their file must still be complete.
         let path = Path::new(METADATA);
-        let there = if_exists(self.disk.identify(path))?.filter(|there| there.len >= METADATA_BYTES as u64);
-        there.map(|_| CheckLevel::Full).ok_or_else(|| replaced(&self.disk, path))
+        let metadata_file =
+            if_exists(self.disk.identify(path))?.filter(|file| file.len >= METADATA_BYTES as u64);
+        metadata_file.map(|_| CheckLevel::Full).ok_or_else(|| replaced(&self.disk, path))
     }
 
     /// Repeats the ownership check after a write, if the last check is no longer recent, or if the mount may not
@@ -90,6 +97,7 @@ impl Ownership {
         }
     }
 
+    /// Runs a check of the directory lock, and converts its failure.
     fn check<T>(&self, probe: impl Fn(&DirLock) -> Result<T, Lost>) -> Result<T, Error> {
         probe(self.lock.as_ref().ok_or(Error::Closed)?).map_err(|lost| self.error_of(lost).non_retryable())
     }
@@ -109,7 +117,8 @@ const LOCK: &str = "LOCK";
 /// The file that marks a log as a follower.
 const FOLLOWS: &str = "follows";
 
-const TEXT: &[u8] = b"another machine has taken this log over: `loghold log replica` follows it\n";
+/// What a handover writes into the marker file and over the lock file, for an operator who finds them.
+const HANDOVER_NOTICE: &[u8] = b"another machine has taken this log over: `loghold log replica` follows it\n";
 
 /// Locks a log for its one writer.
 pub(crate) fn lock(disk: &Disk) -> Result<DirLock, Error> {
@@ -124,18 +133,19 @@ pub(crate) fn is_follower(disk: &Disk) -> Result<bool, Error> {
 }
 
 /// Demotes the log to a follower. The marker file is written first, because it keeps out the next writer. The current
-/// writer is then fenced by overwriting its lock file, in which it checks its signature.
+/// writer is then fenced by overwriting the lock file: its next check no longer finds its own signature there.
 pub(crate) fn hand_over(disk: &Disk) -> Result<(), Error> {
-    disk.publish_file(Path::new(FOLLOWS), TEXT)?;
+    disk.publish_file(Path::new(FOLLOWS), HANDOVER_NOTICE)?;
     match disk.lock(Path::new(LOCK)) {
         // There is no writer.
         Ok(lock) => drop(lock),
-        Err(LockError::Held { .. }) => disk.edit_file(Path::new(LOCK))?.write_all_at(TEXT, 0)?,
+        Err(LockError::Held { .. }) => disk.edit_file(Path::new(LOCK))?.write_all_at(HANDOVER_NOTICE, 0)?,
         Err(LockError::Io(error)) => return Err(error.into()),
     }
     Ok(())
 }
 
+/// Reverts [`hand_over`]: removes the marker file durably, so that ordinary writers can open the log again.
 pub(crate) fn take_back(disk: &Disk) -> Result<(), Error> {
     if_exists(disk.remove_file(Path::new(FOLLOWS)))?;
     Ok(disk.sync_dir(Path::new(""))?)

@@ -93,25 +93,27 @@ impl Parameters {
     /// # Errors
     /// [`Error::BadParameters`] names the first parameter that is out of range.
     pub fn validate(&self) -> Result<(), Error> {
-        let is_2 = match self.format_version {
+        let is_format_2 = match self.format_version {
             1 => false,
             2 => true,
             // A big-endian program would have written 1 as 256.
             0x0100 => {
-                return Err(bad(
+                return Err(parameter_error(
                     "format_version",
                     0x0100,
                     "big-endian logs are not read: convert it where it was written",
                 ));
             }
-            other => return Err(bad("format_version", u64::from(other), "only 1 and 2 are known")),
+            other => {
+                return Err(parameter_error("format_version", u64::from(other), "only 1 and 2 are known"));
+            }
         };
-        let ensure = |is_good: bool, name, given: u64, wanted: &str| {
-            if is_good { Ok(()) } else { Err(bad(name, given, wanted)) }
+        let ensure = |is_valid: bool, name, given: u64, wanted: &str| {
+            if is_valid { Ok(()) } else { Err(parameter_error(name, given, wanted)) }
         };
 
         let size_per_index = u64::from(self.size_per_index);
-        if is_2 {
+        if is_format_2 {
             ensure(
                 size_per_index == 4,
                 "size_per_index",
@@ -119,27 +121,34 @@ impl Parameters {
                 "it must be 4 in format 2, and other sizes need format 1 (--format-version 1)",
             )?;
         } else {
-            let is_good = (36..=u64::from(SIZE_PER_INDEX_MAX)).contains(&size_per_index);
-            ensure(is_good, "size_per_index", size_per_index, "it must be 36 to 4096 in format 1")?;
+            let is_valid = (36..=u64::from(SIZE_PER_INDEX_MAX)).contains(&size_per_index);
+            ensure(is_valid, "size_per_index", size_per_index, "it must be 36 to 4096 in format 1")?;
         }
 
         let per_file = u64::from(self.index_num_per_file);
         let wanted = "it must be at least 1, and at most 2^28 in format 2";
-        ensure(per_file > 0 && (!is_2 || per_file <= 1 << 28), "index_num_per_file", per_file, wanted)?;
+        ensure(
+            per_file > 0 && (!is_format_2 || per_file <= 1 << 28),
+            "index_num_per_file",
+            per_file,
+            wanted,
+        )?;
         ensure(self.index_file_num_per_dir > 0, "index_file_num_per_dir", 0, "it must be at least 1")?;
 
-        let blk = u64::from(self.data_blk_size);
-        let is_good = blk > 0 && blk <= 1 << 20 && (!is_2 || blk.is_multiple_of(8));
-        ensure(is_good, "data_blk_size", blk, "it must be 1 to 2^20, in format 2 a multiple of 8")?;
+        let block_size = u64::from(self.data_blk_size);
+        let is_valid =
+            block_size > 0 && block_size <= 1 << 20 && (!is_format_2 || block_size.is_multiple_of(8));
+        ensure(is_valid, "data_blk_size", block_size, "it must be 1 to 2^20, in format 2 a multiple of 8")?;
         let max_size = self.max_size_data_file;
-        ensure(max_size >= blk, "max_size_data_file", max_size, "it must be at least data_blk_size")?;
-        let sizes = FORMAT_2_FILE_BYTES_MIN.max(blk.saturating_mul(2))..=FORMAT_2_FILE_BYTES_MAX;
+        ensure(max_size >= block_size, "max_size_data_file", max_size, "it must be at least data_blk_size")?;
+        let format_2_sizes =
+            FORMAT_2_FILE_BYTES_MIN.max(block_size.saturating_mul(2))..=FORMAT_2_FILE_BYTES_MAX;
         let wanted = "format 2 requires 4096 bytes (and two blocks) to 2^30";
-        ensure(!is_2 || sizes.contains(&max_size), "max_size_data_file", max_size, wanted)?;
+        ensure(!is_format_2 || format_2_sizes.contains(&max_size), "max_size_data_file", max_size, wanted)?;
 
-        let codecs = if is_2 { 3 } else { 1 };
+        let codec_max = if is_format_2 { 3 } else { 1 };
         let wanted = "format 1 supports 0 and 1 (zlib), format 2 also 2 (LZ4) and 3 (zstd)";
-        ensure(self.need_compress <= codecs, "need_compress", u64::from(self.need_compress), wanted)
+        ensure(self.need_compress <= codec_max, "need_compress", u64::from(self.need_compress), wanted)
     }
 
     /// Validates the parameters of a new log.
@@ -150,14 +159,15 @@ impl Parameters {
         if self.format_version == 1 && self.size_per_index == RUBY_ENTRY_BYTES {
             let wanted =
                 "entries of 40 bytes are those of the original program, whose logs are only read: use 36";
-            return Err(bad("size_per_index", u64::from(RUBY_ENTRY_BYTES), wanted));
+            return Err(parameter_error("size_per_index", u64::from(RUBY_ENTRY_BYTES), wanted));
         }
         self.validate()
     }
 
-    /// Returns [`Error::BadParameters`] for the first parameter that differs from `wanted`.
+    /// Returns [`Error::BadParameters`] for the first of the log's parameters that differs from what the caller
+    /// `wanted`.
     pub(crate) fn ensure_matches(&self, wanted: &Parameters) -> Result<(), Error> {
-        let pairs = |parameters: &Parameters| {
+        let named_values = |parameters: &Parameters| {
             [
                 ("format_version", u64::from(parameters.format_version)),
                 ("size_per_index", u64::from(parameters.size_per_index)),
@@ -168,7 +178,7 @@ impl Parameters {
                 ("need_compress", u64::from(parameters.need_compress)),
             ]
         };
-        for ((name, found), (_, given)) in pairs(self).into_iter().zip(pairs(wanted)) {
+        for ((name, found), (_, given)) in named_values(self).into_iter().zip(named_values(wanted)) {
             if found != given {
                 let wanted = format!("the log was created with {found}, and parameters never change");
                 return Err(Error::BadParameters { name, given, wanted });
@@ -190,13 +200,13 @@ impl Parameters {
     /// readable.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Parameters, Error> {
         let found = bytes.len();
-        let mut whole = [0; METADATA_BYTES];
+        let mut padded_bytes = [0; METADATA_BYTES];
         if found != METADATA_BYTES && found != METADATA_BYTES_OLD {
             let what = format!("it has {found} bytes, and a log's parameters take {METADATA_BYTES}");
             return Err(Corruption::of(Path::new(METADATA), what).into());
         }
-        put(&mut whole, 0, bytes);
-        Parameters::read_from(&whole)
+        put(&mut padded_bytes, 0, bytes);
+        Parameters::read_from(&padded_bytes)
             .ok_or_else(|| Corruption::of(Path::new(METADATA), "it is too short").into())
     }
 
@@ -207,7 +217,7 @@ impl Parameters {
     }
 }
 
-fn bad(name: &'static str, given: u64, wanted: &str) -> Error {
+fn parameter_error(name: &'static str, given: u64, wanted: &str) -> Error {
     Error::BadParameters { name, given, wanted: wanted.to_owned() }
 }
 

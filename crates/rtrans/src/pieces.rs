@@ -13,10 +13,10 @@ pub(crate) fn in_pieces(
     offset: u64,
     write: impl Fn(&[u8], u64) -> io::Result<()>,
 ) -> Result<(), Error> {
-    let mut at = offset;
+    let mut piece_offset = offset;
     for piece in bytes.chunks(WRITE_BYTES) {
-        write(piece, at)?;
-        at += piece.len() as u64;
+        write(piece, piece_offset)?;
+        piece_offset += piece.len() as u64;
     }
     Ok(())
 }

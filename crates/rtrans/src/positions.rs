@@ -1,14 +1,18 @@
-//! Consumer position files. A position is stored either in the log, as a control, or in the file `transid/NAME`, where
-//! the original program kept it. The one with the higher generation wins.
+//! Consumer position files. A *position* is the last record that a consumer has processed, like a committed offset in
+//! Kafka. It is stored in the log itself, as a metadata entry, or in the file `transid/NAME`. Each write increments its
+//! *generation* (a version number), and of two positions the one with the higher generation wins.
 //!
-//! The file has two slots, which are written alternately, so that a torn write leaves the previous position intact.
-//! Each slot has 32 bytes: the last record that the consumer has processed (`u64`, 0 for none), a generation (`u64`)
-//! that grows with every write, the timeline on which the record was read (`u64`), 1 if the consumer was removed
-//! (`u32`,
-//! else 0), and the CRC-32 of those 28 bytes. The valid slot with the higher generation wins.
+//! The file has two *slots* of 32 bytes, which are written alternately, so that a torn write leaves the previous
+//! position intact. A slot contains:
 //!
-//! A position of the original program has eight bytes, and only zeros between them and the second slot. It
-//! cannot be confused with a slot, because a slot of generation 0 contains no number other than 0.
+//! - the record's id (`u64`, 0 for none)
+//! - the generation (`u64`)
+//! - the timeline on which the record was read (`u64`)
+//! - 1 if the consumer was removed, else 0 (`u32`)
+//! - the CRC-32 of those 28 bytes
+//!
+//! *The original program*, the Ruby implementation of format 1, stored only the id, in eight bytes. Zeros follow it up
+//! to the second slot. That cannot be confused with a slot, because a slot of generation 0 has the id 0.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -27,8 +31,8 @@ pub(crate) fn all(disk: &Disk, state: &LogState) -> Result<BTreeMap<ConsumerName
     let mut positions = state.positions.clone();
     for name in list(disk)? {
         if let Some(in_file) = read(disk, &name)? {
-            let later = later(Some(in_file), positions.get(&name).copied(), state);
-            positions.insert(name, later);
+            let newest = later(Some(in_file), positions.get(&name).copied(), state);
+            positions.insert(name, newest);
         }
     }
     positions.retain(|_, position| !position.is_removed);
@@ -49,11 +53,12 @@ pub(crate) fn slowest(disk: &Disk, state: &LogState) -> Result<Option<Slowest>, 
     Ok(lowest.map(|(name, position)| Slowest { name, next: TransId::after(TransId::new(position.transid)) }))
 }
 
-/// Returns the position with the higher generation. The one from the file is first rebased onto the current timeline.
+/// Returns the position with the higher generation. If the record of `in_file` was rolled back since, that position is
+/// first moved back to the last surviving record.
 pub(crate) fn later(in_file: Option<Position>, in_log: Option<Position>, state: &LogState) -> Position {
     let in_file = in_file.map(|position| position.rebased(&state.timelines));
-    let later = [in_file, in_log].into_iter().flatten().max_by_key(|position| position.generation);
-    later.unwrap_or_default()
+    let newest = [in_file, in_log].into_iter().flatten().max_by_key(|position| position.generation);
+    newest.unwrap_or_default()
 }
 
 /// The directory of the positions.
@@ -76,18 +81,19 @@ pub(crate) fn open(disk: &Disk, name: &ConsumerName) -> Result<File, Error> {
         disk.edit_file(&path)?
     };
     let len = file.len()?;
-    // Nothing may follow a position of the original program until a later position is written.
+    // A file of eight bytes has a position of the original program. It is not extended before a new position is
+    // written.
     if len != 8 && len < FILE_BYTES as u64 {
         let zeros = [0; FILE_BYTES];
-        let rest = usize::try_from(len).ok().and_then(|len| zeros.get(len..)).unwrap_or_default();
-        file.write_all_at(rest, len)?;
+        let padding = usize::try_from(len).ok().and_then(|len| zeros.get(len..)).unwrap_or_default();
+        file.write_all_at(padding, len)?;
     }
     Ok(file)
 }
 
 /// Writes a position into the slot of its generation in an open file, and syncs it. The sync is the commit point.
 pub(crate) fn write_to(file: &File, position: Position) -> Result<(), Error> {
-    file.write_all_at(&encode(position), slot_of(position))?;
+    file.write_all_at(&encode(position), slot_offset(position))?;
     Ok(file.sync()?)
 }
 
@@ -107,7 +113,7 @@ pub(crate) fn write(disk: &Disk, name: &ConsumerName, position: Position) -> Res
         (file, true)
     };
 
-    if let Err(error) = file.write_all_at(&encode(position), slot_of(position)) {
+    if let Err(error) = file.write_all_at(&encode(position), slot_offset(position)) {
         if is_new {
             // An empty file would look corrupt.
             drop(disk.remove_file(&path));
@@ -136,8 +142,8 @@ pub(crate) fn read_durably(disk: &Disk, name: &ConsumerName) -> Result<Option<Po
 
 fn read_from(file: &File) -> Result<Option<Position>, Error> {
     let mut bytes = [0; FILE_BYTES];
-    let filled = file.read_up_to_at(&mut bytes, 0)?;
-    Ok(decode(bytes.get(..filled).unwrap_or_default()))
+    let bytes_read = file.read_up_to_at(&mut bytes, 0)?;
+    Ok(decode(bytes.get(..bytes_read).unwrap_or_default()))
 }
 
 /// Returns true if one of the two slots was written and is no longer valid.
@@ -188,7 +194,7 @@ fn checked_path(disk: &Disk, name: &ConsumerName) -> Result<PathBuf, Error> {
     Ok(path)
 }
 
-fn slot_of(position: Position) -> u64 {
+fn slot_offset(position: Position) -> u64 {
     position.generation % 2 * SLOT_BYTES as u64
 }
 
@@ -205,9 +211,9 @@ fn decode(bytes: &[u8]) -> Option<Position> {
 /// interrupted.
 fn decode_original(bytes: &[u8]) -> Option<Position> {
     let transid = u64_at(bytes, 0)?;
-    let is_alone =
+    let is_original =
         bytes.len() == 8 || transid != 0 && bytes.iter().take(SLOT_BYTES).skip(8).all(|byte| *byte == 0);
-    is_alone.then_some(Position { transid, ..Position::default() })
+    is_original.then_some(Position { transid, ..Position::default() })
 }
 
 fn decode_slot(slot: &[u8]) -> Option<Position> {

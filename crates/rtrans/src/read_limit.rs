@@ -1,7 +1,8 @@
 //! `ReadLimit`: the high watermark of a reader in another process. A record appears in the data files before it is
 //! durable, and the files do not say which durability level its producer requested.
 //!
-//! The file `tail` says up to which record the writer has confirmed that level. Later records depend on the writer:
+//! The writer *confirms* records in the file `tail` once they have reached that level. Whether later records may be
+//! read depends on the writer:
 //!
 //! | The writer | Records after the end in `tail` |
 //! |---|---|
@@ -23,8 +24,10 @@ pub(crate) struct ReadLimit {
     synced: Option<Synced>,
 }
 
+/// An fsync by the reader.
 #[derive(Clone, Debug)]
 struct Synced {
+    /// The contents of the file `tail` at that time.
     tail: Option<Tail>,
     /// The id after the last record that the fsync covered. A failure is permanent, because a second fsync would
     /// succeed without writing anything.
@@ -32,8 +35,8 @@ struct Synced {
 }
 
 impl ReadLimit {
-    /// Returns the id after the last record that may be read, at most `found`. `status` must be no older than the
-    /// last rollback before those records.
+    /// Returns the id after the last record that may be read. `written_end` is the id after the last record in the
+    /// files. `status` must have been read after any rollback that preceded those records.
     ///
     /// `sync` makes the records durable. Its argument is the id up to which this reader has already synced them.
     ///
@@ -42,20 +45,20 @@ impl ReadLimit {
     pub(crate) fn readable_end(
         &mut self,
         status: TailStatus,
-        found: u64,
+        written_end: u64,
         sync: impl FnOnce(u64) -> Result<(), Error>,
     ) -> Result<u64, Error> {
-        if status.confirmed() >= found || status.is_authoritative() {
-            return Ok(status.confirmed().min(found));
+        if status.confirmed() >= written_end || status.is_authoritative() {
+            return Ok(status.confirmed().min(written_end));
         }
 
         let synced = self.synced.clone().filter(|synced| synced.tail == status.tail);
-        let from = synced.map_or(Ok(0), |synced| synced.outcome)?;
-        if from >= found {
-            return Ok(found);
+        let synced_end = synced.map_or(Ok(0), |synced| synced.outcome)?;
+        if synced_end >= written_end {
+            return Ok(written_end);
         }
 
-        let outcome = sync(from).map(|()| found);
+        let outcome = sync(synced_end).map(|()| written_end);
         // Without a file descriptor the fsync was never attempted, so it may be retried.
         if !matches!(outcome, Err(Error::NoHandles(_))) {
             self.synced = Some(Synced { tail: status.tail, outcome: outcome.clone() });
@@ -66,7 +69,8 @@ impl ReadLimit {
 
 /// Converts the result of a reader's attempt to open and fsync a file or a directory.
 ///
-/// Two cases are no error: a missing file was trimmed, and a read-only file system has nothing to sync.
+/// Two cases count as success: a missing file was trimmed, and a file system that is read-only or does not support the
+/// fsync has nothing to sync.
 pub(crate) fn reader_sync_result(synced: io::Result<()>) -> Result<(), Error> {
     use ErrorKind::{InvalidInput, NotFound, ReadOnlyFilesystem, Unsupported};
     match synced {

@@ -1,5 +1,5 @@
 //! Records as readers get them: a single [`Record`], consecutive records in a [`RecordBatch`], and the results of a
-//! scan by type.
+//! scan by type. A batch holds its records as *frames*: each is a header (checksum, length, type) and the payload.
 
 use std::fmt;
 use std::ops::Range;
@@ -63,7 +63,7 @@ pub struct RecordBatch {
     pub(crate) first: TransId,
     pub(crate) count: u32,
     pub(crate) times: AppendTimes,
-    /// The frames, one after the other from `start` on. They are complete and verified.
+    /// The frames, one after the other from the offset `start` on. They are complete and verified.
     pub(crate) frames: Arc<Vec<u8>>,
     pub(crate) start: usize,
 }
@@ -127,38 +127,40 @@ impl RecordBatch {
 
     /// Returns an iterator over the records, in order.
     pub fn records(&self) -> Records<'_> {
-        Records { batch: self, next: Next { at: self.start, ..Next::default() } }
+        Records { batch: self, next: Cursor { frame_offset: self.start, ..Cursor::default() } }
     }
 
     /// Returns the record at the cursor `next`, and advances the cursor.
     #[inline]
-    fn take(&self, next: &mut Next) -> Option<RecordRef<'_>> {
+    fn take(&self, next: &mut Cursor) -> Option<RecordRef<'_>> {
         if next.index >= self.count {
             return None;
         }
-        let header = FrameHeader::read(self.frames.get(next.at..)?)?;
-        let begin = next.at.wrapping_add(FRAME_HEADER_BYTES);
+        let header = FrameHeader::read(self.frames.get(next.frame_offset..)?)?;
+        let begin = next.frame_offset.wrapping_add(FRAME_HEADER_BYTES);
         let end = begin.wrapping_add(header.len as usize);
         let bytes = self.frames.get(begin..end)?;
         let id = TransId::new(self.first.get().wrapping_add(u64::from(next.index)))?;
-        while let Some((from, time)) = self.times.0.get(next.times)
-            && *from <= next.index
+        // Advances to the timestamp that applies to this record.
+        while let Some((first_index, micros)) = self.times.0.get(next.times)
+            && *first_index <= next.index
         {
-            next.appended_at = Some(time_of(*time));
+            next.appended_at = Some(time_of(*micros));
             next.times = next.times.wrapping_add(1);
         }
         next.index = next.index.wrapping_add(1);
-        next.at = end;
+        next.frame_offset = end;
         Some(RecordRef { id, type_no: TypeNo(header.type_no), appended_at: next.appended_at, bytes })
     }
 }
 
 /// The cursor of an iterator over a batch.
 #[derive(Clone, Debug, Default)]
-struct Next {
+struct Cursor {
+    /// The index of the next record in the batch.
     index: u32,
     /// Where the next frame begins.
-    at: usize,
+    frame_offset: usize,
     /// The number of entries of [`AppendTimes`] that were consumed. `appended_at` is the timestamp of the last one.
     times: usize,
     appended_at: Option<SystemTime>,
@@ -169,7 +171,7 @@ impl IntoIterator for RecordBatch {
     type IntoIter = IntoRecords;
 
     fn into_iter(self) -> IntoRecords {
-        IntoRecords { next: Next { at: self.start, ..Next::default() }, batch: self }
+        IntoRecords { next: Cursor { frame_offset: self.start, ..Cursor::default() }, batch: self }
     }
 }
 
@@ -177,7 +179,7 @@ impl IntoIterator for RecordBatch {
 #[derive(Clone, Debug)]
 pub struct IntoRecords {
     batch: RecordBatch,
-    next: Next,
+    next: Cursor,
 }
 
 impl Iterator for IntoRecords {
@@ -198,7 +200,7 @@ impl fmt::Debug for RecordBatch {
 #[derive(Clone, Debug)]
 pub struct Records<'a> {
     batch: &'a RecordBatch,
-    next: Next,
+    next: Cursor,
 }
 
 impl<'a> Iterator for Records<'a> {
@@ -210,8 +212,8 @@ impl<'a> Iterator for Records<'a> {
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
-        let left = self.batch.count.saturating_sub(self.next.index) as usize;
-        (left, Some(left))
+        let remaining = self.batch.count.saturating_sub(self.next.index) as usize;
+        (remaining, Some(remaining))
     }
 }
 
@@ -234,7 +236,7 @@ impl AppendTimes {
     }
 }
 
-/// How much memory the buffer keeps for the next records. This is several times the size of one read, so that
+/// How much memory [`SelectedRecords`] keeps for the next records. This is several times the size of one read, so that
 /// only unusually large records need a new allocation each time.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 
@@ -245,7 +247,7 @@ pub(crate) struct SelectedRecords {
     pub(crate) bytes: Vec<u8>,
     pub(crate) rows: Vec<Row>,
     /// How many records were already returned.
-    taken: usize,
+    returned_count: usize,
 }
 
 /// The metadata of a selected record, and the range of its payload in the buffer.
@@ -263,7 +265,7 @@ impl SelectedRecords {
         self.bytes.clear();
         self.bytes.shrink_to(KEPT_BYTES_MAX);
         self.rows.clear();
-        self.taken = 0;
+        self.returned_count = 0;
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -282,8 +284,8 @@ impl SelectedRecords {
     /// Returns a copy of the next record.
     #[inline]
     pub(crate) fn next(&mut self) -> Option<Record> {
-        let row = self.rows.get(self.taken)?;
-        self.taken = self.taken.wrapping_add(1);
+        let row = self.rows.get(self.returned_count)?;
+        self.returned_count = self.returned_count.wrapping_add(1);
         let bytes = self.bytes.get(row.bytes.clone()).unwrap_or_default().to_vec();
         Some(Record { id: row.id, type_no: row.type_no, appended_at: row.appended_at, bytes })
     }

@@ -1,5 +1,6 @@
-//! Rewrites a file's contents to disk, bypassing the page cache. After a failed fsync, the kernel marks the pages as
-//! clean although they may not be on disk, so another fsync would not write them.
+//! Rewrites a file's contents to disk, bypassing the page cache. Recovery needs this for data that an earlier process
+//! may have failed to sync. After a failed fsync, the kernel marks the pages as clean although they may not be on disk,
+//! so another fsync would not write them.
 
 use std::ops::Range;
 use std::{iter, mem};
@@ -11,9 +12,9 @@ use crate::pieces::in_pieces;
 
 /// The size of an aligned window, which is read completely before any of it is written.
 ///
-/// A direct write evicts whole folios from the page cache, which may extend beyond the written range. Bytes that a
-/// failed fsync has left only in such a folio would be lost. A folio is aligned to its length, which is a power of two,
-/// and at most 2 MiB with 4 KiB pages.
+/// A direct write evicts whole *folios* (groups of pages) from the page cache, which may extend beyond the written
+/// range. Bytes that a failed fsync has left only in such a folio would be lost, unless they were read first. No folio
+/// crosses a window: it is aligned to its length, which is a power of two, and at most 2 MiB with 4 KiB pages.
 const WINDOW_BYTES: u64 = 32 << 20;
 
 /// Writes a file again, from the block that contains `from` on, and syncs it. No other process may write to
@@ -30,7 +31,8 @@ pub(crate) fn rewrite(file: &File, from: u64) -> Result<(), Error> {
         let count = bytes_in(&window);
         let mut bytes = vec![0; count.next_multiple_of(File::BLOCK_BYTES)];
         file.read_exact_at(bytes.get_mut(..count).unwrap_or_default(), window.start)?;
-        let write_again = |bytes| in_pieces(bytes, window.start, |piece, at| file.rewrite_at(piece, at));
+        let write_again =
+            |bytes| in_pieces(bytes, window.start, |piece, offset| file.rewrite_at(piece, offset));
         match write_again(&bytes) {
             // On a disk with smaller blocks there may be no space for the rest of the last block. The write then goes
             // through the page cache.
@@ -44,7 +46,8 @@ pub(crate) fn rewrite(file: &File, from: u64) -> Result<(), Error> {
     Ok(file.sync()?)
 }
 
-/// Splits a range into parts. Each part must be read completely before any of it is written.
+/// Splits a range at the multiples of [`WINDOW_BYTES`]. Each window must be read completely before any of it is
+/// written.
 pub(crate) fn windows(range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
     let mut start = range.start;
     iter::from_fn(move || {

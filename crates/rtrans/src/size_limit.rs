@@ -1,8 +1,8 @@
 //! The types of a log's size limit. [`Log::limit_size`](crate::Log::limit_size) describes its behaviour.
 //!
-//! The limit is enforced at admission, before an append has an id, so that a rejected or waiting append never holds up
-//! the commit of a consumer. The queue admits appends while they fit into the last data file. The first one that does
-//! not fit has the writer trim files and begin a new one, which is the only way in which the log grows.
+//! The limit is enforced before an append is queued and gets an id, so that a rejected or waiting append never holds up
+//! the position commit of a consumer. The write queue admits appends while they fit into the last data file. For the
+//! first one that does not fit, the writer trims old files and begins a new one. The log grows only at that point.
 
 use crate::ids::TransId;
 
@@ -42,23 +42,23 @@ pub(crate) struct FileSpace {
 }
 
 impl FileSpace {
-    pub(crate) fn holds(self, other: FileSpace) -> bool {
-        other.bytes <= self.bytes && other.records <= self.records
+    pub(crate) fn holds(self, needed: FileSpace) -> bool {
+        needed.bytes <= self.bytes && needed.records <= self.records
     }
 
-    pub(crate) fn minus(self, other: FileSpace) -> FileSpace {
+    pub(crate) fn minus(self, used: FileSpace) -> FileSpace {
         FileSpace {
-            bytes: self.bytes.saturating_sub(other.bytes),
-            records: self.records.saturating_sub(other.records),
+            bytes: self.bytes.saturating_sub(used.bytes),
+            records: self.records.saturating_sub(used.records),
         }
     }
 }
 
-/// What the queue knows of the size limit.
+/// The free space against which the write queue admits appends.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Quota {
     /// The space in the last data file that no queued entry needs.
     pub(crate) free: FileSpace,
-    /// The most that a batch takes besides its records and the controls of its entries.
+    /// The largest number of bytes that a batch takes in addition to the records and metadata of its appends.
     pub(crate) batch_overhead: u64,
 }

@@ -12,6 +12,6 @@ pub(crate) struct Snapshot {
     pub(crate) files: Vec<(PathBuf, Option<u64>)>,
     /// Directories that the copy needs even if they are empty. In format 1, the lowest one says where the log begins.
     pub(crate) dirs: Vec<PathBuf>,
-    /// The file `tail` of the copy.
+    /// The contents of the copy's file `tail`, which says how far the log is durable.
     pub(crate) tail: Tail,
 }

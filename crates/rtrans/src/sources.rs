@@ -1,7 +1,12 @@
-//! `Sources`: how many records of each source, such as a file, were appended to a log. Pure.
+//! `Sources`: how many records of each *source*, an input such as a file, were appended to a log, so that an
+//! interrupted load can resume. This is part of a log's state, and does no I/O.
 //!
 //! An [`AppendKey`](crate::AppendKey) deduplicates the retry of one append, and is soon evicted. A source deduplicates
 //! a whole sequence of records, and stays after they are trimmed.
+//!
+//! Progress is kept as *spans*, which map consecutive records of a source to log ids, so that a rollback can revert it.
+//! A span is *exact* if no other records lie between its ids. A source is *doubtful* if some of its records may be
+//! lost. A *label* is the application's description of a source.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +16,7 @@ use crate::ids::TransId;
 /// How many more sources than [`Sources::REMEMBERED`] are collected before an eviction, which sorts them all.
 const EVICTION_SLACK: usize = 1024;
 
-/// The limit on all spans other than the first of each source. Above it, the older half of those spans is merged.
+/// The limit on *extra* spans, which are all except the first of each source. Above it, their older half is merged.
 const EXTRA_SPANS_MAX: usize = 8192;
 
 /// Identifies a *source*: a sequence of input records, such as those of a file. The bytes are opaque to the log.
@@ -81,10 +86,10 @@ impl SourceSpan {
 
     /// Converts batch-relative ids to log ids, for a batch that begins at `first`.
     pub(crate) fn in_batch_at(self, first: TransId) -> SourceSpan {
-        let place = |id: TransId| {
+        let to_log_id = |id: TransId| {
             TransId::new(first.get().saturating_add(id.get()).saturating_sub(1)).unwrap_or(first)
         };
-        SourceSpan { first: place(self.first), last: place(self.last), ..self }
+        SourceSpan { first: to_log_id(self.first), last: to_log_id(self.last), ..self }
     }
 
     fn end(&self) -> u64 {
@@ -95,6 +100,7 @@ impl SourceSpan {
         self.first.get().saturating_add(self.count) == self.last.get().saturating_add(1)
     }
 
+    /// Extends this span to the end of a later span of the same source.
     fn absorb(&mut self, later: &SourceSpan) {
         self.count = later.end().saturating_sub(self.start);
         self.first = self.first.min(later.first);
@@ -134,14 +140,14 @@ impl Sources {
 
     /// Returns each source that has records or a label, in the order in which they would be evicted.
     pub fn oldest_first(&self) -> Vec<SourceKey> {
-        let mut ages: BTreeMap<SourceKey, u64> =
+        let mut last_activity: BTreeMap<SourceKey, u64> =
             self.labels().map(|(key, label)| (key, label.stored_at)).collect();
         for span in self.spans() {
-            let age = ages.entry(span.key).or_default();
-            *age = span.last.get().max(*age);
+            let last_id = last_activity.entry(span.key).or_default();
+            *last_id = span.last.get().max(*last_id);
         }
-        let mut by_age: Vec<_> = ages.into_iter().collect();
-        by_age.sort_by_key(|(_, age)| *age);
+        let mut by_age: Vec<_> = last_activity.into_iter().collect();
+        by_age.sort_by_key(|(_, last_id)| *last_id);
         by_age.into_iter().map(|(key, _)| key).collect()
     }
 
@@ -159,6 +165,7 @@ impl Sources {
         let spans = Arc::make_mut(&mut self.spans).entry(span.key).or_insert_with(|| Vec::with_capacity(1));
         let count_before = spans.len();
         let was_doubtful = progress_of(spans).is_doubtful;
+        // Appending a doubtful source again from its start clears the doubt. Otherwise doubt spreads to all its spans.
         if was_doubtful && !span.is_doubtful && span.start == 0 {
             spans.clear();
         } else if was_doubtful || span.is_doubtful {
@@ -167,7 +174,9 @@ impl Sources {
         }
 
         match spans.last_mut() {
+            // The span is known already.
             Some(last) if span.end() <= last.end() => {}
+            // The span continues the last one, both in the source and in the log.
             Some(last)
                 if last.is_exact()
                     && span.is_exact()
@@ -187,7 +196,8 @@ impl Sources {
         }
     }
 
-    /// Adds the bytes of a label from `offset` on. The first ones replace the source's earlier label.
+    /// Adds a piece of a label at `offset`. Offset 0 replaces the source's earlier label. A piece that does not
+    /// continue the label is ignored.
     pub(crate) fn add_to_label(&mut self, key: SourceKey, offset: u64, bytes: &[u8], stored_at: u64) {
         let labels = Arc::make_mut(&mut self.labels);
         if offset == 0 {
@@ -216,24 +226,24 @@ impl Sources {
         });
     }
 
-    /// Reverts the progress made by records after the id `after`.
-    pub(crate) fn roll_back(&mut self, after: u64) {
+    /// Reverts the progress made by records after `last_kept_id`.
+    pub(crate) fn roll_back(&mut self, last_kept_id: u64) {
         for label in Arc::make_mut(&mut self.labels).values_mut() {
-            label.stored_at = label.stored_at.min(after.saturating_add(1));
+            label.stored_at = label.stored_at.min(last_kept_id.saturating_add(1));
         }
         self.edit(|spans| {
-            spans.retain(|span| span.first.get() <= after);
-            let Some(last_kept) = TransId::new(after) else { return };
-            let mut is_unknown = false;
+            spans.retain(|span| span.first.get() <= last_kept_id);
+            let Some(last_kept) = TransId::new(last_kept_id) else { return };
+            let mut is_count_unknown = false;
             for span in spans.iter_mut().filter(|span| span.last > last_kept) {
                 if span.is_exact() {
-                    span.count = span.count.saturating_sub(span.last.get().saturating_sub(after));
+                    span.count = span.count.saturating_sub(span.last.get().saturating_sub(last_kept_id));
                 } else {
-                    is_unknown = true;
+                    is_count_unknown = true;
                 }
                 span.last = last_kept;
             }
-            if is_unknown {
+            if is_count_unknown {
                 mark_doubtful(spans);
             }
         });
@@ -250,10 +260,11 @@ impl Sources {
         self.is_incomplete = true;
     }
 
-    /// Merges old spans into their source's first one. Only a rollback into that span would need them.
+    /// Merges the older half of the extra spans into their source's first span. The cost is precision: a rollback
+    /// into a merged span makes its source doubtful.
     fn merge_oldest_spans(&mut self) {
-        let extra = self.spans.values().flat_map(|spans| spans.iter().skip(1));
-        let mut ids: Vec<TransId> = extra.map(|span| span.last).collect();
+        let extra_spans = self.spans.values().flat_map(|spans| spans.iter().skip(1));
+        let mut ids: Vec<TransId> = extra_spans.map(|span| span.last).collect();
         ids.sort_unstable();
         let Some(&median) = ids.get(ids.len() / 2) else { return };
         self.edit(|spans| {
@@ -279,8 +290,9 @@ impl Sources {
 }
 
 fn progress_of(spans: &[SourceSpan]) -> SourceProgress {
-    let of_last = |last: &SourceSpan| SourceProgress { records: last.end(), is_doubtful: last.is_doubtful };
-    spans.last().map(of_last).unwrap_or_default()
+    let progress_through =
+        |last: &SourceSpan| SourceProgress { records: last.end(), is_doubtful: last.is_doubtful };
+    spans.last().map(progress_through).unwrap_or_default()
 }
 
 fn mark_doubtful(spans: &mut [SourceSpan]) {

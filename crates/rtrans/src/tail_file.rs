@@ -5,6 +5,7 @@
 //! after that batch's fsync, so it never claims too much. After a power failure it may be stale.
 //!
 //! The writer holds an advisory lock (`File::attend`) while it keeps the file current, so that readers can rely on it.
+//! A record is *confirmed* once this file says that it has reached the durability level that its producer requested.
 
 use std::io;
 use std::path::Path;
@@ -38,8 +39,9 @@ on_disk! {
         pub(crate) durable_next: u64 at 24,
         /// The sequence number of the last durable batch. In format 1, the id of the last durable record.
         pub(crate) durable_seq: u64 at 32,
-        /// The data file that is being written, and the end of its durable data.
+        /// The number of the data file that is being written.
         pub(crate) number: u64 at 40,
+        /// The offset in that file up to which it is durable.
         pub(crate) position: u64 at 48,
         /// The first record that was not trimmed.
         pub(crate) first: u64 at 56,
@@ -85,7 +87,8 @@ impl TailStatus {
         self.is_writing() && id >= self.confirmed()
     }
 
-    /// Returns true if no record after the confirmed ones may be read.
+    /// Returns true if readers must stop at the confirmed records: a running writer has yet to confirm the later
+    /// ones, or a failed writer never will.
     pub(crate) fn is_authoritative(&self) -> bool {
         self.tail.is_some_and(|tail| self.has_live_writer || tail.has_failed)
     }
@@ -114,19 +117,20 @@ pub(crate) fn try_read(disk: &Disk) -> io::Result<Option<Tail>> {
 
 fn read_from(file: &File) -> io::Result<Option<Tail>> {
     let mut bytes = [0; TAIL_BYTES];
-    let filled = file.read_up_to_at(&mut bytes, 0)?;
-    Ok(Tail::decode(&bytes).filter(|_| filled == TAIL_BYTES))
+    let bytes_read = file.read_up_to_at(&mut bytes, 0)?;
+    Ok(Tail::decode(&bytes).filter(|_| bytes_read == TAIL_BYTES))
 }
 
 /// The writer's handle on the file `tail`.
 #[derive(Debug)]
 pub(crate) struct TailFile {
     disk: Disk,
-    /// `None` while the log is suspended, and after it was closed. Only the holder of the store uses it.
+    /// `None` while the idle log has closed its files, and after the log was closed. Only the thread that currently
+    /// writes the log uses it.
     file: Mutex<Option<File>>,
     identity: Identity,
-    /// Whether the last write succeeded. The advisory lock is held only then. Only the holder of the store changes
-    /// this.
+    /// Whether the last write succeeded. The advisory lock is held only then. Only the thread that currently writes the
+    /// log changes this.
     is_current: AtomicBool,
 }
 
@@ -194,9 +198,9 @@ impl TailFile {
     pub(crate) fn ensure_intact(&self, written: &Tail) -> Result<(), Error> {
         let path = Path::new(TAIL);
         let is_in_place =
-            if_exists(self.disk.identify(path))?.is_some_and(|there| there.inode == self.identity.inode);
-        let is_known = self.is_current.load(Ordering::Relaxed);
-        if is_in_place && (!is_known || read_from(&self.file()?)? == Some(*written)) {
+            if_exists(self.disk.identify(path))?.is_some_and(|file| file.inode == self.identity.inode);
+        let is_current = self.is_current.load(Ordering::Relaxed);
+        if is_in_place && (!is_current || read_from(&self.file()?)? == Some(*written)) {
             return Ok(());
         }
         Err(replaced(&self.disk, path))

@@ -3,7 +3,7 @@
 //!
 //! Each rollback begins a timeline. In format 2, so does the first append of a writer after it opened the log. Each
 //! timeline therefore has one writer, which uses each id once. A consumer position stores the timeline on which it was
-//! read. However old the position is, it is valid up to the record at which a later timeline forked.
+//! read. However old the position is, it is valid up to the record at which a later timeline *forked* (began).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -21,7 +21,7 @@ pub(crate) struct Fork {
     /// The number of the timeline. Later ones have higher numbers, even after a backup was restored. 0 is the
     /// time before the first timeline.
     pub(crate) timeline: u64,
-    /// The last record that it shares with earlier timelines.
+    /// The last record that the new timeline shares with earlier ones.
     pub(crate) after: u64,
     /// True if it began with a rollback. Otherwise it began when a writer opened the log, and no records were
     /// removed.
@@ -45,8 +45,8 @@ pub enum Likeness {
 /// The timeline history of a log: its most recent forks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Timelines {
-    /// In the order in which they began. A log that follows another one also has the numbers of that log,
-    /// which may be lower.
+    /// In the order in which they began. A replica also has the timeline numbers of the log that it follows, so the
+    /// numbers need not ascend.
     pub(crate) forks: Vec<Fork>,
 }
 
@@ -58,15 +58,15 @@ impl Timelines {
 
     /// Returns the last record of `timeline` that has survived all later rollbacks, or `None` if there was no rollback.
     pub(crate) fn rolled_back_to(&self, timeline: u64) -> Option<u64> {
-        self.later(timeline).filter(|fork| fork.is_rollback).map(|fork| fork.after).min()
+        self.forks_after(timeline).filter(|fork| fork.is_rollback).map(|fork| fork.after).min()
     }
 
     /// Returns the forks after `timeline`. For an unknown timeline, these are the forks with higher numbers.
-    fn later(&self, timeline: u64) -> impl Iterator<Item = &Fork> {
-        let at = self.index_of(timeline);
-        let from = at.map_or(0, |at| at.saturating_add(1));
-        let forks = self.forks.get(from..).unwrap_or_default();
-        forks.iter().filter(move |fork| at.is_some() || fork.timeline > timeline)
+    fn forks_after(&self, timeline: u64) -> impl Iterator<Item = &Fork> {
+        let known_index = self.index_of(timeline);
+        let start = known_index.map_or(0, |known_index| known_index.saturating_add(1));
+        let forks = self.forks.get(start..).unwrap_or_default();
+        forks.iter().filter(move |fork| known_index.is_some() || fork.timeline > timeline)
     }
 
     fn index_of(&self, timeline: u64) -> Option<usize> {
@@ -97,12 +97,12 @@ impl Timelines {
     /// Checks whether the log has diverged from the record at `place`.
     pub(crate) fn likeness(&self, place: Place) -> Likeness {
         // Timelines up to the oldest retained one may have been evicted, so they are not attributed to another log.
-        let oldest =
+        let oldest_retained =
             if self.forks.len() < FORKS_MAX { 0 } else { self.forks.first().map_or(0, |fork| fork.timeline) };
-        if place.timeline > oldest && self.index_of(place.timeline).is_none() {
+        if place.timeline > oldest_retained && self.index_of(place.timeline).is_none() {
             return Likeness::Other;
         }
-        match self.later(place.timeline).map(|fork| fork.after).min() {
+        match self.forks_after(place.timeline).map(|fork| fork.after).min() {
             Some(after) if after < place.id.get() => Likeness::Until(TransId::new(after)),
             _ => Likeness::Same,
         }
@@ -131,8 +131,8 @@ impl Timelines {
         }
     }
 
-    /// Merges the two oldest entries into one, which keeps the lowest record to which a rollback went.
-    /// Entries without a rollback can be dropped, because no position needs them.
+    /// Merges the two oldest forks into one, which keeps the lowest record to which a rollback went. A fork without a
+    /// rollback can be dropped, because it invalidates no consumer position.
     fn merge_oldest(&mut self) {
         let second = self.forks.remove(1);
         let Some(first) = self.forks.first_mut() else { return };
@@ -153,6 +153,7 @@ pub(crate) struct PublishedTimelines {
 }
 
 impl PublishedTimelines {
+    /// Publishes `timelines`, if a new one has begun since the last call.
     pub(crate) fn put(&self, timelines: &Timelines) {
         if self.current() != timelines.current() {
             self.timelines.store(timelines.clone().into());

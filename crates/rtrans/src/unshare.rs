@@ -11,19 +11,21 @@ use crate::parameters::{METADATA, Parameters};
 use crate::positions::{self, TRANSID};
 use crate::tail_file::TAIL;
 
-/// How many data files a writer may change when it starts: the last one of format 2, and those that were
-/// prepared to follow it.
-const LAST_FILES: usize = 4;
+/// How many data files of format 2 a writer may change when it starts: the last one, and those that were preallocated
+/// to follow it.
+const WRITABLE_FILES_MAX: usize = 4;
 
 /// Copies each shared file that the writer may change. This must happen before the writer opens any file.
 ///
-/// Full data files of format 2 stay shared, because they are never written again. In format 1 a rollback may
-/// still change an earlier directory that copies share.
+/// Full data files of format 2 stay shared, because they are never written again. In format 1, only the last two
+/// directories are copied, so a rollback into an earlier one also changes the snapshot.
 pub(crate) fn unshare(disk: &Disk, parameters: &Parameters) -> Result<(), Error> {
+    // A snapshot links all files, so the link count of `metadata` shows whether there is one.
     if !disk.open_file(Path::new(METADATA))?.has_other_names()? {
         return Ok(());
     }
-    let mut paths = last_files(disk, if parameters.format_version == 1 { usize::MAX } else { LAST_FILES })?;
+    let mut paths =
+        last_files(disk, if parameters.format_version == 1 { usize::MAX } else { WRITABLE_FILES_MAX })?;
     paths.extend(positions::list(disk)?.iter().map(|name| Path::new(TRANSID).join(name.as_str())));
     if disk.stat(Path::new(TAIL)).is_ok() {
         paths.push(TAIL.into());
@@ -37,7 +39,7 @@ pub(crate) fn unshare(disk: &Disk, parameters: &Parameters) -> Result<(), Error>
     Ok(())
 }
 
-/// Returns the last data files with their indexes, from the last two directories.
+/// Returns the last `files_max` data files and their index files, from the last two numbered directories.
 fn last_files(disk: &Disk, files_max: usize) -> Result<Vec<PathBuf>, Error> {
     let dirs: Vec<u64> = numbered(disk, Path::new(""), Kind::Dir, "")?;
     let mut files = Vec::new();
@@ -49,5 +51,6 @@ fn last_files(disk: &Disk, files_max: usize) -> Result<Vec<PathBuf>, Error> {
         }
     }
     files.sort_unstable();
+    // Each data file has an index file with the same number, so there are twice as many paths.
     Ok(files.into_iter().rev().take(files_max.saturating_mul(2)).map(|(_, _, path)| path).collect())
 }

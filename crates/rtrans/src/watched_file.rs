@@ -34,7 +34,7 @@ pub(crate) struct WatchedFile {
     /// same inode and may have the same length, but lacks them.
     last_write: Vec<u8>,
     last_write_at: u64,
-    /// The first bytes of the file, if no record in it can be read without them.
+    /// The file's header, which is checked too because no record can be read without it. Empty if the file has none.
     header: Vec<u8>,
 }
 
@@ -59,8 +59,8 @@ impl WatchedFile {
         self.expected.len
     }
 
-    /// Closes the file, and keeps its expected state. Earlier writes must be durable or abandoned, because an fsync
-    /// on a new descriptor might miss their failure.
+    /// Closes the file while its log is idle, and keeps its expected state. Earlier writes must be durable or
+    /// abandoned, because an fsync on a new descriptor might miss their failure.
     pub(crate) fn suspend(&mut self) {
         self.file = None;
     }
@@ -110,19 +110,21 @@ impl WatchedFile {
             CheckLevel::Length => self.file()?.len()? >= self.expected.len,
             CheckLevel::Full => {
                 self.is_in_place(disk)?
-                    && self.has(&self.header, 0)?
-                    && self.has(&self.last_write, self.last_write_at)?
+                    && self.contains_at(&self.header, 0)?
+                    && self.contains_at(&self.last_write, self.last_write_at)?
             }
         };
         if is_intact { Ok(()) } else { Err(replaced(disk, &self.path)) }
     }
 
+    /// Returns whether the path still names this file, and the file has at least the expected length.
     fn is_in_place(&self, disk: &Disk) -> Result<bool, Error> {
-        let there = if_exists(disk.identify(&self.path))?;
-        Ok(there.is_some_and(|there| there.inode == self.expected.inode && there.len >= self.expected.len))
+        let file_at_path = if_exists(disk.identify(&self.path))?;
+        Ok(file_at_path
+            .is_some_and(|file| file.inode == self.expected.inode && file.len >= self.expected.len))
     }
 
-    fn has(&self, expected: &[u8], offset: u64) -> Result<bool, Error> {
+    fn contains_at(&self, expected: &[u8], offset: u64) -> Result<bool, Error> {
         let mut bytes = vec![0; expected.len()];
         Ok(expected.is_empty()
             || (self.file()?.read_up_to_at(&mut bytes, offset)? == bytes.len() && bytes == expected))

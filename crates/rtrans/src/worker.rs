@@ -77,6 +77,7 @@ impl Worker {
 }
 
 impl Shared {
+    /// Runs tasks until none has arrived for `idle_max`, or until none is left and [`Worker::finish`] waits.
     fn serve(&self, idle_max: Duration) {
         loop {
             let is_idle = |state: &mut State| state.tasks.is_empty() && !state.is_finishing;

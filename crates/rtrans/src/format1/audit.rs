@@ -1,4 +1,8 @@
-//! The integrity check of format 1, which reads every record. Also has the helpers for repairs and backups.
+//! The integrity check of format 1, which reads every record, and reports corruption and torn writes to an [`Audit`]. A
+//! writer in another process may append, trim and roll back meanwhile. The file `tail` says which records it has made
+//! durable. A *recheck* is a second pass, which only confirms the findings of the first (the *suspects*).
+//!
+//! This module also counts index entries for a repair, and lists the files for a backup.
 
 use std::ops::Range;
 
@@ -21,13 +25,13 @@ use crate::tail_file::{Tail, TailStatus};
 pub(crate) fn audit(disk: &Disk, parameters: &Parameters, audit: &mut Audit<'_>) -> Result<(), Error> {
     // `tail` is read before the end is searched, so every record that it calls durable is already in the files.
     let timeline = marks::read_or_default(disk)?.timelines.current();
-    let before = TailStatus::read(disk);
-    let known_durable = before.tail.map(|tail| tail.durable_seq);
+    let status_at_start = TailStatus::read(disk);
+    let known_durable = status_at_start.tail.map(|tail| tail.durable_seq);
     let segments = SegmentSet::as_found(disk, parameters)?;
     let (first, next) = segments.bounds();
 
-    let found = list_dirs(&segments.files)?;
-    for dir in &found.numbers {
+    let dirs = list_dirs(&segments.files)?;
+    for dir in &dirs.numbers {
         for key in list_files(&segments.files, *dir, FileKind::Data)? {
             // A writer may have trimmed it since the files were listed.
             let Some(stat) = if_exists(disk.stat(&key.path()))? else { continue };
@@ -36,39 +40,43 @@ pub(crate) fn audit(disk: &Disk, parameters: &Parameters, audit: &mut Audit<'_>)
         }
     }
 
-    let missing: Vec<UnreadableRange> = missing_dirs(&segments.format, &found).collect();
+    let missing: Vec<UnreadableRange> = missing_dirs(&segments.format, &dirs).collect();
     let ranges = match &audit.suspects {
         Some(suspects) => ranges_to_recheck(suspects, first..next, known_durable),
         None => Vec::from([Range { start: first, end: next }]),
     };
-    let mut bad = Vec::new();
+    let mut unreadable = Vec::new();
     for ids in ranges {
-        bad.extend(find_unreadable(&segments, ids, u64::MAX, &missing, |batch| {
+        unreadable.extend(find_unreadable(&segments, ids, u64::MAX, &missing, |batch| {
             let bytes: usize = batch.records().map(|record| record.bytes.len()).sum();
             audit.count_records(batch.len() as u64, bytes as u64)
         })?);
     }
 
-    // Records that were rolled back meanwhile are not lost. A rollback lowers `tail` before it removes any, and begins
-    // a timeline before `tail` rises again. So one of the two shows it, if they are read in this order.
+    // Records that were rolled back during the check are not lost. A rollback lowers `tail` before it removes
+    // records, and begins a timeline before `tail` rises again. So reading `tail` first and the timelines second
+    // detects every rollback.
     let still_durable = TailStatus::read(disk).tail.map_or(u64::MAX, |tail| tail.durable_seq);
     audit.timelines = marks::read_or_default(disk)?.timelines;
-    let kept = audit.timelines.rolled_back_to(timeline).unwrap_or(u64::MAX).max(first.saturating_sub(1));
-    let last = next.saturating_sub(1).min(kept);
-    bad.retain(|bad| bad.first <= last);
+    let last_surviving =
+        audit.timelines.rolled_back_to(timeline).unwrap_or(u64::MAX).max(first.saturating_sub(1));
+    let last = next.saturating_sub(1).min(last_surviving);
+    unreadable.retain(|range| range.first <= last);
 
-    let known_durable = known_durable.map(|known_durable| known_durable.min(still_durable).min(kept));
+    let known_durable =
+        known_durable.map(|known_durable| known_durable.min(still_durable).min(last_surviving));
     let known_durable = raise_known_durable(&segments.format, known_durable, first, last);
-    let (next, damaged) = classify_unreadable(&segments.format, last, &bad, known_durable);
+    let (next, damaged) = classify_unreadable(&segments.format, last, &unreadable, known_durable);
     audit.set_bounds(first, next);
-    for at in damaged {
-        if let Some((from, upto)) = at.ids {
-            audit.note_gap(at, from.get(), upto.next().get());
+    for corruption in damaged {
+        if let Some((first_lost, last_lost)) = corruption.ids {
+            audit.note_gap(corruption, first_lost.get(), last_lost.next().get());
         }
     }
 
-    if let Some(torn) = bad.iter().find(|bad| bad.last >= next)
-        && !before.may_be_writing(next)
+    // Unreadable records from `next` on are a torn write, unless a running writer is still writing them.
+    if let Some(torn) = unreadable.iter().find(|range| range.last >= next)
+        && !status_at_start.may_be_writing(next)
     {
         let what = format!("an unfinished write: it is truncated when the log is opened ({})", torn.why.what);
         let at = Corruption { what, ids: None, ..torn.why.clone() };
@@ -81,15 +89,15 @@ pub(crate) fn audit(disk: &Disk, parameters: &Parameters, audit: &mut Audit<'_>)
 fn ranges_to_recheck(suspects: &[Finding], ids: Range<u64>, known_durable: Option<u64>) -> Vec<Range<u64>> {
     let mut ranges = Vec::new();
     let mut start = ids.start;
-    for (first, upto) in suspects.iter().filter_map(|suspect| suspect.gap) {
-        ranges.push(first.max(start)..upto.min(ids.end));
-        start = start.max(upto);
+    for (first, gap_end) in suspects.iter().filter_map(|suspect| suspect.gap) {
+        ranges.push(first.max(start)..gap_end.min(ids.end));
+        start = start.max(gap_end);
     }
     ranges.push(start.max(known_durable.unwrap_or(0).saturating_add(1))..ids.end);
     ranges
 }
 
-/// Returns how many entries the index files have, if they are stored as these parameters say.
+/// Returns the number of entries in all index files, assuming the entry size of `parameters`.
 pub(crate) fn entries(disk: &Disk, parameters: &Parameters) -> Result<u64, Error> {
     let files = Files::new(disk);
     let mut entries = 0u64;

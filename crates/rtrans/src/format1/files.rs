@@ -1,5 +1,8 @@
-//! `Files`: the cache of open file descriptors for reading a log of format 1. This module also lists the log's
-//! directories and files, and finds the last index slot that was ever written, whether or not its record is valid.
+//! `Files`: the cache of open file descriptors for reading a log of format 1. This module also lists the log's numbered
+//! directories and their files, removes the directories that a trim has dropped, and finds the end of the log.
+//!
+//! An index file is an array of *slots*, one for each record, of `stride` bytes each. A slot that was never written is
+//! *blank* (all zeros). The log ends at the last slot that is not blank, whether or not its record is valid.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,18 +17,18 @@ use super::stored::RecordFormat;
 use crate::error::Error;
 use crate::names::{number_of, numbered};
 
-/// How many files are kept open for each log, if the process may open so many. To open a file takes as long as
-/// several reads, so random reads need all files of a log of usual size.
+/// How many files are kept open for each log, if the process has that many descriptors. Opening a file takes as long
+/// as several reads, so the limit is high enough for all files of a typical log.
 const OPEN_MAX: usize = 1024;
 
 /// Files that are open for reading. Many threads can use this at once, and none waits for another.
 #[derive(Debug)]
 pub(crate) struct Files {
     pub(crate) disk: Disk,
-    /// The page cache of each file is dropped when the file is opened, because it may differ from the device after
-    /// a failed sync.
+    /// Whether to drop the page cache of each file when it is opened. After a failed fsync, the cache may differ from
+    /// the device.
     pub(super) is_read_from_device: bool,
-    /// In the order of their keys.
+    /// The open files, sorted by key.
     open: ArcSwap<Vec<(FileKey, File)>>,
 }
 
@@ -37,7 +40,7 @@ impl Files {
     /// Returns the file, and opens it if necessary. A cached descriptor stays valid after a rollback, which only
     /// truncates files.
     pub(crate) fn get(&self, key: FileKey) -> io::Result<File> {
-        let find = |open: &[(FileKey, File)]| open.binary_search_by_key(&key, |(other, _)| *other);
+        let find = |open: &[(FileKey, File)]| open.binary_search_by_key(&key, |(open_key, _)| *open_key);
         let open = self.open.load();
         if let Some((_, file)) = find(&open).ok().and_then(|index| open.get(index)) {
             return Ok(file.clone());
@@ -59,7 +62,8 @@ impl Files {
         Ok(file)
     }
 
-    /// Fills the buffer as far as the file has bytes, and returns how many these are. A missing file has none.
+    /// Reads from `offset` until the buffer is full or the file ends. Returns the number of bytes, 0 for a missing
+    /// file.
     pub(crate) fn read(&self, key: FileKey, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let read = self.get(key).and_then(|file| file.read_up_to_at(buffer, offset));
         Ok(if_exists(read)?.unwrap_or(0))
@@ -70,7 +74,7 @@ impl Files {
         self.open.store(Arc::default());
     }
 
-    /// Closes the files in the directories before this one, because these are being removed.
+    /// Closes the files in the directories before `dir`, which a trim is removing.
     pub(crate) fn close_before(&self, dir: u32) {
         self.open.rcu(|open| {
             let kept = open.iter().filter(|(key, _)| key.dir >= dir);
@@ -95,41 +99,42 @@ const ZEROS_READ_MAX: u64 = 64 << 20;
 pub(crate) struct Dirs {
     /// Their numbers, in order.
     pub(crate) numbers: Vec<u32>,
-    /// Directories that a trim has renamed and not removed yet.
+    /// The `.trimmed-` directories and marker files that a trim has not removed yet.
     pub(crate) trimmed: Vec<PathBuf>,
 }
 
-/// Lists the directories.
+/// Lists the log's numbered directories, without those that a trim has renamed or marked.
 pub(crate) fn list_dirs(files: &Files) -> Result<Dirs, Error> {
     let mut dirs = Dirs::default();
-    let mut hidden = Vec::new();
+    let mut hidden_by_marker = Vec::new();
     for entry in files.disk.list(Path::new(""))? {
         let Some(name) = entry.name.to_str() else { continue };
         if let Some(number) = name.strip_prefix(TRIMMED_PREFIX).and_then(number_of::<u32>) {
             if entry.kind == Kind::File {
-                hidden.push(number);
+                hidden_by_marker.push(number);
             }
             dirs.trimmed.push(PathBuf::from(name));
         } else if let (Some(number), Kind::Dir) = (number_of(name), entry.kind) {
             dirs.numbers.push(number);
         }
     }
-    dirs.numbers.retain(|number| !hidden.contains(number));
+    dirs.numbers.retain(|number| !hidden_by_marker.contains(number));
     dirs.numbers.sort_unstable();
     Ok(dirs)
 }
 
-/// Removes a directory that a trim has renamed or marked. Foreign files in it stay, and so does its marker then.
-pub(crate) fn remove_trimmed(disk: &Disk, trimmed: &Path) -> Result<(), Error> {
-    const OWN: host::OwnNames = host::OwnNames(&["data.#", "index.#"]);
-    let number = trimmed.to_str().and_then(|name| number_of(name.strip_prefix(TRIMMED_PREFIX)?));
-    if let (Some(dir), Kind::File) = (number, disk.stat(trimmed)?.kind) {
-        if disk.remove_own(&dir_path(dir), OWN)? {
+/// Removes a directory that a trim has renamed or marked. `trimmed_path` is the renamed directory or the marker file.
+/// If the directory contains files that are not the log's, they stay, and so does the marker.
+pub(crate) fn remove_trimmed(disk: &Disk, trimmed_path: &Path) -> Result<(), Error> {
+    const LOG_FILE_NAMES: host::OwnNames = host::OwnNames(&["data.#", "index.#"]);
+    let number = trimmed_path.to_str().and_then(|name| number_of(name.strip_prefix(TRIMMED_PREFIX)?));
+    if let (Some(dir), Kind::File) = (number, disk.stat(trimmed_path)?.kind) {
+        if disk.remove_own(&dir_path(dir), LOG_FILE_NAMES)? {
             disk.sync_dir(Path::new(""))?;
-            disk.remove_file(trimmed)?;
+            disk.remove_file(trimmed_path)?;
         }
     } else {
-        disk.remove_own(trimmed, OWN)?;
+        disk.remove_own(trimmed_path, LOG_FILE_NAMES)?;
     }
     Ok(())
 }
@@ -161,35 +166,35 @@ impl SegmentSet {
 
 /// Returns the last slot of an index file that is not blank, among the first `slots_max`.
 pub(crate) fn last_used_slot(file: &File, slots_max: u64, stride: u32) -> Result<Option<u32>, Error> {
-    let wide = u64::from(stride.max(1));
-    let mut end = (file.len()? / wide).min(slots_max);
-    let per_piece = u64::from((PIECE_BYTES / stride.max(1)).max(1));
+    let slot_bytes = u64::from(stride.max(1));
+    let mut end = (file.len()? / slot_bytes).min(slots_max);
+    let slots_per_piece = u64::from((PIECE_BYTES / stride.max(1)).max(1));
     let mut bytes = Vec::new();
-    let mut zeros = 0u64;
+    let mut zero_bytes_read = 0u64;
     while end > 0 {
-        if zeros > ZEROS_READ_MAX {
-            end = first_blank(file, end, stride)?;
-            zeros = 0;
+        if zero_bytes_read > ZEROS_READ_MAX {
+            end = first_blank_slot(file, end, stride)?;
+            zero_bytes_read = 0;
         }
 
-        let start = end.saturating_sub(per_piece);
-        bytes.resize(usize::try_from((end - start).saturating_mul(wide)).unwrap_or(0), 0);
+        let start = end.saturating_sub(slots_per_piece);
+        bytes.resize(usize::try_from((end - start).saturating_mul(slot_bytes)).unwrap_or(0), 0);
         // The file may have been truncated meanwhile.
-        let read = file.read_up_to_at(&mut bytes, start.saturating_mul(wide))?;
-        let mut slots = bytes.get(..read).unwrap_or_default().chunks_exact(stride.max(1) as usize);
-        if let Some(used) = slots.rposition(|slot| !is_blank(slot)) {
-            return Ok(u32::try_from(start.saturating_add(used as u64)).ok());
+        let bytes_read = file.read_up_to_at(&mut bytes, start.saturating_mul(slot_bytes))?;
+        let mut slots = bytes.get(..bytes_read).unwrap_or_default().chunks_exact(stride.max(1) as usize);
+        if let Some(index_in_piece) = slots.rposition(|slot| !is_blank(slot)) {
+            return Ok(u32::try_from(start.saturating_add(index_in_piece as u64)).ok());
         }
-        zeros = zeros.saturating_add(bytes.len() as u64);
+        zero_bytes_read = zero_bytes_read.saturating_add(bytes.len() as u64);
         end = start;
     }
     Ok(None)
 }
 
 /// Returns the first blank slot of a file whose blank slots are all at its end.
-fn first_blank(file: &File, slots: u64, stride: u32) -> Result<u64, Error> {
+fn first_blank_slot(file: &File, slot_count: u64, stride: u32) -> Result<u64, Error> {
     let mut low = 0;
-    let mut high = slots;
+    let mut high = slot_count;
     let mut slot = vec![0; stride as usize];
     while low < high {
         let middle = low.midpoint(high);

@@ -1,5 +1,9 @@
-//! The address arithmetic of format 1: maps a record's id to its index slot, and a payload to its data blocks. Also
-//! defines the encodings of index entries and record headers.
+//! The address arithmetic of format 1, and the encodings of its index entries and record headers.
+//!
+//! A log consists of numbered directories, each with index files and data files. An index file is an array of *slots*
+//! of `stride` bytes, so a record's id (`transid` on disk) determines its directory, index file and slot. The entry in
+//! the slot names the data file and the *block* at which the record begins. A block here is the unit of alignment in a
+//! data file. "The original program" is the Ruby implementation that defined the format.
 
 use std::path::PathBuf;
 
@@ -53,29 +57,30 @@ impl Geometry {
             _ => Ok(u64::from(given)),
         };
         let per_file = at_least_1("index_num_per_file", parameters.index_num_per_file)?;
-        let files = at_least_1("index_file_num_per_dir", parameters.index_file_num_per_dir)?;
+        let files_per_dir = at_least_1("index_file_num_per_dir", parameters.index_file_num_per_dir)?;
         let block = at_least_1("data_blk_size", parameters.data_blk_size)?;
         // Both factors have 32 bits.
-        let per_dir = per_file.saturating_mul(files);
+        let per_dir = per_file.saturating_mul(files_per_dir);
         Ok(Geometry { per_file, per_dir, block, file_bytes_max: parameters.max_size_data_file })
     }
 
     /// Returns the slot of a record. Returns `None` for 0, which is no record, and for ids after the last
     /// possible directory.
     pub(crate) fn slot_of(&self, id: u64) -> Option<Slot> {
-        let before = id.checked_sub(1)?;
-        let in_dir = before.checked_rem(self.per_dir)?;
+        let index_in_log = id.checked_sub(1)?;
+        let index_in_dir = index_in_log.checked_rem(self.per_dir)?;
         Some(Slot {
-            dir: u32::try_from(before.checked_div(self.per_dir)?).ok()?,
-            file: u32::try_from(in_dir.checked_div(self.per_file)?).ok()?,
-            number: u32::try_from(in_dir.checked_rem(self.per_file)?).ok()?,
+            dir: u32::try_from(index_in_log.checked_div(self.per_dir)?).ok()?,
+            file: u32::try_from(index_in_dir.checked_div(self.per_file)?).ok()?,
+            number: u32::try_from(index_in_dir.checked_rem(self.per_file)?).ok()?,
         })
     }
 
     /// Returns the record whose entry is in a slot.
     pub(crate) fn id_of(&self, slot: Slot) -> Option<u64> {
-        let in_dir = u64::from(slot.file).checked_mul(self.per_file)?.checked_add(u64::from(slot.number))?;
-        self.first_of(slot.dir)?.checked_add(in_dir)
+        let index_in_dir =
+            u64::from(slot.file).checked_mul(self.per_file)?.checked_add(u64::from(slot.number))?;
+        self.first_of(slot.dir)?.checked_add(index_in_dir)
     }
 
     /// Returns the first record of a directory.
@@ -135,7 +140,7 @@ mod slot_tests;
 /// Bytes before each payload: transid and checksum.
 pub(crate) const DATA_HEADER_BYTES: usize = 12;
 
-/// The system calls use signed offsets.
+/// The largest file offset, because the system calls use signed offsets.
 const OFFSET_MAX: u64 = i64::MAX.unsigned_abs();
 
 on_disk! {
@@ -160,14 +165,14 @@ impl Geometry {
         (DATA_HEADER_BYTES as u64).saturating_add(u64::from(len)).div_ceil(self.block.max(1))
     }
 
-    /// Returns where a record goes if `free` is the first free block: there, or into the next file if this
-    /// one would become too large. A record that is larger than a file gets a file of its own.
-    pub(crate) fn place(&self, free: BlockAddress, len: u32) -> Option<BlockAddress> {
-        let end = free.blk.checked_add(self.blocks_of(len))?.checked_mul(self.block)?;
-        if free.blk == 0 || end <= self.file_bytes_max {
-            return Some(free);
+    /// Returns where a record with a payload of `len` bytes goes: to the block `first_free`, or to the start of the
+    /// next file if this one would become too large. A record that is larger than a file gets a file of its own.
+    pub(crate) fn place(&self, first_free: BlockAddress, len: u32) -> Option<BlockAddress> {
+        let end = first_free.blk.checked_add(self.blocks_of(len))?.checked_mul(self.block)?;
+        if first_free.blk == 0 || end <= self.file_bytes_max {
+            return Some(first_free);
         }
-        Some(BlockAddress { file: free.file.checked_add(1)?, blk: 0 })
+        Some(BlockAddress { file: first_free.file.checked_add(1)?, blk: 0 })
     }
 
     /// Returns the first free block after a record.
@@ -188,7 +193,7 @@ impl Geometry {
 #[path = "../../tests/format1/placement.rs"]
 mod placement_tests;
 
-/// The length of an entry in this format.
+/// The length of an index entry as Loghold writes it, without padding.
 pub(crate) const ENTRY_BYTES: u32 = 36;
 
 on_disk! {
@@ -229,8 +234,8 @@ impl Layout {
         }
     }
 
-    /// Decodes an entry. Returns `None` if there are too few bytes, or if a number is one that no log can
-    /// have.
+    /// Decodes an entry. Returns `None` if there are too few bytes, or if a 64-bit file number or checksum does not fit
+    /// into 32 bits.
     pub(crate) fn decode(self, bytes: &[u8]) -> Option<Entry> {
         let transid = u64_at(bytes, 0)?;
         Some(match self {
@@ -263,7 +268,7 @@ impl Entry {
         BlockAddress { file: self.file_no, blk: self.blk_no }
     }
 
-    /// Appends the entry in this format, with zeros up to the stride.
+    /// Appends the entry to `buffer` in [`Layout::Plain`], with zeros up to the stride.
     pub(crate) fn encode(&self, stride: u32, buffer: &mut Vec<u8>) {
         let start = buffer.len();
         buffer.resize(start.saturating_add(stride.max(ENTRY_BYTES) as usize), 0);

@@ -1,5 +1,10 @@
-//! `Handles`: the open files of a writer of format 1, and which of them still need an fsync. Also has the write
-//! buffers, the zero padding, and the background sync of full files.
+//! The file I/O of the writer of format 1, which fills many small data files and index files.
+//!
+//! - [`Handles`] has the open files, and knows which of them still need an fsync.
+//! - [`Padding`] writes zeros after the end of a file, which makes the fsyncs of small appends faster.
+//! - [`WriteBuffer`] coalesces the writes of many records.
+//! - [`PendingSync`] fsyncs, usually in the background, the files that the writer has left. Handing all open files to
+//!   it is a *rotation*.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -19,7 +24,7 @@ use crate::watched_file::{CheckLevel, WatchedFile};
 const UNSYNCED_MAX: usize = 128;
 
 /// How many files stay open after a sync. The next write usually needs some of them.
-const KEPT_MAX: usize = 4;
+const OPEN_AFTER_SYNC_MAX: usize = 4;
 
 /// The open files of a writer.
 #[derive(Debug)]
@@ -34,10 +39,12 @@ pub(crate) struct Handles {
     unsynced_dirs: BTreeSet<u32>,
     /// Files that were written before the open ones, and are made durable before them.
     pending_sync: PendingSync,
-    /// Whether a thread syncs those files immediately. Otherwise the writer does, at its next sync or rotation.
+    /// Whether a background thread runs `pending_sync` at once. Otherwise the writer does, at its next sync or
+    /// rotation.
     pub(crate) has_thread: bool,
 }
 
+/// One open data file or index file.
 #[derive(Debug)]
 struct Handle {
     key: FileKey,
@@ -82,7 +89,8 @@ impl Handles {
         self.unsynced_dirs.insert(dir);
     }
 
-    /// Opens a file before it is written, if it exists.
+    /// Opens a file if it exists, and remembers its end, so that a change by another program is noticed even before the
+    /// first write.
     pub(crate) fn open_existing(&mut self, key: FileKey) -> Result<(), Error> {
         let Some(file) = if_exists(self.disk.edit_file(&key.path()))? else { return Ok(()) };
         let end = file.len()?;
@@ -95,16 +103,17 @@ impl Handles {
     /// Returns [`Error::Replaced`] if another program has changed an open file. At [`CheckLevel::Length`], only the
     /// last file of each kind is checked.
     pub(crate) fn ensure_intact(&self, check_level: CheckLevel) -> Result<(), Error> {
-        let count = if check_level == CheckLevel::Full { KEPT_MAX } else { 1 };
+        let files_per_kind = if check_level == CheckLevel::Full { OPEN_AFTER_SYNC_MAX } else { 1 };
         for kind in [FileKind::Data, FileKind::Index] {
-            for handle in self.open.iter().rev().filter(|handle| handle.key.kind == kind).take(count) {
+            for handle in self.open.iter().rev().filter(|handle| handle.key.kind == kind).take(files_per_kind)
+            {
                 handle.watched.ensure_intact(&self.disk, check_level)?;
             }
         }
         Ok(())
     }
 
-    /// Closes the files, and remembers them for [`Handles::resume`].
+    /// Closes the file descriptors of an idle log, and keeps what [`Handles::resume`] needs to reopen them.
     pub(crate) fn suspend(&mut self) {
         self.open.iter_mut().for_each(|handle| handle.watched.suspend());
     }
@@ -117,7 +126,7 @@ impl Handles {
     pub(crate) fn write(&mut self, key: FileKey, bytes: &[u8], offset: u64) -> Result<(), Error> {
         let index = match self.open.iter().rposition(|handle| handle.key == key) {
             Some(index) => index,
-            None => self.open(key)?,
+            None => self.open_or_create(key)?,
         };
         let handle = self.open.get_mut(index).ok_or_else(|| io::Error::other("no such handle"))?;
         handle.is_synced = false;
@@ -133,19 +142,19 @@ impl Handles {
     pub(crate) fn sync(&mut self) -> Result<(), Error> {
         self.pending_sync.finish().map_err(Error::non_retryable)?;
 
-        let closed = self.open.len().saturating_sub(KEPT_MAX);
-        let (left, kept) = self.open.split_at_mut(closed);
-        for handle in left {
+        let close_count = self.open.len().saturating_sub(OPEN_AFTER_SYNC_MAX);
+        let (closing_handles, kept_handles) = self.open.split_at_mut(close_count);
+        for handle in closing_handles {
             // The file is about to be closed, so no later commit checks it.
             handle.watched.ensure_intact(&self.disk, CheckLevel::Full).map_err(Error::non_retryable)?;
             handle.cut_padding();
         }
-        for handle in kept.iter_mut().filter(|handle| !handle.is_synced) {
+        for handle in kept_handles.iter_mut().filter(|handle| !handle.is_synced) {
             handle.pad(self.format.len_max(handle.key));
         }
 
         self.take_unsynced()?.sync(File::sync).map_err(Error::non_retryable)?;
-        self.open.drain(..closed);
+        self.open.drain(..close_count);
         for handle in &mut self.open {
             handle.is_synced = true;
         }
@@ -181,7 +190,9 @@ impl Handles {
 
         let thread = self.has_thread.then(|| {
             let unsynced = Arc::clone(&unsynced);
-            thread::Builder::new().name("rtrans-sync".to_owned()).spawn(move || unsynced.sync_later())
+            thread::Builder::new()
+                .name("rtrans-sync".to_owned())
+                .spawn(move || unsynced.sync_and_verify_names())
         });
         self.pending_sync = match thread {
             Some(Ok(thread)) => PendingSync::Syncing(thread),
@@ -191,7 +202,7 @@ impl Handles {
         Ok(())
     }
 
-    /// Syncs everything, and closes the files in the directories before this one.
+    /// Syncs everything, and closes the files in the directories before `dir`.
     pub(crate) fn close_before(&mut self, dir: u32) -> Result<(), Error> {
         self.sync()?;
         self.open.retain(|handle| handle.key.dir >= dir);
@@ -209,7 +220,8 @@ impl Handles {
         })
     }
 
-    fn open(&mut self, key: FileKey) -> Result<usize, Error> {
+    /// Opens a file for writing, and returns its index in `self.open`. May rotate first, to limit the open descriptors.
+    fn open_or_create(&mut self, key: FileKey) -> Result<usize, Error> {
         if self.open.len() >= self.unsynced_max {
             self.rotate()?;
         }
@@ -226,53 +238,54 @@ impl Handles {
     }
 }
 
-/// How many zeros are written at once. A search for the end of a log has to read them back.
+/// How many bytes of padding are written at once. This is small, because a search for the end of a log reads them.
 const ZEROS_MAX: u64 = 64 << 10;
 
-/// The largest growth between two syncs for which zeros are worthwhile.
-const SMALL: u64 = ZEROS_MAX / 4;
+/// A file is padded only if it has grown by at most this many bytes since the last sync.
+const PADDED_GROWTH_MAX: u64 = ZEROS_MAX / 4;
 
 /// Tracks the zero padding after the written end of a file. Small appends then overwrite zeros instead of extending
 /// the file, so their fsyncs write no metadata.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Padding {
     /// The end of what was written; 0 if nothing was.
-    written: u64,
+    written_end: u64,
     /// The end of what was written at the last sync.
-    synced: u64,
+    synced_end: u64,
     /// The end of the zeros.
-    zeros: u64,
+    zeros_end: u64,
 }
 
 impl Padding {
     /// Records a write of `len` bytes at `offset`.
     pub(crate) fn note(&mut self, offset: u64, len: usize) {
-        if self.written == 0 {
-            self.synced = offset;
+        if self.written_end == 0 {
+            self.synced_end = offset;
         }
-        self.written = self.written.max(offset.saturating_add(len as u64));
+        self.written_end = self.written_end.max(offset.saturating_add(len as u64));
     }
 
-    /// Returns where to write zeros before the next sync, in a file that must not become longer than
-    /// `len_max`.
+    /// Returns the range to fill with zeros before the next sync, and counts it as padded. The range ends at
+    /// `len_max` at the latest. Returns `None` if padding is left, or if the file has not grown, or has grown too much.
     pub(crate) fn extend(&mut self, len_max: u64) -> Option<Range<u64>> {
-        let grown = self.written.saturating_sub(self.synced);
-        self.synced = self.written;
-        if self.written <= self.zeros || grown == 0 || grown > SMALL {
+        let growth = self.written_end.saturating_sub(self.synced_end);
+        self.synced_end = self.written_end;
+        if self.written_end <= self.zeros_end || growth == 0 || growth > PADDED_GROWTH_MAX {
             return None;
         }
-        let end = self.written.saturating_add(ZEROS_MAX).min(len_max);
-        (end > self.written).then(|| {
-            self.zeros = end;
-            self.written..end
+        let end = self.written_end.saturating_add(ZEROS_MAX).min(len_max);
+        (end > self.written_end).then(|| {
+            self.zeros_end = end;
+            self.written_end..end
         })
     }
 
-    /// Returns the length of the file without its zeros, if there are any.
+    /// Forgets the padding. Returns the length to which the caller must truncate the file, or `None` if it has no
+    /// padding.
     pub(crate) fn cut(&mut self) -> Option<u64> {
-        let has_zeros = self.zeros > self.written;
-        self.zeros = 0;
-        has_zeros.then_some(self.written)
+        let has_zeros = self.zeros_end > self.written_end;
+        self.zeros_end = 0;
+        has_zeros.then_some(self.written_end)
     }
 }
 
@@ -332,9 +345,9 @@ impl WriteBuffer {
 
     /// Returns the distance from the end of the buffered bytes to `offset`, if it is small and in the same file.
     fn gap_to(&self, key: FileKey, offset: u64) -> Option<usize> {
-        let (gathered, start) = self.target?;
+        let (buffered_key, start) = self.target?;
         let gap = offset.checked_sub(start.saturating_add(self.bytes.len() as u64))?;
-        (gathered == key && gap <= GAP_BYTES_MAX).then_some(usize::try_from(gap).ok()?)
+        (buffered_key == key && gap <= GAP_BYTES_MAX).then_some(usize::try_from(gap).ok()?)
     }
 }
 
@@ -347,9 +360,9 @@ pub(crate) struct UnsyncedFiles {
 }
 
 impl UnsyncedFiles {
-    /// Syncs files that the writer no longer checks, and verifies that the index files were not deleted. That is
-    /// enough, because a record without its index entry is lost.
-    fn sync_later(&self) -> Result<(), Error> {
+    /// Syncs files that were rotated out, which the writer no longer checks before a commit. Fails if an index file was
+    /// deleted meanwhile, because a record without its index entry is lost.
+    fn sync_and_verify_names(&self) -> Result<(), Error> {
         self.sync(File::sync_named)
     }
 
@@ -395,7 +408,7 @@ impl PendingSync {
     pub(crate) fn finish(&mut self) -> Result<(), Error> {
         match std::mem::take(self) {
             PendingSync::Nothing => Ok(()),
-            PendingSync::Waiting(unsynced) => unsynced.sync_later(),
+            PendingSync::Waiting(unsynced) => unsynced.sync_and_verify_names(),
             PendingSync::Syncing(thread) => thread.join().unwrap_or_else(|_| {
                 Err(io::Error::other("the thread that syncs full files has panicked").into())
             }),

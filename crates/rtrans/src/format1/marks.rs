@@ -1,7 +1,8 @@
-//! The file `marks`: the timelines and consumer positions of a log of format 1, whose data files cannot store controls.
-//! Without this file the log can still be read, and the position files apply as they are.
+//! The file `marks`: the timelines and consumer positions of a log of format 1.
 //!
-//! It contains controls with their checksum, like a batch of format 2, and is replaced as a whole.
+//! Format 2 stores these as *controls* (metadata entries) between its records, which the data files of format 1 cannot
+//! hold. So this file contains the controls, with their checksum, and is replaced as a whole. If it is missing, the log
+//! can still be read, and each consumer's own position file applies unchanged.
 
 use std::path::Path;
 
@@ -34,7 +35,7 @@ pub(crate) fn read(disk: &Disk) -> Result<LogState, Error> {
 pub(crate) fn read_or_default(disk: &Disk) -> Result<LogState, Error> {
     match read(disk) {
         Err(Error::Corrupt(_)) => Ok(LogState::default()),
-        read => read,
+        result => result,
     }
 }
 
@@ -47,7 +48,8 @@ pub(crate) fn write(disk: &Disk, state: &LogState) -> Result<(), Error> {
     control::encode(&state.marks(), &mut bytes);
     let Err(error) = disk.publish_file(Path::new(MARKS), &bytes) else { return Ok(()) };
 
-    // Only that fsync follows the rename.
+    // Finds out which step has failed. If the file has the new bytes, the rename has succeeded, and only the fsync of
+    // the directory follows it. Without a file descriptor that fsync was never attempted, so it may be retried.
     let stored = disk.open_file(Path::new(MARKS)).and_then(|file| file.read_all(BYTES_MAX));
     if stored.is_ok_and(|stored| stored == bytes) && !host::lacks_handles(&error) {
         return Err(Error::from(error).non_retryable());

@@ -1,5 +1,9 @@
-//! Format 1: byte-compatible with the original Ruby program, but written in an order that survives a crash. The format
-//! has no timestamps, no atomic batches, and no checksum that covers all fields.
+//! Format 1, the older of a log's two file layouts. It is byte-compatible with *the original program*, the Ruby
+//! implementation that defined it, but is written in an order that survives a crash. The format has no timestamps, no
+//! atomic batches, and no checksum that covers all fields.
+//!
+//! A log consists of numbered directories, each with data files and index files. An index file is an array of *slots*,
+//! one for each record id, and the entry in a slot says where the record is in a data file.
 //!
 //! | Module | Purpose |
 //! |---|---|
@@ -8,6 +12,7 @@
 //! | [`writer`], [`handles`] | the write side |
 //! | [`recover`], [`torn_tail`] | crash recovery; telling torn writes from corruption |
 //! | [`audit`] | the integrity check |
+//! | [`marks`] | the file with the timelines and consumer positions |
 
 mod audit;
 mod files;

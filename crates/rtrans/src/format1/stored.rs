@@ -1,5 +1,9 @@
 //! Decodes and verifies the records of format 1, and detects which program wrote them: this one, or the original in
 //! Ruby. A record's index entry, header and payload must all agree. An error names the file and the offset.
+//!
+//! A *slot* is the place of a record's entry in an index file, and the *stride* is the size of a slot. The original
+//! program wraps each payload in Marshal, Ruby's serialization format, whose strings are parsed at the end of this
+//! file.
 
 use std::borrow::Cow;
 use std::io;
@@ -22,7 +26,8 @@ const RECORD_BYTES_MAX: usize = 1 << 30;
 /// The largest stored size of a record, because zlib adds up to a thousandth to what it cannot compress.
 const STORED_BYTES_MAX: u32 = (1 << 30) + (1 << 21);
 
-/// Up to this length, a record is read without first checking how long the file is.
+/// Up to this length, a record is read without first checking how long the file is. For a longer record, that check
+/// keeps a corrupt length from causing a large allocation.
 pub(crate) const UNCHECKED_BYTES_MAX: u32 = 64 << 10;
 
 /// How a payload is stored in a data file.
@@ -92,22 +97,28 @@ impl RecordFormat {
 
     /// Decodes the index entry of a record, and validates it against its id and slot.
     pub(crate) fn locate(&self, id: u64, slot: Slot, bytes: &[u8]) -> Result<LocatedRecord, Error> {
-        let wrong = |what: String| damaged(id, slot.key(), slot.offset(self.layout.stride()), what);
-        let entry = self.layout.decode(bytes).ok_or_else(|| wrong("it is not an index entry".to_owned()))?;
+        let corrupt_entry =
+            |what: String| corruption_error(id, slot.key(), slot.offset(self.layout.stride()), what);
+        let entry =
+            self.layout.decode(bytes).ok_or_else(|| corrupt_entry("it is not an index entry".to_owned()))?;
         if entry.transid != id {
-            return Err(wrong(format!("the index entry says transid {}, not {id}", entry.transid)));
+            return Err(corrupt_entry(format!("the index entry says transid {}, not {id}", entry.transid)));
         }
         if entry.dir_no != slot.dir {
-            return Err(wrong(format!("the index entry says directory {}, not {}", entry.dir_no, slot.dir)));
+            return Err(corrupt_entry(format!(
+                "the index entry says directory {}, not {}",
+                entry.dir_no, slot.dir
+            )));
         }
         if entry.len > STORED_BYTES_MAX {
-            return Err(wrong(format!(
+            return Err(corrupt_entry(format!(
                 "the index entry says {} bytes, more than the maximum record size",
                 entry.len
             )));
         }
         let offset = self.geometry.offset_of(entry.address(), entry.len);
-        let offset = offset.ok_or_else(|| wrong(format!("the index entry says block {}", entry.blk_no)))?;
+        let offset =
+            offset.ok_or_else(|| corrupt_entry(format!("the index entry says block {}", entry.blk_no)))?;
         Ok(LocatedRecord { id, slot, entry, offset })
     }
 
@@ -125,13 +136,13 @@ impl RecordFormat {
     /// Reads the stored bytes of a record, and compares them with what its entry says.
     pub(crate) fn fetch(files: &Files, located: &LocatedRecord) -> Result<Vec<u8>, Error> {
         let LocatedRecord { id, entry, offset, .. } = *located;
-        let failed = |cause| read_error(id, located.key(), offset, cause);
-        let file = files.get(located.key()).map_err(failed)?;
-        if entry.len > UNCHECKED_BYTES_MAX && file.len().map_err(failed)? < located.end() {
-            return Err(failed(io::ErrorKind::UnexpectedEof.into()));
+        let to_read_error = |cause| read_error(id, located.key(), offset, cause);
+        let file = files.get(located.key()).map_err(to_read_error)?;
+        if entry.len > UNCHECKED_BYTES_MAX && file.len().map_err(to_read_error)? < located.end() {
+            return Err(to_read_error(io::ErrorKind::UnexpectedEof.into()));
         }
         let mut bytes = vec![0; DATA_HEADER_BYTES.saturating_add(entry.len as usize)];
-        file.read_exact_at(&mut bytes, offset).map_err(failed)?;
+        file.read_exact_at(&mut bytes, offset).map_err(to_read_error)?;
         Self::verify(located, &bytes)?;
         bytes.drain(..DATA_HEADER_BYTES);
         Ok(bytes)
@@ -140,23 +151,29 @@ impl RecordFormat {
     /// Compares header and payload with the entry. Returns the stored payload.
     pub(crate) fn verify<'a>(located: &LocatedRecord, bytes: &'a [u8]) -> Result<&'a [u8], Error> {
         let LocatedRecord { id, entry, offset, .. } = *located;
-        let wrong = |what: String| damaged(id, located.key(), offset, what);
+        let corrupt_record = |what: String| corruption_error(id, located.key(), offset, what);
         let parts = DataHeader::read_from(bytes).zip(bytes.get(DATA_HEADER_BYTES..));
-        let (head, stored) = parts.ok_or_else(|| wrong("the record is too short".to_owned()))?;
-        if head.transid != id {
-            return Err(wrong(format!("the record's header says transid {}, not {id}", head.transid)));
+        let (header, stored) = parts.ok_or_else(|| corrupt_record("the record is too short".to_owned()))?;
+        if header.transid != id {
+            return Err(corrupt_record(format!(
+                "the record's header says transid {}, not {id}",
+                header.transid
+            )));
         }
 
-        if head.checksum != entry.checksum {
-            let in_data = head.checksum;
+        if header.checksum != entry.checksum {
+            let in_data = header.checksum;
             let in_index = entry.checksum;
-            return Err(wrong(format!(
+            return Err(corrupt_record(format!(
                 "the record's header says checksum {in_data:08x}, the index says {in_index:08x}"
             )));
         }
         let crc = crc32(stored);
         if crc != entry.checksum {
-            return Err(wrong(format!("the record has checksum {crc:08x}, not {:08x}", entry.checksum)));
+            return Err(corrupt_record(format!(
+                "the record has checksum {crc:08x}, not {:08x}",
+                entry.checksum
+            )));
         }
         Ok(stored)
     }
@@ -169,7 +186,7 @@ impl RecordFormat {
     ) -> Result<Cow<'a, [u8]>, Error> {
         let what = "the record cannot be decompressed, or exceeds the maximum record size";
         let decoded = self.encoding.decode_payload(stored);
-        decoded.ok_or_else(|| damaged(located.id, located.key(), located.offset, what))
+        decoded.ok_or_else(|| corruption_error(located.id, located.key(), located.offset, what))
     }
 }
 
@@ -186,16 +203,17 @@ fn read_error(id: u64, key: FileKey, offset: u64, cause: io::Error) -> Error {
         io::ErrorKind::UnexpectedEof => "the file ends before the record does",
         _ => return cause.into(),
     };
-    damaged(id, key, offset, what)
+    corruption_error(id, key, offset, what)
 }
 
 /// Returns the error for a record that is corrupt at this offset of this file.
-fn damaged(id: u64, key: FileKey, offset: u64, what: impl Into<String>) -> Error {
+fn corruption_error(id: u64, key: FileKey, offset: u64, what: impl Into<String>) -> Error {
     Corruption::at(&key.path(), offset, what).with_lost_ids(id, id).into()
 }
 
-/// How many entries are compared. There are more than two, so that one corrupt entry does not decide.
-const PROBED: u64 = 16;
+/// How many entries are probed to detect the format. There are more than two, so that one corrupt entry does not
+/// decide.
+const PROBED_ENTRIES: u64 = 16;
 
 /// Detects the layout of the index entries and the encoding of the payloads.
 ///
@@ -216,30 +234,33 @@ pub(crate) fn detect_format(
     };
     let format = |layout| RecordFormat { geometry, layout, encoding: encoding(layout) };
 
-    let Some((slot, head, len)) = first_entries(files, dirs)? else {
+    let Some((slot, first_bytes, file_len)) = read_first_index(files, dirs)? else {
         return validate_plain(format(plain), parameters);
     };
-    let first = geometry.id_of(slot).unwrap_or(0);
-    let wide = u64::from(RUBY_ENTRY_BYTES);
+    let first_id = geometry.id_of(slot).unwrap_or(0);
+    let ruby_stride = u64::from(RUBY_ENTRY_BYTES);
     let stride = u64::from(parameters.size_per_index);
-    let found = matches(&head, first, stride);
-    let found_wide = matches(&head, first, wide);
-    // If there is only one entry, the length of the file decides.
-    let is_wide_file = len.is_multiple_of(wide) && len.checked_rem(stride).is_none_or(|rest| rest != 0);
-    if found > found_wide || (found == found_wide && stride != wide && !is_wide_file) {
+    let entries_found = count_aligned_entries(&first_bytes, first_id, stride);
+    let ruby_entries_found = count_aligned_entries(&first_bytes, first_id, ruby_stride);
+    // A tie, as with a single entry, is decided by the length of the file: is it a multiple of only the Ruby stride?
+    let has_ruby_length =
+        file_len.is_multiple_of(ruby_stride) && file_len.checked_rem(stride).is_none_or(|rest| rest != 0);
+    if entries_found > ruby_entries_found
+        || (entries_found == ruby_entries_found && stride != ruby_stride && !has_ruby_length)
+    {
         return validate_plain(format(plain), parameters);
     }
 
-    let mut best = Layout::Ruby;
-    let mut most_good = 0;
+    let mut best_layout = Layout::Ruby;
+    let mut most_valid = 0;
     for layout in [Layout::Ruby, Layout::RubyUntyped, Layout::Plain { stride: RUBY_ENTRY_BYTES }] {
-        let good = good_records(files, &format(layout), first)?;
-        if good > most_good {
-            best = layout;
-            most_good = good;
+        let valid_count = count_valid_records(files, &format(layout), first_id)?;
+        if valid_count > most_valid {
+            best_layout = layout;
+            most_valid = valid_count;
         }
     }
-    Ok(format(best))
+    Ok(format(best_layout))
 }
 
 /// Returns an error if the stride of this program's own layout is too small for an entry, or so large that it
@@ -253,96 +274,96 @@ fn validate_plain(format: RecordFormat, parameters: &Parameters) -> Result<Recor
     Ok(format)
 }
 
-/// Returns the first slot, the beginning and the length of the first index file that contains anything.
-fn first_entries(files: &Files, dirs: &Dirs) -> Result<Option<(Slot, Vec<u8>, u64)>, Error> {
+/// Finds the first index file that is not blank. Returns its first slot, its first 64 KiB, and its length.
+fn read_first_index(files: &Files, dirs: &Dirs) -> Result<Option<(Slot, Vec<u8>, u64)>, Error> {
     for dir in &dirs.numbers {
         for key in list_files(files, *dir, FileKind::Index)? {
-            let Some(opened) = if_exists(files.get(key))? else { continue };
-            let len = opened.len()?;
-            let mut head = vec![0; 16 * 4096];
-            let read = opened.read_at(&mut head, 0)?;
-            head.truncate(read);
-            if !is_blank(&head) {
-                return Ok(Some((Slot { dir: *dir, file: key.file, number: 0 }, head, len)));
+            let Some(file) = if_exists(files.get(key))? else { continue };
+            let len = file.len()?;
+            let mut first_bytes = vec![0; 16 * 4096];
+            let read = file.read_at(&mut first_bytes, 0)?;
+            first_bytes.truncate(read);
+            if !is_blank(&first_bytes) {
+                return Ok(Some((Slot { dir: *dir, file: key.file, number: 0 }, first_bytes, len)));
             }
         }
     }
     Ok(None)
 }
 
-/// Returns how many of the first entries are where this stride puts them.
-fn matches(head: &[u8], first: u64, stride: u64) -> u64 {
-    let is_there = |number: &u64| {
+/// Returns how many of the first slots begin with the expected record id, if slots are `stride` bytes apart.
+fn count_aligned_entries(first_bytes: &[u8], first_id: u64, stride: u64) -> u64 {
+    let has_expected_id = |number: &u64| {
         let offset = number.checked_mul(stride).and_then(|offset| usize::try_from(offset).ok());
-        offset.and_then(|offset| u64_at(head, offset)) == first.checked_add(*number)
+        offset.and_then(|offset| u64_at(first_bytes, offset)) == first_id.checked_add(*number)
     };
-    (0..PROBED).filter(is_there).count() as u64
+    (0..PROBED_ENTRIES).filter(has_expected_id).count() as u64
 }
 
-/// Returns how many of the first records are good if their entries are read in this way. The records may be
-/// in several files, because the entry of a record at the beginning of a file looks the same in several
-/// layouts.
-fn good_records(files: &Files, format: &RecordFormat, first: u64) -> Result<u64, Error> {
+/// Returns how many of the first records are valid if they are read with `format`. One record would not be enough,
+/// because the entry of a record at the beginning of a data file looks the same in several layouts.
+fn count_valid_records(files: &Files, format: &RecordFormat, first_id: u64) -> Result<u64, Error> {
     let is_of_ruby = matches!(format.layout, Layout::Ruby | Layout::RubyUntyped);
-    let mut good = 0u64;
-    for id in first..first.saturating_add(PROBED) {
+    let mut valid_count = 0u64;
+    for id in first_id..first_id.saturating_add(PROBED_ENTRIES) {
         match format.find(files, id).and_then(|located| RecordFormat::fetch(files, &located)) {
-            Ok(stored) if !is_of_ruby || stored.starts_with(&VERSION) => good += 1,
+            Ok(stored) if !is_of_ruby || stored.starts_with(&MARSHAL_VERSION) => valid_count += 1,
             Err(Error::Io(error)) => return Err(Error::Io(error)),
             _ => {}
         }
     }
-    Ok(good)
+    Ok(valid_count)
 }
 
-/// How each Marshal document begins: with the version that every Ruby since 1.8 writes.
-const VERSION: [u8; 2] = [4, 8];
+/// The first bytes of each Marshal document: the format version that every Ruby since 1.8 writes.
+const MARSHAL_VERSION: [u8; 2] = [4, 8];
 
-/// Returns the string in a Marshal document. It begins with `"` if it has only bytes, and with `I"` if its
-/// encoding follows.
+/// Returns the string in a Marshal document. A binary string is tagged `"`. A string that is followed by its character
+/// encoding is tagged `I"`.
 ///
 /// Returns `None` for other objects, and for documents that end too early or too late.
 pub(crate) fn string_in(document: &[u8]) -> Option<&[u8]> {
-    let object = document.strip_prefix(&VERSION)?;
+    let object = document.strip_prefix(&MARSHAL_VERSION)?;
     if let Some(string) = object.strip_prefix(b"\"") {
-        let (bytes, rest) = sequence(string)?;
+        let (bytes, rest) = split_sequence(string)?;
         return rest.is_empty().then_some(bytes);
     }
-    let (bytes, variables) = sequence(object.strip_prefix(b"I\"")?)?;
+    let (bytes, variables) = split_sequence(object.strip_prefix(b"I\"")?)?;
     is_encoding(variables)?.then_some(bytes)
 }
 
-/// Checks the only variable that a string may have: `E` with true or false, or `encoding` with a name.
+/// Returns whether the instance variables after a string are just its encoding: `E` with true or false, or `encoding`
+/// with a name. Returns `None` if they cannot be parsed.
 fn is_encoding(variables: &[u8]) -> Option<bool> {
-    let (count, rest) = integer(variables)?;
-    let (symbol, value) = sequence(rest.strip_prefix(b":")?)?;
+    let (count, rest) = split_integer(variables)?;
+    let (symbol, value) = split_sequence(rest.strip_prefix(b":")?)?;
     let is_known = match symbol {
         b"E" => value == b"T" || value == b"F",
-        b"encoding" => sequence(value.strip_prefix(b"\"")?)?.1.is_empty(),
+        b"encoding" => split_sequence(value.strip_prefix(b"\"")?)?.1.is_empty(),
         _ => false,
     };
     Some(count == 1 && is_known)
 }
 
-/// Reads a length and as many bytes. Returns these bytes and the rest.
-fn sequence(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (len, rest) = integer(bytes)?;
+/// Reads a length-prefixed byte sequence. Returns its bytes and the rest of the input.
+fn split_sequence(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (len, rest) = split_integer(bytes)?;
     rest.split_at_checked(len)
 }
 
-/// Reads an integer that is not negative. Marshal stores 0 and 1 to 122 in one byte, and larger ones as a
-/// count of up to four, followed by that many bytes.
-fn integer(bytes: &[u8]) -> Option<(usize, &[u8])> {
-    let (head, rest) = bytes.split_first()?;
-    match head {
+/// Reads a non-negative integer, and returns it with the rest of the input. Marshal stores 0 as 0, and 1 to 122 as one
+/// byte with 5 added. A larger integer is a byte count of up to four, followed by that many little-endian bytes.
+fn split_integer(bytes: &[u8]) -> Option<(usize, &[u8])> {
+    let (first_byte, rest) = bytes.split_first()?;
+    match first_byte {
         0 => Some((0, rest)),
         1..=4 => {
-            let (digits, rest) = rest.split_at_checked(usize::from(*head))?;
-            let mut wide = [0; 4];
-            wide.get_mut(..digits.len())?.copy_from_slice(digits);
-            Some((u32::from_le_bytes(wide) as usize, rest))
+            let (digits, rest) = rest.split_at_checked(usize::from(*first_byte))?;
+            let mut le_bytes = [0; 4];
+            le_bytes.get_mut(..digits.len())?.copy_from_slice(digits);
+            Some((u32::from_le_bytes(le_bytes) as usize, rest))
         }
-        6..=127 => Some((usize::from(*head).checked_sub(5)?, rest)),
+        6..=127 => Some((usize::from(*first_byte).checked_sub(5)?, rest)),
         _ => None,
     }
 }

@@ -1,4 +1,7 @@
-//! Finds the unreadable records at the end of a log of format 1, and classifies each as a torn write or as corruption.
+//! Finds the unreadable records at the end of a log of format 1, and classifies each one. A *torn write* was
+//! interrupted by a crash before it was durable, and is truncated. *Corruption* has damaged a durable record, and is
+//! reported. The file `tail` tells them apart: it names the last record that is known to be durable (`known_durable`).
+//! Crash recovery, readers and the integrity check all use this rule.
 //!
 //! Only the last two directories can have torn writes, because the writer starts a directory only when everything
 //! before the previous one is durable.
@@ -48,8 +51,8 @@ impl SegmentSet {
 
         let mut segments = SegmentSet::as_found(disk, parameters)?;
         segments.timelines.put(&timelines);
-        if let Some(first) = first_torn(&segments, known_durable) {
-            segments.end_before(first);
+        if let Some(first_torn_id) = first_torn(&segments, known_durable) {
+            segments.end_before(first_torn_id);
         }
 
         let mut read_limit = ReadLimit::default();
@@ -62,25 +65,27 @@ impl SegmentSet {
     }
 }
 
-/// Raises `known_durable` to what the directories prove: all except the last two are complete and durable.
+/// Raises `known_durable` to what the directories of the records `first..=last` prove: all except the last two are
+/// complete and durable.
 pub(super) fn raise_known_durable(
     format: &RecordFormat,
     known_durable: Option<u64>,
     first: u64,
     last: u64,
 ) -> Option<u64> {
-    let before = first_maybe_torn(format, first, last).saturating_sub(1);
-    known_durable.map(|known_durable| known_durable.max(before))
+    let last_proven_durable = first_maybe_torn(format, first, last).saturating_sub(1);
+    known_durable.map(|known_durable| known_durable.max(last_proven_durable))
 }
 
-/// Returns the first record of the last two directories. Only these can be torn.
+/// Returns the first of the records `first..=last` that is in their last two directories. Earlier ones cannot be torn.
 pub(super) fn first_maybe_torn(format: &RecordFormat, first: u64, last: u64) -> u64 {
     let dir = format.geometry.slot_of(last).map_or(0, |slot| slot.dir).saturating_sub(1);
     format.geometry.first_of(dir).unwrap_or(1).max(first)
 }
 
-/// Reads the end of the log with the records `first..=last`, including the last `recheck` records that are known to
-/// have been durable. Returns the unreadable records in order. The search ends at the first torn record.
+/// Returns the unreadable records at the end of a log that has the records `first..=last`, in order. Reads what may be
+/// torn, and also the last `recheck` records up to `known_durable`, but only within the last two directories. The
+/// search ends at the first torn record.
 ///
 /// The result has no more entries than two directories have records.
 pub(super) fn scan(
@@ -90,28 +95,29 @@ pub(super) fn scan(
     known_durable: Option<u64>,
     recheck: u64,
 ) -> Result<Vec<UnreadableRange>, Error> {
-    let from = first_maybe_torn(&segments.format, first, last);
-    let durable =
+    let first_tearable = first_maybe_torn(&segments.format, first, last);
+    let first_rechecked =
         known_durable.map_or(0, |known_durable| known_durable.saturating_add(1).saturating_sub(recheck));
-    let ids = from.max(durable)..last.saturating_add(1);
+    let ids = first_tearable.max(first_rechecked)..last.saturating_add(1);
     find_unreadable(segments, ids, known_durable.unwrap_or(u64::MAX), &[], |_| Ok(()))
 }
 
 /// Reads the records `ids` in order, and returns the ranges that cannot be read. The search ends at the first
-/// unreadable record after `enough`. The `missing` ranges are included without a read.
+/// unreadable record after `stop_after_id`. The `missing` ranges are included without a read. `note_read` is called
+/// with each batch that was read.
 pub(super) fn find_unreadable(
     segments: &SegmentSet,
     mut ids: Range<u64>,
-    enough: u64,
+    stop_after_id: u64,
     missing: &[UnreadableRange],
     mut note_read: impl FnMut(&RecordBatch) -> Result<(), Error>,
 ) -> Result<Vec<UnreadableRange>, Error> {
     let mut unreadable: Vec<UnreadableRange> = Vec::new();
     while !ids.is_empty() {
         let id = ids.start;
-        if let Some(gone) = missing.iter().find(|gone| gone.first == id) {
-            unreadable.push(gone.clone());
-            ids.start = gone.last.saturating_add(1);
+        if let Some(missing_range) = missing.iter().find(|missing_range| missing_range.first == id) {
+            unreadable.push(missing_range.clone());
+            ids.start = missing_range.last.saturating_add(1);
             continue;
         }
 
@@ -122,10 +128,12 @@ pub(super) fn find_unreadable(
             }
             Err(Error::Corrupt(why)) => {
                 match unreadable.last_mut() {
-                    Some(bad) if bad.last.saturating_add(1) == id => bad.last = id,
+                    Some(previous_range) if previous_range.last.saturating_add(1) == id => {
+                        previous_range.last = id
+                    }
                     _ => unreadable.push(UnreadableRange { first: id, last: id, why }),
                 }
-                if id > enough {
+                if id > stop_after_id {
                     break;
                 }
                 ids.start = id.saturating_add(1);
@@ -139,22 +147,25 @@ pub(super) fn find_unreadable(
     Ok(unreadable)
 }
 
-/// Returns where the next writer will truncate the log, by the same rule: at the first unreadable record after the
-/// last one known to be durable, among the last [`CHECKED_MAX`]. Returns `None` if nothing will be truncated, or if
-/// the durable position is unknown. A reader then gets an error for each unreadable record.
+/// Returns the id at which the next writer will truncate the log: the first unreadable record after `known_durable`.
+/// Only the last [`CHECKED_MAX`] records are checked.
+///
+/// Returns `None` if nothing will be truncated, or if `known_durable` is `None`. A reader then gets an error for each
+/// unreadable record.
 pub(super) fn first_torn(segments: &SegmentSet, known_durable: Option<u64>) -> Option<u64> {
     let (first, next) = segments.bounds();
     let last = next.saturating_sub(1);
-    let known =
-        raise_known_durable(&segments.format, known_durable, first, last).filter(|known| *known < last)?;
-    let known_durable = Some(known.max(last.saturating_sub(CHECKED_MAX)));
-    // This copy does not refresh itself, because a writer may change the log meanwhile.
-    let still = SegmentSet::of(Files::new(&segments.files.disk), segments.format);
-    still.publish_first(first);
-    still.publish_next(next);
+    let last_durable = raise_known_durable(&segments.format, known_durable, first, last)
+        .filter(|last_durable| *last_durable < last)?;
+    let known_durable = Some(last_durable.max(last.saturating_sub(CHECKED_MAX)));
+    // A writer may change the log meanwhile, so the scan uses a copy whose bounds are never refreshed.
+    let frozen_segments = SegmentSet::of(Files::new(&segments.files.disk), segments.format);
+    frozen_segments.publish_first(first);
+    frozen_segments.publish_next(next);
     // Anything that cannot be checked now is reported when it is read.
-    let unreadable = scan(&still, first, last, known_durable, 0).ok()?;
-    Some(classify_unreadable(&segments.format, last, &unreadable, known_durable).0).filter(|cut| *cut <= last)
+    let unreadable = scan(&frozen_segments, first, last, known_durable, 0).ok()?;
+    let (next, _) = classify_unreadable(&segments.format, last, &unreadable, known_durable);
+    (next <= last).then_some(next)
 }
 
 /// Like [`classify`], but describes each corrupt range by the reason why its first record cannot be read.
@@ -164,55 +175,55 @@ pub(super) fn classify_unreadable(
     unreadable: &[UnreadableRange],
     known_durable: Option<u64>,
 ) -> (u64, Vec<Corruption>) {
-    let bad: Vec<Bad> = unreadable.iter().map(|bad| (bad.first, bad.last)).collect();
-    let (next, damaged) = classify(last, &bad, known_durable);
+    let ranges: Vec<IdRange> = unreadable.iter().map(|range| (range.first, range.last)).collect();
+    let (next, damaged) = classify(last, &ranges, known_durable);
     let explained = damaged.into_iter().filter_map(|(first, last)| {
-        let why = unreadable.iter().find(|bad| bad.first == first).map(|bad| bad.why.clone());
+        let why = unreadable.iter().find(|range| range.first == first).map(|range| range.why.clone());
         let slot = format.geometry.slot_of(first)?;
-        let ended = || {
+        let ends_early = || {
             let what = "the log ends here, although more records had been synced";
             Corruption::at(&slot.key().path(), slot.offset(format.layout.stride()), what)
         };
-        Some(why.unwrap_or_else(ended).with_lost_ids(first, last))
+        Some(why.unwrap_or_else(ends_early).with_lost_ids(first, last))
     });
     (next, explained.collect())
 }
 
-/// Consecutive records that cannot be read: the first and the last.
-type Bad = (u64, u64);
+/// The first and the last id of consecutive records.
+type IdRange = (u64, u64);
 
-/// Decides where recovery truncates the log. `last` is the last slot that was ever written, 0 for none, and `bad` has
-/// the unreadable ranges in order. Returns the id after the last record that is kept, and the corrupt ranges before
+/// Decides where recovery truncates the log. `last` is the last record whose index slot was ever written, 0 for none.
+/// `unreadable_ranges` is in order. Returns the id after the last record that is kept, and the corrupt ranges before
 /// it.
 ///
-/// `known_durable` is the last record that is known to have been durable, 0 for none. The first bad record after it
-/// is a torn write, and the log is truncated there, because no later record can have been durable. A bad record up to
-/// `known_durable` is corruption, which is reported and never truncated. A log that ends before `known_durable` has
-/// lost the rest.
+/// `known_durable` is the last record that is known to have been durable, 0 for none. The first unreadable record
+/// after it is a torn write, and the log is truncated there, because no later record can have been durable. An
+/// unreadable record up to `known_durable` is corruption, which is reported and never truncated. A log that ends before
+/// `known_durable` has lost the rest.
 ///
-/// If `known_durable` is `None`, a bad record before a good one may be either. It is kept, because no readable record
-/// is truncated on a guess. Only bad records at the very end are truncated.
-fn classify(last: u64, bad: &[Bad], known_durable: Option<u64>) -> (u64, Vec<Bad>) {
-    let known_durable = known_durable.unwrap_or_else(|| match bad.last() {
-        // Everything before the bad records at the very end counts as durable.
-        Some((first, end)) if *end == last => first.saturating_sub(1),
+/// If `known_durable` is `None`, an unreadable record before a readable one may be either. It is kept, because no
+/// readable record is truncated on a guess. Only unreadable records at the very end are truncated.
+fn classify(last: u64, unreadable_ranges: &[IdRange], known_durable: Option<u64>) -> (u64, Vec<IdRange>) {
+    let known_durable = known_durable.unwrap_or_else(|| match unreadable_ranges.last() {
+        // Everything before the unreadable records at the very end counts as durable.
+        Some((first, range_last)) if *range_last == last => first.saturating_sub(1),
         _ => last,
     });
     let mut damaged = Vec::new();
-    let mut torn = None;
-    for (first, end) in bad {
+    let mut first_torn_id = None;
+    for (first, range_last) in unreadable_ranges {
         if *first <= known_durable {
-            damaged.push((*first, (*end).min(known_durable)));
+            damaged.push((*first, (*range_last).min(known_durable)));
         }
-        if *end > known_durable && torn.is_none() {
-            torn = Some((*first).max(known_durable.saturating_add(1)));
+        if *range_last > known_durable && first_torn_id.is_none() {
+            first_torn_id = Some((*first).max(known_durable.saturating_add(1)));
         }
     }
     if known_durable > last {
         damaged.push((last.saturating_add(1), known_durable));
     }
-    let after = last.max(known_durable).saturating_add(1);
-    (torn.unwrap_or(after), damaged)
+    let log_end = last.max(known_durable).saturating_add(1);
+    (first_torn_id.unwrap_or(log_end), damaged)
 }
 
 #[cfg(test)]

@@ -1,5 +1,8 @@
-//! The write side of format 1. It writes the data first and then the index entries. Each entry is written at an offset
-//! computed from its id, because after a torn write an appended entry would be misaligned.
+//! The write side of format 1: appends, rollbacks and trims, which the leader of the group commit calls.
+//!
+//! A log consists of numbered directories with data files and index files. An append writes the data first, aligned to
+//! *blocks*, and then the index entries. Each entry is written into its *slot*, an offset that is computed from the
+//! record's id, because after a torn write an appended entry would be misaligned.
 
 use std::borrow::Cow;
 use std::io;
@@ -58,7 +61,7 @@ impl Writer {
         &self.segments.files.disk
     }
 
-    /// Lets a thread sync the files that are full.
+    /// Makes a background thread fsync the files that the writer has finished.
     pub(crate) fn with_thread(mut self) -> Writer {
         self.handles.has_thread = true;
         self
@@ -112,14 +115,14 @@ impl Writer {
     /// # Errors
     /// After an error, none of the records is in the log. After [`Error::DiskFull`] and [`Error::NoHandles`],
     /// the writer is as it was before. After any other error, the log must be opened again.
-    pub(crate) fn write(&mut self, outgoing: &PendingBatch) -> Result<(), Error> {
-        let before = self.cursor;
-        if let Err(error) = self.write_all(outgoing) {
+    pub(crate) fn write(&mut self, batch: &PendingBatch) -> Result<(), Error> {
+        let cursor_before = self.cursor;
+        if let Err(error) = self.write_all(batch) {
             self.data.clear();
             self.index.clear();
             // What the failed write has left must not appear after a crash. If it cannot be removed, the writer must
             // not continue.
-            self.cut_to(before).map_err(Error::non_retryable)?;
+            self.cut_to(cursor_before).map_err(Error::non_retryable)?;
             return Err(error);
         }
         Ok(())
@@ -166,33 +169,36 @@ impl Writer {
     /// # Errors
     /// Only [`Error::DiskFull`] leaves everything as it was.
     pub(crate) fn trim_before(&mut self, first: u64) -> Result<u64, Error> {
-        let kept = self.slot_of(first.min(self.cursor.next).max(1))?.dir;
-        let (known, _) = self.segments.bounds();
-        let new_first = self.segments.format.geometry.first_of(kept).ok_or_else(|| id_out_of_range(first))?;
-        if new_first <= known {
-            return Ok(known);
+        let first_kept_dir = self.slot_of(first.min(self.cursor.next).max(1))?.dir;
+        let (current_first, _) = self.segments.bounds();
+        let new_first =
+            self.segments.format.geometry.first_of(first_kept_dir).ok_or_else(|| id_out_of_range(first))?;
+        if new_first <= current_first {
+            return Ok(current_first);
         }
-        if if_exists(self.disk().stat(&dir_path(kept)))?.is_none() {
+        if if_exists(self.disk().stat(&dir_path(first_kept_dir)))?.is_none() {
             // Without any directory, the log would begin with record 1 again.
-            self.begin_dir(kept)?;
+            self.begin_dir(first_kept_dir)?;
         }
         self.segments.publish_first(new_first);
-        self.remove_before(kept).map_err(Error::non_retryable)?;
+        self.remove_before(first_kept_dir).map_err(Error::non_retryable)?;
         Ok(new_first)
     }
 
-    fn remove_before(&mut self, kept: u32) -> Result<(), Error> {
-        self.handles.close_before(kept)?;
-        self.segments.files.close_before(kept);
-        let found = list_dirs(&self.segments.files)?;
-        for dir in found.numbers.iter().filter(|dir| **dir < kept) {
-            let trimmed = Path::new(&format!("{TRIMMED_PREFIX}{dir}")).to_owned();
-            if found.trimmed.contains(&trimmed) {
-                remove_trimmed(self.disk(), &trimmed)?;
+    /// Removes the directories before `first_kept_dir`, the lowest first.
+    fn remove_before(&mut self, first_kept_dir: u32) -> Result<(), Error> {
+        self.handles.close_before(first_kept_dir)?;
+        self.segments.files.close_before(first_kept_dir);
+        let dirs = list_dirs(&self.segments.files)?;
+        for dir in dirs.numbers.iter().filter(|dir| **dir < first_kept_dir) {
+            let trimmed_path = Path::new(&format!("{TRIMMED_PREFIX}{dir}")).to_owned();
+            // A leftover of an interrupted trim would be in the way of the rename.
+            if dirs.trimmed.contains(&trimmed_path) {
+                remove_trimmed(self.disk(), &trimmed_path)?;
             }
-            self.disk().take_away(&dir_path(*dir), &trimmed)?;
+            self.disk().take_away(&dir_path(*dir), &trimmed_path)?;
             self.disk().sync_dir(Path::new(""))?;
-            remove_trimmed(self.disk(), &trimmed)?;
+            remove_trimmed(self.disk(), &trimmed_path)?;
         }
         Ok(())
     }
@@ -201,8 +207,8 @@ impl Writer {
         self.segments.format.geometry.slot_of(id).ok_or_else(|| id_out_of_range(id))
     }
 
-    fn write_all(&mut self, outgoing: &PendingBatch) -> Result<(), Error> {
-        for frame in outgoing.frames() {
+    fn write_all(&mut self, batch: &PendingBatch) -> Result<(), Error> {
+        for frame in batch.frames() {
             let slot = self.slot_of(frame.id)?;
             if slot.number == 0 {
                 // This record begins an index file.
@@ -211,21 +217,20 @@ impl Writer {
             if self.cursor.dir != Some(slot.dir) {
                 self.begin_dir(slot.dir)?;
             }
-            self.put(&frame, slot)?;
+            self.buffer_record(&frame, slot)?;
         }
         self.flush()?;
 
-        if self.cursor.next == outgoing.next() {
+        if self.cursor.next == batch.next() {
             return Ok(());
         }
-        // Each frame is verified when it is taken out of the buffer, because memory can be corrupted as well as
-        // a disk.
+        // `frames` verifies each record, and has ended early because a checksum did not match.
         let what = format!("record {} was corrupted in memory before it was written", self.cursor.next);
         Err(io::Error::new(io::ErrorKind::InvalidData, what).into())
     }
 
     /// Buffers one record and its index entry.
-    fn put(&mut self, frame: &Frame<'_>, slot: Slot) -> Result<(), Error> {
+    fn buffer_record(&mut self, frame: &Frame<'_>, slot: Slot) -> Result<(), Error> {
         let format = self.segments.format;
         let stored = match format.encoding {
             PayloadEncoding::Raw => Cow::Borrowed(frame.payload),
@@ -237,9 +242,9 @@ impl Writer {
         let too_large = |_| Error::TooLarge { bytes: stored.len() as u64, bytes_max: u64::from(u32::MAX) };
         let len = u32::try_from(stored.len()).map_err(too_large)?;
 
-        let beyond = || id_out_of_range(frame.id);
-        let address = format.geometry.place(self.cursor.free, len).ok_or_else(beyond)?;
-        let offset = format.geometry.offset_of(address, len).ok_or_else(beyond)?;
+        let out_of_range = || id_out_of_range(frame.id);
+        let address = format.geometry.place(self.cursor.free, len).ok_or_else(out_of_range)?;
+        let offset = format.geometry.offset_of(address, len).ok_or_else(out_of_range)?;
         let checksum = crc32(&stored);
         let key = FileKey { dir: slot.dir, kind: FileKind::Data, file: address.file };
         let mut header = [0; DATA_HEADER_BYTES];
@@ -259,7 +264,7 @@ impl Writer {
         };
         let stride = format.layout.stride();
         entry.encode(stride, self.index.at(&mut self.handles, slot.key(), slot.offset(stride))?);
-        self.cursor.free = format.geometry.after(address, len).ok_or_else(beyond)?;
+        self.cursor.free = format.geometry.after(address, len).ok_or_else(out_of_range)?;
         self.cursor.next = frame.id.saturating_add(1);
         Ok(())
     }
@@ -300,9 +305,9 @@ impl Writer {
 
     /// Truncates the log at the cursor, and continues there.
     fn cut_to(&mut self, cursor: Cursor) -> Result<(), Error> {
-        let found = list_dirs(&self.segments.files)?;
+        let dirs = list_dirs(&self.segments.files)?;
         self.handles.forget_ends();
-        self.segments.cut(&found.numbers, cursor.next, cursor.free)?;
+        self.segments.cut(&dirs.numbers, cursor.next, cursor.free)?;
         self.cursor = cursor;
         Ok(())
     }
@@ -316,46 +321,52 @@ impl SegmentSet {
     /// beginning of a new file, so that nothing is overwritten that could still be repaired by hand.
     pub(super) fn free_block(&self, next: u64) -> Result<BlockAddress, Error> {
         let SegmentSet { files, format, .. } = self;
-        let beyond = || id_out_of_range(next);
-        let slot = format.geometry.slot_of(next).ok_or_else(beyond)?;
+        let out_of_range = || id_out_of_range(next);
+        let slot = format.geometry.slot_of(next).ok_or_else(out_of_range)?;
         if slot.is_first_of_dir() {
             return Ok(BlockAddress::default());
         }
         let last = format.find(files, next.saturating_sub(1));
         match last.and_then(|located| RecordFormat::fetch(files, &located).map(|_| located)) {
             Ok(located) => {
-                format.geometry.after(located.entry.address(), located.entry.len).ok_or_else(beyond)
+                format.geometry.after(located.entry.address(), located.entry.len).ok_or_else(out_of_range)
             }
             Err(Error::Corrupt(_)) => {
                 let data = list_files(files, slot.dir, FileKind::Data)?;
                 let file = data.last().map_or(Some(0), |last| last.file.checked_add(1));
-                Ok(BlockAddress { file: file.ok_or_else(beyond)?, blk: 0 })
+                Ok(BlockAddress { file: file.ok_or_else(out_of_range)?, blk: 0 })
             }
             Err(other) => Err(other),
         }
     }
 
-    /// Removes the records from `next` on, and the data from the block `free` on, in these directories, which are
-    /// in order. This is durable when it returns.
+    /// Removes the records from `next` on, and the data from `first_free_block` on, durably. `dirs` has the log's
+    /// directories in order. Returns the lowest removed part that was not all zeros, preferably of an index file.
     ///
     /// Index files are truncated first, the highest first, and each is synced before the next. So a power failure
     /// always leaves a prefix of the records. Files are emptied and not deleted, so that a reader that has one open
     /// sees the truncation.
-    pub(super) fn cut(&self, dirs: &[u32], next: u64, free: BlockAddress) -> Result<Option<Torn>, Error> {
+    pub(super) fn cut(
+        &self,
+        dirs: &[u32],
+        next: u64,
+        first_free_block: BlockAddress,
+    ) -> Result<Option<Torn>, Error> {
         let RecordFormat { geometry, layout, .. } = self.format;
         let slot = geometry.slot_of(next).ok_or_else(|| id_out_of_range(next))?;
-        let data = FileKey { dir: slot.dir, kind: FileKind::Data, file: free.file };
+        let data = FileKey { dir: slot.dir, kind: FileKind::Data, file: first_free_block.file };
         let ends = [
             (slot.key(), slot.offset(layout.stride())),
-            (data, geometry.offset_of(free, 0).unwrap_or(u64::MAX)),
+            (data, geometry.offset_of(first_free_block, 0).unwrap_or(u64::MAX)),
         ];
         let mut removed = None;
-        for (last, len) in ends {
+        for (last_kept_file, kept_len) in ends {
             let mut torn = None;
-            for dir in dirs.iter().rev().take_while(|dir| **dir >= last.dir) {
-                let keys = list_files(&self.files, *dir, last.kind)?;
-                for key in keys.into_iter().rev().take_while(|key| *key >= last) {
-                    torn = shorten(&self.files, key, if key == last { len } else { 0 })?.or(torn);
+            for dir in dirs.iter().rev().take_while(|dir| **dir >= last_kept_file.dir) {
+                let keys = list_files(&self.files, *dir, last_kept_file.kind)?;
+                for key in keys.into_iter().rev().take_while(|key| *key >= last_kept_file) {
+                    torn = truncate_file(&self.files, key, if key == last_kept_file { kept_len } else { 0 })?
+                        .or(torn);
                 }
             }
             removed = removed.or(torn);
@@ -364,26 +375,27 @@ impl SegmentSet {
     }
 }
 
-/// Truncates a file if it is longer than `kept`, and syncs it. Returns the part that was removed if it was not all
+/// Truncates a file if it is longer than `kept_len`, and syncs it. Returns the part that was removed if it was not all
 /// zeros.
-fn shorten(files: &Files, key: FileKey, kept: u64) -> Result<Option<Torn>, Error> {
+fn truncate_file(files: &Files, key: FileKey, kept_len: u64) -> Result<Option<Torn>, Error> {
     let path = key.path();
     let file = files.disk.edit_file(&path)?;
     let len = file.len()?;
-    if len <= kept {
+    if len <= kept_len {
         return Ok(None);
     }
-    let bytes = used_bytes(&file, kept, len)?;
-    file.set_len(kept)?;
+    let bytes = used_bytes(&file, kept_len, len)?;
+    file.set_len(kept_len)?;
     file.sync()?;
-    Ok((bytes > 0).then_some(Torn { path, offset: kept, bytes }))
+    Ok((bytes > 0).then_some(Torn { path, offset: kept_len, bytes }))
 }
 
-/// Returns how many bytes there are from `from` up to the last one that is not zero.
+/// Returns the number of bytes from `from` through the last nonzero byte, in a file of length `len`. Searches at most
+/// [`SEARCHED_BYTES_MAX`].
 fn used_bytes(file: &File, from: u64, len: u64) -> Result<u64, Error> {
     let searched = (len.saturating_sub(from)).min(SEARCHED_BYTES_MAX);
     let mut bytes = vec![0; usize::try_from(searched).unwrap_or(0)];
     file.read_exact_at(&mut bytes, from)?;
-    let used = bytes.iter().rposition(|byte| *byte != 0);
-    Ok(used.map_or(0, |used| (used as u64).saturating_add(1)))
+    let last_nonzero = bytes.iter().rposition(|byte| *byte != 0);
+    Ok(last_nonzero.map_or(0, |last_nonzero| (last_nonzero as u64).saturating_add(1)))
 }

@@ -1,5 +1,9 @@
-//! Admission: adds an entry to the open round. The caller waits while the queue is full (backpressure), and during
-//! work that may change the next id, such as a rollback.
+//! Admission, the first step of the group commit: adds an *entry* (one caller's records and metadata) to the *open
+//! round*, which is written next. The caller waits while the queue is full (backpressure), and during work that may
+//! change the next id, such as a rollback.
+//!
+//! A round is written by its *leader*, normally a caller that waits for it. The caller of a *ticket* (an asynchronous
+//! append) does not wait, so its admission must also find a leader.
 
 #[cfg(feature = "async")]
 use std::sync::Arc;
@@ -23,7 +27,7 @@ impl GroupCommit {
     pub(crate) fn put_and_wait(&self, entry: Entry<'_>) -> Result<(QueuedEntry, Level), Error> {
         let mut queue = self.admit(&entry)?;
         let queued = queue.push(&entry, &self.options);
-        let level = self.wait_in(queue, &queued)?;
+        let level = self.wait_in_open_round(queue, &queued)?;
         Ok((queued, level))
     }
 
@@ -42,12 +46,14 @@ impl GroupCommit {
         loop {
             match std::future::poll_fn(|context| self.poll_put(entry, context.waker())).await? {
                 Ok(queued) => return Ok(queued),
-                Err(wanted) => self.make_space_async(wanted).await?,
+                Err(needed_space) => self.make_space_async(needed_space).await?,
             }
         }
     }
 
-    /// Adds the entry, returns the space that it needs first, or registers `waker` for its admission.
+    /// Tries to add the entry. The outer result says whether it was rejected. The inner one has the queued entry, or
+    /// the space that the size limit must free first. While the entry has to wait, `waker` is registered for its
+    /// admission.
     #[cfg(feature = "async")]
     fn poll_put(
         &self,
@@ -57,14 +63,15 @@ impl GroupCommit {
         let mut queue = self.queue();
         match queue.admits(&entry, &self.options)? {
             Admission::Now => return Poll::Ready(Ok(Ok(self.push_ticket(queue, &entry)))),
-            Admission::NeedsSpace(wanted) => return Poll::Ready(Ok(Err(wanted))),
+            Admission::NeedsSpace(needed_space) => return Poll::Ready(Ok(Err(needed_space))),
             Admission::Later => {}
         }
 
         if queue.admission_wakers.len() >= WAKERS_MAX {
+            // The list is full, so the future must poll again instead of waiting.
             drop(queue);
             waker.wake_by_ref();
-        } else if !queue.admission_wakers.iter().any(|known| known.will_wake(waker)) {
+        } else if !queue.admission_wakers.iter().any(|registered| registered.will_wake(waker)) {
             queue.admission_wakers.push(waker.clone());
             self.admission_waiters.fetch_add(1, Ordering::Relaxed);
         }
@@ -93,7 +100,7 @@ impl GroupCommit {
             self.is_pending.store(true, Ordering::Release);
         }
 
-        // An active leader wakes its successor itself.
+        // While the store is in use, nobody needs to be woken: its user wakes the next leader when it is done.
         let is_free = queue.is_free();
         match &queue.commit_thread {
             Some(commit_thread) if is_free => {
@@ -104,6 +111,7 @@ impl GroupCommit {
             None if !queue.has_thread && self.options.threads == Threads::Own => {
                 self.start_for_tickets(queue);
             }
+            // Without background threads, the caller itself writes the round as soon as a batch is full.
             None if !queue.has_thread && is_free && !queue.full.is_empty() => self.lead(queue),
             _ => self.join(queue),
         }
@@ -126,9 +134,9 @@ impl GroupCommit {
                     queue = self.admission_ready.wait(queue).unwrap_or_else(PoisonError::into_inner);
                     self.admission_waiters.fetch_sub(1, Ordering::Relaxed);
                 }
-                Admission::NeedsSpace(wanted) => {
+                Admission::NeedsSpace(needed_space) => {
                     drop(queue);
-                    self.make_space(wanted)?;
+                    self.make_space(needed_space)?;
                     queue = self.queue();
                 }
             }

@@ -1,5 +1,6 @@
-//! The commit thread, which leads the rounds that only tickets wait for. A ticket starts the thread, and it exits after
-//! an idle timeout.
+//! The commit thread. Normally a waiting caller *leads* a round of the group commit: it writes and fsyncs the queued
+//! records. Nobody has to wait for a *ticket* (an asynchronous append), so this thread leads the rounds that contain
+//! only tickets. A ticket starts the thread, and it exits after an idle timeout.
 //!
 //! The thread decides to exit only under the queue's lock, and only if the queue has no tickets. So every ticket either
 //! finds the thread running, or starts it.
@@ -19,13 +20,13 @@ impl GroupCommit {
     /// Starts the thread once when the log is opened, to check that it can be spawned and to learn its scheduling
     /// policy.
     pub(crate) fn try_thread(&self) -> io::Result<()> {
-        self.start(self.queue(), Duration::ZERO)
+        self.spawn_thread(self.queue(), Duration::ZERO)
     }
 
     /// Starts the thread for the queued tickets. If it cannot be spawned, the caller leads their round.
     pub(super) fn start_for_tickets(&self, queue: MutexGuard<'_, Queue>) {
-        if self.start(queue, IDLE_MAX).is_err() {
-            // The tickets report a failure.
+        if self.spawn_thread(queue, IDLE_MAX).is_err() {
+            // An error is dropped here, because the tickets return it.
             drop(self.flush(Level::Os));
         }
     }
@@ -61,6 +62,7 @@ impl GroupCommit {
             let mut queue = self.queue();
             queue.metrics.scheduling = scheduling;
             if queue.has_tickets() {
+                // A thread that `try_thread` has started would exit at once. Now that there are tickets, it stays.
                 idle_max = idle_max.max(IDLE_MAX);
                 slept = Duration::ZERO;
                 if queue.is_free() {
@@ -82,7 +84,8 @@ impl GroupCommit {
         }
     }
 
-    fn start(&self, mut queue: MutexGuard<'_, Queue>, idle_max: Duration) -> io::Result<()> {
+    /// Spawns the thread. Unlocks the queue first, so that other callers do not wait for the spawn.
+    fn spawn_thread(&self, mut queue: MutexGuard<'_, Queue>, idle_max: Duration) -> io::Result<()> {
         queue.has_thread = true;
         self.join(queue);
         let this = self.this.upgrade().expect("the caller has a handle of the group commit");

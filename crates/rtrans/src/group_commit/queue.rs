@@ -1,4 +1,9 @@
 //! `Queue`: the write queue, and all other state that the callers of the group commit share. One mutex protects it.
+//!
+//! Callers add an [`Entry`] each to the *open round*. One of them, the *leader*, takes that round and the *store* (the
+//! writer of the log's files) out of the queue, and writes it. A *reservation* takes the store out for other work, such
+//! as a trim. A *ticket* is an asynchronous append, for which no thread has to wait. *Controls* are metadata, such as
+//! consumer positions, that is written together with records.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,8 +29,9 @@ use crate::timelines::Fork;
 /// The shared state of the group commit.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
-    /// The full batches of the open round. `open` is the batch that is being filled.
+    /// The full batches of the open round.
     pub(crate) full: VecDeque<PendingBatch>,
+    /// The last batch of the open round, which is being filled.
     pub(crate) open: PendingBatch,
     pub(crate) round: Arc<Round>,
     /// The highest durability level that a caller in the open round has requested.
@@ -46,10 +52,11 @@ pub(crate) struct Queue {
     pub(crate) bytes: usize,
     /// The `buffer` and `offsets` of written batches, kept for reuse.
     pub(crate) spare: Vec<(Vec<u8>, Vec<u32>)>,
+    /// The fencing epoch: an entry with a lower one is rejected.
     pub(crate) epoch: u64,
     /// The first record that is not trimmed.
     pub(crate) first: u64,
-    /// `None` if the log has no size limit.
+    /// The space that is left in the last data file. `None` if the log has no size limit.
     pub(crate) quota: Option<Quota>,
     pub(crate) committed: CommittedPositions,
     /// The number of callers in `GroupCommit::hold_back`, whose positions are not in `committed` yet.
@@ -60,7 +67,7 @@ pub(crate) struct Queue {
     pub(crate) failure: Option<Error>,
     /// Futures that wait for admission.
     pub(crate) admission_wakers: Vec<Waker>,
-    /// The log is being closed, so it admits only entries that wait for earlier ones to become visible.
+    /// The log is being closed. It admits only entries that write nothing and need no fsync.
     pub(crate) is_closing: bool,
     /// Whether the commit thread is running or starting.
     pub(crate) has_thread: bool,
@@ -135,7 +142,8 @@ impl QueuedEntry {
     }
 }
 
-/// One request to the group commit: records and controls, with their preconditions. An empty entry is a barrier.
+/// One request to the group commit: records and controls, with their preconditions. An empty entry is a *barrier*,
+/// which only waits for earlier entries.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Entry<'a> {
     pub(crate) records: &'a [UnframedRecord<'a>],
@@ -143,6 +151,7 @@ pub(crate) struct Entry<'a> {
     pub(crate) level: Level,
     /// The record that the log has to end with; 0 if it must have no records.
     pub(crate) expect_last: Option<u64>,
+    /// The writer's fencing epoch, which must not be lower than the log's.
     pub(crate) epoch: Option<u64>,
     /// A record that must be in the log or in the queue.
     pub(crate) expect_id: Option<TransId>,
@@ -163,13 +172,13 @@ impl Entry<'_> {
         self.records.is_empty() && self.controls.is_empty()
     }
 
-    /// Whether the entry only commits consumer positions. It need not wait for a rollback, because positions are
-    /// rebased when they are written.
+    /// Whether the entry commits consumer positions without a precondition on their record. It need not wait for a
+    /// rollback, because a position in removed records is moved back when it is written.
     fn has_only_positions(&self) -> bool {
-        self.is_commit() && self.expect_id.is_none()
+        self.is_position_commit() && self.expect_id.is_none()
     }
 
-    fn is_commit(&self) -> bool {
+    fn is_position_commit(&self) -> bool {
         let is_position = |control: &Control| matches!(control, Control::Position { .. });
         !self.controls.is_empty() && self.controls.iter().all(is_position)
     }
@@ -231,12 +240,12 @@ impl Queue {
         }
 
         if let Some(quota) = &self.quota
-            && !entry.is_commit()
+            && !entry.is_position_commit()
             && !entry.is_barrier()
         {
-            let wanted = entry.space(quota.batch_overhead);
-            if !quota.free.holds(wanted) {
-                return Ok(Admission::NeedsSpace(wanted));
+            let needed_space = entry.space(quota.batch_overhead);
+            if !quota.free.holds(needed_space) {
+                return Ok(Admission::NeedsSpace(needed_space));
             }
         }
         Ok(Admission::Now)
@@ -246,16 +255,17 @@ impl Queue {
     pub(crate) fn push(&mut self, entry: &Entry<'_>, options: &Options) -> QueuedEntry {
         let len = entry.bytes();
         if self.open.pushed.saturating_add(len) > options.batch_bytes_max as usize {
-            self.begin_buffer();
+            self.begin_batch();
         }
         if self.quota.is_some() {
-            self.charge(entry);
+            self.charge_quota(entry);
         }
         let first = self.open.next();
         for record in entry.records {
             self.open.push(record);
         }
 
+        // The ids are known only now, so the controls that refer to them are completed here.
         let first_id = TransId::new(first);
         self.open.controls.extend(entry.controls.iter().map(|control| match (control, first_id) {
             (Control::Keyed(append), Some(first)) => Control::Keyed(KeyedAppend { first, ..*append }),
@@ -276,11 +286,12 @@ impl Queue {
     }
 
     /// Takes the space of an entry from the quota.
-    fn charge(&mut self, entry: &Entry<'_>) {
+    fn charge_quota(&mut self, entry: &Entry<'_>) {
         let Some(Quota { free, batch_overhead }) = self.quota.filter(|_| !entry.is_barrier()) else { return };
         if !free.holds(entry.space(batch_overhead)) && !self.open.has_only_positions() {
-            // Only a commit is admitted without space. It must not push the records before it into a new file.
-            self.begin_buffer();
+            // Only a position commit is admitted without space. It gets a batch of its own, so that it does not push
+            // the records before it into a new file.
+            self.begin_batch();
         }
         let overhead = if self.open.is_empty() { batch_overhead } else { 0 };
         self.quota = Some(Quota { free: free.minus(entry.space(overhead)), batch_overhead });
@@ -297,7 +308,7 @@ impl Queue {
     }
 
     /// Starts a new batch, unless the open one is empty.
-    fn begin_buffer(&mut self) {
+    fn begin_batch(&mut self) {
         if !self.open.is_empty() {
             let (buffer, offsets) = self.spare.pop().unwrap_or_default();
             let open = PendingBatch::new(self.open.next(), buffer, offsets);
@@ -319,7 +330,7 @@ impl Queue {
 
     /// Takes the open round out, and opens the next one.
     pub(crate) fn take(&mut self) -> TakenRound {
-        self.begin_buffer();
+        self.begin_batch();
         self.tickets_need = 0;
         let batches = std::mem::take(&mut self.full);
         let level = std::mem::replace(&mut self.level, Level::Os);
@@ -335,8 +346,8 @@ impl Queue {
 
     /// Returns how long a leader waits for other callers; `None` when waiting is not worth it.
     pub(crate) fn delay_max(&self) -> Option<Duration> {
-        let has_time = self.level == Level::Disk && self.exclusive_waiters == 0;
-        self.delay.wait_max(self.waiters.len()).filter(|_| has_time)
+        let may_delay = self.level == Level::Disk && self.exclusive_waiters == 0;
+        self.delay.wait_max(self.waiters.len()).filter(|_| may_delay)
     }
 
     /// Whether a leader is gathering, and all expected callers have arrived.
@@ -358,8 +369,8 @@ impl Queue {
         self.tickets_need > 0
     }
 
-    /// Returns [`Error::Conflict`] unless the log ends with this record, which may be trimmed. 0 stands for a log
-    /// without records, whether it is new or a trim has emptied it.
+    /// Returns [`Error::Conflict`] unless the log ends with the record `expected`, which may be trimmed. 0 stands for
+    /// a log without records, whether it is new or a trim has emptied it.
     fn ensure_last(&self, expected: u64) -> Result<(), Error> {
         let found = self.open.next().saturating_sub(1);
         if expected == found || expected == 0 && found < self.first {
@@ -380,6 +391,7 @@ impl Queue {
         FailedRound { round, waiters, failure_id }
     }
 
+    /// Whether the open round has nothing to write, and nobody waits for it.
     pub(crate) fn is_idle(&self) -> bool {
         self.is_empty() && self.waiters.is_empty() && !self.has_tickets()
     }
@@ -396,8 +408,8 @@ impl Queue {
 /// The limit on the commit delay, as a percentage of the mean fsync latency.
 const DELAY_PERCENT: u32 = 35;
 
-/// The newest fsync has a weight of 1/`WEIGHT` in the moving average.
-const WEIGHT: u32 = 8;
+/// The newest fsync has a weight of 1/`SMOOTHING_DIVISOR` in the moving average.
+const SMOOTHING_DIVISOR: u32 = 8;
 
 /// The adaptive commit delay: predicts from recent rounds whether waiting for more callers pays off.
 #[derive(Clone, Copy, Debug, Default)]
@@ -411,10 +423,11 @@ pub(crate) struct BatchDelay {
 }
 
 impl BatchDelay {
-    /// Returns how long the next leader may wait at most; `None` when waiting is not worth it.
+    /// Returns how long the next leader may wait at most, given that `threads` already wait for its round. Returns
+    /// `None` if recent rounds suggest that no more callers will come.
     pub(crate) fn wait_max(&self, threads: usize) -> Option<Duration> {
         let limit = self.sync.saturating_mul(DELAY_PERCENT) / 100;
-        let is_worth_it = if threads > 0 { self.threads > 1 } else { self.burst() > 1 };
+        let is_worth_it = if threads > 0 { self.threads > 1 } else { self.last_burst_records() > 1 };
         (is_worth_it && !limit.is_zero()).then_some(limit)
     }
 
@@ -423,7 +436,7 @@ impl BatchDelay {
     /// While no thread waits, a producer is queueing a burst of tickets, so records are counted instead of threads. A
     /// waiting future is not counted as a thread, so the leader may then wait for the full delay.
     pub(crate) fn is_complete(&self, threads: usize, records: u64) -> bool {
-        if threads > 0 { threads >= self.threads } else { records >= self.burst() }
+        if threads > 0 { threads >= self.threads } else { records >= self.last_burst_records() }
     }
 
     /// Records a round: the number of threads that waited for it, its number of records, and its fsync latency.
@@ -433,13 +446,13 @@ impl BatchDelay {
         self.sync = if self.sync.is_zero() {
             sync
         } else {
-            self.sync.saturating_mul(WEIGHT - 1).saturating_add(sync) / WEIGHT
+            self.sync.saturating_mul(SMOOTHING_DIVISOR - 1).saturating_add(sync) / SMOOTHING_DIVISOR
         };
     }
 
     /// Returns the size of the last burst. Two group commits count, because the first record of a burst may have
     /// been committed before the others came.
-    fn burst(&self) -> u64 {
+    fn last_burst_records(&self) -> u64 {
         self.records[0].max(self.records[1])
     }
 }

@@ -1,4 +1,9 @@
-//! Exclusive access to the store between two rounds: for trims, single controls, rollbacks, suspending and closing.
+//! *Reservations*: exclusive access to the store between two rounds of the group commit. The *store* is the writer of
+//! the log's files, which the leader of a round otherwise has. Trims, rollbacks, single metadata writes, suspending and
+//! closing all reserve it.
+//!
+//! A *suspended* log has closed its file descriptors while it is idle, but keeps its lock. The file `tail` publishes
+//! the writer's progress to other processes, and is updated after each piece of work.
 
 use std::sync::PoisonError;
 
@@ -14,7 +19,7 @@ use crate::tail_file::Tail;
 
 impl GroupCommit {
     /// Calls `work` with the store, after all earlier entries have been written. The next round fills meanwhile, so
-    /// `work` must change neither the next id nor the epoch.
+    /// `work` must change neither the next id nor the fencing epoch.
     pub(crate) fn with_store<T>(
         &self,
         work: impl FnOnce(&mut Store) -> Result<T, Error>,
@@ -51,7 +56,7 @@ impl GroupCommit {
 
     /// Makes everything durable, and releases all file descriptors and buffers. The next write reacquires them.
     pub(crate) fn suspend(&self) -> Result<(), Error> {
-        let suspended = self.reserve(StoreAccess::Reserved, |store| {
+        let result = self.reserve(StoreAccess::Reserved, |store| {
             self.ensure_open()?;
             if !store.ownership().is_suspended {
                 self.work_on(store, Store::finish)?;
@@ -63,7 +68,7 @@ impl GroupCommit {
             Ok(())
         });
         self.free_buffers();
-        suspended.map_err(Error::poison)
+        result.map_err(Error::poison)
     }
 
     pub(crate) fn free_buffers(&self) {
@@ -118,7 +123,7 @@ impl GroupCommit {
             return;
         }
         self.close_files(store);
-        // The names are released first, so that the next owner of the directory finds them free.
+        // The locks on consumer names are released first, so that the next owner of the directory finds them free.
         self.names.close();
         store.ownership().prepare_release();
         self.shutdown.end(why, || store.ownership().release());
@@ -138,12 +143,12 @@ impl GroupCommit {
     ) -> Result<T, Error> {
         self.ensure_open()?;
         self.resume(store)?;
-        let done = self.ensure_intact(store, Level::Os).and_then(|()| work(store));
-        self.write_tail(&store.tail(), done.as_ref().err());
+        let result = self.ensure_intact(store, Level::Os).and_then(|()| work(store));
+        self.write_tail(&store.tail(), result.as_ref().err());
         self.jobs.put(store.take_jobs());
         // `work` has several steps, and may have run out of file descriptors halfway. `NoHandles` would wrongly
         // promise that the log is unchanged.
-        done.map_err(|error| match error {
+        result.map_err(|error| match error {
             Error::NoHandles(error) => Error::Io(error),
             other => other,
         })
@@ -167,9 +172,10 @@ impl GroupCommit {
         drop(queue);
         let first_before = store.state().first;
         let next_before = store.next();
-        let done = work(&mut store);
-        let has_moved = store.next() != next_before || store.state().first != first_before;
-        if let Some(error) = done.as_ref().err().map(|error| error.clone().poison()).filter(Error::is_fatal) {
+        let result = work(&mut store);
+        let have_bounds_changed = store.next() != next_before || store.state().first != first_before;
+        if let Some(error) = result.as_ref().err().map(|error| error.clone().poison()).filter(Error::is_fatal)
+        {
             self.shut_down(&mut store, &error);
         }
 
@@ -182,25 +188,25 @@ impl GroupCommit {
         queue.committed = committed;
         queue.failure = failure;
         // If the log was shut down, the entries that were queued during the work fail too.
-        let failed = queue.failure.clone().map(|error| (queue.fail(&error, false), error));
+        let failed_round = queue.failure.clone().map(|error| (queue.fail(&error, false), error));
         queue.renumber();
         queue.renew_quota();
         queue.access = StoreAccess::Free;
         queue.exclusive_waiters -= 1;
         self.wake_successor(queue);
 
-        if let Some((FailedRound { round, waiters, failure_id }, error)) = failed {
+        if let Some((FailedRound { round, waiters, failure_id }, error)) = failed_round {
             self.changed.end();
             let ended_at = self.clock.monotonic();
             round.end(
                 Outcome { level: Level::Os, upto: 0, error: Some(error), failure_id, ended_at },
                 &waiters,
             );
-        } else if has_moved {
+        } else if have_bounds_changed {
             self.changed.notify_all();
         }
         self.wake_admission_waiters();
-        done
+        result
     }
 
     /// Waits until the store is available, with priority over the next round. The caller must decrement

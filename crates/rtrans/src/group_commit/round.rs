@@ -1,5 +1,5 @@
-//! Notifications of the group commit. A [`Round`] delivers its outcome to the threads and futures that wait for it, and
-//! a [`Signal`] wakes the readers that tail the log.
+//! Notifications of the group commit, which writes the queued appends in *rounds*. A [`Round`] delivers its outcome to
+//! the threads and futures that wait for it, and a [`Signal`] wakes the readers that tail the log.
 
 use std::sync::{Arc, OnceLock, PoisonError};
 use std::task::{Wake, Waker};
@@ -20,7 +20,7 @@ pub(crate) struct Outcome {
     pub(crate) upto: u64,
     /// Why the other records were not committed.
     pub(crate) error: Option<Error>,
-    /// The error's id in `UnreportedFailures`, if it has affected any ticket.
+    /// The error's id in `UnreportedFailures`, if it has affected any ticket (asynchronous append).
     pub(crate) failure_id: Option<u64>,
     /// The monotonic time at which the round ended.
     pub(crate) ended_at: Duration,
@@ -52,7 +52,7 @@ impl Round {
         if self.outcome.get().is_some() {
             return true;
         }
-        if !wakers.iter().any(|known| known.will_wake(waker)) {
+        if !wakers.iter().any(|registered| registered.will_wake(waker)) {
             wakers.push(waker.clone());
         }
         false
@@ -74,7 +74,8 @@ impl Round {
     pub(crate) fn end(&self, outcome: Outcome, waiters: &[Thread]) {
         let wakers = {
             let mut wakers = self.wakers.lock().unwrap_or_else(PoisonError::into_inner);
-            // A round ends once: a second outcome would be a bug, and the first one is what was acted on.
+            // A round ends only once. If a bug ended it twice, the first outcome stays, because waiters may have seen
+            // it.
             drop(self.outcome.set(outcome));
             std::mem::take(&mut *wakers)
         };
@@ -153,23 +154,24 @@ impl Signal {
     #[cfg(feature = "async")]
     pub(crate) fn register(&self, waker: &Waker, is_ready: impl Fn() -> bool) -> bool {
         let mut wakers = self.wakers.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_known = wakers.iter().any(|known| known.will_wake(waker));
-        let is_new = !is_known && wakers.len() < WAKERS_MAX;
-        if is_new {
+        let is_registered = wakers.iter().any(|registered| registered.will_wake(waker));
+        let must_register = !is_registered && wakers.len() < WAKERS_MAX;
+        if must_register {
             self.waiting.fetch_add(1, Ordering::Relaxed);
         }
 
         fence(Ordering::SeqCst);
         if is_ready() || self.is_ended.load(Ordering::Acquire) {
-            if is_new {
+            if must_register {
                 self.waiting.fetch_sub(1, Ordering::Relaxed);
             }
             return true;
         }
 
-        if is_new {
+        if must_register {
             wakers.push(waker.clone());
-        } else if !is_known {
+        } else if !is_registered {
+            // The list is full, so the future must poll again instead of waiting.
             drop(wakers);
             waker.wake_by_ref();
         }

@@ -18,8 +18,8 @@ pub(crate) struct Shutdown {
 }
 
 impl Shutdown {
-    /// Shuts the log down, unless it already is. Concurrent callers of `get` block during `unlock`, so it must be
-    /// quick.
+    /// Shuts the log down, unless it already is. `unlock` releases the directory lock. It must be quick, because
+    /// concurrent callers of `get` block meanwhile.
     pub(super) fn end(&self, why: &Error, unlock: impl FnOnce()) {
         self.why.get_or_init(|| {
             self.has_begun.store(true, Ordering::SeqCst);

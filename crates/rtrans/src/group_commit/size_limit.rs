@@ -1,5 +1,6 @@
-//! Admission under a size limit: an append that does not fit into the last data file makes space first, and may wait
-//! for consumers meanwhile.
+//! The part of the group commit that enforces a log's size limit. An append that does not fit into the last data file
+//! first *makes space*: it has the writer trim (delete) old files and begin a new one. If consumers still need the old
+//! files, it may wait for them. Only format 2 supports a size limit.
 
 #[cfg(feature = "async")]
 use std::sync::Arc;
@@ -18,7 +19,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
 impl GroupCommit {
     /// Sets the size limit. The next commit or append trims the log.
     pub(crate) fn limit_size(&self, bytes_max: u64, at_limit: AtLimit) -> Result<(), Error> {
-        self.change_limited(|store| {
+        self.run_size_limit_step(|store| {
             let Store::Format2(writer) = store else { return Ok(Ok(())) };
             writer.limit_size(bytes_max, at_limit, &self.jobs).map(Ok)
         })?;
@@ -29,45 +30,47 @@ impl GroupCommit {
 
     /// Tries to make space for an append. If consumers lag and the policy is to wait, waits for a trim, for a limited
     /// time. The caller then tries its admission again.
-    pub(crate) fn make_space(&self, wanted: FileSpace) -> Result<(), Error> {
-        let mut first = 0;
+    pub(crate) fn make_space(&self, needed_space: FileSpace) -> Result<(), Error> {
+        let mut first_id = 0;
         let mut may_wait = false;
-        let made = self.change_limited(|store| {
+        let result = self.run_size_limit_step(|store| {
             let Store::Format2(writer) = store else { return Ok(Ok(())) };
-            let made = writer.make_space(wanted, &self.jobs);
-            first = writer.state.first;
+            let result = writer.make_space(needed_space, &self.jobs);
+            first_id = writer.state.first;
             may_wait = writer.at_limit() == Some(AtLimit::Wait);
-            made
+            result
         });
 
-        match made {
+        match result {
             Err(Error::SizeLimit { .. }) if may_wait => {
-                self.changed.wait(RECHECK_INTERVAL, || self.queue().first != first);
+                self.changed.wait(RECHECK_INTERVAL, || self.queue().first != first_id);
                 Ok(())
             }
-            made => made,
+            result => result,
         }
     }
 
     /// Like [`GroupCommit::make_space`], but on a worker thread, which all waiting futures share.
     #[cfg(feature = "async")]
-    pub(super) async fn make_space_async(self: &Arc<Self>, wanted: FileSpace) -> Result<(), Error> {
-        // The task holds the log only through this future, so the task of a dropped future does nothing.
+    pub(super) async fn make_space_async(self: &Arc<Self>, needed_space: FileSpace) -> Result<(), Error> {
+        // This future owns the outer `Arc`, and the task has only a weak reference to it. So if the future is
+        // dropped, the task does nothing, and does not keep the log alive.
         let commit = Arc::new(Arc::clone(self));
         let weak = Arc::downgrade(&commit);
-        let work = move || weak.upgrade().map_or(Ok(()), |commit| commit.make_space(wanted));
+        let work = move || weak.upgrade().map_or(Ok(()), |commit| commit.make_space(needed_space));
         BlockingTask::start(&self.space_worker, work).await
     }
 
-    /// Runs `work` without appends. Each of its steps leaves a valid log, so a retryable error is not fatal.
-    fn change_limited(
+    /// Runs `work` while appends are blocked. `work` returns `Ok(Err(_))` to fail only this call, whereas an outer I/O
+    /// error shuts the log down. Each of its steps leaves a valid log, so a retryable error fails only this call too.
+    fn run_size_limit_step(
         &self,
         work: impl FnOnce(&mut Store) -> Result<Result<(), Error>, Error>,
     ) -> Result<(), Error> {
-        let done = self.without_appends(|store| match work(store) {
+        let result = self.without_appends(|store| match work(store) {
             Err(error) if error.is_retryable() => Ok(Err(error)),
-            done => done,
+            result => result,
         });
-        done.map_err(Error::poison).flatten()
+        result.map_err(Error::poison).flatten()
     }
 }

@@ -1,5 +1,6 @@
-//! `UnreportedFailures`: failed appends whose tickets nobody has waited for. A log keeps running after a full disk, so
-//! without this list the records of a dropped ticket would be lost silently.
+//! `UnreportedFailures`: failed asynchronous appends whose error no caller has seen. Such an append returns a *ticket*,
+//! which its caller may drop without waiting. A log keeps running after a full disk, so without this list the records
+//! of a dropped ticket would be lost silently. With it, the next sync or close returns the error.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,7 @@ use crate::error::Error;
 /// How many failures are kept. Producers that wait for their tickets leave very few.
 const FAILURES_MAX: usize = 1024;
 
-/// The id of the overflow entry, which no ticket can report.
+/// The id of the entry that stands for all evicted failures. No ticket has this id, so only a sync or close removes it.
 const OVERFLOW_ID: u64 = 0;
 
 /// The failures that have affected tickets, until one of those tickets, a sync or a close returns them.
@@ -16,7 +17,7 @@ const OVERFLOW_ID: u64 = 0;
 pub(crate) struct UnreportedFailures {
     failures: BTreeMap<u64, Error>,
     /// The id of the most recent failure.
-    last: u64,
+    last_id: u64,
 }
 
 impl UnreportedFailures {
@@ -29,14 +30,14 @@ impl UnreportedFailures {
             self.failures.clear();
             self.failures.insert(OVERFLOW_ID, oldest);
         }
-        self.last += 1;
-        self.failures.insert(self.last, error);
-        self.last
+        self.last_id += 1;
+        self.failures.insert(self.last_id, error);
+        self.last_id
     }
 
     /// Removes a failure, because a ticket has returned it.
-    pub(crate) fn mark_reported(&mut self, number: u64) {
-        self.failures.remove(&number);
+    pub(crate) fn mark_reported(&mut self, failure_id: u64) {
+        self.failures.remove(&failure_id);
     }
 
     /// Removes all failures, and returns the first.
